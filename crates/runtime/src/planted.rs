@@ -58,4 +58,10 @@ faults! {
     LoadCommitted,
     /// A transaction counts as complete after its markers were sent once, whether they arrived or not.
     TellOnce,
+    /// A group coordinator that loads its log takes abort markers for commits.
+    ReplayAbortAsCommit,
+    /// A partition's leader does not ask whether a batch of the older protocol belongs to an open transaction.
+    SkipVerification,
+    /// An offset expires although an open transaction is about to replace it.
+    ExpirePendingOffsets,
 }

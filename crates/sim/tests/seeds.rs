@@ -158,6 +158,21 @@ fn a_transaction_that_not_all_partitions_hear_the_end_of_is_found() {
 }
 
 #[test]
+fn a_wrongly_replayed_marker_is_found() {
+    find_in(scenarios::transactions::run, PlantedFault::ReplayAbortAsCommit, "copied once");
+}
+
+#[test]
+fn a_late_batch_that_is_not_verified_is_found() {
+    find_in(scenarios::transactions::run, PlantedFault::SkipVerification, "all or nothing");
+}
+
+#[test]
+fn an_offset_that_expires_under_an_open_transaction_is_found() {
+    find_in(scenarios::transactions::run, PlantedFault::ExpirePendingOffsets, "expiry");
+}
+
+#[test]
 fn a_partition_given_away_before_it_was_revoked_is_found() {
     find_in(scenarios::groups::run, PlantedFault::GiveBeforeRevoked, "one owner");
 }

@@ -119,6 +119,10 @@ fn join_transaction(
     let Some(transaction) = transaction else { return append_all(context, wish, false, checked) };
     let adds = transaction.version >= 12;
     let verifies = adds || context.cluster().config.load().transactions.verifies_partitions;
+    #[cfg(feature = "planted")]
+    let verifies = adds
+        || verifies
+            && context.cluster().env.planted_fault() != Some(chronik_runtime::PlantedFault::SkipVerification);
     let (mut producer, mut beginnings) = (None, Vec::new());
     for (topic, of) in checked.iter_mut().enumerate() {
         for (partition, (_, stage)) in of.partitions.iter_mut().enumerate() {

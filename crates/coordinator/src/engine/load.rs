@@ -125,6 +125,13 @@ impl<C: Coordinator> Loader<C> {
             if header.is_control() {
                 match ControlType::of(&record)? {
                     Some(ControlType::Commit) => self.machine.end_transaction(header.producer_id(), true),
+                    #[cfg(feature = "planted")]
+                    Some(ControlType::Abort)
+                        if self.partition.settings().planted
+                            == Some(chronik_runtime::PlantedFault::ReplayAbortAsCommit) =>
+                    {
+                        self.machine.end_transaction(header.producer_id(), true);
+                    }
                     Some(ControlType::Abort) => self.machine.end_transaction(header.producer_id(), false),
                     _ => {}
                 }

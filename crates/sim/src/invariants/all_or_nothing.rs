@@ -1,13 +1,13 @@
 //! All or nothing: readers of committed records see a transaction as a whole or not at all, over all partitions that it wrote to (KIP-98).
 //!
 //! A producer's answer is binding; if the answer about the end is missing, both outcomes are possible.
-//! Nothing is read of a transaction whose end was not requested.
+//! Nothing is read of a transaction whose end was not requested, and no reader gets past one that is open.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Violation;
 
-/// A transaction: whose, and the how-many-eth.
+/// A transaction: its producer and its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Id {
     /// The producer's seat.
@@ -15,6 +15,9 @@ pub struct Id {
     /// Counted from 1 for each seat.
     pub number: u64,
 }
+
+/// A record: its transaction, and its number there.
+pub type Record = (Id, u64);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
@@ -30,6 +33,12 @@ enum Fate {
 pub struct Ledger {
     /// With the number of their records.
     known: BTreeMap<Id, (u64, Fate)>,
+    /// Partition and offset of the batches of transactions whose commit was not requested.
+    batches: BTreeMap<Id, Vec<(i32, i64)>>,
+    /// The next offset of each partition's reader.
+    readers: BTreeMap<i32, i64>,
+    /// A reader was past these when their commit was requested: they must have timed out.
+    passed: BTreeSet<Id>,
 }
 
 impl Ledger {
@@ -38,14 +47,35 @@ impl Ledger {
         self.known.insert(id, (records, Fate::NotCommitted));
     }
 
+    /// One of its batches was acknowledged at this offset.
+    pub fn written(&mut self, id: Id, partition: i32, offset: i64) {
+        self.batches.entry(id).or_default().push((partition, offset));
+    }
+
+    /// A reader of committed records has been given everything before `next`.
+    pub fn read_up_to(&mut self, partition: i32, next: i64) {
+        self.readers.insert(partition, next);
+    }
+
     /// Its producer is about to ask for it to be committed.
     pub fn commit_requested(&mut self, id: Id) {
         self.turn(id, Fate::Unknown);
+        let is_passed = |(partition, offset): &(i32, i64)| self.readers.get(partition) > Some(offset);
+        if self.batches.remove(&id).unwrap_or_default().iter().any(is_passed) {
+            self.passed.insert(id);
+        }
     }
 
     /// Its producer got the confirmation.
-    pub fn commit_confirmed(&mut self, id: Id) {
+    pub fn commit_confirmed(&mut self, id: Id) -> Result<(), Violation> {
         self.turn(id, Fate::Committed);
+        if self.passed.contains(&id) {
+            return Err(Violation::new(
+                "all or nothing",
+                format!("a reader got past {id:?} while it was open"),
+            ));
+        }
+        Ok(())
     }
 
     fn turn(&mut self, id: Id, to: Fate) {
@@ -92,6 +122,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_read_past_an_open_transaction_is_found() {
+        for (next, is_right) in [(5, true), (6, false)] {
+            let (mut ledger, id) = (Ledger::default(), Id { seat: 1, number: 1 });
+            ledger.written(id, 0, 5);
+            ledger.read_up_to(0, next);
+            ledger.commit_requested(id);
+            assert_eq!(ledger.commit_confirmed(id).is_ok(), is_right);
+        }
+    }
+
+    #[test]
     fn parts_doubles_and_ghosts_are_found() {
         let (told, asked, open) =
             (Id { seat: 1, number: 1 }, Id { seat: 1, number: 2 }, Id { seat: 2, number: 1 });
@@ -100,7 +141,7 @@ mod tests {
             ledger.begin(id, 2);
         }
         ledger.commit_requested(told);
-        ledger.commit_confirmed(told);
+        ledger.commit_confirmed(told).unwrap();
         ledger.commit_requested(asked);
         assert!(ledger.seen(asked).is_ok() && ledger.seen(open).is_err());
         let judge = |read: &[(Id, &[u64])]| {

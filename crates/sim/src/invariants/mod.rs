@@ -6,6 +6,7 @@
 pub mod all_or_nothing;
 pub mod commits_stay;
 mod committed_prefix;
+pub mod copied_once;
 mod epochs_go_up;
 mod images_agree;
 mod isr_in_replicas;

@@ -1,4 +1,4 @@
-//! Transactional producers of both protocols, on a cluster whose nodes are killed, frozen, disconnected, and
+//! Transactional producers and copiers of both protocols, on a cluster whose nodes are killed, frozen, disconnected, and
 //! without power or disk space; then without faults.
 //!
 //! Coordinators die between their decision and its markers, markers are lost and repeated. In peace every
@@ -17,7 +17,10 @@ use crate::cluster::{Cluster, Tally};
 use crate::plan::Plan;
 use crate::world::World;
 
+/// Those that producers write to.
 const PARTITIONS: i32 = 3;
+/// Which partition is copied to which.
+const COPIED: [(i32, i32); 2] = [(0, PARTITIONS), (1, PARTITIONS + 1)];
 /// How long the faults go on.
 const UNREST: Duration = Duration::from_secs(20);
 
@@ -52,6 +55,9 @@ fn draw(world: &World, planted: Option<PlantedFault>) -> Plan {
         ("transaction.state.log.replication.factor", copies.to_string()),
         ("transaction.state.log.min.isr", copies.min(2).to_string()),
         ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "500".to_owned()),
+        ("offsets.topic.num.partitions", (1 + world.below(2)).to_string()),
+        ("offsets.topic.replication.factor", copies.to_string()),
+        ("offsets.retention.check.interval.ms", "100".to_owned()),
         // The log of transactions rolls by time, and is compacted while it is in use.
         ("log.roll.ms", "2000".to_owned()),
         ("log.cleaner.backoff.ms", "500".to_owned()),
@@ -67,10 +73,16 @@ fn start(cluster: &Cluster, clients: &mut Clients, transactions: &Transactions) 
     for seat in 0..4 {
         let oracle = transactions.clone();
         clients.run(&format!("c{}", 1 + seat % 3), |here| async move {
-            here.create_topic(PARTITIONS, copies).await;
+            here.create_topic(PARTITIONS + COPIED.len() as i32, copies).await;
             here.transact(oracle, seat, PARTITIONS, seat % 2 == 0).await;
         });
     }
+    for (seat, copied) in (4..).zip(COPIED) {
+        let oracle = transactions.clone();
+        clients.run("c1", |here| here.copy(oracle, seat, copied, seat % 2 == 0));
+    }
+    let (oracle, is_newer) = (transactions.clone(), cluster.world.chance(50));
+    clients.run("c3", |here| here.outlast_offsets(oracle, 6, is_newer));
     for partition in 0..PARTITIONS {
         let oracle = transactions.clone();
         clients.run("c2", |here| here.read_committed_records(oracle, partition));
@@ -96,6 +108,10 @@ fn rest(cluster: &mut Cluster, clients: &mut Clients, transactions: &Transaction
     finished.with_context(|| told(clients))?;
     let oracle = transactions.clone();
     clients.run("c2", |here| here.judge_transactions(oracle, PARTITIONS));
+    for copied in COPIED {
+        let oracle = transactions.clone();
+        clients.run("c2", |here| here.judge_copy(oracle, copied));
+    }
     let judged = cluster.rest_until(REST_MAX, "every transaction has ended", |_| !clients.are_busy());
     judged.with_context(|| told(clients))?;
     let mut wrong = transactions.violations();

@@ -39,9 +39,13 @@ impl<T> Shard<T> {
                 ExpiryBase::Commit => Some(Millis(value.commit_timestamp)),
             };
             let retention_ms = self.options.offsets_retention_ms;
+            let is_pending = || self.is_pending(name, topic, partition);
+            #[cfg(feature = "planted")]
+            let is_pending =
+                || is_pending() && self.planted != Some(chronik_runtime::PlantedFault::ExpirePendingOffsets);
             let expires = base.is_some_and(|base| is_expired(value, base, at.now, retention_ms))
                 && !self.is_subscribed(name, topic)
-                && !self.is_pending(name, topic, partition);
+                && !is_pending();
             if expires {
                 changes.push(tombstone(name, topic, partition));
             } else {

@@ -12,15 +12,15 @@ use crate::client::{Lost, Session};
 use crate::clients::Clients;
 use crate::clients::produce::topic;
 use crate::clients::records::Partition;
-use crate::invariants::all_or_nothing::Id;
+use crate::invariants::all_or_nothing::{Id, Record};
 
 const FETCH: i16 = 11;
 
 /// What a fetch found.
-struct Found {
-    records: Vec<(Id, u64)>,
+pub(super) struct Found {
+    pub(super) records: Vec<Record>,
     /// Where the next one begins.
-    next: i64,
+    pub(super) next: i64,
     /// Nothing is left to read, and no transaction is open.
     is_all: bool,
 }
@@ -39,6 +39,7 @@ impl Clients {
                     oracle.judge(|ledger| ledger.seen(id));
                 }
                 at = found.next;
+                oracle.note(|ledger| ledger.read_up_to(partition, at));
             }
             self.pause().await;
         }
@@ -49,26 +50,31 @@ impl Clients {
     pub async fn judge_transactions(self, oracle: Transactions, partitions: i32) {
         let mut read_by_id: BTreeMap<Id, Vec<u64>> = BTreeMap::new();
         for partition in 0..partitions {
-            let mut at = 0;
-            loop {
-                self.does("wait for the last transactions to end");
-                let mut session = self.open_leader(partition).await;
-                let Ok(found) = read(&oracle, &mut session, partition, at).await else { continue };
-                for (id, record) in found.records {
-                    read_by_id.entry(id).or_default().push(record);
-                }
-                at = found.next;
-                if found.is_all {
-                    break;
-                }
-                self.pause().await;
+            for (id, record) in self.read_to_end(&oracle, partition).await {
+                read_by_id.entry(id).or_default().push(record);
             }
         }
         oracle.judge(|ledger| ledger.judge(&read_by_id));
     }
+
+    /// The committed records of a partition, when no transaction is open there any more.
+    pub(super) async fn read_to_end(&self, oracle: &Transactions, partition: Partition) -> Vec<Record> {
+        let (mut records, mut at) = (Vec::new(), 0);
+        loop {
+            self.does("wait for the last transactions to end");
+            let mut session = self.open_leader(partition).await;
+            let Ok(found) = read(oracle, &mut session, partition, at).await else { continue };
+            records.extend(found.records);
+            at = found.next;
+            if found.is_all {
+                return records;
+            }
+            self.pause().await;
+        }
+    }
 }
 
-async fn read(
+pub(super) async fn read(
     oracle: &Transactions,
     session: &mut Session,
     partition: Partition,
@@ -103,7 +109,7 @@ async fn read(
     Ok(Found { records, next, is_all })
 }
 
-fn committed(bytes: &[u8], aborted: &[(i64, i64)], at: i64) -> (Vec<(Id, u64)>, i64) {
+fn committed(bytes: &[u8], aborted: &[(i64, i64)], at: i64) -> (Vec<Record>, i64) {
     let (mut found, mut next, mut aborting) = (Vec::new(), at, BTreeSet::new());
     let mut aborted = aborted.iter().peekable();
     for batch in BatchIter::new(bytes) {
@@ -127,7 +133,7 @@ fn committed(bytes: &[u8], aborted: &[(i64, i64)], at: i64) -> (Vec<(Id, u64)>, 
     (found, next)
 }
 
-fn id(value: &[u8]) -> Option<(Id, u64)> {
+fn id(value: &[u8]) -> Option<Record> {
     let mut numbers = std::str::from_utf8(value).ok()?.split(':').map(str::parse::<u64>);
     let mut next = || numbers.next()?.ok();
     Some((Id { seat: next()?, number: next()? }, next()?))

@@ -1,0 +1,93 @@
+//! Consume, transform, produce: a member of a group copies one partition to another, with its offsets in the same transactions.
+//!
+//! After an abort or a failure it knows nothing but the group's offset. The copy is checked by
+//! [`copied_once`](crate::invariants::copied_once).
+
+use chronik_wire::StrBytes;
+use chronik_wire::messages::ConsumerGroupHeartbeatRequest;
+
+use super::Transactions;
+use super::offsets::Group;
+use super::producer::{Producer, Step, Stop};
+use super::read::read;
+use crate::clients::Clients;
+use crate::clients::produce::topic;
+use crate::clients::records::Partition;
+use crate::invariants::copied_once;
+
+impl Clients {
+    /// Copies until stopped.
+    pub async fn copy(
+        self,
+        oracle: Transactions,
+        seat: u64,
+        (from, to): (Partition, Partition),
+        is_newer: bool,
+    ) {
+        while let Some(mut producer) = Producer::start(&self, &oracle, seat, is_newer).await {
+            self.does("copy a partition");
+            while !self.is_stopping() {
+                let Ok((group, at)) = producer.join(from).await else {
+                    self.pause().await;
+                    continue;
+                };
+                if producer.copy_until_abort(group, at, to).await.is_none() {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Compares a copy with its original, once the cluster has settled.
+    pub async fn judge_copy(self, oracle: Transactions, (from, to): (Partition, Partition)) {
+        let (original, copy) = (self.read_to_end(&oracle, from).await, self.read_to_end(&oracle, to).await);
+        oracle.judge(|_| copied_once::check(&original, &copy));
+    }
+}
+
+impl Producer {
+    /// Leaves its group and joins it again. Returns the offset to continue from.
+    async fn join(&mut self, partition: Partition) -> Result<(Group, i64), Stop> {
+        let mut group = self.group(partition).await?;
+        let member = StrBytes::from_static_str("copier");
+        let request = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(self.group_id())
+            .with_member_id(member.clone());
+        let left = group.session.call(1, &request.clone().with_member_epoch(-1)).await?;
+        if chronik_types::ErrorCode::from_code(left.error_code).is_retriable() {
+            return Err(Stop::Again);
+        }
+        let request = request
+            .with_rebalance_timeout_ms(60_000)
+            .with_subscribed_topic_names(Some(vec![topic()]))
+            .with_topic_partitions(Some(Vec::new()));
+        let joined = group.session.call(1, &request).await?;
+        self.check("ConsumerGroupHeartbeat", joined.error_code)?;
+        group.member = (member, joined.member_epoch);
+        let at = self.fetch_offset(&mut group, true).await?;
+        Ok((group, at.max(0)))
+    }
+
+    /// `None`: the producer must start over, and may have left a transaction open.
+    async fn copy_until_abort(&mut self, mut group: Group, mut at: i64, to: Partition) -> Option<()> {
+        let mut source = self.clients.open_leader(group.partition).await;
+        while !self.clients.is_stopping() {
+            let found = read(&self.oracle, &mut source, group.partition, at).await.ok()?;
+            if found.next == at {
+                continue;
+            }
+            // What was read may be aborted records only: then the transaction has nothing but the offset.
+            if !found.records.is_empty() {
+                self.send(to, &found.records).await?;
+            }
+            self.send_offset(&mut group, found.next).await.ok()?;
+            let commits = self.clients.world.chance(70);
+            self.take(Step::End(commits)).await?;
+            if !commits {
+                break;
+            }
+            at = found.next;
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,139 @@
+//! Offsets in transactions, and their expiry: an offset stays while an open transaction is about to replace it.
+//!
+//! Otherwise an abort would leave the group without any offset, and compaction would keep the tombstone instead of the
+//! transaction's record, which lies before it (`OffsetMetadataManager.cleanupExpiredOffsets`).
+
+use std::time::Duration;
+
+use chronik_wire::StrBytes;
+use chronik_wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use chronik_wire::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use chronik_wire::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use chronik_wire::messages::{
+    AddOffsetsToTxnRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest, ProducerId,
+    TxnOffsetCommitRequest,
+};
+
+use super::Transactions;
+use super::producer::{GROUP, Producer, Step, Stop};
+use crate::client::Session;
+use crate::clients::Clients;
+use crate::clients::produce::topic;
+use crate::clients::records::Partition;
+use crate::world::CLIENTS;
+
+/// For how long the offset is committed that is to expire.
+const RETENTION: Duration = Duration::from_millis(300);
+
+/// A producer's connection to the coordinator of its group.
+pub(super) struct Group {
+    pub(super) session: Session,
+    /// The partition whose offset is committed.
+    pub(super) partition: Partition,
+    /// Id and epoch of the member; empty and -1 if it is none.
+    pub(super) member: (StrBytes, i32),
+}
+
+impl Clients {
+    /// Keeps transactions open for longer than the offsets last that they replace, until stopped.
+    pub async fn outlast_offsets(self, oracle: Transactions, seat: u64, is_newer: bool) {
+        while let Some(mut producer) = Producer::start(&self, &oracle, seat, is_newer).await {
+            self.does("keep an offset from expiring");
+            while !self.is_stopping() && producer.outlast_offset().await.is_ok() {}
+            self.pause().await;
+        }
+    }
+}
+
+impl Producer {
+    pub(super) fn group_id(&self) -> GroupId {
+        GroupId(self.transactional_id().0)
+    }
+
+    pub(super) async fn group(&mut self, partition: Partition) -> Result<Group, Stop> {
+        Ok(Group {
+            session: self.find_coordinator(GROUP).await?,
+            partition,
+            member: (StrBytes::default(), -1),
+        })
+    }
+
+    /// The committed offset, or -1.
+    pub(super) async fn fetch_offset(
+        &mut self,
+        group: &mut Group,
+        require_stable: bool,
+    ) -> Result<i64, Stop> {
+        let wanted = OffsetFetchRequestTopic::default()
+            .with_name(topic())
+            .with_partition_indexes(vec![group.partition]);
+        let request = OffsetFetchRequest::default()
+            .with_group_id(self.group_id())
+            .with_topics(Some(vec![wanted]))
+            .with_require_stable(require_stable);
+        let response = group.session.call(7, &request).await?;
+        self.check("OffsetFetch", response.error_code)?;
+        let answer = &response.topics[0].partitions[0];
+        self.check("OffsetFetch", answer.error_code)?;
+        Ok(answer.committed_offset)
+    }
+
+    /// Commits an offset in the transaction.
+    pub(super) async fn send_offset(&mut self, group: &mut Group, offset: i64) -> Result<(), Stop> {
+        if !self.is_newer {
+            let request = AddOffsetsToTxnRequest::default()
+                .with_transactional_id(self.transactional_id())
+                .with_producer_id(ProducerId(self.id))
+                .with_producer_epoch(self.epoch)
+                .with_group_id(self.group_id());
+            let response = self.coordinator().await?.call(3, &request).await?;
+            self.check("AddOffsetsToTxn", response.error_code)?;
+        }
+        let commit = TxnOffsetCommitRequestPartition::default()
+            .with_partition_index(group.partition)
+            .with_committed_offset(offset);
+        let of_topic =
+            TxnOffsetCommitRequestTopic::default().with_name(topic()).with_partitions(vec![commit]);
+        let request = TxnOffsetCommitRequest::default()
+            .with_transactional_id(self.transactional_id())
+            .with_group_id(self.group_id())
+            .with_producer_id(ProducerId(self.id))
+            .with_producer_epoch(self.epoch)
+            .with_member_id(group.member.0.clone())
+            .with_generation_id_or_member_epoch(group.member.1)
+            .with_topics(vec![of_topic]);
+        let response = group.session.call(if self.is_newer { 5 } else { 4 }, &request).await?;
+        self.check("TxnOffsetCommit", response.topics[0].partitions[0].error_code)
+    }
+
+    async fn outlast_offset(&mut self) -> Result<(), Stop> {
+        let mut group = self.group(0).await?;
+        // The marker of the transaction before would replace the offset by one that lasts.
+        while self.fetch_offset(&mut group, true).await.is_err() {
+            self.clients.pause().await;
+            group = self.group(0).await?;
+        }
+        let commit = OffsetCommitRequestPartition::default().with_committed_offset(1);
+        let of_topic = OffsetCommitRequestTopic::default().with_name(topic()).with_partitions(vec![commit]);
+        let request = OffsetCommitRequest::default()
+            .with_group_id(self.group_id())
+            .with_retention_time_ms(RETENTION.as_millis() as i64)
+            .with_topics(vec![of_topic]);
+        let response = group.session.call(4, &request).await?;
+        self.check("OffsetCommit", response.topics[0].partitions[0].error_code)?;
+        self.send_offset(&mut group, 2).await?;
+        let before = self.fetch_offset(&mut group, false).await?;
+        self.clients.world.sleep(CLIENTS, 2 * RETENTION).await;
+        let after = self.fetch_offset(&mut group, false).await?;
+        // Only its commit shows that the transaction was open all the time.
+        self.take(Step::End(true)).await.ok_or(Stop::StartOver)?;
+        if before >= 0 && after < 0 {
+            self.oracle.violated(
+                "expiry: an offset was deleted that an open transaction was about to replace".to_owned(),
+            );
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,256 @@
+//! The requests of a transactional producer, in both protocols, and what their errors mean for it.
+
+use std::collections::BTreeMap;
+
+use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
+use chronik_types::{ErrorCode, Millis, ProducerEpoch, ProducerId as LogProducerId};
+use chronik_wire::StrBytes;
+use chronik_wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use chronik_wire::messages::{
+    AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProduceRequest,
+    ProducerId, TransactionalId,
+};
+
+use super::Transactions;
+use crate::client::{Address, Lost, Session};
+use crate::clients::Clients;
+use crate::clients::produce::topic;
+use crate::clients::records::Partition;
+use crate::invariants::all_or_nothing::Record;
+
+/// How long a transaction may take, in milliseconds.
+const TIMEOUT_MS: i32 = 3000;
+/// Number of attempts before the producer starts over.
+const TRIES: u32 = 20;
+
+/// `key_type` of FindCoordinator.
+pub(super) const GROUP: i8 = 0;
+const TRANSACTION: i8 = 1;
+
+/// What a producer does.
+pub(super) enum Step<'a> {
+    Init,
+    Add(Partition),
+    Write(Partition, &'a [Record]),
+    End(bool),
+}
+
+/// Why a producer stops what it does.
+pub(super) enum Stop {
+    /// It may try the same again.
+    Again,
+    /// It must start over.
+    StartOver,
+}
+
+impl From<Lost> for Stop {
+    fn from(_: Lost) -> Stop {
+        Stop::Again
+    }
+}
+
+/// A producer: its seat is its transactional id.
+pub(super) struct Producer {
+    pub(super) clients: Clients,
+    pub(super) oracle: Transactions,
+    pub(super) seat: u64,
+    pub(super) is_newer: bool,
+    pub(super) id: i64,
+    pub(super) epoch: i16,
+    /// The next sequence number in each partition.
+    pub(super) sequences: BTreeMap<Partition, i32>,
+    /// Where its latest batch was appended.
+    pub(super) last_offset: i64,
+    coordinator: Option<Session>,
+    leaders: BTreeMap<Partition, Session>,
+}
+
+impl Producer {
+    /// A producer that has replaced all earlier ones of its seat. `None`: clients are to stop.
+    pub(super) async fn start(
+        clients: &Clients,
+        oracle: &Transactions,
+        seat: u64,
+        is_newer: bool,
+    ) -> Option<Producer> {
+        clients.does("become a transactional producer");
+        let mut producer = Producer {
+            clients: clients.clone(),
+            oracle: oracle.clone(),
+            seat,
+            is_newer,
+            id: -1,
+            epoch: -1,
+            sequences: BTreeMap::new(),
+            last_offset: -1,
+            coordinator: None,
+            leaders: BTreeMap::new(),
+        };
+        while !clients.is_stopping() {
+            if producer.take(Step::Init).await.is_some() {
+                return Some(producer);
+            }
+        }
+        None
+    }
+
+    /// The same producer, with connections of its own.
+    pub(super) fn duplicate(&self) -> Producer {
+        Producer {
+            clients: self.clients.clone(),
+            oracle: self.oracle.clone(),
+            sequences: self.sequences.clone(),
+            coordinator: None,
+            leaders: BTreeMap::new(),
+            ..*self
+        }
+    }
+
+    /// Takes a step, however often it must be tried. `None`: the producer must start over.
+    pub(super) async fn take(&mut self, step: Step<'_>) -> Option<()> {
+        for _ in 0..TRIES {
+            let taken = match step {
+                Step::Init => self.init().await,
+                Step::Add(partition) => self.add(partition).await,
+                Step::Write(partition, records) => self.write(partition, records).await,
+                Step::End(commits) => self.end(commits).await,
+            };
+            match taken {
+                Ok(()) => return Some(()),
+                Err(Stop::StartOver) => return None,
+                Err(Stop::Again) => self.clients.pause().await,
+            }
+        }
+        None
+    }
+
+    /// Writes a batch in the transaction. `None`: the producer must start over.
+    pub(super) async fn send(&mut self, partition: Partition, records: &[Record]) -> Option<()> {
+        if !self.is_newer {
+            self.take(Step::Add(partition)).await?;
+        }
+        self.take(Step::Write(partition, records)).await
+    }
+
+    pub(super) fn transactional_id(&self) -> TransactionalId {
+        TransactionalId(StrBytes::from_string(format!("seat-{}", self.seat)))
+    }
+
+    /// What an error code means for the client.
+    pub(super) fn check(&mut self, what: &str, code: i16) -> Result<(), Stop> {
+        match ErrorCode::from_code(code) {
+            ErrorCode::None => Ok(()),
+            // Sessions may lead to a former coordinator.
+            code if code.is_retriable() => {
+                self.coordinator = None;
+                self.leaders.clear();
+                Err(Stop::Again)
+            }
+            // It took too long, or a log has lost what was not committed.
+            ErrorCode::InvalidProducerEpoch
+            | ErrorCode::ProducerFenced
+            | ErrorCode::InvalidTxnState
+            | ErrorCode::UnknownMemberId
+            | ErrorCode::TransactionAbortable
+            | ErrorCode::OutOfOrderSequenceNumber => Err(Stop::StartOver),
+            code => {
+                self.oracle.violated(format!("{what} of transactional producer {}: {code}", self.seat));
+                Err(Stop::StartOver)
+            }
+        }
+    }
+
+    /// The session with the coordinator, which is lost if it is not put back.
+    pub(super) async fn coordinator(&mut self) -> Result<Session, Stop> {
+        if let Some(session) = self.coordinator.take() {
+            return Ok(session);
+        }
+        self.find_coordinator(TRANSACTION).await
+    }
+
+    /// Connects to the coordinator of its transactions, or of the group that has the same name.
+    pub(super) async fn find_coordinator(&mut self, key_type: i8) -> Result<Session, Stop> {
+        let mut session = self.clients.open_any().await;
+        let key = self.transactional_id().0;
+        let request =
+            FindCoordinatorRequest::default().with_key_type(key_type).with_coordinator_keys(vec![key]);
+        let response = session.call(4, &request).await?;
+        let found = response.coordinators.first().filter(|found| found.error_code == 0).ok_or(Stop::Again)?;
+        let port = u16::try_from(found.port).map_err(|_| Stop::Again)?;
+        Ok(self.clients.open(&Address { host: found.host.as_str().into(), port }).await?)
+    }
+
+    async fn init(&mut self) -> Result<(), Stop> {
+        let mut session = self.coordinator().await?;
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(Some(self.transactional_id()))
+            .with_transaction_timeout_ms(TIMEOUT_MS);
+        let response = session.call(5, &request).await?;
+        self.coordinator = Some(session);
+        self.check("InitProducerId", response.error_code)?;
+        (self.id, self.epoch) = (response.producer_id.0, response.producer_epoch);
+        Ok(())
+    }
+
+    async fn add(&mut self, partition: Partition) -> Result<(), Stop> {
+        let mut session = self.coordinator().await?;
+        let of_topic = AddPartitionsToTxnTopic::default().with_name(topic()).with_partitions(vec![partition]);
+        let request = AddPartitionsToTxnRequest::default()
+            .with_v3_and_below_transactional_id(self.transactional_id())
+            .with_v3_and_below_producer_id(ProducerId(self.id))
+            .with_v3_and_below_producer_epoch(self.epoch)
+            .with_v3_and_below_topics(vec![of_topic]);
+        let response = session.call(3, &request).await?;
+        self.coordinator = Some(session);
+        let answer = &response.results_by_topic_v3_and_below[0].results_by_partition[0];
+        self.check("AddPartitionsToTxn", answer.partition_error_code)
+    }
+
+    pub(super) async fn write(&mut self, partition: Partition, records: &[Record]) -> Result<(), Stop> {
+        let mut session = match self.leaders.remove(&partition) {
+            Some(session) => session,
+            None => self.clients.open_leader(partition).await,
+        };
+        let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
+        let mut batch = BatchBuilder::new(Compression::None)
+            .producer(LogProducerId(self.id), ProducerEpoch(self.epoch), sequence)
+            .transactional();
+        for (id, record) in records {
+            let value = format!("{}:{}:{record}", id.seat, id.number);
+            let timestamp = Millis(1_700_000_000_000);
+            batch.push(NewRecord { timestamp, value: Some(value.as_bytes()), ..NewRecord::default() });
+        }
+        let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch.build()));
+        let of_topic = TopicProduceData::default().with_name(topic()).with_partition_data(vec![data]);
+        let request = ProduceRequest::default()
+            .with_transactional_id(Some(self.transactional_id()))
+            .with_acks(-1)
+            .with_timeout_ms(30_000)
+            .with_topic_data(vec![of_topic]);
+        let response = session.call(if self.is_newer { 12 } else { 11 }, &request).await?;
+        self.leaders.insert(partition, session);
+        let answer = &response.responses[0].partition_responses[0];
+        self.check("Produce", answer.error_code)?;
+        self.last_offset = answer.base_offset;
+        self.sequences.insert(partition, sequence + records.len() as i32);
+        Ok(())
+    }
+
+    pub(super) async fn end(&mut self, commits: bool) -> Result<(), Stop> {
+        let mut session = self.coordinator().await?;
+        let request = EndTxnRequest::default()
+            .with_transactional_id(self.transactional_id())
+            .with_producer_id(ProducerId(self.id))
+            .with_producer_epoch(self.epoch)
+            .with_committed(commits);
+        let response = session.call(if self.is_newer { 5 } else { 4 }, &request).await?;
+        self.coordinator = Some(session);
+        self.check("EndTxn", response.error_code)?;
+        if self.is_newer {
+            (self.id, self.epoch) = (response.producer_id.0, response.producer_epoch);
+            self.sequences.clear();
+        }
+        Ok(())
+    }
+}
