@@ -14,6 +14,7 @@ from ledger import NOTHING, record_id
 
 OUTSTANDING_MAX = 10_000
 TICK = 0.01
+TIMEOUTS = {"socket.timeout.ms": 8_000, "socket.connection.setup.timeout.ms": 2_000}
 
 
 class Producer(threading.Thread):
@@ -34,7 +35,7 @@ class Producer(threading.Thread):
             "bootstrap.servers": bootstrap, "enable.idempotence": True, "acks": "all", "linger.ms": 5 * number,
             "compression.type": ("none", "lz4", "zstd")[number % 3], "delivery.timeout.ms": 900_000,
             "reconnect.backoff.ms": 5, "reconnect.backoff.max.ms": 100, "retry.backoff.ms": 10,
-            "retry.backoff.max.ms": 200, "socket.timeout.ms": 8_000, "socket.connection.setup.timeout.ms": 2_000,
+            "retry.backoff.max.ms": 200, **TIMEOUTS,
             "log_level": 0, "error_cb": self._on_error,
             # librdkafka begins a new producer epoch when a request is out of sequence, and sends again under it what timed
             # out meanwhile, which may be there: twice then, whatever the broker does (rd_kafka_idemp_drain_epoch_bump).
@@ -105,8 +106,7 @@ def consumer(bootstrap, **options):
 
     return Consumer({"bootstrap.servers": bootstrap, "group.id": "unused", "enable.auto.commit": False,
                      "auto.offset.reset": "error", "check.crcs": True, "log_level": 0, "fetch.wait.max.ms": 100,
-                     "reconnect.backoff.ms": 5, "reconnect.backoff.max.ms": 100, "socket.timeout.ms": 8_000,
-                     "socket.connection.setup.timeout.ms": 2_000, **options})
+                     "reconnect.backoff.ms": 5, "reconnect.backoff.max.ms": 100, **TIMEOUTS, **options})
 
 
 class Reader(threading.Thread):

@@ -3,18 +3,20 @@
 One round: a fault, now and then two, drawn by the seed, on the controller, on a partition's leader or on any node; after a
 while everything is healed, and within a bounded time every in-sync set is whole and every partition acknowledges again. In
 the end: each acked record is there exactly once, at its offset, in order; nothing that a reader once saw has changed; the
+history of eight transactional producers and their readers has no anomaly (`harness/history.py`); the
 replicas are byte for byte equal; every WARN and ERROR of the nodes is one that the current fault explains.
 
 An hour, or 90 s in the quick form (CHRONIK_CHAOS_SECONDS). CHRONIK_CHAOS_FAULTS=Kill,Mute keeps to some faults;
 with PowerOfAll alone it is the test of power failures.
 """
+import collections
 import os
 import pathlib
 import random
 import tempfile
 import time
 
-from harness import proc
+from harness import proc, transactions
 from harness.checks import equal
 
 import faults
@@ -26,20 +28,21 @@ from ledger import NOTHING, Ledger, record_id, shown
 
 NEEDS = ("python", "kafka")
 TOPICS, PARTITIONS = ("chaos-a", "chaos-b", "chaos-c"), 4
-JAVA_TOPIC = "chaos-j"
+JAVA_TOPIC, TRANSACTIONS_TOPIC = "chaos-j", "chaos-t"
 WHOLE_SECONDS_MAX = 90
 # Seconds without an acknowledgement that need a reason.
 GAP_MAX = 1.0
 PROPERTIES = {
     "min.insync.replicas": "2", "log.segment.bytes": "4194304", "log.index.interval.bytes": "1024",
     "replica.lag.time.max.ms": "6000", "default.replication.factor": "3", "offsets.topic.replication.factor": "3",
+    "transaction.state.log.replication.factor": "3", "transaction.state.log.min.isr": "2", "transaction.state.log.num.partitions": "6",
 }
 
 
 class World(worlds.World):
     """What the clients see of the cluster."""
 
-    topics = (*TOPICS, JAVA_TOPIC)
+    topics = (*TOPICS, JAVA_TOPIC, TRANSACTIONS_TOPIC)
 
     def partitions(self, bootstrap):
         """(topic, partition) -> what this node says of it, or nothing while it does not answer."""
@@ -51,12 +54,12 @@ class World(worlds.World):
             found = admin.list_topics(timeout=5).topics
         except KafkaException:
             return {}
-        return {(t, p): state for t in self.topics if t in found for p, state in found[t].partitions.items()}
+        return {(t, p): state for t in found for p, state in found[t].partitions.items()}
 
     def is_whole(self):
         for node in self.nodes.values():
             found = self.partitions(node.bootstrap)
-            if len(found) != len(self.topics) * PARTITIONS or any(s.leader < 0 or len(s.isrs) != 3 for s in found.values()):
+            if any((t, PARTITIONS - 1) not in found for t in self.topics) or any(s.leader < 0 or len(s.isrs) != 3 for s in found.values()):
                 return False
         return True
 
@@ -88,7 +91,7 @@ class Clients:
     """All of them, and what they know together."""
 
     def __init__(self, world, seed, rate):
-        keys = [(topic, p) for topic in world.topics for p in range(PARTITIONS)]
+        keys = [(topic, p) for topic in (*TOPICS, JAVA_TOPIC) for p in range(PARTITIONS)]
         ours = [key for key in keys if key[0] != JAVA_TOPIC]
         self.ledger = Ledger(keys)
         bootstrap = world.bootstrap
@@ -100,6 +103,11 @@ class Clients:
         self.threads = [*self.producers, self.reader, self.rereader]
         for thread in self.threads:
             thread.start()
+        self.transactional = [transactions.JavaProducers(bootstrap, TRANSACTIONS_TOPIC, world.directory, count=4, open_ms=150)]
+        self.transactional += [transactions.Producer(bootstrap, TRANSACTIONS_TOPIC, load.TIMEOUTS, f"librdkafka-{n}", open_ms=100 * n)
+                               for n in range(1, 5)]
+        self.committed_readers = [transactions.Reader(load.consumer(bootstrap, **options), TRANSACTIONS_TOPIC)
+                                  for options in ({}, {"max.partition.fetch.bytes": 512})]
 
     def forget_gaps(self):
         for producer in self.producers:
@@ -109,7 +117,7 @@ class Clients:
         return max(max(producer.worst_gap.values()) for producer in self.producers)
 
     def wait_for_acks(self):
-        """Every partition acknowledges to every producer something that was sent from now on."""
+        """Every partition acknowledges to every producer something that was sent from now on, and every transactional producer commits."""
         now, java = time.monotonic() + 0.5, self.java.acked
 
         def heard():
@@ -118,6 +126,9 @@ class Clients:
             return self.java.acked > java and all(min(p.last_ack.values()) > now for p in self.producers)
 
         proc.wait_until("every partition acknowledges again", heard, timeout=WHOLE_SECONDS_MAX, every=0.02)
+        for client in (*self.transactional, *self.committed_readers):
+            proc.wait_until(f"transactions are committed and read again ({client})", lambda client=client: client.feed() or min(client.heard_of) > now,
+                            timeout=WHOLE_SECONDS_MAX, every=0.02)
 
     def settle(self):
         """Stops producing; everything on its way is acknowledged, and read."""
@@ -140,7 +151,8 @@ class Clients:
     def close(self):
         for thread in self.threads:
             thread.stopping.set()
-        self.java.close()
+        for client in (self.java, *self.transactional, *self.committed_readers):
+            client.close()
 
 
 def run(ctx):
@@ -239,6 +251,12 @@ def judge(ctx, world, clients, watch):
         clients.settle()
         ctx.check.note(f"acked {sum(p.acked for p in clients.producers) + clients.java.acked:,}")
     clients.stop_reading()
+    with ctx.check("transactions: nothing lost, doubled, torn or out of order, no aborted read, no read past an open one"):
+        for producer in clients.transactional:
+            producer.settle()
+        for error, times in collections.Counter(error[:250] for producer in clients.transactional for error in producer.errors).most_common(8):
+            ctx.check.note(f"{times} x a producer was replaced after: {error}")
+        ctx.check.note(transactions.judge(world.bootstrap, TRANSACTIONS_TOPIC, clients.transactional, clients.committed_readers))
     with ctx.check("read again from the beginning: each acked record exactly once, at its offset, in order"):
         read_all(world, clients)
     with ctx.check("nobody was ever told two different things of one offset; nothing came out of order"):

@@ -104,3 +104,20 @@ def wait_until(what, condition, *, timeout=30.0, every=0.02):
         if time.monotonic() > deadline:
             raise Failed(f"not within {timeout} s: {what}")
         time.sleep(every)
+
+
+class Lines:
+    """What a program writes, line by line as it comes. Its complaints are in a file of their own."""
+
+    def __init__(self, command, log, **options):
+        self.complaints, self._rest = log.with_suffix(".err"), b""
+        with open(log, "wb") as out, open(self.complaints, "wb") as complaints:
+            self.process = spawn(command, stdin=subprocess.PIPE, stdout=out, stderr=complaints, **options)
+        self._file = open(log, "rb")
+
+    def new(self):
+        *lines, self._rest = (self._rest + self._file.read()).split(b"\n")
+        return [line.decode(errors="replace") for line in lines]
+
+    def tail(self):
+        return self.complaints.read_text(errors="replace")[-2000:]

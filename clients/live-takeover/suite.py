@@ -9,7 +9,7 @@ when every replica is in sync again. In the quick form one node goes and comes b
 import concurrent.futures
 import time
 
-from harness import proc
+from harness import proc, transactions
 from harness.checks import Skip
 from harness.client import create_topic, is_whole
 from harness.cluster import Cluster
@@ -71,7 +71,7 @@ class World:
     def begin(self):
         boot, directory, first = self.cluster.bootstrap, self.cluster.directory, self.cluster.nodes[NODES[0]]
         create_topic(boot, self.topic, PARTITIONS, replicas=3)
-        create_topic(boot, self.transfers, traffic.PARTITIONS, replicas=3)
+        create_topic(boot, self.transfers, transactions.PARTITIONS, replicas=3)
         create_topic(boot, self.compacted, 1, replicas=3, **COMPACTED)
         create_topic(boot, self.visitors.denied, 1, replicas=3)
         self.visitors.invite(first, visitors.STRANGER)
@@ -85,8 +85,8 @@ class World:
             "Java by SCRAM": JavaLoad(door, self.topic, 2, PARTITIONS, RECORDS_PER_SECOND, directory, java),
         }
         self.transactions = {
-            "Java's transactions": traffic.JavaTransactions(boot, self.transfers, directory),
-            "librdkafka's transactions by SCRAM": traffic.Transactions(door, self.transfers, known),
+            "Java's transactions": transactions.JavaProducers(boot, self.transfers, directory),
+            "librdkafka's transactions by SCRAM": transactions.Producer(door, self.transfers, known),
         }
         self.readers = {
             "librdkafka's consumer, classic": traffic.LibrdkafkaReader(boot, self.topic, PARTITIONS, "classic"),
@@ -153,8 +153,7 @@ class World:
         with check("each acked record is there exactly once, at its offset, in order"):
             ends = verify(self.ctx, boot, self.topic, self.producers.values())
         with check("each committed transaction is there as a whole, once, and nothing of those aborted"):
-            counts = traffic.judge_transactions(boot, self.transfers, self.transactions.values())
-            check.note(", ".join(f"{count:,} {outcome}" for outcome, count in sorted(counts.items())))
+            check.note(transactions.judge(boot, self.transfers, self.transactions.values()))
             for name, client in self.transactions.items():
                 assert not client.errors, f"{name}: {client.errors[:5]}"
         with check("the compacted topic has the last value of every key"):

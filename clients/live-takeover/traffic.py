@@ -5,158 +5,15 @@ Each client has `heard_of`, when something was last heard of each partition, or 
 import json
 import os
 import random
-import subprocess
-import threading
 import time
 
 from harness import install, proc
 from harness.checks import equal
-from harness.client import read_committed, read_topic
+from harness.client import read_topic
 from harness.compacted import HEADERS, Last, judge
 from harness.load import SHORT_BACK_OFFS
 
-# Of the topic that transactions write to (`Transactions.java`).
-PARTITIONS = 3
 JAVA = {"KAFKA_HEAP_OPTS": "-Xmx256m", "KAFKA_JVM_PERFORMANCE_OPTS": "-XX:+UseSerialGC -XX:TieredStopAtLevel=1"}
-
-
-class Lines:
-    """What a program writes, line by line as it comes. Its complaints are in a file of their own."""
-
-    def __init__(self, command, log, **options):
-        self.complaints, self._rest = log.with_suffix(".err"), b""
-        with open(log, "wb") as out, open(self.complaints, "wb") as complaints:
-            self.process = proc.spawn(command, stdin=subprocess.PIPE, stdout=out, stderr=complaints, **options)
-        self._file = open(log, "rb")
-
-    def new(self):
-        *lines, self._rest = (self._rest + self._file.read()).split(b"\n")
-        return [line.decode(errors="replace") for line in lines]
-
-    def tail(self):
-        return self.complaints.read_text(errors="replace")[-2000:]
-
-
-class JavaTransactions:
-    """Kafka's own transactional producer. `outcomes`: what it was told of each transaction."""
-
-    name = "java"
-
-    def __init__(self, bootstrap, topic, directory):
-        source = install.CLIENTS / "transactions/Transactions.java"
-        classes = f"{install.java_program(source)}:{install.kafka_home()}/libs/*"
-        self.lines = Lines(["java", "-Xmx192m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classes, "Transactions", bootstrap,
-                            "load", topic, "0"], directory / "java-transactions.log")
-        self.outcomes, self.errors, self.heard_of = {}, [], [time.monotonic()]
-
-    def feed(self):
-        for line in self.lines.new():
-            what, _, rest = line.partition(" ")
-            if what in ("committed", "aborted", "unknown"):
-                self.outcomes[int(rest)] = what
-                if what != "unknown":
-                    self.heard_of = [time.monotonic()]
-            elif what == "error":
-                self.errors.append(rest)
-
-    def settle(self):
-        self.lines.process.stdin.close()
-        equal(self.lines.process.wait(180), 0, f"exit code; it said {self.lines.tail()}")
-        self.feed()
-
-    def close(self):
-        proc.kill_group(self.lines.process)
-
-
-class Transactions(threading.Thread):
-    """The same by librdkafka."""
-
-    name = "librdkafka"
-
-    def __init__(self, bootstrap, topic, options):
-        super().__init__(daemon=True)
-        self.options = {"bootstrap.servers": bootstrap, "transactional.id": f"{topic}-librdkafka", "log_level": 0, **SHORT_BACK_OFFS, **options}
-        self.topic, self.stopping = topic, threading.Event()
-        self.outcomes, self.errors, self.heard_of = {}, [], [time.monotonic()]
-        self.start()
-
-    def run(self):
-        from confluent_kafka import KafkaException, Producer
-
-        producer, number = None, 0
-        while not self.stopping.wait(0.005):
-            outcome = "unknown"
-            try:
-                if producer is None:
-                    producer = Producer(self.options)
-                    insist(producer.init_transactions)
-                outcome = self.one(producer, number)
-                self.heard_of = [time.monotonic()]
-            except KafkaException as error:
-                self.errors.append(str(error))
-                producer = None
-            self.outcomes[number] = outcome
-            number += 1
-
-    def one(self, producer, number):
-        from confluent_kafka import KafkaException
-
-        producer.begin_transaction()
-        for p in range(PARTITIONS):
-            producer.produce(self.topic, b"%d" % number, self.name, partition=p)
-        # To abort before anything is delivered may end this client for good (`findings/librdkafka-abort-after-commit.sh`).
-        producer.flush(60)
-        try:
-            if number % 3 != 2:
-                insist(producer.commit_transaction)
-                return "committed"
-        except KafkaException as error:
-            if not error.args[0].txn_requires_abort():
-                raise
-            self.errors.append(str(error))
-        insist(producer.abort_transaction)
-        return "aborted"
-
-    def feed(self):
-        pass
-
-    def settle(self):
-        self.stopping.set()
-        self.join(180)
-        assert not self.is_alive(), f"its last transaction does not end; errors so far: {self.errors}"
-
-    def close(self):
-        self.stopping.set()
-
-
-def insist(step):
-    """Calls a step of a transaction until it is done, or cannot be."""
-    from confluent_kafka import KafkaException
-
-    deadline = time.monotonic() + 120
-    while True:
-        try:
-            return step(30)
-        except KafkaException as error:
-            if not error.args[0].retriable() or time.monotonic() > deadline:
-                raise
-
-
-def judge_transactions(bootstrap, topic, producers):
-    """Who reads what is committed gets each transaction whole, once, or nothing of it, as its producer was told. Returns how many
-    there are of each outcome."""
-    found, counts = {}, {}
-    for message in read_committed(bootstrap, topic):
-        found.setdefault((message.key().decode(), int(message.value())), []).append(message.partition())
-    whole = list(range(PARTITIONS))
-    for producer in producers:
-        for number, outcome in producer.outcomes.items():
-            seen = sorted(found.pop((producer.name, number), []))
-            right = {"committed": [whole], "aborted": [[]], "unknown": [whole, []]}[outcome]
-            assert seen in right, f"transaction {number} of {producer.name} was {outcome}, and is in partitions {seen}"
-            counts[outcome] = counts.get(outcome, 0) + 1
-    equal(found, {}, "transactions that nobody has made")
-    return counts
 
 
 class Keyed:
@@ -250,7 +107,7 @@ class JavaReader(Reader):
         config.write_text("".join(f"{key}={value}\n" for key, value in {"max.poll.records": 10_000, **(options or {})}.items()))
         command = [install.kafka_home() / "bin/kafka-verifiable-consumer.sh", "--bootstrap-server", bootstrap, "--topic", topic, "--group-id",
                    f"{topic}-java-{protocol}", "--group-protocol", protocol.upper(), "--command-config", config]
-        self.lines = Lines(command, config.with_suffix(".log"), env={**os.environ, **JAVA})
+        self.lines = proc.Lines(command, config.with_suffix(".log"), env={**os.environ, **JAVA})
 
     def feed(self):
         for line in self.lines.new():

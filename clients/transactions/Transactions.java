@@ -1,4 +1,3 @@
-import java.io.IOException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -7,6 +6,13 @@ import java.util.List;
 import java.util.Map;
 import java.util.Random;
 import java.util.TreeMap;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
+import java.util.function.IntFunction;
+import java.util.stream.IntStream;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
@@ -21,7 +27,7 @@ import org.apache.kafka.common.errors.ProducerFencedException;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Kafka's own client in transactions. Arguments: bootstrap address, what to do, a name for topics and ids, a number. Exits with 1 if something is wrong. */
+/** Kafka's own client in transactions. Arguments: bootstrap address, what to do, a name for topics and ids, numbers. Exits with 1 if something is wrong. */
 public final class Transactions {
     static final int PARTITIONS = 3;
     static String boot;
@@ -35,8 +41,8 @@ public final class Transactions {
             case "copy" -> copy(name, count);
             case "fence" -> fence(name);
             case "timeout" -> timeout(name);
-            case "rate" -> rate(name, count);
-            case "load" -> load(name);
+            case "rate" -> rate(name, count, Integer.parseInt(args[4]), Integer.parseInt(args[5]));
+            case "load" -> load(name, count, Integer.parseInt(args[4]));
             default -> throw new IllegalArgumentException(args[1]);
         }
         System.exit(0);
@@ -175,43 +181,58 @@ public final class Transactions {
         return true;
     }
 
+    /** Several producers on a topic that is there, until the standard input ends. */
+    static void load(String topic, int producers, int openMs) throws Exception {
+        FutureTask<byte[]> input = new FutureTask<>(System.in::readAllBytes);
+        new Thread(input).start();
+        together(producers, seat -> () -> loadOf(topic, seat, openMs, input));
+    }
+
+    /** Runs so many tasks at once, and returns their results. */
+    static <T> List<T> together(int count, IntFunction<Callable<T>> task) throws Exception {
+        ExecutorService threads = Executors.newCachedThreadPool();
+        List<Future<T>> ended = threads.invokeAll(IntStream.range(0, count).mapToObj(task).toList());
+        threads.shutdown();
+        List<T> results = new ArrayList<>();
+        for (Future<T> one : ended) results.add(one.get());
+        return results;
+    }
+
     /**
-     * Transactions over all partitions of a topic that is there, every third of them aborted, until the standard input ends. Tells what became
-     * of each: `unknown` where the producer was not told, which then begins anew.
+     * Transactions over all partitions, every third of them aborted. Prints what became of each, and when its end was asked for: `unknown` if a
+     * commit failed. After any failure a new producer continues.
      */
-    static void load(String topic) throws Exception {
-        Thread input = new Thread(() -> {
-            try {
-                while (System.in.read() >= 0) { }
-            } catch (IOException ended) { }
-        });
-        input.start();
+    static Void loadOf(String topic, int seat, int openMs, Future<?> input) throws Exception {
         KafkaProducer<String, String> producer = null;
-        for (int number = 0; input.isAlive(); number++) {
-            String outcome = "unknown";
+        for (int number = 0; !input.isDone(); number++) {
+            String outcome = "aborted";
+            long ending = 0;
             try {
                 if (producer == null) {
-                    producer = producer(topic + "-java");
+                    producer = producer(topic + "-java-" + seat, "request.timeout.ms", 8000, "socket.connection.setup.timeout.ms", 2000);
                     producer.initTransactions();
                 }
                 producer.beginTransaction();
-                for (int at = 0; at < PARTITIONS; at++) producer.send(new ProducerRecord<>(topic, at, "java", "" + number));
+                for (int at = 0; at < PARTITIONS; at++) producer.send(new ProducerRecord<>(topic, at, "java-" + seat, "" + number));
+                producer.flush();
+                Thread.sleep(openMs);
+                ending = System.nanoTime();
                 if (number % 3 == 2) {
                     producer.abortTransaction();
-                    outcome = "aborted";
                 } else {
+                    outcome = "unknown";
                     producer.commitTransaction();
                     outcome = "committed";
                 }
             } catch (KafkaException error) {
-                System.out.println("error " + error);
+                System.out.println("error " + error + ", cause: " + error.getCause());
                 if (producer != null) producer.close(Duration.ZERO);
                 producer = null;
             }
-            System.out.println(outcome + " " + number);
-            Thread.sleep(5);
+            System.out.println(outcome + " " + seat + " " + number + " " + ending);
         }
         if (producer != null) producer.close();
+        return null;
     }
 
     /** Whoever comes later fences who was there. */
@@ -253,28 +274,28 @@ public final class Transactions {
         equal(read(topic, "read_committed"), Map.of(0, List.of("in time")), "records");
     }
 
-    /** How many transactions of one record a single producer gets through, and how long a commit takes. */
-    static void rate(String topic, int count) throws Exception {
-        create(topic);
-        try (KafkaProducer<String, String> producer = producer(topic, "linger.ms", 0)) {
-            producer.initTransactions();
-            long[] commits = new long[count];
-            for (int warm = 0; warm < 2; warm++) {
-                long began = System.nanoTime();
-                for (int number = 0; number < count; number++) {
+    /**
+     * Transactions of one record in each of so many partitions, for some seconds, after as many to warm up. Prints transactions per second, and
+     * the median and 99th percentile of a commit in milliseconds.
+     */
+    static void rate(String topic, int seconds, int partitions, int producers) throws Exception {
+        List<List<Long>> each = together(producers, seat -> () -> {
+            List<Long> commits = new ArrayList<>();
+            try (KafkaProducer<String, String> producer = producer(topic + "-" + seat)) {
+                producer.initTransactions();
+                long from = System.nanoTime() + seconds * 1_000_000_000L, until = from + seconds * 1_000_000_000L;
+                while (System.nanoTime() < until) {
                     producer.beginTransaction();
-                    producer.send(new ProducerRecord<>(topic, number % PARTITIONS, null, "value"));
+                    for (int at = 0; at < partitions; at++) producer.send(new ProducerRecord<>(topic, at, null, "value"));
                     producer.flush();
-                    long ends = System.nanoTime();
+                    long ending = System.nanoTime();
                     producer.commitTransaction();
-                    commits[number] = System.nanoTime() - ends;
+                    if (ending >= from) commits.add(System.nanoTime() - ending);
                 }
-                double seconds = (System.nanoTime() - began) / 1e9;
-                if (warm == 0) continue;
-                Arrays.sort(commits);
-                System.out.printf("%.0f transactions/s, commit p50 %.2f ms, p99 %.2f ms%n", count / seconds,
-                    commits[count / 2] / 1e6, commits[count * 99 / 100] / 1e6);
             }
-        }
+            return commits;
+        });
+        List<Long> all = each.stream().flatMap(List::stream).sorted().toList();
+        System.out.println((double) all.size() / seconds + " " + all.get(all.size() / 2) / 1e6 + " " + all.get(all.size() * 99 / 100) / 1e6);
     }
 }

@@ -2,7 +2,6 @@
 
 What is expected is what Apache Kafka 4.3.1 does; `clients/run transactions --broker kafka` shows that it holds there.
 """
-import pathlib
 import random
 import re
 import subprocess
@@ -13,9 +12,9 @@ from harness.checks import contains, equal
 from harness.client import read_committed
 from harness.tools import Tools
 from harness.tools import run as run_tool
+from harness.transactions import java_command
 
 NEEDS = ("kafka", "python")
-SOURCE = pathlib.Path(__file__).with_name("Transactions.java")
 COPIERS = 2
 PROPERTIES = {"transaction.abort.timed.out.transaction.cleanup.interval.ms": "500"}
 
@@ -28,13 +27,9 @@ def run(ctx):
     killed(ctx)
 
 
-def command(boot, what, topic, count):
-    return ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{install.kafka_home()}/libs/*", SOURCE, boot, what, topic, count]
-
-
 def java(ctx, boot):
     def client(what, count=0, timeout=180):
-        return proc.run(command(boot, what, ctx.topic(what), count), timeout=timeout)
+        return proc.run(java_command(boot, what, ctx.topic(what), count), timeout=timeout)
 
     count = 60 if ctx.quick else 2000
     with ctx.check(f"Java: {count} transactions over three partitions, every third aborted; each is read as a whole or not at all"):
@@ -46,8 +41,6 @@ def java(ctx, boot):
         contains(client("fence"), "fenced")
     with ctx.check("Java: a producer goes on after its transaction took too long"):
         client("timeout")
-    with ctx.check("Java: transactions of one record, one producer"):
-        ctx.check.note(client("rate", 200 if ctx.quick else 2000).strip().splitlines()[-1])
 
 
 def librdkafka(ctx, boot):
@@ -113,7 +106,7 @@ def killed(ctx):
     cluster = ctx.own_cluster(properties=properties).start()
     rng = random.Random(ctx.seed)
     with ctx.check(f"Java: {records} records copied exactly while nodes are killed {kills} times, seed {ctx.seed}"):
-        copying = proc.spawn(command(cluster.bootstrap, "copy", ctx.topic("killed"), records), text=True,
+        copying = proc.spawn(java_command(cluster.bootstrap, "copy", ctx.topic("killed"), records), text=True,
                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         try:
             shown = [copying.stdout.readline()]
