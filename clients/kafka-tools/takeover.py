@@ -4,7 +4,8 @@ Same `server.properties`, same ports, same data directory; the content, offsets,
 cluster id must be the same on both sides at every change. In full, the change also happens after kill -9, and
 starts from a directory that the broker under test made.
 """
-from harness.checks import Skip, equal
+from harness import install, proc
+from harness.checks import Skip, contains, equal
 from harness.client import create_topic, read_topic, watermarks
 from harness.proc import wait_until
 
@@ -40,7 +41,17 @@ def turns(ctx, first, second, how):
                 world.compare(broker)
         with ctx.check(f"turn {turn + 1}: {broker.kind} takes more: records, a topic, a configuration, a deletion"):
             world.change(broker, turn)
+        if turn == 0 and (first, second) == ("kafka", "chronik"):
+            while_kafka_runs(ctx, broker)
         broker.stop() if how == "stop" else broker.kill()
+
+
+def while_kafka_runs(ctx, kafka):
+    chronik, config = install.chronik_binary(), kafka.write_properties()
+    with ctx.check("Chronik does not start on a directory that Kafka still holds"):
+        # Kafka closes its ports long before its logs.
+        listeners = "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"
+        contains(proc.run([chronik, "start", "--config", config, "--set", listeners], expect="failure", timeout=20), "in use by another process")
 
 
 def settled(futures):
