@@ -234,6 +234,36 @@ fn offsets_of_the_next_transaction_wait_too() {
 }
 
 #[test]
+fn offsets_name_their_topic_by_id_and_have_precise_errors_from_version_6_on() {
+    let mut world = World::new(&MemoryDisk::new(1));
+    let writer = world.begin();
+    assert_eq!(world.client.call(6, &groups::find_coordinator(6, 0)).coordinators[0].error_code, 0);
+    world.run();
+    let orders = world.node.inspect().image.state.topic_id("orders").unwrap().0;
+    let commit = |world: &mut World, version, id, epoch| {
+        let mut request = transactions::commit_offsets(version, "orders", writer, 1);
+        request.topics[0].topic_id = id;
+        let request = request.with_member_id("m".into()).with_generation_id_or_member_epoch(epoch);
+        let answer = world.client.call(version, &request);
+        assert!(version < 6 || answer.topics[0].topic_id == id);
+        ErrorCode::from_code(answer.topics[0].partitions[0].error_code)
+    };
+    assert_eq!(commit(&mut world, 6, uuid::Uuid::from_u128(777), -1), ErrorCode::UnknownTopicId);
+    assert_eq!(commit(&mut world, 5, orders, 9), ErrorCode::IllegalGeneration);
+    assert_eq!(commit(&mut world, 6, orders, 9), ErrorCode::GroupIdNotFound);
+    let join = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(transactions::add_offsets(0, writer).group_id)
+        .with_member_id("m".into())
+        .with_rebalance_timeout_ms(1000)
+        .with_subscribed_topic_names(Some(vec![TopicName("orders".into())]))
+        .with_topic_partitions(Some(Vec::new()));
+    let epoch = world.client.call(1, &join).member_epoch;
+    assert_eq!(commit(&mut world, 5, orders, epoch + 1), ErrorCode::IllegalGeneration);
+    assert_eq!(commit(&mut world, 6, orders, epoch + 1), ErrorCode::StaleMemberEpoch);
+    assert_eq!(commit(&mut world, 6, orders, epoch), ErrorCode::None);
+}
+
+#[test]
 fn an_open_transaction_gets_older_until_it_ends() {
     let mut world = World::new(&MemoryDisk::new(1));
     let page = |world: &World| {

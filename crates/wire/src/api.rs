@@ -256,7 +256,7 @@ apis! {
         messages::EndTxnRequest => messages::EndTxnResponse;
     WriteTxnMarkers = 27, 1..=2, [Broker],
         messages::WriteTxnMarkersRequest => messages::WriteTxnMarkersResponse;
-    TxnOffsetCommit = 28, 0..=5, [Broker],
+    TxnOffsetCommit = 28, 0..=6, [Broker],
         messages::TxnOffsetCommitRequest => messages::TxnOffsetCommitResponse;
     DescribeAcls = 29, 1..=3, [Broker, Controller],
         messages::DescribeAclsRequest => messages::DescribeAclsResponse;
@@ -464,6 +464,8 @@ mod tests {
     fn versions_and_listeners_are_kafkas() {
         // Written by clients/codec/Table.java.
         let table = include_str!("../tests/fixtures/table.txt");
+        // Kafka 4.4 has added this version (KIP-1319).
+        let table = table.replace("TxnOffsetCommit 0 5", "TxnOffsetCommit 0 6");
         for api in APIS {
             let listeners: String = [(Listener::Broker, " broker"), (Listener::Controller, " controller")]
                 .iter()

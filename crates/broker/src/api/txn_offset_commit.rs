@@ -1,7 +1,8 @@
-//! TxnOffsetCommit (28), versions 0-5: offsets that count when the transaction is committed.
+//! TxnOffsetCommit (28), versions 0-6: offsets that count when the transaction is committed.
 //!
 //! v2 adds the leader epoch, v3 is flexible and says which member commits (KIP-447), v4 knows `TRANSACTION_ABORTABLE`. From v5 on the
 //! group's coordinator adds its partition to the transaction; before, the producer has done so, and that is only confirmed (KIP-890).
+//! v6 names topics by id, and knows `GROUP_ID_NOT_FOUND` and `STALE_MEMBER_EPOCH` (KIP-1319, Kafka 4.4).
 
 use std::sync::Arc;
 
@@ -19,6 +20,7 @@ use chronik_wire::messages::txn_offset_commit_response::{
 use chronik_wire::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::groups::{name, nullable};
+use super::topics::name_and_id;
 use crate::context::RequestContext;
 use crate::coordinator_topic::CoordinatorTopic;
 use crate::coordinators::Coordinators;
@@ -36,7 +38,7 @@ async fn handle(context: RequestContext, request: TxnOffsetCommitRequest) -> Txn
     let mut partitions = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
-        let key = TopicKey::Name(topic.name.0.clone());
+        let key = TopicKey::of(context.header.version >= 6, &topic.name, topic.topic_id);
         let found = permitted.and_then(|()| context.topic(&image.state, &key, Operation::Read));
         let answers = topic.partitions.iter().map(|wanted| {
             let answer =
@@ -50,7 +52,8 @@ async fn handle(context: RequestContext, request: TxnOffsetCommitRequest) -> Txn
             }
         });
         let answers = answers.collect();
-        let answer = TxnOffsetCommitResponseTopic::default().with_name(topic.name.clone());
+        let (name, id) = name_and_id(&key);
+        let answer = TxnOffsetCommitResponseTopic::default().with_name(name).with_topic_id(id);
         topics.push(answer.with_partitions(answers));
     }
     let count = partitions.len();

@@ -2,7 +2,7 @@
 //! client while the group is empty. Committing keeps a classic member's session alive.
 //!
 //! In a transaction (TxnOffsetCommit) clients need not identify themselves, rebalances do not matter, and a
-//! stale epoch is always ILLEGAL_GENERATION. Its commits take effect only with the transaction's marker.
+//! stale epoch or an unknown group is ILLEGAL_GENERATION before v6. Its commits take effect only with the transaction's marker.
 
 use chronik_types::{ErrorCode, Millis};
 
@@ -95,9 +95,9 @@ impl<T> Shard<T> {
             return Ok(());
         }
         Err(match self.state().offsets(name) {
-            _ if request.producer.is_some() => ErrorCode::IllegalGeneration,
+            _ if request.producer.is_some() && !knows_epochs(request) => ErrorCode::IllegalGeneration,
             Some(_) => ErrorCode::UnknownMemberId,
-            None if request.version >= 9 => ErrorCode::GroupIdNotFound,
+            None if knows_epochs(request) => ErrorCode::GroupIdNotFound,
             None => ErrorCode::IllegalGeneration,
         })
     }
@@ -115,6 +115,11 @@ impl<T> Shard<T> {
         };
         if self.planted == Some(overlooked) { Ok(()) } else { checked }
     }
+}
+
+/// Whether the client knows `STALE_MEMBER_EPOCH` and `GROUP_ID_NOT_FOUND` (KIP-848; in transactions KIP-1319).
+fn knows_epochs(request: &OffsetCommit) -> bool {
+    request.version >= if request.producer.is_some() { 6 } else { 9 }
 }
 
 fn metadata(partition: &CommitPartition) -> &str {
@@ -169,7 +174,7 @@ fn check_consumer(group: &ConsumerGroup, request: &OffsetCommit) -> Result<(), E
     let is_good = epoch == member.epoch || (epoch < member.epoch && request.partitions.iter().all(had));
     match stale(member) {
         _ if is_good => Ok(()),
-        _ if request.producer.is_some() => Err(ErrorCode::IllegalGeneration),
+        _ if !knows_epochs(request) => Err(ErrorCode::IllegalGeneration),
         code => Err(code),
     }
 }
