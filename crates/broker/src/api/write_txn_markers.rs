@@ -26,26 +26,24 @@ async fn handle(context: RequestContext, request: WriteTxnMarkersRequest) -> Wri
     // Other brokers have the one right, administrators the other.
     let is_permitted = context.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
     if let Err(code) = if is_permitted { Ok(()) } else { context.authorize_cluster(Operation::Alter) } {
-        return refused(request, code);
+        let refused = request.markers.into_iter().map(|marker| answer(marker, std::iter::repeat(code)));
+        return WriteTxnMarkersResponse::default().with_markers(refused.collect());
     }
     let written = request.markers.into_iter().map(|marker| write(&context, marker));
     WriteTxnMarkersResponse::default().with_markers(join_all(written).await)
 }
 
-fn refused(request: WriteTxnMarkersRequest, code: ErrorCode) -> WriteTxnMarkersResponse {
-    let of_marker = |marker: WritableTxnMarker| {
-        let topics = marker.topics.into_iter().map(|topic| {
-            let partitions = topic.partition_indexes.iter().map(|&index| {
-                WritableTxnMarkerPartitionResult::default()
-                    .with_partition_index(index)
-                    .with_error_code(code.code())
-            });
-            let partitions = partitions.collect();
-            WritableTxnMarkerTopicResult::default().with_name(topic.name).with_partitions(partitions)
+/// `codes`: one for each of the marker's partitions, in their order.
+fn answer(marker: WritableTxnMarker, mut codes: impl Iterator<Item = ErrorCode>) -> WritableTxnMarkerResult {
+    let topics = marker.topics.into_iter().map(|topic| {
+        let partitions = topic.partition_indexes.iter().zip(&mut codes).map(|(&index, code)| {
+            WritableTxnMarkerPartitionResult::default()
+                .with_partition_index(index)
+                .with_error_code(code.code())
         });
-        WritableTxnMarkerResult::default().with_producer_id(marker.producer_id).with_topics(topics.collect())
-    };
-    WriteTxnMarkersResponse::default().with_markers(request.markers.into_iter().map(of_marker).collect())
+        WritableTxnMarkerTopicResult::default().with_partitions(partitions.collect()).with_name(topic.name)
+    });
+    WritableTxnMarkerResult::default().with_producer_id(marker.producer_id).with_topics(topics.collect())
 }
 
 async fn write(context: &RequestContext, marker: WritableTxnMarker) -> WritableTxnMarkerResult {
@@ -53,28 +51,12 @@ async fn write(context: &RequestContext, marker: WritableTxnMarker) -> WritableT
         Producer { id: ProducerId(marker.producer_id.0), epoch: ProducerEpoch(marker.producer_epoch) };
     let end = EndTxnMarker { commit: marker.transaction_result, coordinator_epoch: marker.coordinator_epoch };
     let ending = TransactionResult { producer, marker: end, raises_epoch: marker.transaction_version >= 2 };
-    let is_alone = marker.topics.iter().map(|topic| topic.partition_indexes.len()).sum::<usize>() == 1;
-    let mut topics = Vec::with_capacity(marker.topics.len());
-    for topic in marker.topics {
-        let topic_name = name(&topic.name);
-        let written = topic.partition_indexes.iter().map(|&index| {
-            let at = TopicPartition { topic: topic_name.clone(), partition: PartitionIndex(index) };
-            (index, markers::write(context.coordinators(), &at, ending, is_alone))
-        });
-        // All are written before the first is waited for.
-        topics.push((topic.name, written.collect::<Vec<_>>()));
+    let mut partitions = Vec::new();
+    for of in &marker.topics {
+        let topic = name(&of.name);
+        let at = |index: &i32| TopicPartition { topic: topic.clone(), partition: PartitionIndex(*index) };
+        partitions.extend(of.partition_indexes.iter().map(at));
     }
-    let mut answers = Vec::with_capacity(topics.len());
-    for (name, written) in topics {
-        let mut partitions = Vec::with_capacity(written.len());
-        for (index, code) in written {
-            partitions.push(
-                WritableTxnMarkerPartitionResult::default()
-                    .with_partition_index(index)
-                    .with_error_code(code.await.code()),
-            );
-        }
-        answers.push(WritableTxnMarkerTopicResult::default().with_name(name).with_partitions(partitions));
-    }
-    WritableTxnMarkerResult::default().with_producer_id(marker.producer_id).with_topics(answers)
+    let codes = markers::write(context.coordinators(), &partitions, ending).await;
+    answer(marker, codes.into_iter())
 }

@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use chronik_coordinator::TransactionResult;
 use chronik_coordinator::engine::{Shard, marker_batch};
-use chronik_coordinator::group::{Groups, Reply as GroupReply, Request as GroupRequest};
+use chronik_coordinator::group::{Reply as GroupReply, Request as GroupRequest};
 use chronik_coordinator::transaction::{Markers, Request, TransactionShard};
 use chronik_log::batch::{EndTxnMarker, Origin};
-use chronik_replica::partition::AppendOptions;
+use chronik_replica::partition::{AppendOptions, Partition, make_durable_together};
 use chronik_runtime::peers::Purpose;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
-use chronik_types::{ErrorCode, NodeId, TopicPartition};
+use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicPartition};
 use chronik_wire::StrBytes;
 use chronik_wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use chronik_wire::messages::{ProducerId, TopicName, WriteTxnMarkersRequest};
@@ -83,23 +83,15 @@ async fn tell_once(
     }
     let mut left = by_leader.remove(&NodeId::NONE).unwrap_or_default();
     let here = by_leader.remove(&coordinators.cluster.node_id()).unwrap_or_default();
-    let is_alone = here.len() == 1;
-    let told_here: Vec<_> =
-        here.into_iter().map(|at| (write(coordinators, &at, ending, is_alone), at)).map(with_code).collect();
-    let told_there =
-        by_leader.into_iter().map(|(leader, there)| tell_leader(coordinators, leader, ending, there));
-    let told_there: Vec<_> = told_there.collect();
-    let answered =
-        join_all(told_here).await.into_iter().chain(join_all(told_there).await.into_iter().flatten());
+    // The others work while this broker syncs.
+    let told_there: Vec<_> = by_leader
+        .into_iter()
+        .map(|(leader, there)| tell_leader(coordinators, leader, ending, there))
+        .collect();
+    let told_here = write(coordinators, &here, ending).await;
+    let answered = here.into_iter().zip(told_here).chain(join_all(told_there).await.into_iter().flatten());
     left.extend(answered.filter(|(_, code)| !is_told(*code)).map(|(at, _)| at));
     left
-}
-
-async fn with_code(
-    (telling, at): (impl Future<Output = ErrorCode>, TopicPartition),
-) -> (TopicPartition, ErrorCode) {
-    let code = telling.await;
-    (at, code)
 }
 
 /// Whether a partition needs no marker any more: it has it, or a later epoch. That it is not there its leader
@@ -169,41 +161,40 @@ fn code_of(
     (partition.partition_index, partition.error_code)
 }
 
-/// Writes the marker into a partition that this broker leads, at once. Ends when it is committed. `inline`: little else is to be synced.
-pub(crate) fn write(
+/// Writes the marker into partitions that this broker leads, with one sync for all. Returns an error code for each, when all
+/// are committed.
+pub(crate) async fn write(
     coordinators: &Arc<Coordinators>,
-    at: &TopicPartition,
+    partitions: &[TopicPartition],
     ending: TransactionResult,
-    inline: bool,
-) -> impl Future<Output = ErrorCode> + Send + use<> {
-    let of_groups = (CoordinatorTopic::named(&at.topic) == Some(CoordinatorTopic::Groups))
-        .then(|| coordinators.groups.get(at.partition).ok_or(ErrorCode::NotLeaderOrFollower));
-    let appended = if of_groups.is_none() { append(coordinators, at, ending, inline) } else { Ok(None) };
-    let coordinators = Arc::clone(coordinators);
-    async move {
-        if let Some(shard) = of_groups {
-            return match shard {
-                Ok(shard) => tell_groups(&coordinators, &shard, ending).await,
-                Err(code) => code,
-            };
-        }
-        match appended {
-            Err(code) => code,
-            Ok(None) => ErrorCode::None,
-            Ok(Some(wait)) => {
-                let mut deadline = coordinators.cluster.env.sleep(COMMIT_MAX);
-                WaitOrDeadline { wait: &wait, deadline: &mut deadline }.await
+) -> Vec<ErrorCode> {
+    let (env, mut unsynced) = (&coordinators.cluster.env, Vec::new());
+    let written = partitions.iter().map(|at| {
+        let is_of_groups = CoordinatorTopic::named(&at.topic) == Some(CoordinatorTopic::Groups);
+        let appended = (!is_of_groups).then(|| append(coordinators, at, ending, &mut unsynced));
+        async move {
+            match appended {
+                None => tell_groups(coordinators, at.partition, ending).await,
+                Some(Err(code)) => code,
+                Some(Ok(None)) => ErrorCode::None,
+                Some(Ok(Some(wait))) => {
+                    WaitOrDeadline { wait: &wait, deadline: &mut env.sleep(COMMIT_MAX) }.await
+                }
             }
         }
-    }
+    });
+    let written = join_all(written);
+    drop(make_durable_together(unsynced, env));
+    written.await
 }
 
 /// Offsets count from here on, or never did.
 async fn tell_groups(
     coordinators: &Arc<Coordinators>,
-    shard: &Arc<Shard<Groups>>,
+    partition: PartitionIndex,
     ending: TransactionResult,
 ) -> ErrorCode {
+    let Some(shard) = coordinators.groups.get(partition) else { return ErrorCode::NotLeaderOrFollower };
     let request = GroupRequest::EndTransaction(ending);
     match shard.ask(&**coordinators, request).await {
         Ok(GroupReply::EndTransaction(code)) => code,
@@ -217,7 +208,7 @@ fn append(
     coordinators: &Arc<Coordinators>,
     at: &TopicPartition,
     ending: TransactionResult,
-    inline: bool,
+    unsynced: &mut Vec<Arc<Partition>>,
 ) -> Result<Option<Arc<Wait>>, ErrorCode> {
     let partition =
         coordinators.replicas.led_partition(&coordinators.cluster.image(), &at.topic, at.partition)?;
@@ -229,6 +220,6 @@ fn append(
         ..AppendOptions::of_client(true)
     };
     let placed = partition.append(&mut batch, terms, now).map_err(|refusal| refusal.code())?;
-    drop(partition.make_durable(&coordinators.cluster.env, inline));
+    unsynced.push(partition);
     Ok(placed.committed)
 }
