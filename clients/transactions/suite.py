@@ -2,14 +2,16 @@
 
 What is expected is what Apache Kafka 4.3.1 does; `clients/run transactions --broker kafka` shows that it holds there.
 """
+import pathlib
 import random
 import re
 import subprocess
+import tempfile
 import time
 
-from harness import install, proc
+from harness import install, proc, transactions
 from harness.checks import contains, equal
-from harness.client import read_committed
+from harness.client import create_topic, read_committed
 from harness.tools import Tools
 from harness.tools import run as run_tool
 from harness.transactions import java_command
@@ -24,6 +26,10 @@ def run(ctx):
     java(ctx, broker.bootstrap)
     librdkafka(ctx, broker.bootstrap)
     tools(ctx, broker.bootstrap)
+    versions(ctx, broker.bootstrap)
+    hanging(ctx)
+    if not ctx.quick:
+        taken_over(ctx)
     killed(ctx)
 
 
@@ -79,15 +85,21 @@ def librdkafka(ctx, boot):
             assert error.args[0].fatal(), error
 
 
-def tools(ctx, boot):
+def left_open(boot, topic):
+    """A producer, named as the topic, that has one record in an open transaction."""
     from confluent_kafka import Producer
 
-    tool, topic = Tools(boot), ctx.topic("tools")
-    p = Producer({"bootstrap.servers": boot, "transactional.id": topic})
-    p.init_transactions(30)
+    p = Producer({"bootstrap.servers": boot, "transactional.id": topic, "transaction.timeout.ms": 600_000, "log_level": 0})
+    p.init_transactions(60)
     p.begin_transaction()
     p.produce(topic, b"open", partition=0)
-    p.flush(30)
+    equal(p.flush(60), 0, "records not written")
+    return p
+
+
+def tools(ctx, boot):
+    tool, topic = Tools(boot), ctx.topic("tools")
+    left_open(boot, topic)
     with ctx.check("kafka-transactions list, describe and describe-producers show an open transaction"):
         assert re.search(rf"{topic}\s+\d+\s+\d+\s+Ongoing", tool("transactions", "list")), tool("transactions", "list")
         contains(tool("transactions", "describe", "--transactional-id", topic), "Ongoing", f"{topic}-0")
@@ -96,6 +108,69 @@ def tools(ctx, boot):
     with ctx.check("kafka-transactions forceTerminateTransaction ends it"):
         tool("transactions", "forceTerminateTransaction", "--transactionalId", topic)
         contains(tool("transactions", "describe", "--transactional-id", topic), "Empty")
+
+
+def versions(ctx, boot):
+    if ctx.kind == "remote":
+        return
+    with ctx.check("transaction.version goes down and up again while producers of both protocols run"), tempfile.TemporaryDirectory() as folder:
+        topic = ctx.topic("versions")
+        create_topic(boot, topic, transactions.PARTITIONS)
+        producers = [transactions.JavaProducers(boot, topic, pathlib.Path(folder)), transactions.Producer(boot, topic, {})]
+        try:
+            for verb, level in (("downgrade", 1), ("downgrade", 0), ("upgrade", 2)):
+                Tools(boot)("features", verb, "--feature", f"transaction.version={level}")
+                now = time.monotonic()
+                proc.wait_until("both commit", lambda now=now: all(p.feed() or min(p.heard_of) > now for p in producers))
+            for p in producers:
+                p.settle()
+                equal(p.errors, [], "errors")
+            ctx.check.note(transactions.judge(boot, topic, producers))
+        finally:
+            for p in producers:
+                p.close()
+
+
+def hanging(ctx):
+    broker, topic = ctx.own_broker().start(), ctx.topic("hanging")
+
+    def chronik(*words, **options):
+        return proc.run([install.chronik_binary(), "transaction", *words, "--bootstrap-server", broker.bootstrap], **options)
+
+    abort = ("abort", "--partition", f"{topic}-0", "--start-offset")
+    with ctx.check("chronik transaction why names a living transaction; to abort it in one partition takes --force"):
+        left_open(broker.bootstrap, topic)
+        contains(chronik("why"), f"{topic}-0: consumers wait at offset 0 for {topic}", f"chronik transaction abort {topic}")
+        contains(chronik(*abort, 7, expect="failure"), "no open transaction starts at offset 7")
+        contains(chronik(*abort, 0, expect="failure"), "is alive", "--force")
+        contains(chronik(*abort, 0, "--force"), "warning", "aborted")
+    with ctx.check("a transaction that its coordinator has forgotten is found, and aborted by the command that is shown"):
+        left_open(broker.bootstrap, topic)
+        Tools(broker.bootstrap)("topics", "--delete", "--topic", "__transaction_state")
+        shown = proc.wait_until("it hangs", lambda: re.search(r"to end it: chronik transaction (.*)", chronik("why", topic, expect=None)))
+        chronik(*shown[1].split())
+        contains(chronik("why", topic), "no open transaction")
+        equal(list(read_committed(broker.bootstrap, topic)), [], "committed records")
+
+
+def taken_over(ctx):
+    kafka = ctx.broker_of("kafka").start()
+    other = ctx.own_broker(directory=kafka.directory, ports=(kafka.port, kafka.controller_port))
+    boot = kafka.bootstrap
+    for before, after in ((kafka, other), (other, kafka)):
+        with ctx.check(f"transactions that were open when {before.kind} stopped are committed and aborted by {after.kind}"):
+            kept, dropped = ctx.topic("kept"), ctx.topic("dropped")
+            commits, aborts = left_open(boot, kept), left_open(boot, dropped)
+            before.stop()
+            after.start()
+            transactions.insist(commits.commit_transaction)
+            transactions.insist(aborts.abort_transaction)
+            # Only a reader that has got past the aborted record sees this one.
+            transactions.insist(left_open(boot, dropped).commit_transaction)
+            for topic, offset in ((kept, 0), (dropped, 2)):
+                found = proc.wait_until("a committed record", lambda topic=topic: [m.offset() for m in read_committed(boot, topic)])
+                equal(found, [offset], f"committed offsets of {topic}")
+    kafka.stop()
 
 
 def killed(ctx):

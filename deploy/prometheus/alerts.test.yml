@@ -39,7 +39,7 @@ tests:
           - exp_labels: { severity: ticket, instance: b }
             exp_annotations:
               summary: "Readers of committed records wait for a transaction that has been open for 30m 0s"
-              todo: "The log of b names partition and producer; chronik transaction list --open"
+              todo: "The log of b names partition and producer; chronik transaction why"
   - name: too few are in sync for acks=all
     interval: 1m
     input_series:

@@ -42,7 +42,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Readers of committed records wait for a transaction that has been open for {{ $value | humanizeDuration }}"
-          todo: "The log of {{ $labels.instance }} names partition and producer; chronik transaction list --open"
+          todo: "The log of {{ $labels.instance }} names partition and producer; chronik transaction why"
       - alert: ChronikDiskFull
         expr: chronik_log_dirs_full > 0
         for: 1m

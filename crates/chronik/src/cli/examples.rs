@@ -33,6 +33,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("transaction list", "chronik transaction list --open"),
     ("transaction describe", "chronik transaction describe billing-1"),
     ("transaction abort", "chronik transaction abort billing-1"),
+    ("transaction why", "chronik transaction why orders"),
     ("acl list", "chronik acl list"),
     ("acl add", "chronik acl add alice read,write topic:orders"),
     ("acl delete", "chronik acl delete alice read,write topic:orders"),

@@ -20,6 +20,7 @@ mod log;
 pub mod metadata;
 #[cfg(test)]
 mod pages;
+mod partition_name;
 pub mod print;
 mod produce;
 mod progress;
@@ -73,7 +74,7 @@ enum Command {
     /// Show the cluster's nodes and quorum, change voters, move replicas, and explain the state of a
     /// partition
     Cluster(cluster::Arguments),
-    /// List and describe transactions, and abort one that its producer has left open
+    /// List, describe and abort transactions, and explain which ones keep consumers waiting
     Transaction(transaction::Arguments),
     /// List, add and delete ACLs, and explain why a user is allowed or denied something
     Acl(acl::Arguments),

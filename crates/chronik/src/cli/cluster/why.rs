@@ -1,7 +1,5 @@
 //! `chronik cluster why`: a partition's history, from the metadata log.
 
-use std::str::FromStr;
-
 use anyhow::{Context, Result};
 use chronik_state::cluster::Partition;
 use chronik_state::why::{History, Step, Why};
@@ -9,37 +7,20 @@ use chronik_types::{NodeId, PartitionIndex};
 use serde_json::{Value, json};
 
 use crate::cli::metadata::{self, Entry, Source};
+use crate::cli::partition_name::PartitionName;
 use crate::cli::{Printer, time};
 
 #[derive(clap::Args)]
 pub struct Arguments {
     /// The partition, such as orders-0
     #[arg(value_name = "TOPIC-PARTITION")]
-    partition: Named,
+    partition: PartitionName,
     #[command(flatten)]
     source: Source,
 }
 
-#[derive(Clone)]
-struct Named {
-    topic: String,
-    index: i32,
-}
-
-impl FromStr for Named {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let parts = text.rsplit_once('-').filter(|(topic, _)| !topic.is_empty());
-        let parts = parts.and_then(|(topic, index)| Some((topic, index.parse::<u16>().ok()?)));
-        let (topic, index) = parts
-            .ok_or_else(|| format!("{text:?} is not a partition; write TOPIC-PARTITION, such as orders-0"))?;
-        Ok(Named { topic: topic.to_owned(), index: i32::from(index) })
-    }
-}
-
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let Named { topic, index } = &arguments.partition;
+    let PartitionName { topic, index } = &arguments.partition;
     let mut why = Why::of(topic.as_str(), PartitionIndex(*index));
     metadata::read(&arguments.source, &mut |entry| {
         match entry {

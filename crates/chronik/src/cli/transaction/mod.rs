@@ -1,12 +1,14 @@
-//! `chronik transaction`: which transactions there are, and ending one whose producer does not.
+//! `chronik transaction`: which transactions there are, which keep readers waiting, and ending one whose producer does not.
 
-use anyhow::{Result, bail};
+mod abort;
+mod open;
+mod why;
+
+use anyhow::Result;
 use chronik_types::{Millis, NodeId};
 use chronik_wire::StrBytes;
 use chronik_wire::messages::describe_transactions_response::TransactionState;
-use chronik_wire::messages::{
-    DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest, TransactionalId,
-};
+use chronik_wire::messages::{DescribeTransactionsRequest, ListTransactionsRequest, TransactionalId};
 use clap::Subcommand;
 use serde_json::json;
 
@@ -28,7 +30,9 @@ enum Command {
     /// Show a transaction: when it was opened, its timeout, and the partitions that it has written to
     Describe(One),
     /// Abort an open transaction: readers of committed records skip it, and its producer is fenced
-    Abort(One),
+    Abort(abort::Arguments),
+    /// Explain why consumers with isolation.level=read_committed wait: open and hanging transactions, and how to end them
+    Why(why::Arguments),
 }
 
 #[derive(clap::Args)]
@@ -55,7 +59,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     match &arguments.command {
         Command::List(arguments) => list(arguments, printer),
         Command::Describe(arguments) => describe(arguments, printer),
-        Command::Abort(arguments) => abort(arguments, printer),
+        Command::Abort(arguments) => abort::run(arguments, printer),
+        Command::Why(arguments) => why::run(arguments, printer),
     }
 }
 
@@ -106,17 +111,17 @@ fn list(arguments: &List, printer: &mut Printer) -> Result<()> {
     )
 }
 
-fn id(arguments: &One) -> TransactionalId {
-    TransactionalId(StrBytes::from_string(arguments.id.clone()))
+fn on_wire(id: &str) -> TransactionalId {
+    TransactionalId(StrBytes::from_string(id.to_owned()))
 }
 
-fn state(client: &mut Client, arguments: &One) -> Result<TransactionState, Error> {
+fn state(client: &mut Client, id: &str) -> Result<TransactionState, Error> {
     client.retry(|client| {
-        let node = client.coordinator(CoordinatorType::TransactionalId, &arguments.id)?;
-        let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![id(arguments)]);
+        let node = client.coordinator(CoordinatorType::TransactionalId, id)?;
+        let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![on_wire(id)]);
         let described = client.call_node(node, 0, |_| request)?;
         let state = described.transaction_states.into_iter().next().unwrap_or_default();
-        Error::check(format!("transactional id {}", arguments.id), state.error_code, None)?;
+        Error::check(format!("transactional id {id}"), state.error_code, None)?;
         Ok(state)
     })
 }
@@ -135,7 +140,7 @@ fn partitions(state: &TransactionState) -> Vec<String> {
 }
 
 fn describe(arguments: &One, printer: &mut Printer) -> Result<()> {
-    let state = state(&mut arguments.connect.client(), arguments)?;
+    let state = state(&mut arguments.connect.client(), &arguments.id)?;
     let (open, partitions) = (open_since(&state), partitions(&state));
     if printer.is_json() {
         return printer.document(&json!({
@@ -159,25 +164,4 @@ fn describe(arguments: &One, printer: &mut Printer) -> Result<()> {
     } else {
         printer.line(format!("has written to {}", partitions.join(", ")))
     }
-}
-
-fn abort(arguments: &One, printer: &mut Printer) -> Result<()> {
-    let mut client = arguments.connect.client();
-    let state = state(&mut client, arguments)?;
-    if &*state.transaction_state != ONGOING {
-        bail!("{} has no open transaction: it is in state {}", arguments.id, &*state.transaction_state);
-    }
-    // A new request for the id fences its producer, and its open transaction is aborted.
-    client.retry(|client| {
-        let node = client.coordinator(CoordinatorType::TransactionalId, &arguments.id)?;
-        let request = InitProducerIdRequest::default()
-            .with_transactional_id(Some(id(arguments)))
-            .with_transaction_timeout_ms(state.transaction_timeout_ms);
-        let answer = client.call_node(node, 2, |_| request)?;
-        Error::check(format!("abort the transaction of {}", arguments.id), answer.error_code, None)
-    })?;
-    if printer.is_json() {
-        return printer.document(&json!({ "aborted": arguments.id }));
-    }
-    printer.line(format!("aborted the transaction of {}; its producer is fenced", arguments.id))
 }

@@ -1,0 +1,108 @@
+//! `chronik transaction abort`: a whole transaction through its coordinator, or a hanging one by a marker in its partition.
+//!
+//! Such a marker bypasses the coordinator. If the transaction is alive and commits later, readers see only a part of it; Kafka's
+//! tool does not check that, this one does.
+
+use anyhow::{Context, Result, bail};
+use chronik_types::ErrorCode;
+use chronik_wire::StrBytes;
+use chronik_wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use chronik_wire::messages::{InitProducerIdRequest, TopicName, WriteTxnMarkersRequest};
+use serde_json::json;
+
+use super::open::{self, Open};
+use super::{ONGOING, on_wire, state};
+use crate::cli::Printer;
+use crate::cli::client::{Client, CoordinatorType, Error};
+use crate::cli::connect::Connect;
+use crate::cli::partition_name::PartitionName;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The producer's transactional.id
+    #[arg(required_unless_present = "partition", conflicts_with_all = ["partition", "start_offset", "force"])]
+    id: Option<String>,
+    /// Instead of an id: the partition of a hanging transaction, such as orders-0
+    #[arg(long, value_name = "TOPIC-PARTITION", requires = "start_offset")]
+    partition: Option<PartitionName>,
+    /// The first offset of the hanging transaction, as `chronik transaction why` shows it
+    #[arg(long, value_name = "OFFSET")]
+    start_offset: Option<i64>,
+    /// Abort in that partition even if the transaction is alive: consumers may then see only a part of it
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let mut client = arguments.connect.client();
+    let (document, line) = match (&arguments.id, &arguments.partition, arguments.start_offset) {
+        (Some(id), ..) => {
+            by_coordinator(&mut client, id)?;
+            (json!({ "aborted": id }), format!("aborted the transaction of {id}; its producer is fenced"))
+        }
+        (None, Some(partition), Some(offset)) => {
+            in_partition(&mut client, partition, offset, arguments.force)?;
+            let document = json!({ "aborted": partition.to_string(), "startOffset": offset });
+            (document, format!("aborted the transaction at offset {offset} of {partition}"))
+        }
+        _ => unreachable!("clap requires one of the two"),
+    };
+    if printer.is_json() { printer.document(&document) } else { printer.line(line) }
+}
+
+fn by_coordinator(client: &mut Client, id: &str) -> Result<()> {
+    let state = state(client, id)?;
+    if &*state.transaction_state != ONGOING {
+        bail!("{id} has no open transaction: it is in state {}", &*state.transaction_state);
+    }
+    // A new request for the id fences its producer, and its open transaction is aborted.
+    Ok(client.retry(|client| {
+        let node = client.coordinator(CoordinatorType::TransactionalId, id)?;
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(Some(on_wire(id)))
+            .with_transaction_timeout_ms(state.transaction_timeout_ms);
+        let answer = client.call_node(node, 2, |_| request)?;
+        Error::check(format!("abort the transaction of {id}"), answer.error_code, None)
+    })?)
+}
+
+fn in_partition(client: &mut Client, partition: &PartitionName, offset: i64, force: bool) -> Result<()> {
+    let topic = client.topic(&partition.topic, false)?;
+    let is_it = |open: &Open| {
+        (open.partition.index, open.producer.current_txn_start_offset) == (partition.index, offset)
+    };
+    let found = open::find(client, &[topic])?.into_iter().find(is_it);
+    let Open { leader, producer, coordinated, .. } = found.with_context(|| {
+        format!(
+            "no open transaction starts at offset {offset} of {partition}; see `chronik transaction why {}`",
+            partition.topic
+        )
+    })?;
+    if let Some(state) = coordinated {
+        let id = state.transactional_id.as_str();
+        let warning = format!(
+            "this transaction of {id} is alive: if it commits, consumers see it without its records in {partition}"
+        );
+        if !force {
+            bail!("{warning}. Abort all of it with `chronik transaction abort {id}`, or add --force");
+        }
+        eprintln!("warning: {warning}");
+    }
+    let topic = WritableTxnMarkerTopic::default()
+        .with_name(TopicName(StrBytes::from_string(partition.topic.clone())))
+        .with_partition_indexes(vec![partition.index]);
+    let marker = WritableTxnMarker::default()
+        .with_producer_id(producer.producer_id)
+        .with_producer_epoch(i16::try_from(producer.producer_epoch).context("the producer's epoch")?)
+        .with_coordinator_epoch(producer.coordinator_epoch.max(0))
+        .with_transaction_result(false)
+        .with_topics(vec![topic]);
+    let answer =
+        client.call_node(leader, 1, |_| WriteTxnMarkersRequest::default().with_markers(vec![marker]))?;
+    let mut answers =
+        answer.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions);
+    let code = answers.next().map_or(ErrorCode::UnknownServerError.code(), |answer| answer.error_code);
+    Ok(Error::check(format!("abort the transaction in {partition}"), code, None)?)
+}
