@@ -139,18 +139,22 @@ impl CoordinatorTopics {
         }
     }
 
-    /// Whether there can only be one replica, and the configuration does not ask for more: with Kafka's
-    /// defaults a single node could never coordinate anything.
-    fn is_alone(&self, topic: CoordinatorTopic) -> bool {
-        let is_set = self.cluster.file.contains_key(topic.replication_factor_key());
-        let is_only_voter = || self.cluster.quorum.describe().is_some_and(|quorum| quorum.voters.len() == 1);
-        !is_set && self.cluster.image().state.brokers().len() == 1 && is_only_voter()
+    /// The replication factor. A default that there are too few brokers for is lowered where the controller adds the missing
+    /// replicas later (`GrowInternalTopics`), and for a single broker with a single controller.
+    fn replication_factor(&self, topic: CoordinatorTopic, configured: u16) -> i16 {
+        let state = &self.cluster.image().state;
+        let voters = self.cluster.quorum.voter_ids();
+        let grows = voters.iter().any(|id| state.broker(*id).is_some());
+        let is_alone = voters.len() == 1 && state.brokers().len() == 1;
+        let may_lower =
+            (grows || is_alone) && !self.cluster.file.contains_key(topic.replication_factor_key());
+        let most = if may_lower { state.brokers().len().max(1) } else { usize::MAX };
+        usize::from(configured).min(most) as i16
     }
 
     /// The topic as it is to be created.
     pub(crate) fn wanted(&self, topic: CoordinatorTopic) -> CreatableTopic {
         let config = self.cluster.config.load();
-        let is_alone = self.is_alone(topic);
         let (partitions, replication_factor, configs) = match topic {
             CoordinatorTopic::Groups => {
                 let groups = &config.groups;
@@ -163,11 +167,10 @@ impl CoordinatorTopics {
             }
             CoordinatorTopic::Transactions => {
                 let transactions = &config.transactions;
-                let min_in_sync = if is_alone { 1 } else { transactions.topic_min_in_sync };
                 let configs = vec![
                     ("cleanup.policy", "compact".to_owned()),
                     ("compression.type", "uncompressed".to_owned()),
-                    ("min.insync.replicas", min_in_sync.to_string()),
+                    ("min.insync.replicas", transactions.topic_min_in_sync.to_string()),
                     ("segment.bytes", transactions.topic_segment_bytes.to_string()),
                     ("unclean.leader.election.enable", "false".to_owned()),
                 ];
@@ -182,7 +185,7 @@ impl CoordinatorTopics {
         CreatableTopic::default()
             .with_name(TopicName(StrBytes::from_static_str(topic.name())))
             .with_num_partitions(partitions as i32)
-            .with_replication_factor(if is_alone { 1 } else { replication_factor as i16 })
+            .with_replication_factor(self.replication_factor(topic, replication_factor))
             .with_configs(configs.collect())
     }
 }

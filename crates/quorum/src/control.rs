@@ -17,8 +17,8 @@ use chronik_raft::Proposal;
 use chronik_runtime::pending_reply::PendingReply;
 use chronik_state::cluster::{
     Activate, Activated, Ask, BalanceLeaders, ClusterMachine, Command, CreateMetaTopic, ElectUncleanLeaders,
-    Elected, Heartbeat, META_TOPIC, Options as ClusterOptions, RegisterBroker, RemoveExpiredTokens, Reply,
-    Seed, Sessions,
+    Elected, GrowInternalTopics, Heartbeat, META_TOPIC, Options as ClusterOptions, RegisterBroker,
+    RemoveExpiredTokens, Reply, Seed, Sessions,
 };
 use chronik_state::leader::Leader;
 use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex};
@@ -195,6 +195,7 @@ impl Quorum {
                     }
                     this.fence_expired(&mut state);
                     this.create_meta_topic(&mut state);
+                    this.grow_internal_topics(&mut state);
                     this.elect(&mut state);
                     this.forget_tokens(&mut state);
                     let now = this.millis();
@@ -231,6 +232,22 @@ impl Quorum {
             controlling.unclean_at = now;
             let asked = self.ask_in(state, ElectUncleanLeaders);
             self.again_if_more(asked, |controlling| &mut controlling.unclean_at);
+        }
+    }
+
+    /// Only a controller that is a broker too knows what brokers are configured to want of these topics.
+    fn grow_internal_topics(&self, state: &mut State) {
+        let Some(controlling) = &state.controlling else { return };
+        if state.terms.is_combined && GrowInternalTopics::is_due(controlling.state(), &state.terms.cluster) {
+            let asked = self.ask_in(state, GrowInternalTopics);
+            self.env.spawn(Box::pin(async move {
+                if let Ok(partitions) = asked.await {
+                    tracing::info!(
+                        partitions,
+                        "the topics of coordinators get more replicas: brokers have joined"
+                    );
+                }
+            }));
         }
     }
 

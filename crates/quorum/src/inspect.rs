@@ -24,6 +24,11 @@ pub struct MetadataBatch {
 }
 
 impl Quorum {
+    /// The voters, as far as this node knows.
+    pub fn voter_ids(&self) -> Vec<chronik_types::NodeId> {
+        self.state.lock().raft.voters().iter().map(|voter| voter.key.id).collect()
+    }
+
     /// The raft machine; while its epoch is not on the disk, what this node is until then: it has not acted on it.
     pub fn inspect(&self) -> Inspection {
         let state = self.state.lock();

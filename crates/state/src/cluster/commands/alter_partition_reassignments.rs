@@ -90,7 +90,7 @@ fn check_factor_unchanged(partition: &Partition, wanted: usize) -> Result<(), Co
     Err(CommandError::new(ErrorCode::InvalidReplicationFactor, message))
 }
 
-fn reassign(
+pub(super) fn reassign(
     context: &Context<'_>,
     rulebook: &Rulebook<'_>,
     topic: &Topic,

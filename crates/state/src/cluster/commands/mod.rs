@@ -21,6 +21,7 @@ mod delete_topics;
 mod elect_leaders;
 mod elect_unclean_leaders;
 mod fence_brokers;
+mod grow_internal_topics;
 mod heartbeat;
 mod register_broker;
 mod register_controller;
@@ -57,6 +58,7 @@ pub use delete_topics::{DeleteTopics, DeletedTopic, TopicRef};
 pub use elect_leaders::{ElectLeaders, Election, ElectionResults};
 pub use elect_unclean_leaders::ElectUncleanLeaders;
 pub use fence_brokers::FenceBrokers;
+pub use grow_internal_topics::GrowInternalTopics;
 pub use heartbeat::{BrokerStatus, Heartbeat};
 pub use register_broker::RegisterBroker;
 pub use register_controller::RegisterController;
@@ -193,6 +195,8 @@ commands! {
     CreateTopics in create_topics -> Vec<(crate::records::Name, Result<CreatedTopic, CommandError>)>;
     /// Give a new cluster its change feed.
     CreateMetaTopic in create_meta_topic -> CreatedMetaTopic;
+    /// There are brokers for replicas that the topics of coordinators lack.
+    GrowInternalTopics in grow_internal_topics -> usize;
     /// Remove topics.
     DeleteTopics in delete_topics -> Vec<DeletedTopic>;
     /// Add partitions to topics.
