@@ -52,3 +52,23 @@ tests:
             exp_annotations:
               summary: "2 partitions refuse acks=all: fewer than min.insync.replicas are in sync"
               todo: "chronik cluster status"
+  - name: a disk fills up because retention is blocked
+    interval: 1m
+    input_series:
+      - { series: 'chronik_log_dir_free_bytes{instance="a",dir="/data"}', values: "50x20 5x20" }
+      - { series: 'chronik_log_dir_total_bytes{instance="a",dir="/data"}', values: "100x41" }
+      - { series: 'chronik_retention_blocked_age_seconds{instance="a",topic="orders",reason="future_timestamp"}', values: "900+60x41" }
+    alert_rule_test:
+      - { eval_time: 20m, alertname: ChronikDiskFilling }
+      - eval_time: 40m
+        alertname: ChronikDiskFilling
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: a, dir: /data }
+            exp_annotations: { summary: "/data of a has 5% of its disk left", todo: "chronik topic list shows sizes" }
+      - eval_time: 40m
+        alertname: ChronikRetentionBlocked
+        exp_alerts:
+          - exp_labels: { severity: ticket, topic: orders, reason: future_timestamp }
+            exp_annotations:
+              summary: "Retention cannot delete old segments of orders: future_timestamp"
+              todo: "docs/operate/metrics.md explains the reasons"

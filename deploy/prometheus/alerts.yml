@@ -50,6 +50,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no room on a disk: others have taken over what they can"
           todo: "Make room; the node goes on by itself"
+      - alert: ChronikDiskFilling
+        expr: chronik_log_dir_free_bytes / chronik_log_dir_total_bytes < 0.1
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.dir }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left"
+          todo: "chronik topic list shows sizes"
+      - alert: ChronikRetentionBlocked
+        expr: max by (topic, reason) (chronik_retention_blocked_age_seconds) > 0
+        for: 30m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Retention cannot delete old segments of {{ $labels.topic }}: {{ $labels.reason }}"
+          todo: "docs/operate/metrics.md explains the reasons"
       - alert: ChronikBrokerFenced
         expr: max(chronik_brokers_fenced) > 0
         for: 10m

@@ -8,8 +8,10 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use chronik_log::RetentionBlock;
 use chronik_replica::removal::remove_later;
 use chronik_runtime::env::Urgency;
+use chronik_runtime::usage::BlockedRetention;
 use chronik_runtime::wait::Wait;
 use chronik_types::ErrorCode;
 
@@ -94,6 +96,7 @@ fn reopen(replicas: &Arc<Replicas>) {
 }
 
 fn retention(replicas: &Arc<Replicas>) {
+    let mut blocked = BlockedRetention::new();
     for partition in replicas.partitions.all() {
         if partition.dir.is_offline() {
             continue;
@@ -108,7 +111,20 @@ fn retention(replicas: &Arc<Replicas>) {
             }
             Some(Err(error)) => partition.dir.failed(&error),
         }
+        match partition.with_log(|log, high_watermark| log.retention_block(now, high_watermark)) {
+            None | Some(Ok(None)) => {}
+            Some(Ok(Some((block, age_ms)))) => {
+                let reason = match block {
+                    RetentionBlock::Uncommitted => "uncommitted",
+                    RetentionBlock::FutureTimestamp => "future_timestamp",
+                };
+                let oldest = blocked.entry((partition.name.topic.clone(), reason)).or_default();
+                *oldest = (age_ms.unsigned_abs() / 1000).max(*oldest);
+            }
+            Some(Err(error)) => partition.dir.failed(&error),
+        }
     }
+    *replicas.metrics.usage.blocked_retention.lock() = blocked;
 }
 
 fn flush(replicas: &Arc<Replicas>) {

@@ -15,6 +15,7 @@ mod planted;
 pub mod requests;
 pub mod suspects;
 pub mod tasks;
+pub mod usage;
 pub mod wait;
 
 #[cfg(feature = "planted")]

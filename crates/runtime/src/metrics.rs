@@ -15,6 +15,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
 use crate::requests::Requests;
+use crate::usage::Usage;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct GroupLabels {
@@ -53,6 +54,8 @@ pub struct Metrics {
     registry: Mutex<Registry>,
     /// How many requests there were, how long they took, and how they were answered.
     pub requests: Arc<Requests>,
+    /// By topic and by log directory.
+    pub usage: Arc<Usage>,
     /// Bytes of records appended.
     pub bytes_in: Counter,
     /// Batches appended.
@@ -113,9 +116,12 @@ impl Default for Metrics {
         let mut registry = Registry::with_prefix("chronik");
         let requests = Arc::<Requests>::default();
         registry.register_collector(Box::new(Arc::clone(&requests)));
+        let usage = Arc::<Usage>::default();
+        registry.register_collector(Box::new(Arc::clone(&usage)));
         let metrics = Metrics {
             registry: Mutex::default(),
             requests,
+            usage,
             bytes_in: Counter::default(),
             batches_in: Counter::default(),
             records_in: Counter::default(),
@@ -284,6 +290,14 @@ mod tests {
     use chronik_wire::ApiKey;
 
     use super::*;
+
+    #[test]
+    fn no_name_of_a_group_breaks_the_page() {
+        let progress =
+            Progress { group: "a\"b\\c\nd".into(), topic: "t".into(), partition: 0, committed: 1, lag: None };
+        let page = Metrics::default().page(&[progress], 0);
+        assert!(page.contains(r#"{group="a\"b\\c\nd",topic="t""#), "{page}");
+    }
 
     #[test]
     fn the_page_has_what_was_counted() {

@@ -8,6 +8,7 @@
 
 mod boot;
 mod inspect;
+mod metrics;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -36,7 +37,6 @@ use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::peers::Peers;
 use chronik_runtime::suspects::SuspectedBrokers;
-use chronik_state::image::MetadataImage;
 use chronik_types::NodeId;
 use indexmap::IndexMap;
 use uuid::Uuid;
@@ -336,42 +336,6 @@ impl Node {
     /// Whether it has begun to stop.
     pub fn is_leaving(&self) -> bool {
         self.lifecycle.readiness.stage() == Stage::Leaving
-    }
-
-    /// The metrics page, in Prometheus' text format.
-    pub fn metrics_page(&self) -> String {
-        let (cluster, replicas) = (&self.services.cluster, &self.services.replicas);
-        self.metrics.fetch_sessions.set(replicas.sessions.count() as i64);
-        cluster.quorum.measure(&self.metrics);
-        let full = replicas.dirs.iter().filter(|dir| dir.data.is_full()).count();
-        self.metrics.dirs_full.set(full as i64);
-        let image = cluster.image();
-        let active = image.state.brokers().filter(|broker| broker.is_active()).count();
-        let fenced = image.state.brokers().filter(|broker| broker.fenced).count();
-        self.metrics.brokers_active.set(active as i64);
-        self.metrics.brokers_fenced.set(fenced as i64);
-        self.measure_replication(&image);
-        let (groups, left_out) = self.services.coordinators.progress_of_groups();
-        self.metrics.page(&groups, left_out)
-    }
-
-    /// The replication of partitions that this node leads, and the number of partitions without a leader.
-    fn measure_replication(&self, image: &MetadataImage) {
-        let all = image.state.topics().flat_map(|topic| topic.partitions.values());
-        let (mut led, mut under_replicated, mut leaderless) = (0, 0, 0);
-        for partition in all {
-            leaderless += i64::from(!partition.has_leader());
-            if partition.leader == self.id() {
-                led += 1;
-                under_replicated += i64::from(partition.isr.len() < partition.replicas.len());
-            }
-        }
-        let open = self.services.replicas.partitions.all();
-        let under_min_isr = open.iter().filter(|partition| partition.is_under_min_isr()).count();
-        self.metrics.partitions_led.set(led);
-        self.metrics.partitions_under_replicated.set(under_replicated);
-        self.metrics.partitions_under_min_isr.set(under_min_isr as i64);
-        self.metrics.partitions_leaderless.set(leaderless);
     }
 
     /// Whether every log directory works.

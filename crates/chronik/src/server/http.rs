@@ -40,7 +40,7 @@ pub async fn serve(listener: TcpListener, node: Arc<Node>, console: Router) {
 }
 
 fn metrics(node: &Node, kafkas: Option<&KafkaNames>, asked: &HeaderMap) -> impl IntoResponse + use<> {
-    let mut page = node.metrics_page();
+    let mut page = super::process_metrics::lines() + &node.metrics_page();
     if let Some(kafkas) = kafkas {
         kafkas.add(&mut page, node);
     }

@@ -17,6 +17,7 @@ mod new_connections;
 mod notify;
 mod outbox;
 mod page_listener;
+mod process_metrics;
 mod spare_buffers;
 mod stop;
 mod transport;

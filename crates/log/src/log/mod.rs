@@ -44,7 +44,7 @@ pub use lookup::{Located, Lookup, TimestampQuery};
 pub use open::Open;
 pub use read::ReadSlice;
 pub use recover::{Recovery, TruncatedTail};
-pub use retention::RemovalJob;
+pub use retention::{RemovalJob, RetentionBlock};
 pub use sync::{SyncJob, Synced};
 pub use truncate::Truncation;
 

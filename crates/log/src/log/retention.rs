@@ -55,7 +55,48 @@ impl RemovalJob {
     }
 }
 
+/// Why a segment that is older than `retention.ms` stays, and all segments behind it too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RetentionBlock {
+    /// It has records above the high watermark.
+    Uncommitted,
+    /// It has a record whose timestamp is in the future.
+    FutureTimestamp,
+}
+
+fn last_change(segment: &Segment, disk: &dyn Disk) -> Result<Millis, LogError> {
+    if let Some(touched) = segment.touched {
+        return Ok(touched);
+    }
+    let path = segment.files.path(Kind::Log);
+    Ok(disk.modified(&path).context("look at", &path)?.unwrap_or(segment.begun))
+}
+
 impl Log {
+    /// If the first segment was last written more than `retention.ms` ago and cannot be deleted: why, and its age in milliseconds.
+    pub fn retention_block(
+        &mut self,
+        now: Millis,
+        high_watermark: Offset,
+    ) -> Result<Option<(RetentionBlock, i64)>, LogError> {
+        let end = self.segments.get(1).map_or(self.end, |next| next.base());
+        let expires = self.options.delete && self.options.retention_ms >= 0;
+        let Some(first) = self.segments.first_mut().filter(|first| expires && first.size > 0) else {
+            return Ok(None);
+        };
+        let block = if end > high_watermark {
+            RetentionBlock::Uncommitted
+        } else {
+            let newest = confirmed(first, &self.files).context("read", &first.files.path(Kind::Log))?;
+            if newest.is_none_or(|newest| newest.timestamp <= now) {
+                return Ok(None);
+            }
+            RetentionBlock::FutureTimestamp
+        };
+        let age_ms = now.0.saturating_sub(last_change(first, &**self.files.disk())?.0);
+        Ok((age_ms > self.options.retention_ms).then_some((block, age_ms)))
+    }
+
     /// Applies `retention.ms`, `retention.bytes` and the start offset. Only segments wholly below `high_watermark` go. The
     /// active segment goes too if it is wholly expired; an empty one takes its place. Returns `None` if nothing was to be
     /// done. The start offset may have risen.
@@ -103,13 +144,9 @@ impl Log {
             if !below_start && !too_much && options.delete && options.retention_ms >= 0 {
                 let newest = confirmed(segment, &files).context("read", &segment.files.path(Kind::Log))?;
                 // Records without timestamps are as old as the file's last change (`LogSegment.largestTimestamp`).
-                let newest = match (newest, segment.touched) {
-                    (Some(newest), _) => newest.timestamp,
-                    (None, Some(touched)) => touched,
-                    (None, None) => {
-                        let path = segment.files.path(Kind::Log);
-                        files.disk().modified(&path).context("look at", &path)?.unwrap_or(segment.begun)
-                    }
+                let newest = match newest {
+                    Some(newest) => newest.timestamp,
+                    None => last_change(segment, &**files.disk())?,
                 };
                 too_old = now.0.saturating_sub(newest.0) > options.retention_ms;
             }

@@ -1,0 +1,97 @@
+//! Metrics by topic and by log directory. Their owners replace each list as a whole, so what is gone leaves the page.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
+use prometheus_client::metrics::MetricType::{self, Counter, Gauge};
+
+use crate::metrics::Traffic;
+
+/// By topic and reason: the age of the oldest segment that retention cannot delete, in seconds.
+pub type BlockedRetention = BTreeMap<(Arc<str>, &'static str), u64>;
+
+/// A topic that has replicas on this node.
+#[derive(Debug)]
+pub struct TopicUsage {
+    /// Its name.
+    pub name: Arc<str>,
+    /// What clients have written and read here.
+    pub traffic: Arc<Traffic>,
+    /// Of its replicas here.
+    pub size_bytes: u64,
+}
+
+/// The file system of a log directory.
+#[derive(Debug)]
+pub struct DirUsage {
+    /// The directory.
+    pub path: String,
+    /// What this process may still use.
+    pub free_bytes: u64,
+    /// Used or not.
+    pub total_bytes: u64,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Usage {
+    /// As of the latest page.
+    pub topics: Mutex<Vec<TopicUsage>>,
+    /// As of the latest page.
+    pub dirs: Mutex<Vec<DirUsage>>,
+    /// As of the latest check of retention.
+    pub blocked_retention: Mutex<BlockedRetention>,
+}
+
+/// Name, help and type of a metric.
+type Described = (&'static str, &'static str, MetricType);
+
+impl Collector for Usage {
+    fn encode(&self, mut page: DescriptorEncoder<'_>) -> fmt::Result {
+        let topics = self.topics.lock();
+        let mut by_topic = |described, value: fn(&TopicUsage) -> u64| {
+            family(&mut page, described, topics.iter().map(|topic| ([("topic", &*topic.name)], value(topic))))
+        };
+        by_topic(("topic_produced_bytes", "Bytes appended as the leader", Counter), |of| {
+            of.traffic.bytes_in.get()
+        })?;
+        by_topic(("topic_produced_records", "Records appended as the leader", Counter), |of| {
+            of.traffic.records_in.get()
+        })?;
+        by_topic(("topic_consumed_bytes", "Bytes sent to consumers", Counter), |of| {
+            of.traffic.bytes_consumed.get()
+        })?;
+        by_topic(("topic_size_bytes", "Size of the replicas on this node", Gauge), |of| of.size_bytes)?;
+        let dirs = self.dirs.lock();
+        let mut by_dir = |described, value: fn(&DirUsage) -> u64| {
+            family(&mut page, described, dirs.iter().map(|dir| ([("dir", &*dir.path)], value(dir))))
+        };
+        by_dir(("log_dir_free_bytes", "Free space on the disk", Gauge), |of| of.free_bytes)?;
+        by_dir(("log_dir_total_bytes", "Size of the disk", Gauge), |of| of.total_bytes)?;
+        let blocked = self.blocked_retention.lock();
+        let ages =
+            blocked.iter().map(|((topic, reason), age)| ([("topic", &**topic), ("reason", *reason)], *age));
+        let help = "Age of the oldest segment that retention cannot delete";
+        family(&mut page, ("retention_blocked_age_seconds", help, Gauge), ages)
+    }
+}
+
+fn family<'a, const N: usize>(
+    page: &mut DescriptorEncoder<'_>,
+    (name, help, kind): Described,
+    samples: impl Iterator<Item = ([(&'static str, &'a str); N], u64)>,
+) -> fmt::Result {
+    let mut family = page.encode_descriptor(name, help, None, kind)?;
+    for (labels, value) in samples {
+        let mut sample = family.encode_family(&labels)?;
+        match kind {
+            Counter => sample.encode_counter::<NoLabelSet, _, u64>(&value, None)?,
+            _ => sample.encode_gauge(&value.cast_signed())?,
+        }
+    }
+    Ok(())
+}
