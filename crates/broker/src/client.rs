@@ -16,6 +16,7 @@ use smallvec::SmallVec;
 
 use crate::cluster::Cluster;
 use crate::login::Login;
+use crate::pace::Pace;
 use crate::unsent::Unread;
 
 /// How the client is authenticated.
@@ -64,6 +65,8 @@ pub(crate) struct Client {
     pub(crate) waiting: Mutex<Option<Arc<Wait>>>,
     /// What its answers hold in memory.
     pub(crate) unread: Unread,
+    /// How fast it is given a backlog.
+    pub(crate) pace: Mutex<Pace>,
     /// The broker whose heartbeats use this connection.
     pub(crate) broker: Mutex<Option<(NodeId, BrokerEpoch)>>,
 }

@@ -114,6 +114,7 @@ impl Connection {
             shards: Mutex::default(),
             waiting: Mutex::default(),
             unread: services.unsent.connection(),
+            pace: Mutex::default(),
             broker: Mutex::default(),
         });
         let in_progress = VecDeque::new();

@@ -22,6 +22,7 @@ mod login;
 mod maintenance;
 mod node;
 mod order;
+mod pace;
 mod provider_keys;
 mod rate;
 mod readiness;

@@ -7,7 +7,7 @@
 //! consumer can go on whatever its limits.
 //!
 //! A consumer may read from any replica since version 11; a leader that chooses by rack (`replica.selector.class`) names it
-//! the one that is nearest.
+//! the one that is nearest. One that reads a backlog in bursts is paced ([`crate::pace`]).
 //!
 //! A follower (`replica_id >= 0`) reads to the log's end, and where it fetches says what it holds: that moves the high
 //! watermark. Its wait ends with the next append, or when it sends another request behind this one.
@@ -76,6 +76,16 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
         follower.heard = context.last_fetch.clone();
         limits.requester.throttle.exempt();
     }
+    let delay = client.pace.lock().fetch_arrived(replicas.cluster.env.elapsed()).min(limits.max_wait);
+    if !delay.is_zero() {
+        let (replicas, client) = (Arc::clone(replicas), Arc::clone(client));
+        return Started::Parked(Box::pin(async move {
+            replicas.cluster.env.sleep(delay).await;
+            limits.max_wait -= delay;
+            let first = Pass::look(&replicas, &context, &limits);
+            wait_and_read(replicas, client, context, limits, Some(first)).await
+        }));
+    }
     let mut first = Some(Pass::look(replicas, &context, &limits));
     if let Some(pass) = first.take_if(|pass| pass.is_enough(&limits) && pass.is_at_hand()) {
         let pass = pass.load_now(client);
@@ -83,7 +93,6 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
             return pass.answer(&limits, &context).into();
         }
     }
-    limits.shows_answered = false;
     let (replicas, client) = (Arc::clone(replicas), Arc::clone(client));
     Started::Parked(Box::pin(wait_and_read(replicas, client, context, limits, first)))
 }
@@ -183,6 +192,7 @@ async fn wait_and_read(
     mut limits: Limits,
     first: Option<Pass>,
 ) -> Reply {
+    limits.shows_answered = false;
     if let Some(mut first) = first {
         let unshown = std::mem::take(&mut first.unshown);
         for shown in &unshown {

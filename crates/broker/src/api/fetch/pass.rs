@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_log::batch::Header;
 use chronik_log::{LogError, ReadSlice};
 use chronik_replica::fetch_sessions::{FetchContext, PartitionKey, ReportedState, SessionTopic};
 use chronik_replica::partition::{Partition, Reader, ReaderKind};
@@ -214,6 +215,14 @@ impl Pass {
         if let ReaderKind::Consumer(_) = limits.who {
             requester.charge(QuotaKey::Fetch, self.bytes as f64);
             requester.services.metrics.bytes_consumed.inc_by(self.bytes as u64);
+            let mut pace = requester.client.pace.lock();
+            if self.is_full {
+                let records =
+                    self.partitions.iter().filter_map(|(_, answer)| estimate_count(&answer.records));
+                pace.sent_backlog(requester.cluster().env.elapsed(), self.bytes, records.sum());
+            } else {
+                pace.caught_up();
+            }
         }
         requester.services.metrics.bytes_out.inc_by(self.bytes as u64);
         if self.throttled_bytes > 0 {
@@ -275,6 +284,13 @@ impl Found {
         };
         Read { at: self.at, throttled: self.throttled, records }
     }
+}
+
+/// The number of records, if all batches are like the first.
+fn estimate_count(records: &Records) -> Option<usize> {
+    let Records::Bytes(bytes) = records else { return None };
+    let first = Header::parse(bytes).ok()?;
+    (usize::try_from(first.record_count()).ok()? * bytes.len()).checked_div(first.size())
 }
 
 fn told(answer: &FetchedPartition) -> ReportedState {
