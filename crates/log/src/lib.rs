@@ -4,7 +4,7 @@
 //! synchronous and knows neither requests nor replication. It reads no clock: `now` is an argument.
 //!
 //! A [`Log`] is used under a lock of the caller's; what blocks is taken out of it as a job: [`SyncJob`] (make durable),
-//! [`ReadSlice`] (read), [`Lookup`] (find by time), [`RemovalJob, RetentionBlock`] (delete files), [`CheckpointJob`], [`Cleaning`] (compact).
+//! [`ReadSlice`] (read), [`Lookup`] (find by time), [`RemovalJob`] (delete files), [`CheckpointJob`], [`Cleaning`] (compact).
 //! A [`LogDir`] is the directory that holds the logs of one disk, with its checkpoints and its lock.
 
 pub mod batch;
@@ -30,7 +30,7 @@ pub use files::Files;
 pub use index::AbortedTxn;
 pub use log::{
     Appended, CheckpointJob, Checkpointed, Located, Log, LogToClean, Lookup, OnDamage, Open, ReadSlice,
-    Recovery, RemovalJob, Repairs, SyncJob, Synced, TimestampQuery, TruncatedFile, TruncatedTail, Truncation,
+    Recovery, RemovalJob, Repairs, RetentionBlock, SyncJob, Synced, TimestampQuery, TruncatedFile, TruncatedTail, Truncation,
 };
 pub use options::{LogOptions, ProducerOptions};
 pub use producers::{ProducerError, ProducerSummary};
