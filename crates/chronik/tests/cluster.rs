@@ -317,3 +317,22 @@ fn nodes_that_are_stopped_all_at_once_do_not_wait_for_each_other() {
         assert!(said.windows(2).all(|two| two[0] != two[1]), "node {id} repeats itself: {said:?}");
     }
 }
+
+#[test]
+fn groups_work_with_two_brokers_and_their_topic_grows_with_the_third() {
+    let mut cluster = Cluster::new();
+    for id in 1..=2 {
+        cluster.start(id);
+    }
+    cluster.wait_until("two nodes", |cluster| cluster.total(" ready ") == 2);
+    let address = cluster.address(1);
+    for words in [&["produce", "orders"][..], &["consume", "orders", "--group", "shop"]] {
+        let output = chronik(&[words, &["-b", &address]].concat(), "coffee\n");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+    assert!(!cluster.describe(1, "__consumer_offsets").contains('3'));
+    cluster.start(3);
+    cluster.wait_until("a third replica in sync for each of 50 partitions", |cluster| {
+        cluster.describe(1, "__consumer_offsets").matches('3').count() == 2 * 50
+    });
+}

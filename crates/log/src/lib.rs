@@ -30,7 +30,8 @@ pub use files::Files;
 pub use index::AbortedTxn;
 pub use log::{
     Appended, CheckpointJob, Checkpointed, Located, Log, LogToClean, Lookup, OnDamage, Open, ReadSlice,
-    Recovery, RemovalJob, Repairs, RetentionBlock, SyncJob, Synced, TimestampQuery, TruncatedFile, TruncatedTail, Truncation,
+    Recovery, RemovalJob, Repairs, RetentionBlock, SyncJob, Synced, TimestampQuery, TruncatedFile,
+    TruncatedTail, Truncation,
 };
 pub use options::{LogOptions, ProducerOptions};
 pub use producers::{ProducerError, ProducerSummary};

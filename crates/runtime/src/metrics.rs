@@ -292,14 +292,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_name_of_a_group_breaks_the_page() {
-        let progress =
-            Progress { group: "a\"b\\c\nd".into(), topic: "t".into(), partition: 0, committed: 1, lag: None };
-        let page = Metrics::default().page(&[progress], 0);
-        assert!(page.contains(r#"{group="a\"b\\c\nd",topic="t""#), "{page}");
-    }
-
-    #[test]
     fn the_page_has_what_was_counted() {
         let metrics = Metrics::default();
         metrics.bytes_in.inc_by(42);

@@ -57,8 +57,10 @@ fn more_replicas(state: &ClusterState, index: PartitionIndex, partition: &Partit
         return None;
     }
     let mut replicas: Replicas = partition.replicas.iter().copied().collect();
-    let mut free: Vec<_> =
-        state.brokers().filter(|broker| broker.is_active() && !replicas.contains(&broker.id)).collect();
+    let mut free: Vec<_> = state
+        .brokers()
+        .filter(|broker| broker.is_active() && !broker.is_cordoned() && !replicas.contains(&broker.id))
+        .collect();
     let turn = (index.0 as usize).checked_rem(free.len())?;
     free.rotate_left(turn);
     while replicas.len() < REPLICAS && !free.is_empty() {
