@@ -37,7 +37,9 @@ impl Process {
     }
 
     fn log_to(log: PipeWriter, settings: &[String]) -> Process {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_chronik"));
+        // A node that inherits an ignored SIGHUP keeps ignoring it, and the tests may run under nohup.
+        let mut command = Command::new("env");
+        command.args(["--default-signal=HUP", env!("CARGO_BIN_EXE_chronik")]);
         command.arg("start").stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         for setting in settings {
             command.args(["--set", setting]);
