@@ -4,6 +4,9 @@ Same `server.properties`, same ports, same data directory; the content, offsets,
 cluster id must be the same on both sides at every change. In full, the change also happens after kill -9, and
 starts from a directory that the broker under test made.
 """
+import struct
+import zlib
+
 from harness import install, proc
 from harness.checks import Skip, contains, equal
 from harness.client import create_topic, read_topic, watermarks
@@ -44,10 +47,32 @@ def turns(ctx, first, second, how):
         if turn == 0 and (first, second) == ("kafka", "chronik"):
             while_kafka_runs(ctx, broker)
         broker.stop() if how == "stop" else broker.kill()
+    if (second, how) == ("chronik", "stop"):
+        not_adopted(ctx, origin)
+
+
+def not_adopted(ctx, kafka):
+    with ctx.check("chronik adopt refuses old message formats and unfinished moves, and changes no file"):
+        (kafka.data / "moved-0.0123456789abcdef0123456789abcdef-future").mkdir()
+        (kafka.data / "old-0").mkdir()
+        # Format 1: attributes, timestamp, neither key nor value.
+        message = struct.pack(">bbqii", 1, 0, 0, -1, -1)
+        (kafka.data / f"old-0/{0:020}.log").write_bytes(struct.pack(">qiI", 0, len(message) + 4, zlib.crc32(message)) + message)
+
+        def files():
+            return {path: path.stat().st_mtime_ns for path in kafka.data.rglob("*")}
+
+        before = files()
+        out = proc.run([install.chronik_binary(), "adopt", "--config", kafka.write_properties()], expect="failure")
+        contains(out, "moved-0 is being moved", "has message format 1", "2 problems to resolve")
+        equal(files(), before, "files")
 
 
 def while_kafka_runs(ctx, kafka):
     chronik, config = install.chronik_binary(), kafka.write_properties()
+    with ctx.check("chronik adopt examines the node while Kafka runs"):
+        contains(proc.run([chronik, "adopt", "--config", config]), "1 broker, 3 topics", "6 replicas", "unavailable while this node is stopped",
+                 f"chronik start --config {config}", f"kafka-server-start.sh {config}")
     with ctx.check("Chronik does not start on a directory that Kafka still holds"):
         # Kafka closes its ports long before its logs.
         listeners = "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"

@@ -89,7 +89,7 @@ pub fn open(
 }
 
 /// The log directories, and the metadata log's directory at the end if it is not one of them.
-fn directories(config: &NodeConfig) -> Vec<PathBuf> {
+pub fn directories(config: &NodeConfig) -> Vec<PathBuf> {
     let mut all = config.log_dirs.clone();
     if !all.contains(&config.metadata_log_dir) {
         all.push(config.metadata_log_dir.clone());
@@ -111,7 +111,7 @@ fn lock(files: &Arc<Files>, path: &Path) -> Result<LogDir, StorageError> {
 }
 
 /// Whether a formatted directory is this node's.
-fn check(path: &Path, meta: &MetaProperties, config: &NodeConfig) -> Result<(), StorageError> {
+pub fn check(path: &Path, meta: &MetaProperties, config: &NodeConfig) -> Result<(), StorageError> {
     if let Some(stored) = meta.node_id.filter(|stored| *stored != config.node_id) {
         return Err(StorageError::OtherNode { path: path.to_owned(), stored, configured: config.node_id });
     }

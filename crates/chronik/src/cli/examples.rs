@@ -8,6 +8,7 @@ use super::Cli;
 const EXAMPLES: &[(&str, &str)] = &[
     ("start", "chronik start --config server.properties"),
     ("dev", "chronik dev -- pytest"),
+    ("adopt", "chronik adopt --config /etc/kafka/server.properties"),
     ("format", "chronik format --config server.properties --cluster-id 4L6g3nShT-eMCtK--X86sw"),
     ("random-uuid", "chronik random-uuid"),
     ("topic create", "chronik topic create orders --partitions 6 --config retention.ms=86400000"),

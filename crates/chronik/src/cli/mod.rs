@@ -4,6 +4,7 @@
 //! do; only [`main`] turns errors into words and exit codes.
 
 pub mod acl;
+mod adopt;
 pub mod client;
 pub mod cluster;
 mod completions;
@@ -59,6 +60,9 @@ enum Command {
     Start(start::Arguments),
     /// Run a whole cluster in one process, for development and tests; its data is deleted when it stops
     Dev(dev::Arguments),
+    /// Check whether Chronik can take the place of a Kafka node, and show the commands to migrate and to go back; changes
+    /// nothing
+    Adopt(adopt::Arguments),
     /// Format the data directories of a node, as kafka-storage.sh format does
     Format(format::Arguments),
     /// Print a new random id, for a cluster or a directory
@@ -149,6 +153,7 @@ fn run(cli: Cli, console: Pages) -> Result<ExitCode> {
     let mut printer = Printer::stdout(cli.output);
     match cli.command {
         Command::Start(_) | Command::Dev(_) => {}
+        Command::Adopt(arguments) => adopt::run(&arguments, &mut printer)?,
         Command::Format(arguments) => format::run(&arguments, &mut printer)?,
         Command::RandomUuid => format::random_uuid(&mut printer)?,
         Command::Topic(arguments) => topic::run(&arguments, &mut printer)?,

@@ -23,7 +23,8 @@ pub struct MetaProperties {
 }
 
 impl MetaProperties {
-    pub(crate) fn parse(text: &str) -> Result<MetaProperties, String> {
+    /// Reads the text of the file. The error says what is wrong with it.
+    pub fn parse(text: &str) -> Result<MetaProperties, String> {
         let mut all = properties(text);
         match all.remove("version").as_deref() {
             Some("1") => {}

@@ -63,7 +63,7 @@ fn check(file: &Path, environment: &[(String, String)], printer: &mut Printer) -
 }
 
 /// Where a setting stands; which file it is, is known.
-fn place(origin: &Origin) -> String {
+pub fn place(origin: &Origin) -> String {
     match origin {
         Origin::File(_, line) => format!("line {line}"),
         other => other.to_string(),
@@ -80,16 +80,16 @@ fn row(remark: &Remark) -> Value {
 }
 
 /// The state of this machine, as a node would find it.
-struct Here {
+pub struct Here {
     node: NodeId,
     /// What the operator should know, a line each.
-    notes: Vec<String>,
+    pub notes: Vec<String>,
     /// Keys or certificates are not here.
-    lacks_files: bool,
+    pub lacks_files: bool,
 }
 
 /// Checks keys and certificates of the listeners, and the directories.
-fn on_this_machine(loaded: &Loaded) -> Result<Here> {
+pub fn on_this_machine(loaded: &Loaded) -> Result<Here> {
     let node = &loaded.node;
     let mut here = Here { node: node.node_id, notes: loaded.notes.clone(), lacks_files: false };
     let now = in_force(&loaded.file).load_full();

@@ -1,7 +1,7 @@
 //! `chronik config`: the settings of brokers that run, and what a file for one may say.
 
 mod brokers;
-mod check;
+pub mod check;
 mod explain;
 
 use anyhow::Result;

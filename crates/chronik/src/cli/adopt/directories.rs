@@ -1,0 +1,91 @@
+//! The log directories of a Kafka node: whether they are this node's, and whether Chronik can read what they hold.
+//!
+//! Of each segment only the first batch is looked at. Kafka may delete files meanwhile; what is gone does not count.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use anyhow::{Context, Result, anyhow};
+use chronik_broker::storage::{self, METADATA_LOG};
+use chronik_config::NodeConfig;
+use chronik_log::batch::{BatchError, HEADER_LEN, Header};
+use chronik_log::disk::Disk;
+use chronik_log::disk::real::RealDisk;
+use chronik_log::{DirKind, DirName, MetaProperties};
+use indicatif::HumanBytes;
+
+use super::Report;
+use crate::cli::print::counted;
+
+pub(super) fn examine(node: &NodeConfig, report: &mut Report) -> Result<()> {
+    for dir in storage::directories(node) {
+        let path = dir.join("meta.properties");
+        let text = fs::read_to_string(&path).with_context(|| {
+            format!("read {} (run this on the node's machine, as Kafka's user)", path.display())
+        })?;
+        let meta = MetaProperties::parse(&text).map_err(|why| anyhow!("{}: {why}", path.display()))?;
+        storage::check(&dir, &meta, node)?;
+        let owner = fs::metadata(&path)?.uid();
+        if owner != rustix::process::geteuid().as_raw() {
+            report.warnings.push(format!(
+                "{} belongs to user {owner}: start Chronik as that user, or Kafka may not be able to open new files",
+                dir.display()
+            ));
+        }
+        logs(&dir, report)?;
+    }
+    Ok(())
+}
+
+fn logs(dir: &Path, report: &mut Report) -> Result<()> {
+    let (mut replicas, mut bytes) = (0, 0);
+    for entry in RealDisk.list(dir).with_context(|| format!("list {}", dir.display()))? {
+        let is_partition = entry.is_dir && entry.name != METADATA_LOG;
+        let Some(name) = DirName::parse(&entry.name).filter(|_| is_partition) else { continue };
+        match name.kind {
+            DirKind::Current => {
+                let log = dir.join(&entry.name);
+                replicas += 1;
+                bytes += segments(&log, report).with_context(|| format!("read {}", log.display()))?;
+            }
+            DirKind::Future => report.blockers.push(format!(
+                "{} is being moved to {}: let Kafka finish that",
+                name.topic_partition,
+                dir.display()
+            )),
+            DirKind::Deleted | DirKind::Stray => {}
+        }
+    }
+    report.unchanged.push(format!(
+        "{}: {}, {}",
+        dir.display(),
+        counted(replicas, "replica"),
+        HumanBytes(bytes)
+    ));
+    Ok(())
+}
+
+/// Returns their size in bytes.
+fn segments(log: &Path, report: &mut Report) -> io::Result<u64> {
+    let mut segments = unless_gone(RealDisk.list(log))?;
+    segments.retain(|entry| Path::new(&entry.name).extension().is_some_and(|extension| extension == "log"));
+    for segment in segments.iter().rev() {
+        let (path, mut head) = (log.join(&segment.name), Vec::new());
+        unless_gone(File::open(&path).and_then(|file| file.take(HEADER_LEN as u64).read_to_end(&mut head)))?;
+        if let Err(BatchError::Magic { magic: magic @ 0..=1 }) = Header::parse(&head) {
+            report.blockers.push(format!(
+                "{} has message format {magic}, which Chronik cannot read: delete the records up to its end, or copy the topic",
+                path.display()
+            ));
+            break;
+        }
+    }
+    Ok(segments.iter().map(|segment| segment.len).sum())
+}
+
+fn unless_gone<T: Default>(result: io::Result<T>) -> io::Result<T> {
+    result
+        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(T::default()) } else { Err(error) })
+}

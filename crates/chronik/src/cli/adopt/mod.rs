@@ -1,0 +1,119 @@
+//! `chronik adopt`: what would happen if Chronik took the place of a Kafka node.
+//!
+//! It reads the node's file ([`check`]), its log directories ([`directories`]) and its copy of the metadata log ([`cluster`]). It
+//! writes nothing, takes no lock and opens no connection, so Kafka may keep running.
+
+mod cluster;
+mod directories;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, ensure};
+use serde::Serialize;
+
+use super::config::check;
+use super::print::counted;
+use super::{Printer, told};
+use crate::config::{self, Loaded, Verdict};
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The server.properties of the Kafka node, which may be running
+    #[arg(long, short, value_name = "FILE")]
+    config: PathBuf,
+}
+
+/// What was found, a line each.
+#[derive(Debug, Default, Serialize)]
+struct Report {
+    unchanged: Vec<String>,
+    different: Vec<String>,
+    missing: Vec<String>,
+    warnings: Vec<String>,
+    /// With any of these, the node must not be migrated.
+    blockers: Vec<String>,
+    migrate: Vec<String>,
+    back: Vec<String>,
+}
+
+impl Report {
+    fn setting(&mut self, verdict: Verdict, line: String) {
+        match verdict {
+            Verdict::Refused => self.blockers.push(line),
+            Verdict::Ignored => self.different.push(line),
+            Verdict::NotYet => self.missing.push(line),
+        }
+    }
+}
+
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let report = examine(&arguments.config)?;
+    if printer.is_json() {
+        printer.document(&report)?;
+    } else {
+        let sections = [
+            ("Runs as it is", &report.unchanged),
+            ("Different", &report.different),
+            ("Missing; the node runs without it", &report.missing),
+            ("Warnings", &report.warnings),
+            ("To resolve first", &report.blockers),
+            ("To migrate this node", &report.migrate),
+            ("To go back", &report.back),
+        ];
+        for (heading, lines) in sections.iter().filter(|(_, lines)| !lines.is_empty()) {
+            printer.line(format!("{heading}:\n  {}\n", lines.join("\n  ")))?;
+        }
+    }
+    let blockers = report.blockers.len();
+    ensure!(blockers == 0, "this node cannot be migrated yet: {} to resolve", counted(blockers, "problem"));
+    Ok(())
+}
+
+fn examine(file: &Path) -> Result<Report> {
+    let mut report = Report::default();
+    let (remarks, loaded) = config::review(file, &std::env::vars().collect::<Vec<_>>())?;
+    for remark in remarks {
+        report.setting(remark.verdict, format!("{}: {remark}", check::place(&remark.origin)));
+    }
+    if !report.blockers.is_empty() {
+        report.warnings.push("the log directories are not examined until the file is valid".to_owned());
+    } else if let Err(error) = loaded.and_then(|loaded| node(&loaded, file, &mut report)) {
+        report.blockers.push(told(&error));
+    }
+    Ok(report)
+}
+
+fn node(loaded: &Loaded, file: &Path, report: &mut Report) -> Result<()> {
+    directories::examine(&loaded.node, report)?;
+    cluster::examine(&cluster::read(&loaded.node.metadata_log_dir)?, loaded.node.node_id, report);
+    let here = check::on_this_machine(loaded)?;
+    report.warnings.extend(here.notes);
+    ensure!(!here.lacks_files, "keys or certificates of a listener are missing: see the warnings");
+    if loaded.node.is_broker && !loaded.file.contains_key("log.flush.interval.messages") {
+        let kafkas = format!("log.flush.interval.messages={}", i64::MAX);
+        report.different.push(format!("acks=all waits for the disk; for Kafka's behaviour, set {kafkas}"));
+    }
+    report
+        .different
+        .push("no JMX: --set chronik.http.listener=localhost:9404 serves metrics and a console".to_owned());
+    if report.blockers.is_empty() {
+        commands(loaded, file, report);
+    }
+    Ok(())
+}
+
+fn commands(loaded: &Loaded, file: &Path, report: &mut Report) {
+    let (file, id) = (file.display(), loaded.node.node_id);
+    let status =
+        "chronik cluster status -b BROKER:PORT  # until all replicas are in sync; then the next node";
+    report.migrate = vec![
+        format!("kafka-server-stop.sh --node-id={id}  # or by its service; wait until the process has ended"),
+        format!("chronik start --config {file}  # as Kafka's user"),
+        status.to_owned(),
+    ];
+    report.back = vec![
+        "kill PID  # of Chronik, or Ctrl-C; wait until the process has ended".to_owned(),
+        format!("kafka-server-start.sh {file}"),
+        status.to_owned(),
+    ];
+}
