@@ -31,6 +31,7 @@ EXPECTED = [
     # What the kernel had not written when the power failed may be there in part. It was acknowledged to nobody.
     (r"recovery truncated the (metadata )?log", {"PowerOfAll"}),
     (r"log directory is full: writes are refused until there is room", FULL),
+    (r"changes to transactions could not be written: the requests are refused .*KAFKA_STORAGE_ERROR", FULL | {"NoDescriptors"}),
     (r"disk full: other brokers take over", FULL),
     (r"the disk is full: the quorum uses its reserved space", FULL),
     (r"the metadata log is waiting for room on the disk", FULL),

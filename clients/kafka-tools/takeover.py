@@ -71,7 +71,7 @@ def not_adopted(ctx, kafka):
 def while_kafka_runs(ctx, kafka):
     chronik, config = install.chronik_binary(), kafka.write_properties()
     with ctx.check("chronik adopt examines the node while Kafka runs"):
-        contains(proc.run([chronik, "adopt", "--config", config]), "1 broker, 3 topics", "6 replicas", "unavailable while this node is stopped",
+        contains(proc.run([chronik, "adopt", "--config", config]), "the cluster of node 1: 1 broker", f"{kafka.data}: ", "unavailable while this node is stopped",
                  f"chronik start --config {config}", f"kafka-server-start.sh {config}")
     with ctx.check("Chronik does not start on a directory that Kafka still holds"):
         # Kafka closes its ports long before its logs.

@@ -2,6 +2,7 @@
 
 What is expected is what Apache Kafka 4.3.1 does; `clients/run transactions --broker kafka` shows that it holds there.
 """
+import contextlib
 import pathlib
 import random
 import re
@@ -154,12 +155,20 @@ def hanging(ctx):
 
 
 def taken_over(ctx):
-    kafka = ctx.broker_of("kafka").start()
-    other = ctx.own_broker(directory=kafka.directory, ports=(kafka.port, kafka.controller_port))
+    from confluent_kafka import KafkaException
+
+    one_log = {"transaction.state.log.num.partitions": "1"}
+    kafka = ctx.broker_of("kafka", properties=one_log).start()
+    other = ctx.own_broker(properties=one_log, directory=kafka.directory, ports=(kafka.port, kafka.controller_port))
     boot = kafka.bootstrap
     for before, after in ((kafka, other), (other, kafka)):
         with ctx.check(f"transactions that were open when {before.kind} stopped are committed and aborted by {after.kind}"):
             kept, dropped = ctx.topic("kept"), ctx.topic("dropped")
+            # A refusal leaves a record in Chronik's log that Kafka does not write.
+            fenced = left_open(boot, successor := ctx.topic("fenced"))
+            left_open(boot, successor)
+            with contextlib.suppress(KafkaException):
+                fenced.commit_transaction(30)
             commits, aborts = left_open(boot, kept), left_open(boot, dropped)
             before.stop()
             after.start()

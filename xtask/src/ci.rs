@@ -37,6 +37,10 @@ fn steps() -> Vec<Step> {
         ),
         Step::new("cluster", "cargo run --release --package chronik-sim -- --scenario cluster --seeds 400"),
         Step::new("groups", "cargo run --release --package chronik-sim -- --scenario groups --seeds 150"),
+        Step::new(
+            "transactions",
+            "cargo run --release --package chronik-sim -- --scenario transactions --seeds 100",
+        ),
         Step::new("fuzz", "cargo xtask fuzz --repeatable 50000"),
         Step::new("release", "cargo build --release --package chronik"),
         Step::new("clients", "clients/run quick"),
@@ -52,7 +56,7 @@ pub fn run(options: &Options) -> Result<()> {
     let mut took: Vec<(&str, Duration)> = Vec::new();
     for step in chosen {
         if options.list {
-            eprintln!("{:<8} {}", step.name, step.line());
+            eprintln!("{:<12} {}", step.name, step.line());
             continue;
         }
         let result = step.run(repo.root());
@@ -73,7 +77,7 @@ fn print_durations(took: &[(&str, Duration)]) {
     }
     eprintln!();
     for (name, duration) in took {
-        eprintln!("{name:<8} {:>9}", seconds(*duration));
+        eprintln!("{name:<12} {:>9}", seconds(*duration));
     }
-    eprintln!("{:<8} {:>9}", "total", seconds(took.iter().map(|(_, duration)| *duration).sum()));
+    eprintln!("{:<12} {:>9}", "total", seconds(took.iter().map(|(_, duration)| *duration).sum()));
 }

@@ -19,12 +19,12 @@ impl<T> Transactions<T> {
         let count = request.partitions.len();
         let known = match self.transaction_of(&request.id, request.producer) {
             Ok(known) => known,
-            Err(code) => return self.reply(token, Reply::Partitions(vec![code; count])),
+            Err(code) => return self.refuse_with(token, code, Reply::Partitions(vec![code; count])),
         };
         let is_open = known.status == Status::Ongoing;
         let done = Reply::Partitions(vec![ErrorCode::None; count]);
         if is_open && request.partitions.iter().all(|partition| known.partitions.contains(partition)) {
-            return self.reply(token, done);
+            return self.reply_as_leader(token, done);
         }
         let mut next = Transaction {
             previous_id: known.producer.id,
@@ -50,7 +50,10 @@ impl<T> Transactions<T> {
                 request.partitions.iter().map(|partition| code(is_in(partition))).collect()
             }
         };
-        self.reply(token, Reply::Partitions(codes));
+        match codes.iter().find(|code| !code.is_none()) {
+            Some(&code) => self.refuse_with(token, code, Reply::Partitions(codes)),
+            None => self.reply(token, Reply::Partitions(codes)),
+        }
     }
 
     /// The transaction that the producer may write in.

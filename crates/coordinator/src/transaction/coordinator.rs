@@ -41,7 +41,7 @@ impl Coordinator for TransactionShard {
     }
 
     fn may_write(request: &Request) -> bool {
-        !matches!(request, Request::Verify(_) | Request::Describe(_) | Request::List(_))
+        !matches!(request, Request::Describe(_) | Request::List(_))
     }
 
     fn handle(&mut self, at: &EventContext<'_>, request: Request, token: Token<Self>) {

@@ -34,7 +34,7 @@ impl<T> Transactions<T> {
         let end = if request.raises_epoch { newer(&known, &request) } else { older(&known, &request) };
         match end {
             Err(code) => self.refuse(token, code),
-            Ok(End::Already) => self.reply(token, Reply::Producer(Ok(known.producer))),
+            Ok(End::Already) => self.reply_as_leader(token, Reply::Producer(Ok(known.producer))),
             Ok(End::Now) => {
                 let needs_id = request.raises_epoch && is_exhausted(known.producer.epoch);
                 let next_id = match request.fresh {

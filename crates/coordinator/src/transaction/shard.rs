@@ -149,8 +149,20 @@ impl<T> Transactions<T> {
         self.ledger.write(&[], Some((token, reply)));
     }
 
+    /// Answers once a write has shown that this broker still leads: for answers that change nothing, and that a producer takes as
+    /// final. A coordinator that was replaced without knowing it would otherwise fence a healthy producer, or confirm a commit
+    /// because the transaction before was committed. What is written is a tombstone of the empty id, which no producer can have.
+    pub(super) fn reply_as_leader(&mut self, token: T, reply: Reply) {
+        self.ledger.write(&[Change { id: "".into(), transaction: None }], Some((token, reply)));
+    }
+
+    /// Answers with `reply`, which holds the error `code`.
+    pub(super) fn refuse_with(&mut self, token: T, code: ErrorCode, reply: Reply) {
+        if code.is_retriable() { self.reply(token, reply) } else { self.reply_as_leader(token, reply) }
+    }
+
     pub(super) fn refuse(&mut self, token: T, code: ErrorCode) {
-        self.reply(token, Reply::Producer(Err(code)));
+        self.refuse_with(token, code, Reply::Producer(Err(code)));
     }
 
     /// Writes what is so now, and answers once that is committed.

@@ -383,3 +383,40 @@ fn unused_ids_are_forgotten() {
     assert_eq!(world.ask(Request::List(List::default())), Reply::Listed(Vec::new()));
     world.fail_over();
 }
+
+#[test]
+fn a_coordinator_that_cannot_commit_gives_no_final_answer() {
+    let producer = Producer { id: ProducerId(8), epoch: ProducerEpoch(0) };
+    // What producers ask that have continued with this coordinator's successor.
+    let later = Producer { epoch: ProducerEpoch(1), ..producer };
+    let commit = |id: &str, producer| {
+        Request::EndTransaction(EndTransaction {
+            id: id.into(),
+            producer,
+            commit: true,
+            raises_epoch: false,
+            fresh: None,
+        })
+    };
+    let partitions =
+        |producer| Partitions { id: ID.into(), producer, partitions: vec![TopicPartition::new("orders", 0)] };
+    for request in [
+        commit(ID, producer),
+        commit(ID, later),
+        commit("new", producer),
+        Request::AddPartitions(partitions(later), false),
+        Request::Verify(partitions(producer)),
+    ] {
+        let mut world = World::new(2);
+        assert_eq!(world.init(None), Ok(producer));
+        world.add(producer, 0, false);
+        world.end(producer, true, false).unwrap();
+        world.tell();
+        let at = EventContext { now: Millis(1_000_000), clock: Millis(0), view: &world.level };
+        world.shard.handle(&at, request, 1);
+        assert_eq!(world.shard.ledger.ready(), []);
+        assert!(world.settle().is_some());
+        world.fail_over();
+        assert_eq!(world.status(), Status::CompleteCommit);
+    }
+}
