@@ -153,7 +153,7 @@ pub enum ResignReason {
     /// Its own removal from the voter set is committed.
     Removed,
     /// The controller asked for it ([`Event::Resign`](crate::Event::Resign)).
-    RequestKind,
+    Requested,
     /// The process is stopping.
     Shutdown,
 }

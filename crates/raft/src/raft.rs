@@ -168,7 +168,7 @@ impl Raft {
             Event::SnapshotRejected { id } => self.on_snapshot_rejected(now, id),
             Event::Resign { epoch } => {
                 if self.is_leader() && self.state.epoch == epoch {
-                    self.become_resigned(now, ResignReason::RequestKind);
+                    self.become_resigned(now, ResignReason::Requested);
                 }
             }
             Event::Shutdown => {

@@ -3,6 +3,7 @@
 //! [`reconcile`] makes them what the cluster's image says; [`replication`] copies what others lead.
 
 pub(crate) mod damage;
+mod deletion;
 pub(crate) mod found;
 pub(crate) mod reconcile;
 pub(crate) mod replication;

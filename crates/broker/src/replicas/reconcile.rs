@@ -5,10 +5,8 @@
 //! partitions, and that gives them their roles. It decides nothing: what it does is a function of the image and of what is on disk.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use chronik_config::BrokerConfig;
@@ -20,8 +18,7 @@ use chronik_replica::dirs::Dir;
 use chronik_replica::partition::{LeaderAssignment, LogCheckpoint, Partition};
 use chronik_replica::partitions::Partitions;
 use chronik_replica::settings::Settings;
-use chronik_runtime::blocking;
-use chronik_runtime::env::{Env, Urgency};
+use chronik_runtime::env::Env;
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::suspects::SuspectedBrokers;
 use chronik_state::cluster::{
@@ -465,43 +462,5 @@ impl Reconcile {
         let delay_ms = partition.settings().topic.file_delete_delay_ms;
         let name = TopicPartition { topic: name.clone(), partition: index };
         self.doomed.entry((at, delay_ms)).or_default().push(name);
-    }
-
-    /// Has a log deleted whose topic's settings are not known here.
-    fn delete_files(&mut self, at: usize, name: &TopicPartition) {
-        let delay_ms = self.plain.topic.file_delete_delay_ms;
-        self.doomed.entry((at, delay_ms)).or_default().push(name.clone());
-    }
-
-    /// Renames the directories of logs that are to go, and removes them later (`LogManager.asyncDelete`); if the node stops
-    /// before that, its next start does.
-    fn delete_doomed(&mut self) {
-        for ((at, delay_ms), names) in std::mem::take(&mut self.doomed) {
-            let dir = &self.dirs[at];
-            let names = names.into_iter().map(|name| (name, Uuid::from_u128(self.env.random())));
-            match dir.log_dir.mark_all_deleted(names) {
-                Ok(paths) if paths.is_empty() => {}
-                Ok(paths) => self.remove_later(delay_ms, at, paths),
-                Err(error) => dir.data.failed(&error),
-            }
-        }
-    }
-
-    fn remove_later(&self, delay_ms: u64, at: usize, paths: Vec<PathBuf>) {
-        // Not held while it sleeps: a node that has stopped gives up the directories' locks.
-        let (env, dirs) = (Arc::clone(&self.env), Arc::downgrade(&self.dirs));
-        self.env.spawn(Box::pin(async move {
-            env.sleep(Duration::from_millis(delay_ms)).await;
-            for path in paths {
-                let Some(dirs) = dirs.upgrade() else { return };
-                let remove = move || {
-                    if let Err(error) = dirs[at].log_dir.remove(&path) {
-                        tracing::warn!(path = %path.display(), %error, "files of a deleted topic were not removed");
-                    }
-                };
-                // One after the other: no request waits for them, and others wait for the disk.
-                blocking::run_as(&*env, Urgency::Maintenance, remove).await;
-            }
-        }));
     }
 }

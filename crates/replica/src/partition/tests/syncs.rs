@@ -1,0 +1,180 @@
+//! Who syncs a partition, and what becomes of requests when that fails.
+
+use super::*;
+
+/// What blocks is kept, to be done later.
+#[derive(Default)]
+struct Later(parking_lot::Mutex<Vec<Blocking>>);
+
+impl Later {
+    fn work(&self) {
+        let kept = std::mem::take(&mut *self.0.lock());
+        for work in kept {
+            work();
+        }
+    }
+}
+
+impl Env for Later {
+    fn now(&self) -> Millis {
+        Now.now()
+    }
+    fn elapsed(&self) -> Duration {
+        Now.elapsed()
+    }
+    fn random(&self) -> u128 {
+        Now.random()
+    }
+    fn sleep(&self, duration: Duration) -> Task {
+        Now.sleep(duration)
+    }
+    fn spawn(&self, task: Task) {
+        Now.spawn(task);
+    }
+    fn connect(&self, host: &str, port: u16, to: Destination) -> Connecting {
+        Now.connect(host, port, to)
+    }
+    fn block(&self, _urgency: Urgency, work: Blocking) {
+        self.0.lock().push(work);
+    }
+    fn halt(&self, reason: &str) {
+        Now.halt(reason);
+    }
+}
+
+fn durable(partition: &Partition) -> i64 {
+    partition.view().unwrap().durable.0
+}
+
+#[test]
+fn records_with_acks_1_are_synced_while_others_wait_for_followers() {
+    let (leader, env) = (fresh(), Arc::new(Later::default()));
+    let later: Arc<dyn Env> = Arc::<Later>::clone(&env);
+    lead(&leader, 1, 1, &[1, 2]);
+    let waits = append(&leader, &["a"], true).unwrap().committed.unwrap();
+    let cx = std::task::Context::from_waker(std::task::Waker::noop());
+    assert!(waits.poll(&cx).is_pending());
+    assert!(!leader.sync(&later));
+    append(&leader, &["b"], false).unwrap();
+    assert!(leader.sync(&later), "a sync is running");
+    env.work();
+    assert_eq!(durable(&leader), 2, "b is synced without anybody asking again");
+}
+
+#[test]
+fn a_request_that_waits_for_the_end_syncs_it() {
+    for leaves in [false, true] {
+        let (leader, env) = (fresh(), Arc::new(Later::default()));
+        let later: Arc<dyn Env> = Arc::<Later>::clone(&env);
+        lead(&leader, 1, 1, &[1, 2]);
+        let first = append(&leader, &["a"], true).unwrap().committed.unwrap();
+        leader.sync(&later);
+        let second = append(&leader, &["b"], true).unwrap().committed.unwrap();
+        let cx = std::task::Context::from_waker(std::task::Waker::noop());
+        assert!(second.poll(&cx).is_pending());
+        assert!(leader.sync(&later));
+        if leaves {
+            drop(second);
+            env.work();
+            assert_eq!(durable(&leader), 2, "nobody would come back for b");
+        } else {
+            env.work();
+            assert_eq!(durable(&leader), 1, "the second leads the next sync");
+            assert!(!leader.sync(&later));
+            env.work();
+            assert_eq!(durable(&leader), 2);
+        }
+        drop(first);
+    }
+}
+
+fn disk_fault(operation: Operation, path: &str, kind: std::io::ErrorKind) -> Fault {
+    let (operation, path, failure) = (Some(operation), path.to_owned(), Failure::Error(kind));
+    Fault { operation, path, after: 0, times: 1, failure }
+}
+
+#[test]
+fn what_can_not_become_durable_is_not_waited_for() {
+    let disk = MemoryDisk::new(1);
+    let partition = partition(&disk, settings(1, 1));
+    lead(&partition, 1, 1, &[1, 2]);
+    append(&partition, &["a"], false).unwrap();
+    disk.inject(disk_fault(Operation::Sync, "t-0", std::io::ErrorKind::Other));
+    partition.sync(&at_once());
+    follow(&partition, 2);
+    let wait = partition.make_durable(&at_once(), false).unwrap();
+    assert_eq!(wait.outcome(), Some(ErrorCode::KafkaStorageError));
+}
+
+#[test]
+fn a_leader_whose_directory_failed_proposes_nothing() {
+    let leader = fresh();
+    lead(&leader, 1, 1, &[1, 2, 3]);
+    append(&leader, &["a"], false).unwrap();
+    let path = "/data".into();
+    leader.dir.failed(&chronik_log::LogError::Poisoned { path });
+    assert_eq!(leader.propose(OWN, Duration::from_mins(1), LAG_MAX), None);
+}
+
+#[test]
+fn what_was_copied_before_the_disk_was_full_becomes_durable() {
+    let disk = MemoryDisk::new(1);
+    let options = LogOptions { segment_bytes: 100, ..LogOptions::default() };
+    let follower = partition_with(&disk, settings(1, 1), options);
+    follow(&follower, 1);
+    let mut both = records(&["a"]).leader_epoch(LeaderEpoch(1)).build().to_vec();
+    both.extend_from_slice(&records(&["b"]).base_offset(Offset(1)).leader_epoch(LeaderEpoch(1)).build());
+    let fetched = Fetched {
+        from: Offset(0),
+        records: verify(both.into()).unwrap(),
+        high_watermark: Offset(0),
+        log_start: Offset(0),
+    };
+    let full = disk_fault(Operation::Write, "00000000000000000001.log", std::io::ErrorKind::StorageFull);
+    disk.inject(full);
+    assert!(matches!(follower.copy(LeaderEpoch(1), &fetched, Millis(0)), Err(CopyError::Append(_))));
+    assert_eq!(follower.view().unwrap().log_end, Offset(1), "the first of the two is there");
+    follower.sync(&at_once());
+    assert_eq!(follower.position(LeaderEpoch(1)).map(|position| position.end), Some(Offset(1)));
+}
+
+fn at_once() -> Arc<dyn Env> {
+    Arc::new(Now)
+}
+
+/// Six partitions of one directory, each with a record whose producer waits.
+fn six(disk: &MemoryDisk) -> (Vec<Arc<Partition>>, Vec<Arc<Wait>>) {
+    let dir = data_dir(disk);
+    let partition = |index| partition_in(&dir, disk, index, settings(1, 1), LogOptions::default());
+    let partitions: Vec<_> = (0..6).map(partition).collect();
+    let waits = partitions.iter().map(|partition| {
+        lead(partition, 1, 1, &[1]);
+        append(partition, &["a"], true).unwrap().committed.unwrap()
+    });
+    let waits = waits.collect();
+    (partitions, waits)
+}
+
+#[test]
+fn many_partitions_are_made_durable_together() {
+    let disk = MemoryDisk::new(1);
+    let (partitions, waits) = six(&disk);
+    assert!(waits.iter().all(|wait| wait.outcome().is_none()));
+    assert!(sync_together(partitions.clone(), &at_once()).is_empty());
+    assert!(waits.iter().all(|wait| wait.outcome() == Some(ErrorCode::None)));
+    disk.crash();
+    for index in 0..6 {
+        let segment = format!("/data/t-{index}/00000000000000000000.log");
+        assert!(!disk.content(std::path::Path::new(&segment)).unwrap().is_empty());
+    }
+}
+
+#[test]
+fn of_those_that_are_synced_together_none_is_durable_if_one_fails() {
+    let disk = MemoryDisk::new(1);
+    let (partitions, waits) = six(&disk);
+    disk.inject(disk_fault(Operation::Sync, "t-3", std::io::ErrorKind::Other));
+    assert!(sync_together(partitions.clone(), &at_once()).is_empty());
+    assert!(waits.iter().all(|wait| wait.outcome() == Some(ErrorCode::KafkaStorageError)));
+    assert!(partitions[0].dir.is_offline());
+}
