@@ -51,10 +51,25 @@ const LOGIN_BYTES_MIN: usize = 4 << 10;
 pub enum CloseReason {
     /// What came in cannot be understood.
     #[error(transparent)]
-    Decode(#[from] DecodeError),
+    Decode(DecodeError),
+    /// What came in begins as a TLS handshake does.
+    #[error("a TLS client has connected to a listener without TLS: check its port and security.protocol")]
+    UnexpectedTls,
     /// The answer is that the connection closes (a produce with acks=0 failed, as in Kafka).
     #[error("{0}")]
     Closed(String),
+}
+
+impl From<DecodeError> for CloseReason {
+    fn from(error: DecodeError) -> CloseReason {
+        match error {
+            // Record type 22, version 3 (RFC 8446, section 5.1).
+            DecodeError::FrameSize { size, .. } if size.to_be_bytes().starts_with(&[22, 3]) => {
+                CloseReason::UnexpectedTls
+            }
+            other => CloseReason::Decode(other),
+        }
+    }
 }
 
 struct InProgress {

@@ -13,9 +13,10 @@ use std::{mem, thread};
 use anyhow::{Context, Result, bail};
 use levels::Levels;
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
+use tracing_subscriber::prelude::*;
+use tracing_subscriber::{EnvFilter, fmt, reload};
 
 /// How much may wait to be written.
 const BYTES_MAX: usize = 4 << 20;
@@ -38,19 +39,32 @@ impl Drop for Log {
     }
 }
 
-/// Logs what passes the filter from here on, in colours for a person.
+/// How a line looks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    Text {
+        colours: bool,
+    },
+    /// An object with `timestamp`, `level`, `target` and `fields`, among them `message`.
+    Json,
+}
+
+/// Logs what passes the filter from here on.
 ///
 /// # Errors
 /// The filter is invalid, or no thread can be started.
-pub fn begin(filter: &str, to: impl Write + Send + 'static, is_terminal: bool) -> Result<Log> {
+pub fn begin(filter: &str, to: impl Write + Send + 'static, format: Format) -> Result<Log> {
     check(filter)?;
     let parsed = EnvFilter::try_new(filter).with_context(|| format!("--log {filter}"))?;
     let writer = thread::Builder::new().name("chronik-log".to_owned());
-    writer.spawn(move || LINES.write_to(to)).context("start the thread that writes the log")?;
-    let log = tracing_subscriber::fmt().with_env_filter(parsed).with_ansi(is_terminal);
-    let log = log.with_writer(|| &LINES).with_filter_reloading();
-    let handle = log.reload_handle();
-    log.init();
+    writer.spawn(move || LINES.write_to(to, format)).context("start the thread that writes the log")?;
+    let lines = fmt::layer().with_writer(|| &LINES);
+    let lines = match format {
+        Format::Text { colours } => lines.with_ansi(colours).boxed(),
+        Format::Json => lines.json().boxed(),
+    };
+    let (levels, handle) = reload::Layer::new(parsed);
+    tracing_subscriber::registry().with(lines).with(levels).init();
     let reload = Box::new(move |filter| drop(handle.reload(filter)));
     *LEVELS.lock() = Some(Levels::new(filter, reload));
     Ok(Log(()))
@@ -106,7 +120,7 @@ impl Lines {
         Lines { queue: Mutex::new(queue), changed: Condvar::new(), bytes_max }
     }
 
-    fn write_to(&self, mut to: impl Write) {
+    fn write_to(&self, mut to: impl Write, format: Format) {
         let mut dropped = 0;
         let mut queue = self.queue.lock();
         loop {
@@ -121,7 +135,7 @@ impl Lines {
                 // without a log.
                 if to.write_all(&text).is_err() {
                     dropped += text.split_inclusive(|byte| *byte == b'\n').count();
-                } else if dropped > 0 && to.write_all(gap(dropped).as_bytes()).is_ok() {
+                } else if dropped > 0 && to.write_all(gap(dropped, format).as_bytes()).is_ok() {
                     dropped = 0;
                 }
             });
@@ -166,13 +180,18 @@ impl Write for &Lines {
 }
 
 /// The line that replaces dropped ones.
-fn gap(dropped: usize) -> String {
-    let mut line = String::new();
+fn gap(dropped: usize, format: Format) -> String {
+    let mut time = String::new();
     // Without the time it still says what matters.
-    let _ = SystemTime.format_time(&mut Writer::new(&mut line));
-    line + &format!(
-        "  WARN chronik: {dropped} log lines were dropped: the log was not read or written fast enough\n"
-    )
+    let _ = SystemTime.format_time(&mut Writer::new(&mut time));
+    let message = format!("{dropped} log lines were dropped: the log was not read or written fast enough");
+    if format != Format::Json {
+        return format!("{time}  WARN chronik: {message}\n");
+    }
+    let fields = serde_json::json!({ "message": message });
+    serde_json::json!({ "timestamp": time, "level": "WARN", "fields": fields, "target": "chronik" })
+        .to_string()
+        + "\n"
 }
 
 #[cfg(test)]
@@ -185,7 +204,7 @@ mod tests {
     fn piped(bytes_max: usize) -> (&'static Lines, BufReader<io::PipeReader>) {
         let lines: &Lines = Box::leak(Box::new(Lines::new(bytes_max)));
         let (reader, writer) = pipe().unwrap();
-        thread::spawn(|| lines.write_to(writer));
+        thread::spawn(|| lines.write_to(writer, Format::Text { colours: false }));
         (lines, BufReader::new(reader))
     }
 

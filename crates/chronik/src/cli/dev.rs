@@ -115,7 +115,11 @@ struct Place {
 pub fn run(arguments: &Arguments, output: Output, pages: Pages) -> Result<ExitCode> {
     let began = Instant::now();
     let log = arguments.log.as_deref().unwrap_or(if arguments.command.is_empty() { "info" } else { "warn" });
-    let _log = logging::begin(log, std::io::stderr(), std::io::stderr().is_terminal())?;
+    let _log = logging::begin(
+        log,
+        std::io::stderr(),
+        logging::Format::Text { colours: std::io::stderr().is_terminal() },
+    )?;
     refuse_decided(&arguments.set)?;
     let temporary = match arguments.data_dir {
         Some(_) => None,

@@ -146,7 +146,9 @@ pub fn told(error: &anyhow::Error) -> String {
 fn run(cli: Cli, console: Pages) -> Result<ExitCode> {
     // These run on while they print from many threads, so no printer may hold stdout.
     match &cli.command {
-        Command::Start(arguments) => return start::run(arguments, console).map(|()| ExitCode::SUCCESS),
+        Command::Start(arguments) => {
+            return start::run(arguments, cli.output, console).map(|()| ExitCode::SUCCESS);
+        }
         Command::Dev(arguments) => return dev::run(arguments, cli.output, console),
         _ => {}
     }

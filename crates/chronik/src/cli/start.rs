@@ -2,9 +2,17 @@
 
 use std::ffi::OsString;
 use std::io::IsTerminal;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Error, Result, anyhow};
+use chronik_broker::storage;
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
 
+use super::print::Output;
+use super::told;
+use crate::logging::Format;
 use crate::server::{self, Launch, Pages, Supervisor};
 use crate::{config, logging};
 
@@ -12,6 +20,9 @@ use crate::{config, logging};
 pub struct Arguments {
     #[command(flatten)]
     config: config::Arguments,
+    /// The same as --config FILE, as kafka-server-start.sh takes it
+    #[arg(conflicts_with = "config")]
+    file: Option<PathBuf>,
     /// Log level: error, warn, info, debug or trace; also by module, such as info,chronik_broker=debug
     #[arg(long, default_value = "info", env = "CHRONIK_LOG", value_name = "FILTER")]
     log: String,
@@ -21,14 +32,49 @@ pub struct Arguments {
 }
 
 /// Runs `chronik start`. Returns when the node has stopped cleanly.
-pub fn run(arguments: &Arguments, console: Pages) -> Result<()> {
+pub fn run(arguments: &Arguments, output: Output, console: Pages) -> Result<()> {
+    let format = match output {
+        Output::Text => Format::Text { colours: std::io::stdout().is_terminal() },
+        Output::Json => Format::Json,
+    };
     // Before anything else, so that whatever happens next is logged.
     // On stdout, which is where `docker logs` and Kafka's users look for it.
-    let _log = logging::begin(&arguments.log, std::io::stdout(), std::io::stdout().is_terminal())?;
-    let loaded = config::load(&arguments.config)?;
+    let _log = logging::begin(&arguments.log, std::io::stdout(), format)?;
+    let file = arguments.file.clone().or_else(|| arguments.config.config.clone());
+    let given = config::Arguments { config: file, set: arguments.config.set.clone() };
+    let loaded = config::load(&given)?;
     for warning in loaded.warnings() {
         tracing::warn!("{warning}");
     }
     let supervisor = Supervisor::at(arguments.notify_socket.as_deref()).context("NOTIFY_SOCKET")?;
+    let dirs = storage::directories(&loaded.node);
     server::run(Launch::alone(loaded.node, loaded.file, console), &supervisor)
+        .map_err(|error| with_advice(&error, &given, &dirs))
+}
+
+/// Adds what the node's parts cannot know: the command line, and the user.
+fn with_advice(error: &Error, given: &config::Arguments, dirs: &[PathBuf]) -> Error {
+    const FORMAT: &str = "`chronik format";
+    // Without the node's configuration it would format another directory. Values of --set may be secrets.
+    let file = given.config.as_ref().map(|file| format!(" --config {}", file.display())).unwrap_or_default();
+    let set = if given.set.is_empty() { "" } else { " --set <as for start>" };
+    let text = told(error).replace(FORMAT, &format!("{FORMAT}{file}{set}"));
+    match dirs.iter().find_map(|dir| foreign_owner(dir)) {
+        Some(advice) => anyhow!("{text}; {advice}"),
+        None => anyhow!(text),
+    }
+}
+
+/// Whose a directory is that this user may not write to, or create.
+fn foreign_owner(dir: &Path) -> Option<String> {
+    let lock = std::path::absolute(dir).ok()?.join(".lock");
+    let path = lock.ancestors().find(|path| path.exists())?;
+    let (owner, own) = (path.metadata().ok()?.uid(), rustix::process::geteuid().as_raw());
+    (owner != own && access(path, Access::WRITE_OK) == Err(Errno::ACCESS)).then(|| {
+        format!(
+            "{} belongs to user {owner}, and this process to user {own}: start the node as the owner, or give {} to user {own}",
+            path.display(),
+            dir.display()
+        )
+    })
 }
