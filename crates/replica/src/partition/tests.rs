@@ -107,6 +107,10 @@ fn partition_in(
     )
 }
 
+fn at_once() -> Arc<dyn Env> {
+    Arc::new(Now)
+}
+
 fn fresh() -> Arc<Partition> {
     partition(&MemoryDisk::new(1), settings(1, 1))
 }

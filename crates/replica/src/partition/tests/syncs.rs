@@ -138,10 +138,6 @@ fn what_was_copied_before_the_disk_was_full_becomes_durable() {
     assert_eq!(follower.position(LeaderEpoch(1)).map(|position| position.end), Some(Offset(1)));
 }
 
-fn at_once() -> Arc<dyn Env> {
-    Arc::new(Now)
-}
-
 /// Six partitions of one directory, each with a record whose producer waits.
 fn six(disk: &MemoryDisk) -> (Vec<Arc<Partition>>, Vec<Arc<Wait>>) {
     let dir = data_dir(disk);
