@@ -99,10 +99,15 @@ fn only_existing_users_can_log_in_and_new_ones_at_once() {
         let refused = secured.run("LOGIN", &secured.login("PLAIN", user, password), &["topic", "list"], "");
         assert!(error(&refused).contains("Invalid username or password"), "{refused:?}");
     }
-    node.run(&["user", "add", "alice", "--password-file", "-", "--mechanism", "SCRAM-SHA-512"], "new one\n");
+    assert!(error(&node.try_run(&["user", "add", "alice"], "")).contains("add --replace"));
+    node.run(
+        &["user", "add", "alice", "--replace", "--password-file", "-", "--mechanism", "SCRAM-SHA-512"],
+        "new one\n",
+    );
     let alice = secured.login("SCRAM-SHA-512", "alice", "new one");
     text(&secured.run("LOGIN", &alice, &["topic", "list"], ""));
     assert!(node.run(&["user", "list"], "").contains("SCRAM-SHA-256 (4096), SCRAM-SHA-512 (4096)"));
+    assert!(error(&secured.run("LOGIN", &alice, &["user", "delete", "alice"], "")).contains("add --force"));
     node.run(&["user", "delete", "alice"], "");
     error(&secured.run("LOGIN", &alice, &["topic", "list"], ""));
     let gone = node.try_run(&["user", "delete", "alice"], "");

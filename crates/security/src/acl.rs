@@ -66,7 +66,9 @@ impl fmt::Display for Reason {
             Reason::SuperUser => f.write_str("the user is in super.users"),
             Reason::Entry(acl) => write!(f, "the ACL {acl}"),
             Reason::NoneMatches => f.write_str("the resource has ACLs, and none of them allows it"),
-            Reason::NoneExists => f.write_str("the resource has no ACL (allow.everyone.if.no.acl.found)"),
+            Reason::NoneExists => {
+                f.write_str("the resource has no ACL, so the setting allow.everyone.if.no.acl.found decides")
+            }
         }
     }
 }

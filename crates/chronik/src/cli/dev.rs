@@ -348,7 +348,8 @@ fn announce(place: &Place, nodes: &[Arc<Node>], output: Output) -> Result<()> {
             printer.line(format!("console: http://localhost:{port}"))?;
         }
         if let Some(file) = &place.client_file {
-            printer.line(format!("log in as {} with --command-config {}", secure::USER, file.display()))?;
+            let (user, file) = (secure::USER, file.display());
+            printer.line(format!("log in as {user} with -b {bootstrap} --command-config {file}"))?;
         }
     }
     printer.flush()

@@ -102,7 +102,9 @@ pub fn open(
 
 fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
-        ErrorKind::AddrInUse => "is another broker running there? Choose another port",
+        ErrorKind::AddrInUse => {
+            "is another broker running there? Stop it if this node is to take its place, or choose another port"
+        }
         ErrorKind::PermissionDenied => "this user may not use the port, choose one from 1024 on",
         ErrorKind::AddrNotAvailable => "this machine does not have the address, choose one that it has",
         _ => "choose another address",

@@ -62,12 +62,24 @@ fn told(acl: &Acl) -> String {
 /// # Errors
 /// The cluster has no authorizer, or refuses.
 pub fn add(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    if let Some((kind, name)) = arguments.user.0.split_once(':')
+        && kind != "User"
+        && kind.eq_ignore_ascii_case("user")
+    {
+        bail!("no client has the principal {kind}:{name}; write User:{name}, or just {name}");
+    }
     let acls = arguments.acls();
     let mut client = arguments.connect.client();
     for acl in &acls {
         client.add_acl(acl)?;
         if !printer.is_json() {
             printer.line(told(acl))?;
+        }
+    }
+    if !arguments.deny {
+        let all = client.acls().unwrap_or_default();
+        for denying in acls.iter().filter_map(|acl| super::why::denied_by(&all, acl)) {
+            eprintln!("warning: another ACL wins over it: {}", told(&denying));
         }
     }
     let added: Vec<String> = acls.iter().map(ToString::to_string).collect();

@@ -49,8 +49,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut client = arguments.connect.client();
     let mut acls = client.acls()?;
     let rules = rules(&mut client);
-    let (kind_of_user, user) = arguments.user.0.split_once(':').unwrap_or(("User", &arguments.user.0));
-    let principal = Principal { kind: kind_of_user.into(), ..Principal::user(user) };
+    let principal = principal(&arguments.user.0);
     let requester = Requester { principal: &principal, address: arguments.from };
     let action = Action { operation: arguments.operation, resource: *kind, name };
     let verdict = authorize(&rules, &state_of(&acls), requester, action);
@@ -91,6 +90,21 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         Some(change) => printer.line(format!("to allow it: {change}")),
         None => Ok(()),
     }
+}
+
+fn principal(text: &str) -> Principal {
+    let (kind, user) = text.split_once(':').unwrap_or(("User", text));
+    Principal { kind: kind.into(), ..Principal::user(user) }
+}
+
+/// The one of `all` that denies what `acl` allows, if there is one.
+pub(super) fn denied_by(all: &[Acl], acl: &Acl) -> Option<Acl> {
+    let address = acl.host.parse().unwrap_or(IpAddr::from([0; 4]));
+    let requester = Requester { principal: &principal(&acl.principal), address };
+    let action = Action { operation: acl.operation, resource: acl.resource, name: &acl.name };
+    let verdict = authorize(&AuthorizerConfig::default(), &state_of(all), requester, action);
+    let Reason::Entry(deciding) = verdict.because else { return None };
+    (!verdict.is_allowed).then(|| Acl::clone(&deciding))
 }
 
 fn state_of(acls: &[Acl]) -> ClusterState {

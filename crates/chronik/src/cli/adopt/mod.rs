@@ -96,6 +96,11 @@ fn node(loaded: &Loaded, file: &Path, report: &mut Report) -> Result<()> {
     report
         .different
         .push("no JMX: --set chronik.http.listener=localhost:9404 serves metrics and a console".to_owned());
+    if loaded.node.is_controller && loaded.node.feeds_changes {
+        let feed =
+            "as active controller it creates the topic __meta, unless chronik.change.feed.enable=false";
+        report.different.push(feed.to_owned());
+    }
     if report.blockers.is_empty() {
         commands(loaded, file, report);
     }

@@ -145,6 +145,10 @@ impl Connection {
             }
         }
         let api = R::API.to_owned();
+        if !self.offered.contains_key(&R::KEY) && self.offered.contains_key(&chronik_wire::ApiKey::Vote.key())
+        {
+            return Err(Error::Controller { address: self.address.clone(), api });
+        }
         let spoken = format!("versions {oldest} to {newest}");
         Err(Error::Unsupported { address: self.address.clone(), api, spoken })
     }

@@ -11,7 +11,9 @@ use super::Address;
 pub enum Error {
     #[error("no address to connect to; name one with --bootstrap-server host:port")]
     NoAddress,
-    #[error("could not connect to {address}: {cause}; is the broker running? start one with `chronik start`")]
+    #[error(
+        "could not connect to {address}: {cause}; is the broker running? name another with --bootstrap-server, or start one with `chronik start`"
+    )]
     Connect { address: Address, cause: io::Error },
     #[error(
         "could not connect to {address}, where the cluster says that a broker is: {cause}; \
@@ -22,7 +24,7 @@ pub enum Error {
         "no TLS connection to {address}: {cause}; security.protocol in --command-config must match the broker's listener"
     )]
     Tls { address: Address, cause: io::Error },
-    #[error("{address} refuses the login: {reason}")]
+    #[error("cannot log in at {address}: {reason}")]
     Login { address: Address, reason: String },
     #[error("lost the connection to {address}: {cause}")]
     Lost { address: Address, cause: io::Error },
@@ -37,6 +39,10 @@ pub enum Error {
     Unsendable { reason: String },
     #[error("{address} does not offer {api} in a version that this command speaks (it speaks {spoken})")]
     Unsupported { address: Address, api: String, spoken: String },
+    #[error(
+        "{address} is the listener of a controller, which does not serve {api}; name a broker with --bootstrap-server"
+    )]
+    Controller { address: Address, api: String },
     #[error("node {node} is not known to the cluster")]
     UnknownNode { node: NodeId },
     #[error(

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, bail};
 use chronik_config::{ListenerSecurity, SecurityProtocol};
+use chronik_security::sasl::JaasEntry;
 use chronik_security::tls;
 use rustls::ClientConfig;
 
@@ -43,6 +44,13 @@ impl Security {
         let entries = properties::parse(&bytes).map_err(|error| anyhow::anyhow!("{path}: {error}"))?;
         let entries = entries.into_iter().map(|entry| (entry.key, entry.value.trim().to_owned()));
         Security::of(&entries.collect()).with_context(|| path.to_owned())
+    }
+
+    /// The user that it logs in as, if it does.
+    pub fn user(&self) -> Option<String> {
+        let sasl = &self.listener.sasl;
+        let jaas = sasl.jaas.get(&*sasl.own_mechanism).filter(|_| self.protocol.has_sasl())?;
+        JaasEntry::parse(jaas.reveal()).ok()?.option("username").map(str::to_owned)
     }
 
     fn of(properties: &BTreeMap<String, String>) -> Result<Security> {

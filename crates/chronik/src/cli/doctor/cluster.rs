@@ -30,7 +30,9 @@ pub fn check(connect: &Connect) -> Vec<Finding> {
             )];
         }
     };
-    let mut findings = Vec::new();
+    let asked: Vec<String> = connect.options().bootstrap.iter().map(ToString::to_string).collect();
+    let which = format!("what follows is about the cluster at {} (--bootstrap-server)", asked.join(","));
+    let mut findings = vec![Finding::fine("cluster", which)];
     match &status.quorum {
         Seen::Quorum(found) => {
             findings.extend(quorum(found));

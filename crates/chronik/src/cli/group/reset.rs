@@ -89,6 +89,11 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             );
         }
     }
+    if moves.iter().all(|each| each.from.is_none()) {
+        eprintln!(
+            "note: group {group} has no offsets for these topics yet; `chronik group list` shows the groups that exist"
+        );
+    }
     if arguments.execute {
         execute(&mut client, group, &moves)?;
     }

@@ -122,8 +122,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let amount = size(progress.bytes());
     let seconds = took.as_secs_f64();
     printer.line(format!(
-        "wrote {} records ({amount}) to {} in {seconds:.2} s",
-        progress.records(),
+        "wrote {} ({amount}) to {} in {seconds:.2} s",
+        super::print::counted(progress.records() as usize, "record"),
         arguments.topic
     ))
 }

@@ -59,7 +59,12 @@ struct Ready {
 impl Sender {
     /// A producer to a topic that is there (or that the broker makes when it is asked for).
     pub fn open(mut client: Client, topic: &str, options: Options) -> Result<Self, Error> {
-        let topic = client.topic(topic, true)?;
+        let topic = match client.topic(topic, false) {
+            Err(Error::MissingTopic { .. }) => {
+                client.topic(topic, true).inspect(|_| eprintln!("created topic {topic}"))
+            }
+            found => found,
+        }?;
         let producer = if options.acks == -1 { Some(client.retry(init_producer)?) } else { None };
         let (next_sequence, open, written) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         Ok(Self { client, topic, options, producer, next_sequence, open, written })

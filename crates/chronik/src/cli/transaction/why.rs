@@ -1,11 +1,12 @@
 //! `chronik transaction why`: the transactions that readers of committed records wait for, and what ends each.
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use chronik_types::Millis;
 use serde_json::{Value, json};
 
 use super::ONGOING;
 use super::open::{self, Open};
+use crate::cli::client::Error;
 use crate::cli::connect::Connect;
 use crate::cli::{Printer, time};
 
@@ -20,7 +21,14 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut client = arguments.connect.client();
     let topics = match &arguments.topic {
-        Some(name) => vec![client.topic(name, false)?],
+        Some(name) => match client.topic(name, false) {
+            Err(Error::MissingTopic { .. }) => {
+                bail!(
+                    "there is no topic {name}; for a transactional id, use `chronik transaction describe {name}`"
+                )
+            }
+            found => vec![found?],
+        },
         None => client.retry(|client| client.metadata(None, false))?.topics,
     };
     let found = open::find(&mut client, &topics)?;

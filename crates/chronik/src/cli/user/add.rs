@@ -25,6 +25,9 @@ pub struct Arguments {
     /// File with the password on its first line; - is stdin [default: a password is generated and printed]
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
+    /// Change the password if the user exists
+    #[arg(long)]
+    replace: bool,
     /// The SCRAM mechanisms that the user may log in with
     #[arg(
         long,
@@ -60,6 +63,9 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let made = given.is_none().then(|| URL_SAFE_NO_PAD.encode(rand::random::<[u8; PASSWORD_BYTES]>()));
     let password = given.or_else(|| made.clone()).unwrap_or_default();
     let mut client = arguments.connect.client();
+    if !arguments.replace && credentials::find(&mut client, Some(name))?.is_some() {
+        bail!("user {name} exists; add --replace to change the password");
+    }
     for hash in &arguments.mechanism {
         let salted = Salted::new(*hash, &password, arguments.iterations);
         credentials::set(&mut client, name, *hash, &salted)?;

@@ -1,6 +1,6 @@
 //! `chronik user delete`: all credentials of each user that is named.
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use chronik_types::ErrorCode;
 use serde_json::json;
 
@@ -18,11 +18,18 @@ pub struct Arguments {
     /// Succeed if a user does not exist
     #[arg(long)]
     if_exists: bool,
+    /// Delete even the user that this command logs in as
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     connect: Connect,
 }
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let own = arguments.connect.options().security.and_then(|security| security.user());
+    if let Some(own) = own.filter(|own| !arguments.force && arguments.names.contains(own)) {
+        bail!("you are logged in as {own}, and could not log in again; add --force if that is what you want");
+    }
     let mut client = arguments.connect.client();
     each(&arguments.names, printer, |name| {
         let was_there = credentials::delete(&mut client, name)?;
