@@ -264,6 +264,33 @@ fn offsets_name_their_topic_by_id_and_have_precise_errors_from_version_6_on() {
 }
 
 #[test]
+fn a_marker_behind_one_of_a_fenced_coordinator_is_not_taken_for_fenced() {
+    /// Of `__consumer_offsets`.
+    const PARTITION_OF_GROUP: i32 = 28;
+    let mut world = World::new(&MemoryDisk::new(1));
+    world.begin();
+    assert_eq!(world.client.call(6, &groups::find_coordinator(6, 0)).coordinators[0].error_code, 0);
+    world.run();
+    let markers = |producer, coordinator_epoch| {
+        let mut request = transactions::markers(1, "__consumer_offsets", (producer, 0), true);
+        request.markers[0].coordinator_epoch = coordinator_epoch;
+        request.markers[0].topics[0].partition_indexes = vec![PARTITION_OF_GROUP];
+        request
+    };
+    world.client.call(1, &markers(70, 5));
+    let mut both = markers(70, 4);
+    both.markers.extend(markers(71, 5).markers);
+    // Both are decided while this waits for its commit.
+    let commit = support::encode(8, &groups::commit(8, ("orders", world.topic()), -1));
+    let answer = world.wait_for::<WriteTxnMarkersRequest>(1, [commit, support::encode(1, &both)]);
+    let code = |at: usize| ErrorCode::from_code(answer.markers[at].topics[0].partitions[0].error_code);
+    assert_eq!(
+        [code(0), code(1)],
+        [ErrorCode::TransactionCoordinatorFenced, ErrorCode::CoordinatorNotAvailable]
+    );
+}
+
+#[test]
 fn an_open_transaction_gets_older_until_it_ends() {
     let mut world = World::new(&MemoryDisk::new(1));
     let page = |world: &World| {

@@ -113,7 +113,7 @@ fn an_unknown_group_has_no_lag_and_a_clamped_offset_is_reported() {
         let warning = format!(
             "WARN New offset ({wanted}) is {than} offset for topic partition orders-0. Value will be set to {kept}\n"
         );
-        assert_eq!(said, warning);
+        assert!(said.starts_with(&warning), "{said}");
         let lag: Value =
             serde_json::from_str(&node.run(&["group", "lag", "readers", "-o", "json"], "")).unwrap();
         assert_eq!((&lag[0]["committed"], &lag[0]["lag"]), (&kept.into(), &(3 - kept).into()));

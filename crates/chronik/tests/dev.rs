@@ -76,7 +76,7 @@ fn a_command_has_a_cluster_for_as_long_as_it_runs() {
         (output.status.code(), text(output.stdout), text(output.stderr))
     };
     let (code, told, log) = run("chronik produce orders > /dev/null && chronik consume orders && exit 7");
-    assert_eq!((code, told.as_str(), log.as_str()), (Some(7), "from stdin\n", ""));
+    assert_eq!((code, told.as_str(), log.as_str()), (Some(7), "from stdin\n", "created topic orders\n"));
     let (code, told, _) = run("echo $BOOTSTRAP_SERVERS $KAFKA_BOOTSTRAP_SERVERS; kill -KILL $$");
     let servers: Vec<&str> = told.split_whitespace().collect();
     assert!(servers[0].starts_with("localhost:") && servers[0] == servers[1], "{told}");

@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 
 use super::append::{self, InFlight};
 use super::{Broker, Coordinator, Host, Token};
-use crate::ledger::{Append, Log};
+use crate::ledger::{Append, BatchKind, Log};
 use crate::machine::Machine;
 use crate::view::EventContext;
 
@@ -432,17 +432,24 @@ impl<C: Coordinator> Serving<C> {
         Ok(wants_sync)
     }
 
-    /// What was decided since the last append was never decided.
+    /// What was decided since the last append was never decided. A batch of a transaction may be refused for its sender's epoch:
+    /// only that sender is told why, since others would take themselves for fenced and not ask again.
     fn take_back(&mut self, partition: &Partition, at: &EventContext<'_>, refusal: &Refusal) {
-        if !std::mem::replace(&mut self.is_refused, true) {
+        let code = coordinators(refusal.code());
+        let is_senders_fault = !code.is_retriable() && self.pending[0].kind != BatchKind::Plain;
+        if !is_senders_fault && !std::mem::replace(&mut self.is_refused, true) {
             tracing::warn!(
                 partition = %partition.name, error = %refusal,
                 "changes to {} could not be written: the requests are refused", C::WHAT
             );
         }
         self.pending.clear();
-        for pending in self.coordinator.refused(at) {
-            pending.refuse(coordinators(refusal.code()));
+        for (place, pending) in self.coordinator.refused(at).into_iter().enumerate() {
+            pending.refuse(if is_senders_fault && place > 0 {
+                ErrorCode::CoordinatorNotAvailable
+            } else {
+                code
+            });
         }
     }
 }

@@ -202,8 +202,8 @@ fn the_newer_protocol_raises_the_epoch_with_every_transaction() {
     assert_eq!(world.end(first, true, true), Err(ErrorCode::ConcurrentTransactions));
     let markers = world.tell();
     assert_eq!((markers.producer, markers.commit, markers.partitions.len()), (second, true, 2));
-    // Kafka has as many records, with these states.
-    let states = world.log.iter().map(|record| {
+    // Kafka has as many records, with these states; the refusal above has left a tombstone.
+    let states = world.log.iter().filter(|record| record.value.is_some()).map(|record| {
         let change = TransactionState::decode(&record.key, record.value.as_ref()).unwrap().unwrap();
         change.transaction.unwrap().status.name()
     });
