@@ -5,11 +5,14 @@ ledger at once. A producer never gives a record up within a run; one that is not
 """
 import array
 import random
+import sys
 import threading
 import time
 
-from harness.load import UNACKED, UNKNOWN, JavaLoad, parse
+from harness import proc
+from harness.load import SHORT_BACK_OFFS, UNACKED, UNKNOWN, JavaLoad, parse
 
+import probe
 from ledger import NOTHING, record_id
 
 OUTSTANDING_MAX = 10_000
@@ -27,8 +30,7 @@ class Producer(threading.Thread):
         self.number, self.keys, self.rate, self.ledger = number, list(keys), rate, ledger
         self.offsets = {key: array.array("q") for key in keys}
         self.last_ack = dict.fromkeys(keys, time.monotonic())
-        self.worst_gap = dict.fromkeys(keys, 0.0)
-        self.sent = self.acked = 0
+        self.sent = self.acked = self.worst_gap = 0
         self.errors = {}
         self.stopping = threading.Event()
         self.client = Client({
@@ -64,7 +66,7 @@ class Producer(threading.Thread):
             self.ledger.told(key, offset, record_id(self.number, sequence), "a producer")
         self.acked += 1
         now = time.monotonic()
-        self.worst_gap[key] = max(self.worst_gap[key], now - self.last_ack[key])
+        self.worst_gap = max(self.worst_gap, now - self.last_ack[key])
         self.last_ack[key] = now
 
     def run(self):
@@ -99,6 +101,23 @@ class JavaProducer(JavaLoad):
             if offset >= 0:
                 self.ledger.told((self.topic, p), offset, record_id(self.number, sequence), "the Java producer")
         return told
+
+
+class Probe:
+    """Runs `probe.py`. `worst_gap`: the longest wait for an acknowledgement since it was last set to 0."""
+
+    def __init__(self, bootstrap, partitions, directory):
+        options = [f"{key}={value}" for key, value in {**SHORT_BACK_OFFS, **TIMEOUTS}.items()]
+        self.lines = proc.Lines([sys.executable, probe.__file__, bootstrap, partitions, *options], directory / "probe.log")
+        self.worst_gap, self.heard_of = 0.0, [0.0] * partitions
+
+    def feed(self):
+        assert self.lines.process.poll() is None, f"the probe has ended: {self.lines.tail()}"
+        for p, sent, waited in map(str.split, self.lines.new()):
+            self.heard_of[int(p)], self.worst_gap = float(sent), max(self.worst_gap, float(waited))
+
+    def close(self):
+        proc.kill_group(self.lines.process)
 
 
 def consumer(bootstrap, **options):

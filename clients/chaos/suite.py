@@ -22,6 +22,7 @@ from harness.checks import equal
 import faults
 import load
 import logs
+import probe
 import replicas
 import world as worlds
 from ledger import NOTHING, Ledger, record_id, shown
@@ -42,7 +43,7 @@ PROPERTIES = {
 class World(worlds.World):
     """What the clients see of the cluster."""
 
-    topics = (*TOPICS, JAVA_TOPIC, TRANSACTIONS_TOPIC)
+    topics = (*TOPICS, JAVA_TOPIC, TRANSACTIONS_TOPIC, probe.TOPIC)
 
     def partitions(self, bootstrap):
         """(topic, partition) -> what this node says of it, or nothing while it does not answer."""
@@ -108,13 +109,7 @@ class Clients:
                                for n in range(1, 5)]
         self.committed_readers = [transactions.Reader(load.consumer(bootstrap, **options), TRANSACTIONS_TOPIC)
                                   for options in ({}, {"max.partition.fetch.bytes": 512})]
-
-    def forget_gaps(self):
-        for producer in self.producers:
-            producer.worst_gap = dict.fromkeys(producer.keys, 0.0)
-
-    def worst_gap(self):
-        return max(max(producer.worst_gap.values()) for producer in self.producers)
+        self.probe = load.Probe(bootstrap, PARTITIONS, world.directory)
 
     def wait_for_acks(self):
         """Every partition acknowledges to every producer something that was sent from now on, and every transactional producer commits."""
@@ -126,12 +121,13 @@ class Clients:
             return self.java.acked > java and all(min(p.last_ack.values()) > now for p in self.producers)
 
         proc.wait_until("every partition acknowledges again", heard, timeout=WHOLE_SECONDS_MAX, every=0.02)
-        for client in (*self.transactional, *self.committed_readers):
-            proc.wait_until(f"transactions are committed and read again ({client})", lambda client=client: client.feed() or min(client.heard_of) > now,
+        for client in (self.probe, *self.transactional, *self.committed_readers):
+            proc.wait_until(f"{client} makes progress again", lambda client=client: client.feed() or min(client.heard_of) > now,
                             timeout=WHOLE_SECONDS_MAX, every=0.02)
 
     def settle(self):
         """Stops producing; everything on its way is acknowledged, and read."""
+        self.probe.close()
         for producer in self.producers:
             producer.stopping.set()
         self.java.settle()
@@ -151,7 +147,7 @@ class Clients:
     def close(self):
         for thread in self.threads:
             thread.stopping.set()
-        for client in (self.java, *self.transactional, *self.committed_readers):
+        for client in (self.java, self.probe, *self.transactional, *self.committed_readers):
             client.close()
 
 
@@ -213,7 +209,8 @@ def one_round(ctx, world, clients, watch, deck, gaps, rng):
             drawn.append(second)
         else:
             deck.append(type(second))
-    clients.forget_gaps()
+    for client in (clients.probe, *clients.producers):
+        client.worst_gap = 0.0
     active = {type(fault).__name__ for fault in drawn}
     name, told, hit = "+".join(sorted(type(fault).__name__ for fault in drawn)), [], set()
     for fault in drawn:
@@ -239,8 +236,9 @@ def one_round(ctx, world, clients, watch, deck, gaps, rng):
         clients.wait_for_acks()
     finally:
         watch.look(active)
-        gap = clients.worst_gap()
-        print(f"      {', '.join(told)}, {hold:.1f} s: gap {gap:.2f} s, whole {time.monotonic() - healed:.1f} s after", flush=True)
+        gap, loaded = clients.probe.worst_gap, max(producer.worst_gap for producer in clients.producers)
+        print(f"      {', '.join(told)}, {hold:.1f} s: gap {gap:.2f} s ({loaded:.2f} s for the load), "
+              f"whole {time.monotonic() - healed:.1f} s after", flush=True)
     gaps.setdefault(name, []).append(gap)
     time.sleep(rng.uniform(0.0, 2.0))
 
