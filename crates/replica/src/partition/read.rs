@@ -104,9 +104,10 @@ impl Partition {
         }
         let slice = log.read(wanted.fetch_offset, max_bytes, upper, at_least_one);
         readable.slice = Some(slice.map_err(|error| match &error {
-            // Others may have more: a consumer that is told "out of range" would begin somewhere else.
+            // Others may have more: a consumer that is told "out of range" would begin somewhere else. A leader on a full
+            // disk has asked to be replaced, and may have no room for the record that says it was.
             ReadError::OffsetOutOfRange { offset, end, .. }
-                if offset > end && matches!(state.role, Role::Follower(_)) =>
+                if offset > end && (matches!(state.role, Role::Follower(_)) || self.dir.is_given_up()) =>
             {
                 ErrorCode::OffsetNotAvailable
             }
