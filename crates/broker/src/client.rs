@@ -53,6 +53,8 @@ pub struct Peer {
 /// What a handler knows about the connection.
 pub(crate) struct Client {
     pub(crate) peer: Peer,
+    /// Higher for connections that were accepted later.
+    pub(crate) number: u64,
     /// The principal; anonymous until the login.
     pub(crate) principal: ArcSwap<Principal>,
     /// The login, on a SASL listener.

@@ -123,6 +123,7 @@ impl Connection {
         };
         let client = Arc::new(Client {
             peer,
+            number: services.coordinators.producer_connections.next_number(),
             principal: ArcSwap::new(principal),
             login,
             dirty: Mutex::default(),

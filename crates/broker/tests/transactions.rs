@@ -291,6 +291,19 @@ fn a_marker_behind_one_of_a_fenced_coordinator_is_not_taken_for_fenced() {
 }
 
 #[test]
+fn a_commit_that_arrives_late_on_an_abandoned_connection_does_not_end_the_next_transaction() {
+    let mut world = World::new(&MemoryDisk::new(1));
+    let writer = world.begin();
+    world.client.call(3, &transactions::add_partitions(3, "orders", writer));
+    let again = Client::other_client(&world.node, Listener::Broker, &world.tasks);
+    let mut abandoned = std::mem::replace(&mut world.client, again);
+    assert_eq!(world.end(3, writer, true), Ok(writer));
+    world.client.call(3, &transactions::add_partitions(3, "orders", writer));
+    assert!(abandoned.raw(support::encode(3, &transactions::end(3, writer, true))).is_err());
+    assert_eq!(world.end(3, writer, false), Ok(writer));
+}
+
+#[test]
 fn an_open_transaction_gets_older_until_it_ends() {
     let mut world = World::new(&MemoryDisk::new(1));
     let page = |world: &World| {

@@ -1,7 +1,8 @@
 //! EndTxn (26), versions 0-5.
 //!
 //! v2 knows `PRODUCER_FENCED`, v3 is flexible, v5 gives the producer another epoch with every end (KIP-890).
-//! The answer is sent when the transaction's end is written; its partitions get their markers afterwards.
+//! The answer is sent when the transaction's end is written; its partitions get their markers afterwards. Before v5, a request on a
+//! connection that its producer has replaced closes that connection ([`crate::coordinators::producer_connections`]).
 
 use chronik_coordinator::Producer;
 use chronik_coordinator::transaction::{EndTransaction, Request};
@@ -12,8 +13,21 @@ use chronik_wire::messages::{self, EndTxnRequest, EndTxnResponse};
 use super::groups::name;
 use crate::context::RequestContext;
 use crate::coordinators::transactions::fenced_before;
+use crate::reply::{Reply, Started, parked};
 
-super::serve!(EndTxnRequest => async handle);
+super::serve!(EndTxnRequest => start);
+
+fn start(context: &RequestContext, request: EndTxnRequest) -> Started {
+    let (id, own) = (request.transactional_id.as_str(), context.client.number);
+    if context.header.version < 5
+        && context.may(Operation::Write, ResourceType::TransactionalId, id)
+        && context.coordinators().producer_connections.record(id, own, context.cluster().env.elapsed()) > own
+    {
+        // A client that still uses this connection asks again on a new one.
+        return Started::Done(Reply::Close(format!("a late EndTxn: {id} has used a newer connection since")));
+    }
+    parked(handle(context.clone(), request))
+}
 
 async fn handle(context: RequestContext, request: EndTxnRequest) -> EndTxnResponse {
     let version = context.header.version;

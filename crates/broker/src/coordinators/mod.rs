@@ -4,6 +4,7 @@ pub(crate) mod groups;
 mod lag;
 pub(crate) mod markers;
 pub(crate) mod membership;
+pub(crate) mod producer_connections;
 pub(crate) mod producer_ids;
 pub(crate) mod transactions;
 
@@ -33,6 +34,7 @@ pub(crate) struct Coordinators {
     pub(crate) groups: Arc<Shards<Groups>>,
     pub(crate) transactions: Arc<Shards<TransactionShard>>,
     pub(crate) producer_ids: ProducerIds,
+    pub(crate) producer_connections: producer_connections::ProducerConnections,
 }
 
 impl Broker for Coordinators {

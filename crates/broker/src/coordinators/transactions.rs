@@ -42,6 +42,9 @@ impl Coordinators {
         request: Request,
     ) -> Result<Reply, ErrorCode> {
         let shard = self.shard_of::<TransactionShard>(CoordinatorTopic::Transactions, id)?;
+        if let Request::AddPartitions(_, false) = request {
+            self.producer_connections.record(id, client.number, self.cluster.env.elapsed());
+        }
         self.ask_shard(client, &shard, request, Some(COMMIT_MAX))?.get().await
     }
 

@@ -49,6 +49,7 @@ use crate::context::quotas::QuotaUsage;
 use crate::context::services::Services;
 use crate::coordinator_topic::CoordinatorTopics;
 use crate::coordinators::Coordinators;
+use crate::coordinators::producer_connections::ProducerConnections;
 use crate::coordinators::producer_ids::ProducerIds;
 use crate::full_disk;
 use crate::in_flight::InFlight;
@@ -235,6 +236,7 @@ impl Node {
             groups,
             transactions,
             producer_ids: ProducerIds::default(),
+            producer_connections: ProducerConnections::default(),
         });
         let services = Arc::new(Services {
             liveness_probes: LivenessProbes::new(&cluster),
