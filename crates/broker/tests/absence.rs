@@ -17,7 +17,7 @@ use chronik_wire::messages::create_topics_request::{CreatableReplicaAssignment, 
 use chronik_wire::messages::metadata_request::MetadataRequestTopic;
 use chronik_wire::messages::*;
 use chronik_wire::{Listener, StrBytes};
-use support::records::{batch, produce_request};
+use support::records::{batch, fetch_request, produce_request};
 use support::{Client, TestEnv, encode, node_and_tasks};
 use uuid::Uuid;
 
@@ -55,7 +55,7 @@ fn register(node: &Arc<Node>, controller: &mut Client) -> BrokerHeartbeatRequest
     alive
 }
 
-fn create(client: &mut Client, name: &str, replicas: Vec<BrokerId>) {
+fn create(client: &mut Client, name: &str, replicas: Vec<BrokerId>) -> Uuid {
     let assignment = CreatableReplicaAssignment::default().with_broker_ids(replicas);
     let topic = CreatableTopic::default()
         .with_name(TopicName(text(name)))
@@ -64,6 +64,7 @@ fn create(client: &mut Client, name: &str, replicas: Vec<BrokerId>) {
         .with_assignments(vec![assignment]);
     let created = client.call(7, &CreateTopicsRequest::default().with_topics(vec![topic]));
     assert_eq!(created.topics[0].error_code, 0, "{created:?}");
+    created.topics[0].topic_id
 }
 
 fn question() -> Bytes {
@@ -146,4 +147,32 @@ fn an_answer_that_waited_for_its_turn_is_not_stale() {
     answer.advance(4);
     assert_eq!(told(answer).0, BrokerId(1));
     tasks.end_spawned();
+}
+
+#[test]
+fn a_client_of_any_version_that_asks_the_wrong_broker_is_told_so() {
+    let (node, env) = node_and_tasks(&MemoryDisk::new(1), &[]);
+    let mut controller = Client::other_client(&node, Listener::Controller, &env);
+    register(&node, &mut controller);
+    let mut client = Client::other_client(&node, Listener::Broker, &env);
+    let id = create(&mut client, "orders", vec![OTHER]);
+    let refused = ErrorCode::NotLeaderOrFollower.code();
+    for version in 3..=13 {
+        let mut request = produce_request("orders", -1, batch(&["a"]));
+        request.topic_data[0].topic_id = id;
+        let response = client.call(version, &request);
+        let answer = &response.responses[0].partition_responses[0];
+        assert_eq!((answer.error_code, answer.current_leader.leader_id == OTHER), (refused, version >= 10));
+        let endpoint = response.node_endpoints.first().map(|at| (at.node_id, &*at.host, at.port));
+        assert_eq!(endpoint, (version >= 10).then_some((OTHER, "dead", 9092)));
+    }
+    for version in 4..=18 {
+        let mut request = fetch_request("orders", 0);
+        request.topics[0].topic_id = id;
+        let response = client.call(version, &request);
+        assert_eq!(response.responses[0].partitions[0].error_code, refused);
+        let endpoint = response.node_endpoints.first().map(|at| (at.node_id, &*at.host, at.port));
+        assert_eq!(endpoint, (version >= 16).then_some((OTHER, "dead", 9092)));
+    }
+    env.end_spawned();
 }

@@ -9,6 +9,7 @@
 //! decompresses to much more than its size is checked on a thread where it delays no other client; the
 //! connection's next request waits for that.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,13 +29,13 @@ use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Millis, Name, Offset, PartitionIndex, TopicPartition};
 use chronik_wire::TopicKey;
 use chronik_wire::messages::produce_response::{
-    BatchIndexAndErrorMessage, LeaderIdAndEpoch, PartitionProduceResponse, TopicProduceResponse,
+    BatchIndexAndErrorMessage, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
 };
 use chronik_wire::messages::{BrokerId, ProduceResponse};
 use chronik_wire::produce::{ProducePartition, ProduceRequest, ProduceTopic};
 use smallvec::SmallVec;
 
-use super::topics::{find, name_and_id, text};
+use super::topics::{endpoints, find, name_and_id, text};
 use crate::context::RequestContext;
 use crate::coordinators::membership;
 use crate::reply::{Reply, Started};
@@ -168,6 +169,7 @@ fn join_transaction(
 }
 
 async fn commit(
+    context: RequestContext,
     mut response: ProduceResponse,
     awaited: AllAwaited,
     mut deadline: chronik_runtime::env::Task,
@@ -187,7 +189,7 @@ async fn commit(
             answer.log_append_time_ms = -1;
         }
     }
-    response.into()
+    with_leaders(&context, response)
 }
 
 fn silent(response: &ProduceResponse) -> Reply {
@@ -311,7 +313,7 @@ fn append_all(
     for topic in checked {
         let mut answers = Vec::with_capacity(topic.partitions.len());
         for (index, stage) in topic.partitions {
-            let (answer, wait) = append.one(&topic.topic, index, stage);
+            let (answer, wait) = append.one(index, stage);
             if let Some(wait) = wait {
                 awaited.push(Awaited { topic: responses.len(), partition: answers.len(), wait });
             }
@@ -326,10 +328,10 @@ fn append_all(
         return Started::Done(silent(&response));
     }
     if awaited.is_empty() {
-        return response.into();
+        return Started::Done(with_leaders(context, response));
     }
     let deadline = context.cluster().env.sleep(wish.timeout);
-    Started::Parked(Box::pin(commit(response, awaited, deadline)))
+    Started::Parked(Box::pin(commit(context.clone(), response, awaited, deadline)))
 }
 
 struct Append<'a> {
@@ -341,12 +343,7 @@ struct Append<'a> {
 }
 
 impl Append<'_> {
-    fn one(
-        &self,
-        key: &TopicKey,
-        index: PartitionIndex,
-        stage: Stage,
-    ) -> (PartitionProduceResponse, Option<Arc<Wait>>) {
+    fn one(&self, index: PartitionIndex, stage: Stage) -> (PartitionProduceResponse, Option<Arc<Wait>>) {
         let answer = PartitionProduceResponse::default().with_index(index.0);
         match self.place(stage) {
             Ok(AppendOutcome { appended, committed, .. }) => {
@@ -358,7 +355,7 @@ impl Append<'_> {
             }
             Err(failure) => {
                 self.context.services.metrics.batches_refused.inc();
-                (self.refused(answer, failure, key), None)
+                (Self::refused(answer, failure), None)
             }
         }
     }
@@ -381,16 +378,11 @@ impl Append<'_> {
         Ok(placed)
     }
 
-    fn refused(
-        &self,
-        answer: PartitionProduceResponse,
-        failure: Failure,
-        key: &TopicKey,
-    ) -> PartitionProduceResponse {
+    fn refused(answer: PartitionProduceResponse, failure: Failure) -> PartitionProduceResponse {
         let answer =
             answer.with_base_offset(Offset::NONE.0).with_log_append_time_ms(-1).with_log_start_offset(-1);
         match failure {
-            Failure::Code(code) => self.led_elsewhere(answer.with_error_code(code.code()), code, key),
+            Failure::Code(code) => answer.with_error_code(code.code()),
             Failure::Batch(error) => {
                 let records = error.record_errors().iter().map(|record| {
                     BatchIndexAndErrorMessage::default()
@@ -404,8 +396,7 @@ impl Append<'_> {
                     .with_record_errors(records)
             }
             Failure::Refused(refusal) => {
-                let mut answer =
-                    self.led_elsewhere(answer.with_error_code(refusal.code().code()), refusal.code(), key);
+                let mut answer = answer.with_error_code(refusal.code().code());
                 if let Refusal::Append(error) = &refusal {
                     answer = answer.with_error_message(Some(text(&error.to_string())));
                 }
@@ -413,25 +404,35 @@ impl Append<'_> {
             }
         }
     }
+}
 
-    /// A client that asked the wrong broker gets the leader (KIP-951).
-    fn led_elsewhere(
-        &self,
-        answer: PartitionProduceResponse,
-        code: ErrorCode,
-        key: &TopicKey,
-    ) -> PartitionProduceResponse {
-        if code != ErrorCode::NotLeaderOrFollower {
-            return answer;
-        }
-        let image = self.context.image();
-        let topic = find(&image.state, key).ok();
-        let Some(leads) = topic.and_then(|topic| topic.partition(PartitionIndex(answer.index))) else {
-            return answer;
-        };
-        let leader = LeaderIdAndEpoch::default()
-            .with_leader_id(BrokerId(leads.leader.0))
-            .with_leader_epoch(leads.leader_epoch.0);
-        answer.with_current_leader(leader)
+/// A client that asked the wrong broker gets the leader and its address (KIP-951).
+fn with_leaders(context: &RequestContext, mut response: ProduceResponse) -> Reply {
+    let version = context.header.version;
+    let is_misled =
+        |answer: &PartitionProduceResponse| answer.error_code == ErrorCode::NotLeaderOrFollower.code();
+    if version < 10 || !response.responses.iter().flat_map(|topic| &topic.partition_responses).any(is_misled)
+    {
+        return response.into();
     }
+    let (image, mut leaders) = (context.image(), BTreeSet::new());
+    for of in &mut response.responses {
+        let Ok(topic) = find(&image.state, &TopicKey::of(version >= 13, &of.name, of.topic_id)) else {
+            continue;
+        };
+        for answer in of.partition_responses.iter_mut().filter(|answer| is_misled(answer)) {
+            let Some(partition) = topic.partition(PartitionIndex(answer.index)) else { continue };
+            answer.current_leader.leader_id = BrokerId(partition.leader.0);
+            answer.current_leader.leader_epoch = partition.leader_epoch.0;
+            leaders.insert(partition.leader);
+        }
+    }
+    let endpoints = endpoints(context, leaders).map(|at| {
+        NodeEndpoint::default()
+            .with_node_id(BrokerId(at.node_id.0))
+            .with_host(at.host)
+            .with_port(at.port)
+            .with_rack(at.rack)
+    });
+    response.with_node_endpoints(endpoints.collect()).into()
 }

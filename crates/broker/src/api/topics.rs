@@ -1,11 +1,15 @@
 //! What several handlers say about topics in the same way.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_state::cluster::{ClusterState, CommandError, META_TOPIC, Topic};
 use chronik_types::{ErrorCode, NodeId, TopicId};
+use chronik_wire::fetch::NodeEndpoint;
 use chronik_wire::messages::{BrokerId, TopicName};
 use chronik_wire::{StrBytes, TopicKey};
+
+use crate::context::RequestContext;
 
 /// The topic that a request names.
 ///
@@ -28,6 +32,20 @@ pub(super) fn name_and_id(key: &TopicKey) -> (TopicName, uuid::Uuid) {
 /// The topics in an answer about all topics: the change feed is only included if it is named.
 pub(super) fn listed(state: &ClusterState) -> impl Iterator<Item = &Arc<Topic>> {
     state.topics().filter(|topic| *topic.name != *META_TOPIC)
+}
+
+/// Where the client reaches the leaders that a refusal names (KIP-951). Without its address, clients may ignore a leader and ask
+/// for metadata first.
+pub(super) fn endpoints(
+    context: &RequestContext,
+    leaders: BTreeSet<NodeId>,
+) -> impl Iterator<Item = NodeEndpoint> {
+    leaders.into_iter().filter_map(move |node_id| {
+        let image = context.image();
+        let broker = image.state.broker(node_id)?;
+        let (host, port) = context.client.address_of(context.cluster(), &image.state, broker)?;
+        Some(NodeEndpoint { node_id, host, port: port.into(), rack: broker.rack.as_deref().map(text) })
+    })
 }
 
 /// A text for the wire.

@@ -18,6 +18,7 @@ use chronik_wire::fetch::{AbortedTransaction, FetchResponse, FetchedPartition, F
 use smallvec::SmallVec;
 
 use super::{Limits, response, topic_key};
+use crate::api::topics::endpoints;
 use crate::client::Client;
 use crate::replicas::{Replicas, replication};
 use crate::unsent::Unread;
@@ -254,7 +255,10 @@ impl Pass {
             }
             session.served(served);
         }
-        FetchResponse { topics, ..response(ErrorCode::None, context.session_id) }
+        let answers = topics.iter().flat_map(|topic| &topic.partitions);
+        let leaders = answers.filter_map(|answer| Some(answer.current_leader?.0)).collect();
+        let node_endpoints = endpoints(requester, leaders).collect();
+        FetchResponse { topics, node_endpoints, ..response(ErrorCode::None, context.session_id) }
     }
 }
 
