@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_log::RetentionBlock;
+use chronik_replica::partition::sync_together;
 use chronik_replica::removal::remove_later;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::usage::BlockedRetention;
@@ -133,11 +134,9 @@ fn flush(replicas: &Arc<Replicas>) {
     let files = replicas.dirs.first().map(|dir| dir.log_dir.files());
     files.inspect(|files| files.close_idle());
     let is_crowded = files.is_some_and(|files| files.is_crowded());
-    for partition in replicas.partitions.all() {
-        if !partition.dir.is_offline() && (is_crowded || partition.flush_is_due(now)) {
-            partition.sync(&replicas.cluster.env);
-        }
-    }
+    let mut due = replicas.partitions.all();
+    due.retain(|partition| !partition.dir.is_offline() && (is_crowded || partition.flush_is_due(now)));
+    sync_together(due, &replicas.cluster.env);
     if replicas.dirs.iter().any(|dir| dir.data.is_far_ahead()) {
         replicas.checkpoints.take();
     }

@@ -14,7 +14,9 @@ use chronik_raft::Role;
 use chronik_types::{ErrorCode, LeaderEpoch};
 use chronik_wire::Listener;
 use chronik_wire::messages::MetadataRequest;
-use support::records::{batch, create, create_request, fetch, list_offsets_request, nonsense, produce};
+use support::records::{
+    batch, create, create_request, fetch, list_offsets_request, nonsense, produce, produce_request,
+};
 use support::{Client, TestEnv, encode, node, node_and_tasks, options};
 
 /// Where a batch's checksum is; what comes before it is the broker's own.
@@ -311,5 +313,31 @@ fn a_log_of_a_topic_that_the_cluster_never_heard_of_is_set_aside() {
     for topic in ["orders-0.", "gone-0."] {
         let is_kept = names.iter().any(|name| name.starts_with(topic) && name.ends_with("-stray"));
         assert!(is_kept, "{names:?}");
+    }
+}
+
+#[test]
+fn writes_to_more_partitions_than_there_are_descriptors_are_not_refused() {
+    const PARTITIONS: i32 = 300;
+    for flush_messages in ["9223372036854775807", "1"] {
+        let disk = MemoryDisk::new(1);
+        let write_all = |offset| {
+            let node = node(&disk, &[]);
+            let mut client = Client::new(&node, Listener::Broker);
+            let mut create = create_request("wide", &[("flush.messages", flush_messages)]);
+            create.topics[0].num_partitions = PARTITIONS;
+            client.call(7, &create);
+            let mut request = produce_request("wide", -1, batch(&["a"]));
+            let data = &mut request.topic_data[0].partition_data;
+            *data = (0..PARTITIONS).map(|index| data[0].clone().with_index(index)).collect();
+            for answer in &client.call(11, &request).responses[0].partition_responses {
+                assert_eq!((answer.error_code, answer.base_offset), (0, offset), "{}", answer.index);
+            }
+        };
+        write_all(0);
+        if flush_messages == "1" {
+            disk.crash();
+            write_all(1);
+        }
     }
 }

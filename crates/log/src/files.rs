@@ -4,8 +4,8 @@
 //! closed (second chance). An `Arc<dyn File>` keeps it open anyway: files with data that is not
 //! synced are held by their log until the sync, since closing them could lose the error that the sync would report.
 //!
-//! Descriptors are the process's, and its connections need them too. So there is a bound for what is held as well: beyond it
-//! opening fails as the system would have it fail ([`crate::disk::is_exhausted`]), until something has been synced.
+//! Descriptors are the process's, and its connections need them too. So there is a bound for what is held as well: near it
+//! logs sync what they write at once, and beyond it opening fails as the system would have it fail ([`crate::disk::is_exhausted`]).
 
 mod patient;
 
@@ -137,6 +137,15 @@ impl Files {
     /// Whether so many files wait for a sync that there may soon be no room for others: it is better not to wait longer.
     pub fn is_crowded(&self) -> bool {
         self.held.load(Ordering::Relaxed) >= self.held_max / 2
+    }
+
+    /// Tries to stay clear of the bound by closing idle files. Returns whether a log may keep its files open until its next sync.
+    pub(crate) fn keep_room(&self) -> bool {
+        let has_room = || self.held.load(Ordering::Relaxed) < self.held_max - self.held_max / 8;
+        has_room() || {
+            self.clock.lock().close(self.idle_max, LOOKS_MAX);
+            has_room()
+        }
     }
 
     /// Closes the files that have not been used since the last call.

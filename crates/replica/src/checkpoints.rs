@@ -7,13 +7,18 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use chronik_log::LogError;
+use chronik_log::{CheckpointJob, LogError};
 use chronik_types::{Offset, TopicPartition};
 use parking_lot::Mutex;
 
+use crate::data_dir::DataDir;
 use crate::dirs::{Dir, Written};
 use crate::partition::{LogCheckpoint, Partition};
 use crate::partitions::Partitions;
+use crate::sync_rounds::FEW;
+
+/// So many logs share a sync of their indexes. More would delay the producers whose sync has to write them too.
+const TOGETHER: usize = 64;
 
 /// The logs in this node's directories that are not partitions with an open log.
 pub trait OtherLogs: Send + Sync {
@@ -71,14 +76,14 @@ impl Checkpoints {
     pub fn take(&self) {
         let _turn = self.turn.lock();
         self.dirs.iter().for_each(|dir| dir.data.note_checkpoint());
-        for partition in self.partitions.all() {
-            if self.is_closing.load(Ordering::Acquire) {
-                return;
-            }
-            if !partition.dir.is_offline()
-                && let Err(error) = checkpoint_one(&partition)
-            {
-                partition.dir.failed(&error);
+        for Dir { data, .. } in self.dirs.iter() {
+            let mut partitions = self.partitions.all();
+            partitions.retain(|partition| Arc::ptr_eq(&partition.dir, data));
+            for some in partitions.chunks(TOGETHER).take_while(|_| !data.is_offline()) {
+                if self.is_closing.load(Ordering::Acquire) {
+                    return;
+                }
+                checkpoint_together(data, some);
             }
         }
         self.others.checkpoint_metadata();
@@ -213,11 +218,20 @@ impl Checkpoints {
     }
 }
 
-fn checkpoint_one(partition: &Partition) -> Result<(), LogError> {
-    let job = partition.with_log(|log, _| log.begin_checkpoint()).transpose()?.flatten();
-    if let Some(job) = job {
-        let done = job.run();
-        partition.with_log(|log, _| log.finish_checkpoint(done)).transpose()?;
+/// What fails is reported to the directory.
+fn checkpoint_together(dir: &DataDir, partitions: &[Arc<Partition>]) {
+    let begun = partitions.iter().filter_map(|partition| {
+        let job = partition.with_log(|log, _| log.begin_checkpoint())?;
+        Some((partition, job.inspect_err(|error| dir.failed(error)).ok()??))
+    });
+    let (changed, jobs): (Vec<_>, Vec<_>) = begun.unzip();
+    let done = match &dir.whole_for_checkpoints {
+        Some(whole) if jobs.len() > FEW => CheckpointJob::run_together(jobs, &**whole),
+        _ => jobs.into_iter().map(CheckpointJob::run).collect(),
+    };
+    for (partition, done) in changed.into_iter().zip(done) {
+        if let Some(Err(error)) = partition.with_log(|log, _| log.finish_checkpoint(done)) {
+            dir.failed(&error);
+        }
     }
-    Ok(())
 }

@@ -28,6 +28,9 @@ pub struct DataDir {
     disk: Arc<dyn Disk>,
     /// The whole file system, for syncing many logs at once.
     pub whole: Option<Arc<dyn FileSystem>>,
+    /// The same for checkpoints. The kernel reports a failed write once per handle: with a shared one, a checkpoint could take
+    /// the report that a sync of batches must get.
+    pub whole_for_checkpoints: Option<Arc<dyn FileSystem>>,
     /// What is to be synced together with others.
     pub rounds: SyncRounds<Unsynced>,
     /// What the directory's logs are known to hold.
@@ -61,10 +64,10 @@ impl DataDir {
         bounds: &Arc<LogBounds>,
         reserve_bytes: u64,
     ) -> Arc<DataDir> {
-        let whole = disk.whole(&path);
         Arc::new(DataDir {
+            whole: disk.whole(&path),
+            whole_for_checkpoints: disk.whole(&path),
             path,
-            whole,
             rounds: SyncRounds::default(),
             id,
             disk: Arc::clone(disk),

@@ -192,7 +192,7 @@ impl Log {
             Err(error) => return Err(LogError::io("append to", &shared.path(Kind::Log), error)),
         };
         self.sync.written(file);
-        Ok(())
+        if files.keep_room() { Ok(()) } else { self.release_files() }
     }
 
     /// Takes a written batch into account.

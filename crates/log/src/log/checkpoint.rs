@@ -11,7 +11,7 @@ use chronik_types::Offset;
 
 use super::{Context, Log};
 use crate::checkpoint::epochs;
-use crate::disk::{Disk, Mode, is_exhausted, is_full, replace_file_by};
+use crate::disk::{Disk, FileSystem, Mode, is_exhausted, is_full, replace_file_by};
 use crate::error::LogError;
 use crate::segment::Kind;
 
@@ -65,7 +65,27 @@ enum Failure {
 impl CheckpointJob {
     /// Syncs. Blocks; needs no lock.
     pub fn run(self) -> Checkpointed {
-        let result = self.sync_indexes().and_then(|()| self.write_epochs());
+        let indexes = self.sync_indexes();
+        self.complete(indexes)
+    }
+
+    /// As [`CheckpointJob::run`] for each, in this order, with one sync of their file system where that is cheaper.
+    pub fn run_together(jobs: Vec<CheckpointJob>, whole: &dyn FileSystem) -> Vec<Checkpointed> {
+        let mut singly = Vec::new();
+        let together = whole.sync(jobs.len(), &mut || {
+            singly = jobs.iter().map(CheckpointJob::sync_indexes).collect();
+            Ok(())
+        });
+        let shared = || match &together {
+            Ok(()) => Ok(()),
+            Err(error) => Err(Failure::Broken(io::Error::new(error.kind(), error.to_string()))),
+        };
+        let mut singly = singly.into_iter();
+        jobs.into_iter().map(|job| job.complete(singly.next().unwrap_or_else(shared))).collect()
+    }
+
+    fn complete(self, indexes: Result<(), Failure>) -> Checkpointed {
+        let result = indexes.and_then(|()| self.write_epochs());
         Checkpointed { job: self, result }
     }
 

@@ -168,15 +168,25 @@ impl Log {
     ///
     /// Error: the sync failed; the log is poisoned and the directory should go offline.
     pub fn finish_sync(&mut self, synced: Synced) -> Result<Offset, LogError> {
-        if let Err(error) = synced.result {
-            self.sync.poisoned = true;
-            let path = self.dir.to_path_buf();
-            return Err(LogError::Io { what: "sync", path, source: Arc::new(error) });
-        }
+        synced.result.map_err(|error| self.poison(error))?;
         // After a failure the kernel no longer knows what it lost: later successes prove nothing.
         self.refuse_if_poisoned()?;
         self.sync.finish(synced.id);
         Ok(self.sync.durable)
+    }
+
+    /// Syncs the written files now, so that they can be closed: a writer to more logs than there are descriptors is slowed
+    /// down and not refused. The durable offset advances with the next job, for which the directory is left.
+    pub(super) fn release_files(&mut self) -> Result<(), LogError> {
+        self.sync.active_is_dirty = false;
+        self.sync.dir_is_dirty = true;
+        let files = std::mem::take(&mut self.sync.dirty);
+        files.iter().try_for_each(|file| file.sync_data()).map_err(|error| self.poison(error))
+    }
+
+    fn poison(&mut self, error: io::Error) -> LogError {
+        self.sync.poisoned = true;
+        LogError::Io { what: "sync", path: self.dir.to_path_buf(), source: Arc::new(error) }
     }
 
     /// Makes everything below the end durable, here and now: for shells and tests that have nothing else to do.
