@@ -28,6 +28,9 @@ pub struct Options {
     /// The same inputs each time, and this many of them: what CI runs must not depend on luck
     #[arg(long, value_name = "INPUTS", conflicts_with = "seconds")]
     repeatable: Option<u32>,
+    /// Build the targets, and run none
+    #[arg(long)]
+    build_only: bool,
     /// The largest allocation that one input may cause, in MiB
     #[arg(long, default_value_t = 256)]
     allocation_max: u32,
@@ -51,6 +54,9 @@ pub fn run(options: &Options) -> Result<()> {
         .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1")
         .env("RUSTFLAGS", RUSTFLAGS)
         .run(repo.root())?;
+    if options.build_only {
+        return Ok(());
+    }
     for name in known.iter().filter(|name| options.targets.is_empty() || options.targets.contains(name)) {
         run_target(&repo, &target_dir, &host, name, options)?;
     }

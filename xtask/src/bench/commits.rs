@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::client::put_string;
 
-const OFFSET_COMMIT: i16 = 8;
+pub const OFFSET_COMMIT: i16 = 8;
 const VERSION: i16 = 2;
 const CONNECTIONS: usize = 16;
 /// Requests in flight on a connection.

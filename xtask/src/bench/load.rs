@@ -338,7 +338,7 @@ impl Loader<'_> {
 
     /// With the size of a request.
     fn commit(&mut self, broker: &Running, groups: usize) -> Result<(Report, u64)> {
-        check_groups(broker)?;
+        ensure!(broker.client()?.announces(commits::OFFSET_COMMIT)?, NoGroups);
         let partitions = 100;
         let topic = self.topic(broker, partitions)?;
         let port = broker.port()?;
@@ -359,6 +359,12 @@ impl Loader<'_> {
         let mut latencies = Vec::new();
         for _ in 0..5 {
             let topic = self.topic(broker, partitions)?;
+            // Kafka names the leaders before it has made their logs.
+            let created = Instant::now();
+            while let Err(error) = broker.records(&topic, partitions) {
+                ensure!(created.elapsed() < READY_MAX, error);
+                std::thread::sleep(Duration::from_millis(10));
+            }
             let mut client = broker.client()?;
             client.api_versions()?;
             let begin = Instant::now();
