@@ -10,7 +10,7 @@ import threading
 import time
 
 from harness import proc
-from harness.load import SHORT_BACK_OFFS, UNACKED, UNKNOWN, JavaLoad, parse
+from harness.load import UNACKED, UNKNOWN, JavaLoad, parse
 
 import probe
 from ledger import NOTHING, record_id
@@ -107,8 +107,7 @@ class Probe:
     """Runs `probe.py`. `worst_gap`: the longest wait for an acknowledgement since it was last set to 0."""
 
     def __init__(self, bootstrap, partitions, directory):
-        options = [f"{key}={value}" for key, value in {**SHORT_BACK_OFFS, **TIMEOUTS}.items()]
-        self.lines = proc.Lines([sys.executable, probe.__file__, bootstrap, partitions, *options], directory / "probe.log")
+        self.lines = proc.Lines([sys.executable, probe.__file__, bootstrap, partitions], directory / "probe.log")
         self.worst_gap, self.heard_of = 0.0, [0.0] * partitions
 
     def feed(self):
