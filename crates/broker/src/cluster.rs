@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -49,11 +49,17 @@ pub(crate) struct Registration {
     epoch: AtomicI64,
     /// Up to when, in ms of [`Env::elapsed`], the controller cannot have fenced this broker for its silence.
     unfenced_until: AtomicU64,
+    /// The image has had this run's registration, as broker or as controller, and so all that was committed before the start.
+    is_in_image: AtomicBool,
 }
 
 impl Default for Registration {
     fn default() -> Registration {
-        Registration { epoch: AtomicI64::new(-1), unfenced_until: AtomicU64::new(0) }
+        Registration {
+            epoch: AtomicI64::new(-1),
+            unfenced_until: AtomicU64::new(0),
+            is_in_image: AtomicBool::new(false),
+        }
     }
 }
 
@@ -77,6 +83,16 @@ impl Cluster {
     /// The cluster's metadata.
     pub(crate) fn image(&self) -> Arc<MetadataImage> {
         self.quorum.image()
+    }
+
+    /// Whether the image has all that was committed before this node started.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.registration.is_in_image.load(Ordering::Acquire) || self.quorum.is_controlling()
+    }
+
+    /// The image has this run's registration.
+    pub(crate) fn set_caught_up(&self) {
+        self.registration.is_in_image.store(true, Ordering::Release);
     }
 
     /// Asks the controller, if it is this node.

@@ -91,6 +91,7 @@ impl Lifecycle {
         }
         self.readiness.reached(Stage::CatchingUp);
         self.catch_up().await;
+        self.cluster.set_caught_up();
         self.readiness.reached(Stage::Opening);
         self.replicas.begin_partitions().await;
         replication::tell_directories(&self.replicas);
@@ -255,6 +256,7 @@ impl Lifecycle {
 
     /// Every controller registers, not only the active one.
     async fn register_controller(&self) {
+        let mut is_accepted = false;
         loop {
             let changed = self.cluster.quorum.image_changed();
             let known = self.cluster.image();
@@ -262,11 +264,15 @@ impl Lifecycle {
             if controllers.any(|known| {
                 known.id == self.cluster.node_id() && known.incarnation == self.cluster.incarnation
             }) {
-                return;
+                return self.cluster.set_caught_up();
+            }
+            if is_accepted {
+                changed.over().await;
+                continue;
             }
             let (timeout, request) = (self.request_timeout(), self.controller_registration());
             match self.cluster.ask_controller(Purpose::Lifecycle, timeout, request).await {
-                Ok(answer) if answer.error_code == 0 => return,
+                Ok(answer) if answer.error_code == 0 => is_accepted = true,
                 Ok(answer) => {
                     let code = ErrorCode::from_code(answer.error_code);
                     tracing::debug!(%code, "the controller's registration was refused");

@@ -9,7 +9,7 @@ use chronik_log::disk::memory::MemoryDisk;
 use chronik_types::ErrorCode;
 use chronik_wire::Listener;
 use chronik_wire::messages::{DeleteTopicsRequest, delete_topics_request};
-use support::records::{batch, create, delete_records, fetch, name, produce};
+use support::records::{batch, create, delete_records, fetch, name, produce, produce_request};
 use support::{Client, node_and_tasks};
 
 /// The topics whose folders are there, and those whose folders wait for their removal.
@@ -85,4 +85,28 @@ fn a_recreated_topic_keeps_its_records_through_a_crash() {
     let node = support::node(&disk, &[]);
     let mut client = Client::new(&node, Listener::Broker);
     assert_eq!(fetch(&mut client, "orders", 0), Err(ErrorCode::OffsetOutOfRange));
+}
+
+#[test]
+fn a_topic_that_is_deleted_before_its_sync_does_not_fail_the_others() {
+    let disk = MemoryDisk::new(1);
+    let (node, tasks) = node_and_tasks(&disk, &[]);
+    let mut client = Client::other_client(&node, Listener::Broker, &tasks);
+    let mut request = produce_request("gone", 1, batch(&["a"]));
+    create(&mut client, "gone", &[]);
+    for topic in ["a", "b", "c", "d"] {
+        create(&mut client, topic, &[]);
+        request.topic_data.extend(produce_request(topic, 1, batch(&["a"])).topic_data);
+    }
+    let mut rounds = tasks.catch_syncs(|| {
+        client.call(11, &request);
+        client.settle();
+    });
+    assert_eq!(rounds.len(), 1);
+    delete(&mut client, "gone");
+    assert_eq!(folders(&disk).1, ["gone"]);
+    rounds.remove(0)();
+    assert!(node.is_healthy());
+    assert_eq!(produce(&mut client, "d", batch(&["b"])), Ok(1));
+    tasks.end_spawned();
 }

@@ -10,7 +10,7 @@ use chronik_types::ErrorCode;
 use chronik_wire::messages::*;
 use chronik_wire::{Listener, StrBytes};
 use support::records::{batch, create, create_request, fetch, produce, produce_request};
-use support::{Client, node};
+use support::{Client, TestEnv, node, options};
 
 const CLUSTER: i8 = 4;
 const TOPIC: i8 = 2;
@@ -116,4 +116,27 @@ fn too_many_changes_are_refused_in_versions_with_that_error() {
     assert_eq!(created, [(0, 0), (0, 9000), (exceeded, 9000)]);
     let before = client.call(5, &create_request("d", &[]));
     assert_eq!((before.topics[0].error_code, before.throttle_time_ms), (0, 19_000));
+}
+
+#[test]
+fn a_controller_that_does_not_know_the_acls_yet_serves_only_super_users() {
+    for (super_users, code) in
+        [("User:node", ErrorCode::ClusterAuthorizationFailed), ("User:ANONYMOUS", ErrorCode::None)]
+    {
+        let set = [
+            ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+            ("allow.everyone.if.no.acl.found", "true"),
+            ("super.users", super_users),
+            ("early.start.listeners", "CONTROLLER"),
+            ("cluster.id", "AAAAAAAAQACAAAAAAAAAAQ"),
+            ("controller.quorum.bootstrap.servers", ""),
+            ("controller.quorum.voters", "1@localhost:9093,2@away:9093,3@gone:9093"),
+        ];
+        let env = Arc::new(TestEnv::default());
+        let node = Node::boot(Arc::<TestEnv>::clone(&env), options(&MemoryDisk::new(1), &set)).unwrap();
+        assert!(node.may_open("CONTROLLER") && !node.may_open("ADMIN"));
+        let request = DescribeClusterRequest::default().with_endpoint_type(2);
+        assert_eq!(Client::new(&node, Listener::Controller).call(1, &request).error_code, code.code());
+        env.end_spawned();
+    }
 }

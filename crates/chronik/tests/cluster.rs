@@ -336,3 +336,31 @@ fn groups_work_with_two_brokers_and_their_topic_grows_with_the_third() {
         cluster.describe(1, "__consumer_offsets").matches('3').count() == 2 * 50
     });
 }
+
+/// As `docs/operate/upgrading.md` has it, with the same binary and without systemd.
+#[test]
+fn the_steps_of_an_upgrade_keep_a_topic_writable() {
+    let mut cluster = Cluster::new();
+    (1..=3).for_each(|id| cluster.start(id));
+    cluster.wait_until("readiness", |cluster| cluster.total(" ready ") == 3);
+    let works = |cluster: &Cluster, id, command: &str| {
+        let line = format!("{command} -b {}", cluster.address(id));
+        chronik(&line.split(' ').collect::<Vec<_>>(), if command.starts_with("produce") { "a\n" } else { "" })
+            .status
+            .success()
+    };
+    cluster.wait_until("health", |cluster| works(cluster, 1, "cluster status"));
+    assert!(works(&cluster, 1, "topic create t --replication-factor 3 --config min.insync.replicas=2"));
+    let last = cluster.controller();
+    for id in (1..=3).filter(|id| *id != last).chain([last]) {
+        let file = cluster.root.join("server.properties");
+        fs::write(&file, cluster.settings(id).join("\n")).unwrap();
+        assert!(chronik(&["config", "check", file.to_str().unwrap()], "").status.success());
+        cluster.signal(id, Signal::TERM);
+        assert!(works(&cluster, id % 3 + 1, "produce t"));
+        cluster.start(id);
+        cluster.wait_until("readiness", |cluster| cluster.count(id, " ready ") == 2);
+        cluster.wait_until("health", |cluster| works(cluster, id, "cluster status"));
+    }
+    assert!(works(&cluster, 1, "cluster features --upgrade --execute"));
+}

@@ -288,3 +288,27 @@ fn clients_cannot_shut_out_other_nodes() {
     drop(first);
     assert!(is_served(&mut second, PATIENCE));
 }
+
+#[test]
+fn a_listener_has_limits_of_its_own() {
+    let dir = tempfile::tempdir().unwrap();
+    let [few, slow, plain] = free_ports(3)[..] else { unreachable!() };
+    let node = Process::start(&[
+        format!("log.dirs={}", dir.path().display()),
+        format!("listeners=FEW://localhost:{few},SLOW://localhost:{slow},PLAINTEXT://localhost:{plain},CONTROLLER://localhost:0"),
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,FEW:PLAINTEXT,SLOW:PLAINTEXT,CONTROLLER:PLAINTEXT".to_owned(),
+        "chronik.http.listener=localhost:0".to_owned(),
+        "listener.name.few.max.connections=1".to_owned(),
+        "listener.name.slow.max.connection.creation.rate=10".to_owned(),
+    ]);
+    node.says(" ready");
+    let connect = |port| TcpStream::connect(("localhost", port)).unwrap();
+    let (mut first, mut second) = (connect(few), connect(few));
+    assert!(is_served(&mut first, PATIENCE));
+    assert!(!is_served(&mut second, Duration::from_millis(50)), "it waits for the first to leave");
+    let begun = std::time::Instant::now();
+    assert!((0..5).all(|_| is_served(&mut connect(slow), PATIENCE)));
+    assert!(begun.elapsed() >= Duration::from_millis(300));
+    drop(first);
+    assert!(is_served(&mut second, PATIENCE));
+}

@@ -462,7 +462,7 @@ mod tests {
             (Resource::Topic, "local.retention.ms", "1000"),
             (Resource::Topic, "remote.log.copy.disable", "true"),
             (Resource::Broker, "cordoned.log.dirs", "*"),
-            (Resource::Broker, "listener.name.plaintext.max.connections", "5"),
+            (Resource::Broker, "listener.name.plaintext.max.connections.per.ip", "5"),
             (Resource::Group, "share.isolation.level", "read_committed"),
             (Resource::ClientMetrics, "interval.ms", "5000"),
         ] {

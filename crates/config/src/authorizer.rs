@@ -16,6 +16,8 @@ pub struct AuthorizerConfig {
     pub super_users: Vec<Arc<str>>,
     /// `allow.everyone.if.no.acl.found`.
     pub allow_if_no_acl: bool,
+    /// `early.start.listeners`: those of the controller that accept connections before the node knows the ACLs; `None` is all of them.
+    pub early_listeners: Option<Vec<Arc<str>>>,
 }
 
 impl AuthorizerConfig {
@@ -44,7 +46,15 @@ impl AuthorizerConfig {
             });
         }
         let allow_if_no_acl = read.flag("allow.everyone.if.no.acl.found")?;
-        Ok(Some(AuthorizerConfig { super_users, allow_if_no_acl }))
+        let early_listeners = Some(read.list("early.start.listeners")?).filter(|names| !names.is_empty());
+        Ok(Some(AuthorizerConfig { super_users, allow_if_no_acl, early_listeners }))
+    }
+
+    /// Whether this listener of a controller accepts connections before the node knows the ACLs.
+    pub fn starts_early(&self, listener: &str) -> bool {
+        self.early_listeners
+            .as_ref()
+            .is_none_or(|names| names.iter().any(|name| name.eq_ignore_ascii_case(listener)))
     }
 }
 

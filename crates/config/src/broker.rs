@@ -4,6 +4,7 @@
 //! configuration changes; it cannot fail, since values were checked when they were set. The node's identity, and
 //! settings that need a restart, are in [`super::NodeConfig`].
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,6 +42,15 @@ pub struct BrokerConfig {
     pub security: SecurityConfig,
 }
 
+/// Limits of one listener (KIP-402, KIP-612).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ListenerLimits {
+    /// `listener.name.NAME.max.connections`.
+    pub connections_max: Option<u32>,
+    /// `listener.name.NAME.max.connection.creation.rate`, per second.
+    pub connection_rate_max: Option<u32>,
+}
+
 /// Limits of connections and sockets.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NetworkConfig {
@@ -52,6 +62,8 @@ pub struct NetworkConfig {
     pub connections_per_ip_overrides: Vec<(Arc<str>, u32)>,
     /// `max.connection.creation.rate`, per second.
     pub connection_rate_max: u32,
+    /// By name; they apply in addition to the broker's.
+    pub listeners: BTreeMap<Arc<str>, ListenerLimits>,
     /// `connections.max.idle.ms`; `None` never closes.
     pub idle_ms_max: Option<u64>,
     /// `socket.receive.buffer.bytes`; `None` is the system's.
@@ -172,8 +184,9 @@ pub struct ReplicationConfig {
 impl BrokerConfig {
     /// What is in force now.
     pub fn resolve(layers: &Layers<'_>) -> BrokerConfig {
+        let security = SecurityConfig::resolve(layers);
         BrokerConfig {
-            network: network(layers),
+            network: network(layers, &security),
             client_quota: quota_windows(layers, "quota.window.num", "quota.window.size.seconds"),
             mutation_quota: quota_windows(
                 layers,
@@ -188,19 +201,30 @@ impl BrokerConfig {
             groups: CoordinatorConfig::resolve(layers),
             transactions: TransactionConfig::resolve(layers),
             defaults: TopicConfig::resolve(&NoOverrides, layers),
-            security: SecurityConfig::resolve(layers),
+            security,
         }
     }
 }
 
-fn network(layers: &Layers<'_>) -> NetworkConfig {
+fn network(layers: &Layers<'_>, security: &SecurityConfig) -> NetworkConfig {
     let read = Reader(layers);
     // 0 is refused; if it was stored before, it would shut out the user who could correct it.
     let at_least_one = |key| match read.size(key) as u32 {
         0 => u32::MAX,
         limit => limit,
     };
+    let listeners = security.listeners().map(|(name, _)| {
+        let own = |key| {
+            layers.set(&format!("listener.name.{}.{key}", name.to_lowercase()))?.to_string().parse().ok()
+        };
+        let limits = ListenerLimits {
+            connections_max: own("max.connections"),
+            connection_rate_max: own("max.connection.creation.rate"),
+        };
+        (Arc::clone(name), limits)
+    });
     NetworkConfig {
+        listeners: listeners.collect(),
         connections_max: at_least_one("max.connections"),
         connections_per_ip_max: read.size("max.connections.per.ip") as u32,
         connections_per_ip_overrides: read

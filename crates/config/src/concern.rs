@@ -28,7 +28,9 @@ const TOKEN_HANDLERS: &[&str] = &[
 
 /// Whether a listener may have its own value.
 fn acts_per_listener(name: &str) -> bool {
-    name.starts_with("ssl.") || name.starts_with("sasl.") || name == "connections.max.reauth.ms"
+    name.starts_with("ssl.")
+        || name.starts_with("sasl.")
+        || matches!(name, "connections.max.reauth.ms" | "max.connections" | "max.connection.creation.rate")
 }
 
 /// The message about `name=text`. A value that equals the default asks for nothing.
@@ -49,7 +51,7 @@ pub fn concern(scope: Scope, name: &str, text: &str) -> Result<Option<Concern>, 
     }
     Ok(match key.support {
         Support::Acts if key.name != name && !acts_per_listener(key.name) => {
-            Some(Concern::NotYet("limits of single listeners"))
+            Some(Concern::NotYet("a value of this key for one listener"))
         }
         Support::Acts if name == "sasl.jaas.config" => Some(Concern::Ignored(WHOSE_LOGIN)),
         Support::Acts if key.name == "group.coordinator.rebalance.protocols" => {

@@ -31,8 +31,8 @@ mod value;
 pub use alter::{AlterOp, Altered, alter, check_built, check_overrides};
 pub use authorizer::AuthorizerConfig;
 pub use broker::{
-    BrokerConfig, CleanerConfig, MaintenanceConfig, NetworkConfig, QuotaWindows, ReplicationConfig,
-    RequestLimits, TopicCreation,
+    BrokerConfig, CleanerConfig, ListenerLimits, MaintenanceConfig, NetworkConfig, QuotaWindows,
+    ReplicationConfig, RequestLimits, TopicCreation,
 };
 pub use concern::{Concern, concern};
 pub use coordinator::CoordinatorConfig;

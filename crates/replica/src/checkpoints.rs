@@ -225,10 +225,8 @@ fn checkpoint_together(dir: &DataDir, partitions: &[Arc<Partition>]) {
         Some((partition, job.inspect_err(|error| dir.failed(error)).ok()??))
     });
     let (changed, jobs): (Vec<_>, Vec<_>) = begun.unzip();
-    let done = match &dir.whole_for_checkpoints {
-        Some(whole) if jobs.len() > FEW => CheckpointJob::run_together(jobs, &**whole),
-        _ => jobs.into_iter().map(CheckpointJob::run).collect(),
-    };
+    let whole = dir.whole_for_checkpoints.as_deref().filter(|_| jobs.len() > FEW);
+    let done = CheckpointJob::run_together(jobs, whole);
     for (partition, done) in changed.into_iter().zip(done) {
         if let Some(Err(error)) = partition.with_log(|log, _| log.finish_checkpoint(done)) {
             dir.failed(&error);

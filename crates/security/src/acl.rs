@@ -58,6 +58,8 @@ pub enum Reason {
     NoneMatches,
     /// The resource has no entry: `allow.everyone.if.no.acl.found` decides.
     NoneExists,
+    /// The node has not caught up with the metadata since its start.
+    NotLoaded,
 }
 
 impl fmt::Display for Reason {
@@ -66,11 +68,20 @@ impl fmt::Display for Reason {
             Reason::SuperUser => f.write_str("the user is in super.users"),
             Reason::Entry(acl) => write!(f, "the ACL {acl}"),
             Reason::NoneMatches => f.write_str("the resource has ACLs, and none of them allows it"),
+            Reason::NotLoaded => {
+                f.write_str("the node does not know the ACLs yet, and the user is not in super.users")
+            }
             Reason::NoneExists => {
                 f.write_str("the resource has no ACL, so the setting allow.everyone.if.no.acl.found decides")
             }
         }
     }
+}
+
+/// Decides on a node that may lack ACLs, or have some that were deleted (KIP-801).
+pub fn authorize_early(rules: &AuthorizerConfig, principal: &Principal) -> Verdict {
+    let is_allowed = is_super_user(rules, principal);
+    Verdict { is_allowed, because: if is_allowed { Reason::SuperUser } else { Reason::NotLoaded } }
 }
 
 /// Decides about an action by the ACLs in `state`.

@@ -4,8 +4,9 @@
 //! a handler asks about each topic, group or other resource that it is about to touch. Without `authorizer.class.name`
 //! everybody may do everything. Each refusal is a line in the log; a client that is refused all the time does not fill it.
 
+use chronik_config::AuthorizerConfig;
 use chronik_runtime::audit::{AuditEvent, AuditedAction, Outcome};
-use chronik_security::acl::{self, Action, Requester};
+use chronik_security::acl::{self, Action, Requester, Verdict};
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_state::cluster::{ClusterState, Topic};
 use chronik_types::ErrorCode;
@@ -49,11 +50,17 @@ impl RequestContext {
         Requester { principal: &self.principal, address: self.address }
     }
 
+    fn decide(&self, rules: &AuthorizerConfig, action: Action<'_>) -> Verdict {
+        if !self.cluster().has_caught_up() {
+            return acl::authorize_early(rules, &self.principal);
+        }
+        acl::authorize(rules, &self.image().state, self.requester(), action)
+    }
+
     /// Whether the client may do this; a refusal is not logged. For lists that show what one may see.
     pub(crate) fn may(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
         let Some(rules) = &self.cluster().options.authorizer else { return true };
-        let image = self.image();
-        acl::authorize(rules, &image.state, self.requester(), Action { operation, resource, name }).is_allowed
+        self.decide(rules, Action { operation, resource, name }).is_allowed
     }
 
     /// Checks that the client may do this.
@@ -70,9 +77,7 @@ impl RequestContext {
             self.audit_change(operation, wanted);
             return Ok(());
         };
-        let image = self.image();
-        let verdict =
-            acl::authorize(rules, &image.state, self.requester(), Action { operation, resource, name });
+        let verdict = self.decide(rules, Action { operation, resource, name });
         if verdict.is_allowed {
             self.audit_change(operation, wanted);
             return Ok(());

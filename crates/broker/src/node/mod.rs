@@ -305,6 +305,13 @@ impl Node {
         self.services.connection_from(address)
     }
 
+    /// Whether a listener of the controller is to accept connections yet (`early.start.listeners`).
+    pub fn may_open(&self, listener: &str) -> bool {
+        let cluster = &self.services.cluster;
+        cluster.has_caught_up()
+            || cluster.options.authorizer.as_ref().is_none_or(|rules| rules.starts_early(listener))
+    }
+
     /// The node's id.
     pub fn id(&self) -> NodeId {
         self.services.cluster.node_id()

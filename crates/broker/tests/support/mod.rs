@@ -40,6 +40,8 @@ pub struct TestEnv {
     spawned: Mutex<Vec<Task>>,
     /// Work for other threads, if the test decides when it runs.
     held: Mutex<Option<Vec<Blocking>>>,
+    /// Syncs in the background, while the test collects them.
+    caught: Mutex<Option<Vec<Blocking>>>,
 }
 
 impl TestEnv {
@@ -79,6 +81,13 @@ impl TestEnv {
             work();
         }
         count
+    }
+
+    /// Returns the syncs that `act` leaves to other threads, not yet run.
+    pub fn catch_syncs(&self, act: impl FnOnce()) -> Vec<Blocking> {
+        *self.caught.lock().unwrap() = Some(Vec::new());
+        act();
+        self.caught.lock().unwrap().take().unwrap()
     }
 
     /// Lets time pass without firing any timer.
@@ -122,6 +131,10 @@ impl Env for TestEnv {
     }
 
     fn block(&self, urgency: Urgency, work: Blocking) {
+        if let Some(caught) = self.caught.lock().unwrap().as_mut().filter(|_| urgency == Urgency::Background)
+        {
+            return caught.push(work);
+        }
         if let Some(held) = &mut *self.held.lock().unwrap()
             && matches!(urgency, Urgency::Maintenance | Urgency::Heavy)
         {

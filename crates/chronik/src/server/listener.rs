@@ -3,7 +3,7 @@
 //! `max.connections`, `max.connections.per.ip` (with overrides) and `max.connection.creation.rate` are kept here. At a
 //! limit of the node new connections wait in the backlog; above its address's limit a connection is closed at once, as
 //! Kafka does. Clients cannot shut out other nodes: the controller's listeners count by themselves, and one that brokers
-//! have to themselves does not wait.
+//! have to themselves does not wait. A listener's own limits (`listener.name.NAME.` before the first or the last key) always apply.
 //!
 //! Where the process's file descriptors for connections are used up, one that has never sent a request is
 //! closed for it ([`NewConnections`]); if there is none, the new one is closed at once.
@@ -12,12 +12,12 @@ use std::collections::HashMap;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
 use chronik_broker::{Node, Peer};
-use chronik_config::{BrokerConfig, Endpoint, NetworkConfig};
+use chronik_config::{BrokerConfig, Endpoint, ListenerLimits, NetworkConfig};
 use chronik_runtime::line_limit::LineLimit;
 use chronik_wire::Listener;
 use parking_lot::Mutex;
@@ -39,6 +39,8 @@ pub struct Bound {
     kind: Listener,
     listener: TcpListener,
     guard: Guard,
+    /// Its connections.
+    open: AtomicU32,
 }
 
 impl Bound {
@@ -74,7 +76,7 @@ pub fn bind(
         None => TcpListener::from_std(open(&endpoint.host, endpoint.port, &now.network, "listeners")?)?,
     };
     endpoint.port = listener.local_addr()?.port();
-    Ok(Bound { endpoint: endpoint.clone(), kind, listener, guard })
+    Ok(Bound { endpoint: endpoint.clone(), kind, listener, guard, open: AtomicU32::new(0) })
 }
 
 /// Holds a port of the loopback for a node that is about to start; 0 lets the system choose one.
@@ -203,14 +205,19 @@ impl Gate {
     /// Accepts connections until the runtime ends; from `waits` on at the node's limits.
     pub async fn serve(self: Arc<Gate>, bound: Bound, waits: bool) {
         let bound = Arc::new(bound);
+        while !self.node.may_open(&bound.endpoint.listener) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        let own_next = Mutex::new(Instant::now());
         loop {
+            self.wait_for_room(&bound, waits).await;
+            wait_for_turn(&own_next, self.limits_of(&bound).connection_rate_max.unwrap_or(u32::MAX)).await;
             if waits {
-                self.wait_for_room().await;
-                self.wait_for_turn().await;
+                wait_for_turn(&self.next, self.node.config().network.connection_rate_max).await;
             }
             self.look_up_overrides();
             match bound.listener.accept().await {
-                Ok((stream, address)) => Arc::clone(&self).admit(&bound, stream, address.ip().to_canonical()),
+                Ok((stream, address)) => self.admit(&bound, stream, address.ip().to_canonical()),
                 Err(error) => {
                     // Out of file descriptors, most likely: those that are open go on, and the rest waits.
                     tracing::warn!(listener = %bound.endpoint.listener, %error, "a connection cannot be accepted");
@@ -220,19 +227,8 @@ impl Gate {
         }
     }
 
-    /// Keeps to `max.connection.creation.rate`, as it is now.
-    async fn wait_for_turn(&self) {
-        let rate = self.node.config().network.connection_rate_max;
-        if rate > RATE_MAX {
-            return;
-        }
-        let turn = {
-            let mut next = self.next.lock();
-            let turn = Instant::now().max(*next);
-            *next = turn + Duration::from_secs(1) / rate;
-            turn
-        };
-        tokio::time::sleep_until(turn).await;
+    fn limits_of(&self, bound: &Bound) -> ListenerLimits {
+        self.node.config().network.listeners.get(&bound.endpoint.listener).copied().unwrap_or_default()
     }
 
     /// Finds the addresses of the hosts in `max.connections.per.ip.overrides`, once for each value that it
@@ -274,11 +270,13 @@ impl Gate {
         }
     }
 
-    /// Waits until `max.connections`, as it is now, allows one more.
-    async fn wait_for_room(&self) {
+    /// Waits until `max.connections`, as it is now, allows one more: the listener's own, and `with_others` the node's.
+    async fn wait_for_room(&self, bound: &Bound, with_others: bool) {
         loop {
             let left = self.left.notified();
-            if self.counts.lock().all < self.node.config().network.connections_max {
+            let is_full = with_others && self.counts.lock().all >= self.node.config().network.connections_max;
+            let open = bound.open.load(Ordering::Relaxed);
+            if !is_full && self.limits_of(bound).connections_max.is_none_or(|max| open < max) {
                 return;
             }
             // The limit may be raised while no connection ends.
@@ -286,7 +284,7 @@ impl Gate {
         }
     }
 
-    fn admit(self: Arc<Gate>, bound: &Arc<Bound>, stream: TcpStream, address: IpAddr) {
+    fn admit(self: &Arc<Gate>, bound: &Arc<Bound>, stream: TcpStream, address: IpAddr) {
         let metrics = Arc::clone(&self.node.metrics);
         if !self.has_descriptor() {
             metrics.connections_refused.inc();
@@ -298,21 +296,20 @@ impl Gate {
             return;
         }
         metrics.connections.inc();
+        bound.open.fetch_add(1, Ordering::Relaxed);
+        let entered = Entered { gate: Arc::clone(self), bound: Arc::clone(bound), address };
         if bound.kind == Listener::Broker
             && let Some(time) = self.node.connection_from(address)
         {
             metrics.connections_refused.inc();
             tracing::debug!(%address, "the address connects too often (connection_creation_rate)");
-            let guard = Entered { gate: self, address };
             tokio::spawn(async move {
                 tokio::time::sleep(time).await;
-                drop((stream, guard));
+                drop((stream, entered));
             });
             return;
         }
-        let newcomers = Arc::clone(&self.newcomers);
-        let (entered, bound) = (Entered { gate: self, address }, Arc::clone(bound));
-        newcomers.start(|newcomer| tokio::spawn(entered.serve(stream, bound, newcomer).in_current_span()));
+        self.newcomers.start(|newcomer| tokio::spawn(entered.serve(stream, newcomer).in_current_span()));
     }
 
     /// `Some`: the log is to say why a connection was closed, and that so many before it are not in it.
@@ -354,15 +351,30 @@ impl Gate {
     }
 }
 
+/// Keeps to a rate of new connections, per second. `next`: when the next one may be accepted.
+async fn wait_for_turn(next: &Mutex<Instant>, rate: u32) {
+    if rate > RATE_MAX {
+        return;
+    }
+    let turn = {
+        let mut next = next.lock();
+        let turn = Instant::now().max(*next);
+        *next = turn + Duration::from_secs(1) / rate.max(1);
+        turn
+    };
+    tokio::time::sleep_until(turn).await;
+}
+
 /// A connection that counts; dropped when it ends, however it ends.
 struct Entered {
     gate: Arc<Gate>,
+    bound: Arc<Bound>,
     address: IpAddr,
 }
 
 impl Entered {
-    async fn serve(self, stream: TcpStream, bound: Arc<Bound>, newcomer: NewConnection) {
-        let address = self.address;
+    async fn serve(self, stream: TcpStream, newcomer: NewConnection) {
+        let (bound, address) = (&self.bound, self.address);
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%address, %error, "the socket is gone already");
             return;
@@ -423,6 +435,7 @@ impl Drop for Entered {
             }
         }
         drop(counts);
-        self.gate.left.notify_one();
+        self.bound.open.fetch_sub(1, Ordering::Relaxed);
+        self.gate.left.notify_waiters();
     }
 }

@@ -61,9 +61,8 @@ keys! { NODE, Broker;
         "How long a request from a broker to the controller may take.";
     "cordoned.log.dirs", List = "", Texts, Medium, PerBroker, public, NotYet("cordoned log directories"),
         "Log directories that get no new replicas; * is all of them.";
-    "early.start.listeners", List = null, Texts, High, ReadOnly, public,
-        NoMeaning("every listener decides by the ACLs that the node knows, from its start on"),
-        "Listeners that accept connections before the authorizer is ready.";
+    "early.start.listeners", List = null, Texts, High, ReadOnly, public, Acts,
+        "The controller's listeners that serve super users before the node knows the ACLs; all of them if empty.";
     "initial.broker.registration.timeout.ms", Int = "60000", Any, Medium, ReadOnly, public,
         Acts,
         "A broker that could not register within this time stops.";

@@ -128,8 +128,25 @@ pub trait Disk: Send + Sync + Debug {
 /// A file system that can be made durable at once, which takes little longer than one of its files.
 pub trait FileSystem: Send + Sync + Debug {
     /// Makes `count` files durable, in the way that was recently cheaper: `each` syncs one after the other,
-    /// or one sync of the whole file system. Error: a write has failed, of these files or of others.
-    fn sync(&self, count: usize, each: &mut dyn FnMut() -> io::Result<()>) -> io::Result<()>;
+    /// or one sync of the whole file system. Error: that sync reports a failed write, of these files or of others.
+    fn sync(&self, count: usize, each: &mut dyn FnMut()) -> io::Result<()>;
+}
+
+/// Makes the files of all jobs durable, and returns a result for each. What fails for one job says nothing of the others: its log
+/// may just have been deleted.
+pub(crate) fn sync_all<J, E>(
+    whole: Option<&dyn FileSystem>,
+    jobs: &[J],
+    sync: impl Fn(&J) -> Result<(), E>,
+    failed_for_all: impl Fn(io::Error) -> E,
+) -> Vec<Result<(), E>> {
+    let each = || jobs.iter().map(&sync).collect();
+    let Some(whole) = whole else { return each() };
+    let mut singly = None;
+    let together = whole.sync(jobs.len(), &mut || singly = Some(each()));
+    let copy = |error: &io::Error| failed_for_all(io::Error::new(error.kind(), error.to_string()));
+    let shared = |_| together.as_ref().copied().map_err(copy);
+    singly.unwrap_or_else(|| jobs.iter().map(shared).collect())
 }
 
 /// Room on a file system.
@@ -185,4 +202,23 @@ pub(crate) fn replace_file_by(disk: &dyn Disk, path: &Path, suffix: &str, bytes:
     }
     disk.rename(tmp, path)?;
     path.parent().map_or(Ok(()), |dir| disk.sync_dir(dir))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Debug)]
+    struct Failing;
+
+    impl FileSystem for Failing {
+        fn sync(&self, _: usize, _: &mut dyn FnMut()) -> io::Result<()> {
+            Err(Errno::IO.into())
+        }
+    }
+
+    #[test]
+    fn a_failed_sync_of_the_file_system_fails_every_job() {
+        assert_eq!(sync_all(Some(&Failing), &[1, 2], |_| Ok(()), |_| "failed"), [Err("failed"); 2]);
+    }
 }

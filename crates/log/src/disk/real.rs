@@ -66,7 +66,7 @@ impl RealWhole {
 
 impl FileSystem for RealWhole {
     #[expect(clippy::disallowed_methods, reason = "it measures this machine's disk")]
-    fn sync(&self, count: usize, each: &mut dyn FnMut() -> io::Result<()>) -> io::Result<()> {
+    fn sync(&self, count: usize, each: &mut dyn FnMut()) -> io::Result<()> {
         let (begun, count) = (Instant::now(), count as u64);
         let cost = || u64::try_from(begun.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let all = self.all.load(Ordering::Relaxed);
@@ -75,7 +75,7 @@ impl FileSystem for RealWhole {
             // Others may have much to write on the same disk, now and then.
             self.all.store(all / 2 + cost() / 2, Ordering::Relaxed);
         } else {
-            each()?;
+            each();
             self.each.store(cost() / count.max(1), Ordering::Relaxed);
             // It is tried again.
             self.all.store(all - all / 16, Ordering::Relaxed);

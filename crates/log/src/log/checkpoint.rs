@@ -11,7 +11,7 @@ use chronik_types::Offset;
 
 use super::{Context, Log};
 use crate::checkpoint::epochs;
-use crate::disk::{Disk, FileSystem, Mode, is_exhausted, is_full, replace_file_by};
+use crate::disk::{Disk, FileSystem, Mode, is_exhausted, is_full, replace_file_by, sync_all};
 use crate::error::LogError;
 use crate::segment::Kind;
 
@@ -70,18 +70,9 @@ impl CheckpointJob {
     }
 
     /// As [`CheckpointJob::run`] for each, in this order, with one sync of their file system where that is cheaper.
-    pub fn run_together(jobs: Vec<CheckpointJob>, whole: &dyn FileSystem) -> Vec<Checkpointed> {
-        let mut singly = Vec::new();
-        let together = whole.sync(jobs.len(), &mut || {
-            singly = jobs.iter().map(CheckpointJob::sync_indexes).collect();
-            Ok(())
-        });
-        let shared = || match &together {
-            Ok(()) => Ok(()),
-            Err(error) => Err(Failure::Broken(io::Error::new(error.kind(), error.to_string()))),
-        };
-        let mut singly = singly.into_iter();
-        jobs.into_iter().map(|job| job.complete(singly.next().unwrap_or_else(shared))).collect()
+    pub fn run_together(jobs: Vec<CheckpointJob>, whole: Option<&dyn FileSystem>) -> Vec<Checkpointed> {
+        let results = sync_all(whole, &jobs, CheckpointJob::sync_indexes, Failure::Broken);
+        jobs.into_iter().zip(results).map(|(job, indexes)| job.complete(indexes)).collect()
     }
 
     fn complete(self, indexes: Result<(), Failure>) -> Checkpointed {

@@ -13,7 +13,7 @@ use chronik_types::Offset;
 use smallvec::SmallVec;
 
 use super::Log;
-use crate::disk::{Disk, File};
+use crate::disk::{Disk, File, FileSystem, sync_all};
 use crate::error::LogError;
 
 /// What has been written and not synced, and the syncs in progress.
@@ -122,22 +122,18 @@ impl SyncJob {
 
     /// Syncs. Blocks; needs no lock.
     pub fn run(self) -> Synced {
-        let result = self.sync();
-        self.ended(result)
+        Synced { id: self.id, result: self.sync() }
     }
 
-    /// Syncs the files and directories that the job covers.
-    ///
-    /// # Errors
-    /// A write has failed.
-    pub fn sync(&self) -> io::Result<()> {
+    /// As [`SyncJob::run`] for each, in this order, with one sync of their file system where that is cheaper.
+    pub fn run_together(jobs: Vec<SyncJob>, whole: Option<&dyn FileSystem>) -> Vec<Synced> {
+        let results = sync_all(whole, &jobs, SyncJob::sync, |error| error);
+        jobs.into_iter().zip(results).map(|(job, result)| Synced { id: job.id, result }).collect()
+    }
+
+    fn sync(&self) -> io::Result<()> {
         self.files.iter().try_for_each(|file| file.sync_data())?;
         self.dirs.iter().try_for_each(|dir| self.disk.sync_dir(dir))
-    }
-
-    /// What it covers has been synced, together with other logs or alone.
-    pub fn ended(self, result: io::Result<()>) -> Synced {
-        Synced { id: self.id, result }
     }
 }
 

@@ -2,9 +2,8 @@
 //!
 //! Each file that is synced alone costs a commit of the file system's journal; `syncfs` makes do with one for all of them. Where that
 //! pays, the partitions that wait for a log directory are synced so, in rounds ([`crate::sync_rounds`]): the price of durability
-//! hardly grows with their number ([`chronik_log::disk::Whole`] measures which way is cheaper).
+//! hardly grows with their number ([`chronik_log::disk::FileSystem`] measures which way is cheaper).
 
-use std::io;
 use std::sync::Arc;
 
 use chronik_log::SyncJob;
@@ -100,17 +99,6 @@ fn run_round(dir: &DataDir, logs: Vec<Unsynced>) -> Vec<Unsynced> {
     let (owners, jobs): (Vec<Arc<dyn Owner>>, Vec<SyncJob>) = logs.into_iter().unzip();
     // Closing a log reports a failed write.
     let _turns: Vec<_> = owners.iter().map(|owner| owner.turn()).collect();
-    let mut each = || jobs.iter().try_for_each(SyncJob::sync);
-    let result = match &dir.whole {
-        Some(whole) => whole.sync(jobs.len(), &mut each),
-        None => each(),
-    };
-    let ended = |(owner, job): (&Arc<dyn Owner>, SyncJob)| {
-        let result = match &result {
-            Ok(()) => Ok(()),
-            Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
-        };
-        owner.synced(job.ended(result)).map(|next| (Arc::clone(owner), next))
-    };
-    owners.iter().zip(jobs).filter_map(ended).collect()
+    let ended = owners.iter().zip(SyncJob::run_together(jobs, dir.whole.as_deref()));
+    ended.filter_map(|(owner, synced)| Some((Arc::clone(owner), owner.synced(synced)?))).collect()
 }

@@ -171,7 +171,6 @@ mod tests {
             line 27: warning: logs.dir is ignored: the log goes to standard output
             line 30: warning: max.request.size is ignored: it is a client's setting
             line 31: warning: max.partition.fetch.bytes is ignored: it is a client's setting
-            line 33: warning: listener.name.external.max.connections has no effect: not built yet (limits of single listeners)
             warning: listener EXTERNAL (SASL_SSL): read /opt/bitnami/kafka/config/certs/kafka.keystore.pem (ssl.keystore.location): No such file or directory (os error 2)
             warning: log.dirs has no data on this machine; a new node also needs cluster.id
             broker.properties: node 101 can start with it where these files are

@@ -68,7 +68,7 @@
         search.select();
       }
     });
-    // What somebody is reading, or has reached by the keyboard, is not replaced under him.
+    // What somebody is reading, or has reached by the keyboard, is not replaced.
     document.addEventListener("htmx:beforeRequest", (event) => {
       const part = event.target;
       if (part.id !== "live") return;

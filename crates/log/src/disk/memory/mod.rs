@@ -322,8 +322,8 @@ impl Drop for MemoryLock {
 
 /// Unsynced data may reach the disk too.
 impl FileSystem for MemoryDisk {
-    fn sync(&self, _count: usize, each: &mut dyn FnMut() -> io::Result<()>) -> io::Result<()> {
-        each()?;
+    fn sync(&self, _count: usize, each: &mut dyn FnMut()) -> io::Result<()> {
+        each();
         let state = &mut *self.state.lock();
         let syncs_all = state.dice.coin();
         for node in state.nodes.values_mut().filter(|_| syncs_all) {
