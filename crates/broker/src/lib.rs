@@ -37,5 +37,5 @@ mod unsent;
 pub use admission::may_form;
 pub use client::{Identification, Peer};
 pub use connection::{CloseReason, Connection};
-pub use node::{Inspection, Node, Options, in_force};
+pub use node::{Inspection, Node, NodeOptions, in_force};
 pub use start_error::StartError;

@@ -16,9 +16,9 @@ use std::time::Duration;
 use chronik_raft::Proposal;
 use chronik_runtime::pending_reply::PendingReply;
 use chronik_state::cluster::{
-    Activate, Activated, Ask, BalanceLeaders, ClusterMachine, Command, CreateMetaTopic, ElectUncleanLeaders,
-    Elected, GrowInternalTopics, Heartbeat, META_TOPIC, Options as ClusterOptions, RegisterBroker,
-    RemoveExpiredTokens, Reply, Seed, Sessions,
+    Activate, Activated, Ask, BalanceLeaders, ClusterMachine, ClusterOptions, Command, CommandReply,
+    CreateMetaTopic, ElectUncleanLeaders, Elected, GrowInternalTopics, Heartbeat, META_TOPIC, RegisterBroker,
+    RemoveExpiredTokens, Seed, Sessions,
 };
 use chronik_state::leader::Leader;
 use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex};
@@ -94,7 +94,7 @@ impl ActiveController {
 }
 
 /// Waits for the controller's answer.
-type Pending = PendingReply<Reply>;
+type Pending = PendingReply<CommandReply>;
 
 impl Quorum {
     /// Asks the controller. The answer comes once it is committed and applied here.

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_raft::{Address, Event, Records, Request, RequestId, Response, Token};
+use chronik_raft::{Address, Event, RaftRequest, RaftResponse, Records, RequestId, Token};
 use chronik_runtime::peers::Purpose;
 use chronik_types::{ErrorCode, Offset};
 use chronik_wire::StrBytes;
@@ -26,7 +26,7 @@ const HOLD: Duration = Duration::from_millis(500);
 /// Where raft's answer to a request of another node is put.
 #[derive(Default)]
 pub(super) struct Slot {
-    answer: Mutex<Option<(Response, Bytes)>>,
+    answer: Mutex<Option<(RaftResponse, Bytes)>>,
     waker: AtomicWaker,
 }
 
@@ -39,7 +39,7 @@ struct Answered {
 }
 
 impl Future for Answered {
-    type Output = (Response, Bytes);
+    type Output = (RaftResponse, Bytes);
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         self.slot.waker.register(cx.waker());
@@ -92,15 +92,15 @@ impl Quorum {
     ) -> Result<(), (ErrorCode, Option<String>)> {
         let answered = self.awaiting(|token| Event::UpgradeKRaftVersion { token, version });
         match answered.await.0 {
-            Response::Ack(ack) if ack.error == ErrorCode::None => Ok(()),
-            Response::Ack(ack) => Err((ack.error, ack.message)),
+            RaftResponse::Ack(ack) if ack.error == ErrorCode::None => Ok(()),
+            RaftResponse::Ack(ack) => Err((ack.error, ack.message)),
             other => unreachable!("raft answers an upgrade with an Ack, not with {other:?}"),
         }
     }
 
     fn take_in(self: &Arc<Self>, inbound: Inbound) -> Answered {
         let Inbound { cluster_id, request } = inbound;
-        let is_fetch = matches!(request, Request::Fetch(_));
+        let is_fetch = matches!(request, RaftRequest::Fetch(_));
         let answered = self.awaiting(|token| Event::Request { token, cluster_id, request });
         if is_fetch {
             self.fetches.notify();
@@ -122,14 +122,14 @@ impl Quorum {
     }
 
     /// Answers a request of another node, with what the answer says is to be read.
-    pub(super) fn respond(&self, state: &mut State, token: Token, mut response: Response) {
+    pub(super) fn respond(&self, state: &mut State, token: Token, mut response: RaftResponse) {
         let Some(slot) = state.inbound.remove(&token) else { return };
         let read = match &mut response {
-            Response::Fetch(answer) => match answer.records {
+            RaftResponse::Fetch(answer) => match answer.records {
                 Records::Read { from, to, max_bytes } => self.read_records(state, from, to, max_bytes),
                 _ => Bytes::new(),
             },
-            Response::FetchSnapshot(answer) if answer.error == ErrorCode::None => {
+            RaftResponse::FetchSnapshot(answer) if answer.error == ErrorCode::None => {
                 let max = answer.max_bytes as usize;
                 match Self::read_piece(state, answer.snapshot, answer.position, max) {
                     Piece::Found { size, bytes } => {
@@ -169,7 +169,7 @@ impl Quorum {
     }
 
     /// Sends raft's request to another node; the outcome is an event.
-    pub(super) fn send(&self, state: &State, id: RequestId, to: &Address, request: Request) {
+    pub(super) fn send(&self, state: &State, id: RequestId, to: &Address, request: RaftRequest) {
         let terms = Arc::clone(&state.terms);
         let channel = self.peers.channel(&to.host, to.port, Purpose::Quorum);
         let cluster_id = StrBytes::from_string(terms.cluster.cluster_id.clone());

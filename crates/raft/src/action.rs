@@ -6,7 +6,8 @@ use bytes::Bytes;
 use chronik_types::{LeaderEpoch, NodeId, Offset};
 
 use crate::{
-    Address, ControlRecord, FetchedBatch, QuorumState, Request, RequestId, Response, SnapshotId, Token,
+    Address, ControlRecord, FetchedBatch, QuorumState, RaftRequest, RaftResponse, RequestId, SnapshotId,
+    Token,
 };
 
 /// Something to do. Actions of one event are carried out one after the other; see the crate's three rules.
@@ -26,14 +27,14 @@ pub enum Action {
         /// The receiver.
         to: Address,
         /// What.
-        request: Request,
+        request: RaftRequest,
     },
     /// Answer a request.
     Respond {
         /// Which.
         token: Token,
         /// With what. A Fetch or FetchSnapshot response says what to read, the shell adds the bytes.
-        response: Response,
+        response: RaftResponse,
     },
     /// Append to the log, without waiting for the disk; begin a sync, and report [`Event::Durable`](crate::Event).
     Append(AppendBatch),

@@ -8,8 +8,8 @@ use std::time::Duration;
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId};
 
 use crate::{
-    BeginQuorumEpochRequest, EndQuorumEpochRequest, Endpoints, EpochResponse, Raft, ReplicaKey, Request,
-    Response, Token, peers::RequestKind, roles::RoleState,
+    BeginQuorumEpochRequest, EndQuorumEpochRequest, Endpoints, EpochResponse, Raft, RaftRequest,
+    RaftResponse, ReplicaKey, Token, peers::RequestKind, roles::RoleState,
 };
 
 impl Raft {
@@ -17,7 +17,7 @@ impl Raft {
         let outcome = self.meet_leader(now, request.leader, request.epoch, request.endpoints);
         let outcome = outcome.and_then(|()| self.check_addressee(request.voter));
         let response = self.epoch_response(outcome.err().unwrap_or(ErrorCode::None));
-        self.respond(token, Response::BeginQuorumEpoch(response));
+        self.respond(token, RaftResponse::BeginQuorumEpoch(response));
     }
 
     pub(crate) fn on_end_epoch(&mut self, now: Duration, token: Token, request: EndQuorumEpochRequest) {
@@ -32,7 +32,7 @@ impl Raft {
             following.has_fetched = false;
         }
         let response = self.epoch_response(outcome.err().unwrap_or(ErrorCode::None));
-        self.respond(token, Response::EndQuorumEpoch(response));
+        self.respond(token, RaftResponse::EndQuorumEpoch(response));
     }
 
     fn meet_leader(
@@ -97,7 +97,7 @@ impl Raft {
                     epoch: self.state.epoch,
                     endpoints: self.options.endpoints.clone(),
                 };
-                self.send(now, to, RequestKind::BeginEpoch, Request::BeginQuorumEpoch(request));
+                self.send(now, to, RequestKind::BeginEpoch, RaftRequest::BeginQuorumEpoch(request));
             }
         }
     }
@@ -119,7 +119,7 @@ impl Raft {
                 preferred: preferred.clone(),
                 endpoints: self.options.endpoints.clone(),
             };
-            self.send(now, to, RequestKind::EndEpoch, Request::EndQuorumEpoch(request));
+            self.send(now, to, RequestKind::EndEpoch, RaftRequest::EndQuorumEpoch(request));
         }
     }
 

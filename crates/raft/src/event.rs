@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use chronik_types::{LeaderEpoch, Offset};
 
-use crate::{LogState, QuorumState, Request, Response, SnapshotId, VoterSet};
+use crate::{LogState, QuorumState, RaftRequest, RaftResponse, SnapshotId, VoterSet};
 
 /// What was found on disk at start.
 #[derive(Clone, Debug, Default)]
@@ -40,7 +40,7 @@ pub enum Event {
         /// The cluster id in the request, where it has one and it is not null.
         cluster_id: Option<Arc<str>>,
         /// What is asked.
-        request: Request,
+        request: RaftRequest,
     },
     /// The connection of an unanswered request is gone: the answer is no longer needed.
     RequestGone {
@@ -52,7 +52,7 @@ pub enum Event {
         /// To which request.
         id: RequestId,
         /// What it says.
-        response: Response,
+        response: RaftResponse,
     },
     /// A request could not be sent or its connection broke before the answer. The machine has its own time-out
     /// for silence; this only makes it quicker.

@@ -11,7 +11,7 @@ use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 
 use crate::{
     Action, Address, AppendBatch, FetchRequest, FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse,
-    FetchedBatch, LeaderHint, OffsetAndEpoch, Raft, Records, Request, SnapshotId, VoterSet,
+    FetchedBatch, LeaderHint, OffsetAndEpoch, Raft, RaftRequest, Records, SnapshotId, VoterSet,
     peers::RequestKind, roles::RoleState,
 };
 
@@ -60,7 +60,7 @@ impl Raft {
                 position,
                 max_bytes: self.options.snapshot_max_bytes,
             };
-            self.send(now, to, RequestKind::Snapshot { id, position }, Request::FetchSnapshot(request));
+            self.send(now, to, RequestKind::Snapshot { id, position }, RaftRequest::FetchSnapshot(request));
         } else {
             self.send_log_fetch(now, to);
         }
@@ -78,7 +78,7 @@ impl Raft {
             max_wait: self.options.fetch_max_wait.min(self.options.fetch_timeout / 2),
             max_bytes: self.options.fetch_max_bytes,
         };
-        self.send(now, to, RequestKind::Fetch { offset, epoch }, Request::Fetch(request));
+        self.send(now, to, RequestKind::Fetch { offset, epoch }, RaftRequest::Fetch(request));
     }
 
     /// One of the voters and bootstrap servers that did not just fail. Both are asked: the voters known here may be gone for

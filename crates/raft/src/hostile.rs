@@ -60,32 +60,32 @@ impl Forger {
         LeaderHint { epoch: self.epoch(near), leader, endpoints: self.endpoints() }
     }
 
-    fn request(&mut self, near: LeaderEpoch) -> Request {
+    fn request(&mut self, near: LeaderEpoch) -> RaftRequest {
         let epoch = self.epoch(near);
         let (key, endpoints) = (self.key(), self.endpoints());
         let wait = Duration::from_millis(self.0.below(600) as u64);
         let versions = KRaftVersionRange { min: self.number() as i16, max: self.number() as i16 };
         match self.0.below(9) {
-            0 => Request::Vote(VoteRequest {
+            0 => RaftRequest::Vote(VoteRequest {
                 voter: self.key(),
                 epoch,
                 candidate: key,
                 log_end: self.place(near),
                 pre_vote: self.0.below(2) == 0,
             }),
-            1 => Request::BeginQuorumEpoch(BeginQuorumEpochRequest {
+            1 => RaftRequest::BeginQuorumEpoch(BeginQuorumEpochRequest {
                 voter: key,
                 leader: self.node(),
                 epoch,
                 endpoints,
             }),
-            2 => Request::EndQuorumEpoch(EndQuorumEpochRequest {
+            2 => RaftRequest::EndQuorumEpoch(EndQuorumEpochRequest {
                 leader: self.node(),
                 epoch,
                 preferred: (0..self.0.below(4)).map(|_| self.key()).collect(),
                 endpoints,
             }),
-            3 | 4 => Request::Fetch(FetchRequest {
+            3 | 4 => RaftRequest::Fetch(FetchRequest {
                 replica: key,
                 current_epoch: epoch,
                 fetch_offset: self.offset(),
@@ -94,21 +94,21 @@ impl Forger {
                 max_wait: wait,
                 max_bytes: u32::MAX,
             }),
-            5 => Request::FetchSnapshot(FetchSnapshotRequest {
+            5 => RaftRequest::FetchSnapshot(FetchSnapshotRequest {
                 replica: key,
                 current_epoch: epoch,
                 snapshot: self.place(near),
                 position: u64::MAX,
                 max_bytes: 0,
             }),
-            6 => Request::AddVoter(AddVoterRequest {
+            6 => RaftRequest::AddVoter(AddVoterRequest {
                 timeout: wait,
                 voter: key,
                 endpoints,
                 ack_when_committed: self.0.below(2) == 0,
             }),
-            7 => Request::RemoveVoter(RemoveVoterRequest { voter: key }),
-            _ => Request::UpdateVoter(UpdateVoterRequest {
+            7 => RaftRequest::RemoveVoter(RemoveVoterRequest { voter: key }),
+            _ => RaftRequest::UpdateVoter(UpdateVoterRequest {
                 current_epoch: epoch,
                 voter: key,
                 endpoints,
@@ -127,17 +127,21 @@ impl Forger {
         FetchedBatch { base_offset, last_offset, epoch: self.epoch(near), control, bytes: Bytes::new() }
     }
 
-    fn response(&mut self, near: LeaderEpoch, end: Offset, asked: &Request) -> Response {
+    fn response(&mut self, near: LeaderEpoch, end: Offset, asked: &RaftRequest) -> RaftResponse {
         let (error, hint) = (self.error(), self.hint(near));
         match (asked, self.0.below(10)) {
-            (_, 0) => Response::Ack(Ack { error, message: None }),
-            (Request::Vote(_), _) => {
-                Response::Vote(VoteResponse { error, hint, granted: self.0.below(2) == 0 })
+            (_, 0) => RaftResponse::Ack(Ack { error, message: None }),
+            (RaftRequest::Vote(_), _) => {
+                RaftResponse::Vote(VoteResponse { error, hint, granted: self.0.below(2) == 0 })
             }
-            (Request::BeginQuorumEpoch(_), _) => Response::BeginQuorumEpoch(EpochResponse { error, hint }),
-            (Request::EndQuorumEpoch(_), _) => Response::EndQuorumEpoch(EpochResponse { error, hint }),
-            (Request::UpdateVoter(_), _) => Response::UpdateVoter(EpochResponse { error, hint }),
-            (Request::Fetch(_), _) => Response::Fetch(FetchResponse {
+            (RaftRequest::BeginQuorumEpoch(_), _) => {
+                RaftResponse::BeginQuorumEpoch(EpochResponse { error, hint })
+            }
+            (RaftRequest::EndQuorumEpoch(_), _) => {
+                RaftResponse::EndQuorumEpoch(EpochResponse { error, hint })
+            }
+            (RaftRequest::UpdateVoter(_), _) => RaftResponse::UpdateVoter(EpochResponse { error, hint }),
+            (RaftRequest::Fetch(_), _) => RaftResponse::Fetch(FetchResponse {
                 error,
                 hint,
                 high_watermark: self.offset(),
@@ -146,7 +150,7 @@ impl Forger {
                 snapshot: (self.0.below(12) == 0).then(|| self.place(near)),
                 records: Records::Batches((0..self.0.below(3)).map(|_| self.batch(near, end)).collect()),
             }),
-            (Request::FetchSnapshot(asked), _) => Response::FetchSnapshot(FetchSnapshotResponse {
+            (RaftRequest::FetchSnapshot(asked), _) => RaftResponse::FetchSnapshot(FetchSnapshotResponse {
                 error,
                 hint,
                 snapshot: asked.snapshot,
@@ -155,9 +159,11 @@ impl Forger {
                 max_bytes: 0,
                 bytes: Bytes::from_static(b"piece").slice(..self.0.below(5)),
             }),
-            (Request::ApiVersions, _) => Response::ApiVersions(ApiVersionsResponse { error, versions: None }),
-            (Request::AddVoter(_) | Request::RemoveVoter(_), _) => {
-                Response::Ack(Ack { error, message: None })
+            (RaftRequest::ApiVersions, _) => {
+                RaftResponse::ApiVersions(ApiVersionsResponse { error, versions: None })
+            }
+            (RaftRequest::AddVoter(_) | RaftRequest::RemoveVoter(_), _) => {
+                RaftResponse::Ack(Ack { error, message: None })
             }
         }
     }
@@ -166,7 +172,7 @@ impl Forger {
 fn node(seed: u64) -> (Raft, Vec<Action>) {
     let directory = DirectoryId(uuid::Uuid::from_u128(1));
     let mut options =
-        Options::new(NodeId(1), directory, "cluster", Endpoints::one("CONTROLLER", "localhost", 9093));
+        RaftOptions::new(NodeId(1), directory, "cluster", Endpoints::one("CONTROLLER", "localhost", 9093));
     options.seed = seed;
     options.auto_join = true;
     let voter = |id: i32| Voter {
@@ -188,7 +194,7 @@ fn fuzz(seed: u64) -> BTreeSet<&'static str> {
     let mut forger = Forger(Rng::new(seed));
     let mut now = Duration::ZERO;
     let mut unanswered = BTreeSet::new();
-    let mut sent: Vec<(RequestId, Request)> = Vec::new();
+    let mut sent: Vec<(RequestId, RaftRequest)> = Vec::new();
     let mut roles = BTreeSet::new();
     let mut installing = None;
     let mut actions = first;

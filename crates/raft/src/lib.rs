@@ -21,7 +21,7 @@
 //!
 //! Where this differs from Kafka's `KafkaRaftClient`, for liveness only: a voter starts elections until its
 //! removal is committed; a leader whose process is gone, or that has resigned, is waited for
-//! [`Options::leader_gone_timeout`] instead of the fetch time-out; the pause before a silent peer is asked again doubles.
+//! [`RaftOptions::leader_gone_timeout`] instead of the fetch time-out; the pause before a silent peer is asked again doubles.
 
 mod action;
 mod control;
@@ -62,7 +62,7 @@ pub use event::{Boot, Event, RequestId, Token};
 pub use inspect::Inspection;
 pub use log_view::{EpochStart, LogState, OffsetAndEpoch, SnapshotId};
 pub use message::*;
-pub use options::Options;
+pub use options::RaftOptions;
 #[cfg(any(test, feature = "planted"))]
 pub use planted::PlantedFault;
 pub use quorum_state::{QuorumState, QuorumStateError};

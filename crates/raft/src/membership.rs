@@ -9,8 +9,8 @@ use std::time::Duration;
 use chronik_types::{ErrorCode, NodeId, Offset};
 
 use crate::{
-    AddVoterRequest, ApiVersionsResponse, ControlRecord, Raft, RemoveVoterRequest, Request, Response, Token,
-    UpdateVoterRequest, Voter, VoterSet,
+    AddVoterRequest, ApiVersionsResponse, ControlRecord, Raft, RaftRequest, RaftResponse, RemoveVoterRequest,
+    Token, UpdateVoterRequest, Voter, VoterSet,
     peers::RequestKind,
     roles::{Change, RoleState, Stage},
 };
@@ -82,7 +82,7 @@ impl Raft {
         let Some(to) = ready else {
             return refusal(ErrorCode::RequestTimedOut, format!("voter {voter:?} cannot be asked now"));
         };
-        self.send(now, to, RequestKind::Versions, Request::ApiVersions);
+        self.send(now, to, RequestKind::Versions, RaftRequest::ApiVersions);
         let deadline = now + self.options.request_timeout;
         let stage = Stage::AskingVersions { voter, endpoints, ack_when_committed };
         if let Some(leading) = self.leading() {
@@ -173,7 +173,7 @@ impl Raft {
     pub(crate) fn on_update_voter(&mut self, now: Duration, token: Token, request: UpdateVoterRequest) {
         let error = self.update_voter(now, request).err().unwrap_or(ErrorCode::None);
         let response = self.epoch_response(error);
-        self.respond(token, Response::UpdateVoter(response));
+        self.respond(token, RaftResponse::UpdateVoter(response));
     }
 
     /// Answered without waiting for the commit, as in Kafka: nothing depends on it.
@@ -281,7 +281,7 @@ impl Raft {
     }
 
     /// What a follower has to ask of its leader about its own membership, if anything.
-    pub(crate) fn membership_request(&self) -> Option<(RequestKind, Request)> {
+    pub(crate) fn membership_request(&self) -> Option<(RequestKind, RaftRequest)> {
         let RoleState::Follower(following) = &self.role else { return None };
         if !following.has_fetched || !self.options.can_vote || self.stopping {
             return None;
@@ -299,14 +299,14 @@ impl Raft {
                 endpoints: self.options.endpoints.clone(),
                 versions: self.options.versions,
             };
-            return outdated.then_some((RequestKind::UpdateVoter, Request::UpdateVoter(request)));
+            return outdated.then_some((RequestKind::UpdateVoter, RaftRequest::UpdateVoter(request)));
         }
         if !self.options.auto_join || self.kraft_version() < 1 {
             return None;
         }
         let request = match self.voters().get(self.options.node_id) {
-            Some(former) => Request::RemoveVoter(RemoveVoterRequest { voter: former.key }),
-            None => Request::AddVoter(AddVoterRequest {
+            Some(former) => RaftRequest::RemoveVoter(RemoveVoterRequest { voter: former.key }),
+            None => RaftRequest::AddVoter(AddVoterRequest {
                 timeout: self.options.request_timeout,
                 voter: self.key(),
                 endpoints: self.options.endpoints.clone(),

@@ -13,7 +13,7 @@ use crate::{ControlRecord, Endpoints, KRaftVersionRange, OffsetAndEpoch, Replica
 
 /// A request of the quorum's protocol.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Request {
+pub enum RaftRequest {
     /// Vote (52).
     Vote(VoteRequest),
     /// BeginQuorumEpoch (53).
@@ -36,7 +36,7 @@ pub enum Request {
 
 /// A response of the quorum's protocol.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Response {
+pub enum RaftResponse {
     /// Vote (52).
     Vote(VoteResponse),
     /// BeginQuorumEpoch (53).
@@ -55,18 +55,18 @@ pub enum Response {
     ApiVersions(ApiVersionsResponse),
 }
 
-impl Response {
+impl RaftResponse {
     /// What was wrong, at the top or at the partition; `NONE` if nothing was.
     pub fn error(&self) -> ErrorCode {
         match self {
-            Response::Vote(answer) => answer.error,
-            Response::BeginQuorumEpoch(answer)
-            | Response::EndQuorumEpoch(answer)
-            | Response::UpdateVoter(answer) => answer.error,
-            Response::Fetch(answer) => answer.error,
-            Response::FetchSnapshot(answer) => answer.error,
-            Response::Ack(answer) => answer.error,
-            Response::ApiVersions(answer) => answer.error,
+            RaftResponse::Vote(answer) => answer.error,
+            RaftResponse::BeginQuorumEpoch(answer)
+            | RaftResponse::EndQuorumEpoch(answer)
+            | RaftResponse::UpdateVoter(answer) => answer.error,
+            RaftResponse::Fetch(answer) => answer.error,
+            RaftResponse::FetchSnapshot(answer) => answer.error,
+            RaftResponse::Ack(answer) => answer.error,
+            RaftResponse::ApiVersions(answer) => answer.error,
         }
     }
 }

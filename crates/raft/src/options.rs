@@ -8,7 +8,7 @@ use crate::{DirectoryId, Endpoints, KRaftVersionRange, ReplicaKey, VoterSet};
 
 /// The settings of one quorum member. Names and defaults are Kafka's `controller.quorum.*`.
 #[derive(Clone, Debug)]
-pub struct Options {
+pub struct RaftOptions {
     /// `node.id`.
     pub node_id: NodeId,
     /// `directory.id` of the metadata log's directory.
@@ -53,17 +53,17 @@ pub struct Options {
     pub seed: u64,
 }
 
-impl Options {
+impl RaftOptions {
     /// Kafka's defaults for a controller that listens on `endpoints`.
     pub fn new(
         node_id: NodeId,
         directory_id: DirectoryId,
         cluster_id: impl Into<Arc<str>>,
         endpoints: Endpoints,
-    ) -> Options {
+    ) -> RaftOptions {
         let listener =
             endpoints.0.first().map_or_else(|| "CONTROLLER".into(), |first| first.listener.clone());
-        Options {
+        RaftOptions {
             node_id,
             directory_id,
             cluster_id: cluster_id.into(),

@@ -5,37 +5,37 @@ use std::time::Duration;
 use chronik_types::{ErrorCode, NodeId};
 
 use crate::{
-    OffsetAndEpoch, Raft, RequestId, ResignReason, Response,
+    OffsetAndEpoch, Raft, RaftResponse, RequestId, ResignReason,
     peers::RequestKind,
     roles::{Leading, RoleState},
 };
 
 impl Raft {
-    pub(crate) fn on_response(&mut self, now: Duration, id: RequestId, response: Response) {
+    pub(crate) fn on_response(&mut self, now: Duration, id: RequestId, response: RaftResponse) {
         let Some((peer, asked)) = self.peers.answered(id) else { return };
         match (asked, response) {
-            (RequestKind::Vote { pre_vote }, Response::Vote(response)) => {
+            (RequestKind::Vote { pre_vote }, RaftResponse::Vote(response)) => {
                 self.on_vote_response(now, peer, pre_vote, response);
             }
-            (RequestKind::BeginEpoch, Response::BeginQuorumEpoch(response))
-            | (RequestKind::EndEpoch, Response::EndQuorumEpoch(response)) => {
+            (RequestKind::BeginEpoch, RaftResponse::BeginQuorumEpoch(response))
+            | (RequestKind::EndEpoch, RaftResponse::EndQuorumEpoch(response)) => {
                 self.on_epoch_response(now, peer, asked, response);
             }
-            (RequestKind::UpdateVoter, Response::UpdateVoter(response)) => {
+            (RequestKind::UpdateVoter, RaftResponse::UpdateVoter(response)) => {
                 self.on_update_response(now, peer, response);
             }
-            (RequestKind::Fetch { offset, epoch }, Response::Fetch(response)) => {
+            (RequestKind::Fetch { offset, epoch }, RaftResponse::Fetch(response)) => {
                 self.on_fetch_response(now, peer, OffsetAndEpoch { offset, epoch }, response);
             }
-            (RequestKind::Snapshot { id, position }, Response::FetchSnapshot(response)) => {
+            (RequestKind::Snapshot { id, position }, RaftResponse::FetchSnapshot(response)) => {
                 self.on_snapshot_response(now, peer, (id, position), response);
             }
-            (RequestKind::JoinOrLeave, Response::Ack(ack)) => {
+            (RequestKind::JoinOrLeave, RaftResponse::Ack(ack)) => {
                 if ack.error != ErrorCode::None {
                     self.peers.failed(now, peer);
                 }
             }
-            (RequestKind::Versions, Response::ApiVersions(response)) => self.on_versions(now, &response),
+            (RequestKind::Versions, RaftResponse::ApiVersions(response)) => self.on_versions(now, &response),
             (asked, _) => {
                 self.suspect(Some(peer), "an answer of another kind than the request");
                 self.peers.failed(now, peer);

@@ -10,8 +10,8 @@ use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use thiserror::Error;
 
 use crate::{
-    Ack, Action, Address, Boot, Endpoints, EpochResponse, Event, LeaderHint, Options, QuorumState,
-    ReplicaKey, Request, ResignReason, Response, SnapshotId, Token, VoterSet,
+    Ack, Action, Address, Boot, Endpoints, EpochResponse, Event, LeaderHint, QuorumState, RaftOptions,
+    RaftRequest, RaftResponse, ReplicaKey, ResignReason, SnapshotId, Token, VoterSet,
     log_view::Log,
     peers::{Peers, RequestKind},
     rng::Rng,
@@ -77,7 +77,7 @@ pub struct SnapshotContext {
 /// The state machine.
 #[derive(Clone, Debug)]
 pub struct Raft {
-    pub(crate) options: Options,
+    pub(crate) options: RaftOptions,
     pub(crate) state: QuorumState,
     pub(crate) role: RoleState,
     pub(crate) log: Log,
@@ -103,7 +103,7 @@ impl Raft {
     ///
     /// A node that is the quorum's only voter leads at once, in the next epoch. One that led when it stopped comes
     /// up resigned: it never appends in an epoch again whose end it may have lost.
-    pub fn start(now: Duration, options: Options, boot: Boot) -> (Raft, Vec<Action>) {
+    pub fn start(now: Duration, options: RaftOptions, boot: Boot) -> (Raft, Vec<Action>) {
         let log = Log::new(boot.log);
         let state = boot.quorum_state.unwrap_or(QuorumState::EMPTY);
         let peers = Peers::new(options.request_timeout, options.retry_backoff);
@@ -297,12 +297,12 @@ impl Raft {
         Some(Address { id, host: endpoint.host.clone(), port: endpoint.port })
     }
 
-    pub(crate) fn send(&mut self, now: Duration, to: Address, asked: RequestKind, request: Request) {
+    pub(crate) fn send(&mut self, now: Duration, to: Address, asked: RequestKind, request: RaftRequest) {
         let id = self.peers.sent(now, to.id, asked);
         self.out.push(Action::Send { id, to, request });
     }
 
-    pub(crate) fn respond(&mut self, token: Token, response: Response) {
+    pub(crate) fn respond(&mut self, token: Token, response: RaftResponse) {
         self.out.push(Action::Respond { token, response });
     }
 
@@ -311,7 +311,7 @@ impl Raft {
     }
 
     pub(crate) fn acknowledge(&mut self, token: Token, error: ErrorCode, message: Option<String>) {
-        self.respond(token, Response::Ack(Ack { error, message }));
+        self.respond(token, RaftResponse::Ack(Ack { error, message }));
     }
 
     fn finish(&mut self, now: Duration) -> Vec<Action> {
@@ -323,22 +323,28 @@ impl Raft {
         std::mem::take(&mut self.out)
     }
 
-    fn on_request(&mut self, now: Duration, token: Token, cluster_id: Option<Arc<str>>, request: Request) {
+    fn on_request(
+        &mut self,
+        now: Duration,
+        token: Token,
+        cluster_id: Option<Arc<str>>,
+        request: RaftRequest,
+    ) {
         if cluster_id.is_some_and(|id| id != self.options.cluster_id) {
             let response = self.refusal(&request, ErrorCode::InconsistentClusterId);
             return self.respond(token, response);
         }
         match request {
-            Request::Vote(request) => self.on_vote_request(now, token, &request),
-            Request::BeginQuorumEpoch(request) => self.on_begin_epoch(now, token, request),
-            Request::EndQuorumEpoch(request) => self.on_end_epoch(now, token, request),
-            Request::Fetch(request) => self.on_fetch_request(now, token, request),
-            Request::FetchSnapshot(request) => self.on_snapshot_request(now, token, &request),
-            Request::AddVoter(request) => self.on_add_voter(now, token, request),
-            Request::RemoveVoter(request) => self.on_remove_voter(now, token, &request),
-            Request::UpdateVoter(request) => self.on_update_voter(now, token, request),
-            Request::ApiVersions => {
-                let response = self.refusal(&Request::ApiVersions, ErrorCode::InvalidRequest);
+            RaftRequest::Vote(request) => self.on_vote_request(now, token, &request),
+            RaftRequest::BeginQuorumEpoch(request) => self.on_begin_epoch(now, token, request),
+            RaftRequest::EndQuorumEpoch(request) => self.on_end_epoch(now, token, request),
+            RaftRequest::Fetch(request) => self.on_fetch_request(now, token, request),
+            RaftRequest::FetchSnapshot(request) => self.on_snapshot_request(now, token, &request),
+            RaftRequest::AddVoter(request) => self.on_add_voter(now, token, request),
+            RaftRequest::RemoveVoter(request) => self.on_remove_voter(now, token, &request),
+            RaftRequest::UpdateVoter(request) => self.on_update_voter(now, token, request),
+            RaftRequest::ApiVersions => {
+                let response = self.refusal(&RaftRequest::ApiVersions, ErrorCode::InvalidRequest);
                 self.respond(token, response);
             }
         }

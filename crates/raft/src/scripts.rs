@@ -32,8 +32,8 @@ fn key(id: i32) -> ReplicaKey {
     ReplicaKey::new(NodeId(id), directory(id))
 }
 
-fn options(id: i32) -> Options {
-    let mut options = Options::new(NodeId(id), directory(id), "cluster", endpoints(id));
+fn options(id: i32) -> RaftOptions {
+    let mut options = RaftOptions::new(NodeId(id), directory(id), "cluster", endpoints(id));
     options.seed = 1;
     options
 }
@@ -78,12 +78,12 @@ fn check(actions: &[Action], expected: Expect) {
     expected.assert_eq(&transcript(actions));
 }
 
-fn request(raft: &mut Raft, now: u64, token: u64, request: Request) -> Vec<Action> {
+fn request(raft: &mut Raft, now: u64, token: u64, request: RaftRequest) -> Vec<Action> {
     raft.step(ms(now), Event::Request { token: Token(token), cluster_id: Some("cluster".into()), request })
 }
 
 /// Answers the last request to that node.
-fn answer(raft: &mut Raft, now: u64, sent: &[Action], from: i32, response: Response) -> Vec<Action> {
+fn answer(raft: &mut Raft, now: u64, sent: &[Action], from: i32, response: RaftResponse) -> Vec<Action> {
     let id = sent.iter().rev().find_map(|action| match action {
         Action::Send { id, to, .. } if to.id == NodeId(from) => Some(*id),
         _ => None,
@@ -99,12 +99,12 @@ fn hint(epoch: i32, leader: Option<i32>) -> LeaderHint {
     }
 }
 
-fn granted(epoch: i32) -> Response {
-    Response::Vote(VoteResponse { error: ErrorCode::None, hint: hint(epoch, None), granted: true })
+fn granted(epoch: i32) -> RaftResponse {
+    RaftResponse::Vote(VoteResponse { error: ErrorCode::None, hint: hint(epoch, None), granted: true })
 }
 
-fn fetch(id: i32, epoch: i32, offset: i64, last: i32) -> Request {
-    Request::Fetch(FetchRequest {
+fn fetch(id: i32, epoch: i32, offset: i64, last: i32) -> RaftRequest {
+    RaftRequest::Fetch(FetchRequest {
         replica: key(id),
         current_epoch: LeaderEpoch(epoch),
         fetch_offset: Offset(offset),
@@ -137,8 +137,8 @@ fn batch(base: i64, last: i64, epoch: i32) -> FetchedBatch {
     }
 }
 
-fn vote(from: i32, to: i32, epoch: i32, end: (i64, i32), pre_vote: bool) -> Request {
-    Request::Vote(VoteRequest {
+fn vote(from: i32, to: i32, epoch: i32, end: (i64, i32), pre_vote: bool) -> RaftRequest {
+    RaftRequest::Vote(VoteRequest {
         voter: key(to),
         epoch: LeaderEpoch(epoch),
         candidate: key(from),
@@ -167,9 +167,9 @@ fn following() -> (Raft, Vec<Action>) {
         epoch: LeaderEpoch(1),
         endpoints: endpoints(2),
     };
-    let sent = request(&mut raft, 1, 1, Request::BeginQuorumEpoch(begin));
+    let sent = request(&mut raft, 1, 1, RaftRequest::BeginQuorumEpoch(begin));
     let records = Records::Batches(vec![batch(0, 2, 1), batch(3, 5, 1)]);
-    answer(&mut raft, 2, &sent, 2, Response::Fetch(fetched(1, 2, 3, records)));
+    answer(&mut raft, 2, &sent, 2, RaftResponse::Fetch(fetched(1, 2, 3, records)));
     let sent = raft.step(ms(3), Event::Durable { end: Offset(6) });
     assert_eq!(raft.high_watermark(), Some(Offset(3)));
     (raft, sent)
@@ -372,7 +372,7 @@ fn requests_for_another_replica_are_refused() {
 fn a_majority_on_disk_commits_and_wakes_parked_fetches() {
     let mut raft = elected();
     let mut waiting = fetch(3, 1, 3, 1);
-    if let Request::Fetch(fetch) = &mut waiting {
+    if let RaftRequest::Fetch(fetch) = &mut waiting {
         fetch.high_watermark = Offset(-1);
     }
     check(
@@ -427,7 +427,7 @@ fn a_follower_acknowledges_what_is_on_disk() {
     );
     let records = Records::Batches(vec![batch(6, 6, 1)]);
     check(
-        &answer(&mut raft, 5, &sent, 2, Response::Fetch(fetched(1, 2, 7, records))),
+        &answer(&mut raft, 5, &sent, 2, RaftResponse::Fetch(fetched(1, 2, 7, records))),
         expect![[r#"
         Append(Fetched([[6..=6 e1 5 bytes]]))
         Committed { high_watermark: 6 }
@@ -448,7 +448,7 @@ fn a_follower_cuts_what_diverges_but_nothing_committed() {
     let end = |offset, epoch| Some(OffsetAndEpoch { offset: Offset(offset), epoch: LeaderEpoch(epoch) });
     let mut response = fetched(1, 2, 3, Records::Empty);
     response.diverging = end(3, 1);
-    let sent = answer(&mut raft, 5, &sent, 2, Response::Fetch(response.clone()));
+    let sent = answer(&mut raft, 5, &sent, 2, RaftResponse::Fetch(response.clone()));
     check(
         &sent,
         expect![[r#"
@@ -458,7 +458,7 @@ fn a_follower_cuts_what_diverges_but_nothing_committed() {
     );
     response.diverging = end(0, 0);
     check(
-        &answer(&mut raft, 6, &sent, 2, Response::Fetch(response)),
+        &answer(&mut raft, 6, &sent, 2, RaftResponse::Fetch(response)),
         expect![[r#"
             Suspect { peer: Some(2), what: "its log lacks metadata that is committed here: restore the controllers' log, which was lost" }
             Send to 3@n3:9093: Fetch(FetchRequest { replica: 1@dir1, current_epoch: 1, fetch_offset: 3, last_fetched_epoch: 1, high_watermark: 3, max_wait: 500ms, max_bytes: 1048576 })
@@ -472,7 +472,7 @@ fn a_follower_too_far_behind_takes_a_snapshot() {
     let id = SnapshotId { offset: Offset(50), epoch: LeaderEpoch(1) };
     let mut response = fetched(1, 2, 60, Records::Empty);
     response.snapshot = Some(id);
-    let sent = answer(&mut raft, 5, &sent, 2, Response::Fetch(response));
+    let sent = answer(&mut raft, 5, &sent, 2, RaftResponse::Fetch(response));
     check(
         &sent,
         expect![[r#"
@@ -480,7 +480,7 @@ fn a_follower_too_far_behind_takes_a_snapshot() {
     "#]],
     );
     let piece = |position, bytes: &'static [u8]| {
-        Response::FetchSnapshot(FetchSnapshotResponse {
+        RaftResponse::FetchSnapshot(FetchSnapshotResponse {
             error: ErrorCode::None,
             hint: hint(1, Some(2)),
             snapshot: id,
@@ -556,7 +556,7 @@ fn a_preferred_successor_starts_an_election_at_once() {
         endpoints: endpoints(2),
     };
     check(
-        &request(&mut raft, 10, 9, Request::EndQuorumEpoch(end)),
+        &request(&mut raft, 10, 9, RaftRequest::EndQuorumEpoch(end)),
         expect![[r#"
         Respond { token: Token(9), response: EndQuorumEpoch(EpochResponse { error: NONE, hint: LeaderHint { epoch: 1, leader: Some(2), endpoints: CONTROLLER://n2:9093 } }) }
         BecameProspective { epoch: 1 }
@@ -571,7 +571,7 @@ fn a_voter_is_added_when_it_has_caught_up() {
     let mut raft = elected();
     request(&mut raft, 2010, 7, fetch(2, 1, 3, 1));
     request(&mut raft, 2011, 8, fetch(4, 1, 3, 1));
-    let add = Request::AddVoter(AddVoterRequest {
+    let add = RaftRequest::AddVoter(AddVoterRequest {
         timeout: ms(1000),
         voter: key(4),
         endpoints: endpoints(4),
@@ -591,7 +591,7 @@ fn a_voter_is_added_when_it_has_caught_up() {
     "#]],
     );
     let versions = Some(KRaftVersionRange { min: 0, max: 1 });
-    let response = Response::ApiVersions(ApiVersionsResponse { error: ErrorCode::None, versions });
+    let response = RaftResponse::ApiVersions(ApiVersionsResponse { error: ErrorCode::None, versions });
     check(
         &answer(&mut raft, 2014, &sent, 4, response),
         expect![[r#"
@@ -617,7 +617,7 @@ fn a_leader_that_was_alone_for_long_gives_its_first_companion_time_to_be_heard()
     raft.step(ms(1), Event::Durable { end: Offset(3) });
     let long_after = 60_000;
     request(&mut raft, long_after, 7, fetch(2, 1, 3, 1));
-    let add = Request::AddVoter(AddVoterRequest {
+    let add = RaftRequest::AddVoter(AddVoterRequest {
         timeout: ms(1000),
         voter: key(2),
         endpoints: endpoints(2),
@@ -625,7 +625,7 @@ fn a_leader_that_was_alone_for_long_gives_its_first_companion_time_to_be_heard()
     });
     let sent = request(&mut raft, long_after + 1, 8, add);
     let versions = Some(KRaftVersionRange { min: 0, max: 1 });
-    let response = Response::ApiVersions(ApiVersionsResponse { error: ErrorCode::None, versions });
+    let response = RaftResponse::ApiVersions(ApiVersionsResponse { error: ErrorCode::None, versions });
     answer(&mut raft, long_after + 2, &sent, 2, response);
     assert_eq!(raft.role(), Role::Leader);
     raft.step(ms(long_after + 3), Event::Durable { end: Offset(4) });
@@ -642,7 +642,7 @@ fn a_leader_that_was_alone_for_long_gives_its_first_companion_time_to_be_heard()
 fn a_leader_that_removed_itself_leaves_when_that_is_committed() {
     let mut raft = elected();
     request(&mut raft, 2010, 7, fetch(2, 1, 3, 1));
-    let remove = Request::RemoveVoter(RemoveVoterRequest { voter: key(1) });
+    let remove = RaftRequest::RemoveVoter(RemoveVoterRequest { voter: key(1) });
     check(
         &request(&mut raft, 2011, 8, remove),
         expect![[r#"
@@ -677,8 +677,8 @@ fn an_observer_that_may_vote_asks_to_be_added() {
         epoch: LeaderEpoch(1),
         endpoints: endpoints(2),
     };
-    let sent = request(&mut raft, 1, 1, Request::BeginQuorumEpoch(begin));
-    answer(&mut raft, 2, &sent, 2, Response::Fetch(fetched(1, 2, 0, Records::Empty)));
+    let sent = request(&mut raft, 1, 1, RaftRequest::BeginQuorumEpoch(begin));
+    answer(&mut raft, 2, &sent, 2, RaftResponse::Fetch(fetched(1, 2, 0, Records::Empty)));
     raft.step(ms(1000), Event::SendFailed { id: RequestId(3), gone: false });
     check(
         &raft.step(ms(5000), Event::Tick),
@@ -699,10 +699,10 @@ fn a_voter_that_moved_tells_its_leader() {
         epoch: LeaderEpoch(1),
         endpoints: endpoints(2),
     };
-    let sent = request(&mut raft, 1, 1, Request::BeginQuorumEpoch(begin));
-    let sent = answer(&mut raft, 1500, &sent, 2, Response::Fetch(fetched(1, 2, 0, Records::Empty)));
+    let sent = request(&mut raft, 1, 1, RaftRequest::BeginQuorumEpoch(begin));
+    let sent = answer(&mut raft, 1500, &sent, 2, RaftResponse::Fetch(fetched(1, 2, 0, Records::Empty)));
     check(
-        &answer(&mut raft, 2100, &sent, 2, Response::Fetch(fetched(1, 2, 0, Records::Empty))),
+        &answer(&mut raft, 2100, &sent, 2, RaftResponse::Fetch(fetched(1, 2, 0, Records::Empty))),
         expect![[r#"
             Send to 2@n2:9093: UpdateVoter(UpdateVoterRequest { current_epoch: 1, voter: 1@dir1, endpoints: CONTROLLER://elsewhere:9093, versions: KRaftVersionRange { min: 0, max: 1 } })
         "#]],
@@ -720,7 +720,7 @@ fn a_leader_takes_a_new_address_into_the_log() {
         versions: KRaftVersionRange { min: 0, max: 1 },
     };
     check(
-        &request(&mut raft, 2011, 8, Request::UpdateVoter(update)),
+        &request(&mut raft, 2011, 8, RaftRequest::UpdateVoter(update)),
         expect![[r#"
         Append(Control { base_offset: 3, epoch: 1, records: [Voters({1@dir1, 2@dir2, 3@dir3})] })
         Respond { token: Token(7), response: Fetch(FetchResponse { error: NONE, hint: LeaderHint { epoch: 1, leader: Some(1), endpoints: CONTROLLER://n1:9093 }, high_watermark: 3, log_start: 0, diverging: None, snapshot: None, records: Read { from: 3, to: 4, max_bytes: 1048576 } }) }
@@ -754,7 +754,7 @@ fn static_voters_go_into_the_log_once_all_are_identified() {
         endpoints: endpoints(2),
         versions: KRaftVersionRange { min: 0, max: 1 },
     };
-    request(&mut raft, 2006, 9, Request::UpdateVoter(update));
+    request(&mut raft, 2006, 9, RaftRequest::UpdateVoter(update));
     check(
         &raft.step(ms(2007), upgrade(10)),
         expect![[r#"

@@ -11,7 +11,7 @@ use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 
 use crate::{
     Ack, ApiVersionsResponse, FetchRequest, FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse, Raft,
-    Records, ReplicaKey, Request, Response, SnapshotId, Token, VoteResponse,
+    RaftRequest, RaftResponse, Records, ReplicaKey, SnapshotId, Token, VoteResponse,
     log_view::Place,
     roles::{Parked, RoleState},
 };
@@ -28,7 +28,7 @@ impl Raft {
                     if !self.is_leader() {
                         // What this fetch committed was this node's own removal.
                         let response = self.fetch_refusal(ErrorCode::NotLeaderOrFollower);
-                        return self.respond(token, Response::Fetch(response));
+                        return self.respond(token, RaftResponse::Fetch(response));
                     }
                 }
                 match self.answer_fetch(&request) {
@@ -38,7 +38,7 @@ impl Raft {
                 }
             }
         };
-        self.respond(token, Response::Fetch(response));
+        self.respond(token, RaftResponse::Fetch(response));
     }
 
     /// Keeps the request until it can be answered; one per replica, so that their number is bounded by the replicas'.
@@ -54,7 +54,7 @@ impl Raft {
         leading.parked.insert(token, parked);
         if let Some(former) = former {
             let response = self.empty_fetch(ErrorCode::None);
-            self.respond(former, Response::Fetch(response));
+            self.respond(former, RaftResponse::Fetch(response));
         }
     }
 
@@ -119,7 +119,7 @@ impl Raft {
             if let Some(leading) = self.leading() {
                 leading.parked.remove(&token);
             }
-            self.respond(token, Response::Fetch(response));
+            self.respond(token, RaftResponse::Fetch(response));
         }
     }
 
@@ -141,7 +141,7 @@ impl Raft {
             }
         };
         let response = self.snapshot_response(error, request.snapshot, request.position, request.max_bytes);
-        self.respond(token, Response::FetchSnapshot(response));
+        self.respond(token, RaftResponse::FetchSnapshot(response));
     }
 
     fn snapshot_response(
@@ -179,21 +179,27 @@ impl Raft {
     }
 
     /// A response of the request's kind that says no more than the error.
-    pub(crate) fn refusal(&self, request: &Request, error: ErrorCode) -> Response {
+    pub(crate) fn refusal(&self, request: &RaftRequest, error: ErrorCode) -> RaftResponse {
         match request {
-            Request::Vote(_) => Response::Vote(VoteResponse { error, hint: self.hint(), granted: false }),
-            Request::BeginQuorumEpoch(_) => Response::BeginQuorumEpoch(self.epoch_response(error)),
-            Request::EndQuorumEpoch(_) => Response::EndQuorumEpoch(self.epoch_response(error)),
-            Request::Fetch(_) => Response::Fetch(self.fetch_refusal(error)),
-            Request::FetchSnapshot(request) => Response::FetchSnapshot(self.snapshot_response(
+            RaftRequest::Vote(_) => {
+                RaftResponse::Vote(VoteResponse { error, hint: self.hint(), granted: false })
+            }
+            RaftRequest::BeginQuorumEpoch(_) => RaftResponse::BeginQuorumEpoch(self.epoch_response(error)),
+            RaftRequest::EndQuorumEpoch(_) => RaftResponse::EndQuorumEpoch(self.epoch_response(error)),
+            RaftRequest::Fetch(_) => RaftResponse::Fetch(self.fetch_refusal(error)),
+            RaftRequest::FetchSnapshot(request) => RaftResponse::FetchSnapshot(self.snapshot_response(
                 error,
                 request.snapshot,
                 request.position,
                 request.max_bytes,
             )),
-            Request::AddVoter(_) | Request::RemoveVoter(_) => Response::Ack(Ack { error, message: None }),
-            Request::UpdateVoter(_) => Response::UpdateVoter(self.epoch_response(error)),
-            Request::ApiVersions => Response::ApiVersions(ApiVersionsResponse { error, versions: None }),
+            RaftRequest::AddVoter(_) | RaftRequest::RemoveVoter(_) => {
+                RaftResponse::Ack(Ack { error, message: None })
+            }
+            RaftRequest::UpdateVoter(_) => RaftResponse::UpdateVoter(self.epoch_response(error)),
+            RaftRequest::ApiVersions => {
+                RaftResponse::ApiVersions(ApiVersionsResponse { error, versions: None })
+            }
         }
     }
 

@@ -9,7 +9,8 @@ use std::{collections::BTreeMap, time::Duration};
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 
 use crate::{
-    Action, ControlRecord, Endpoints, LeaderChange, QuorumState, Raft, ReplicaKey, ResignReason, Response,
+    Action, ControlRecord, Endpoints, LeaderChange, QuorumState, Raft, RaftResponse, ReplicaKey,
+    ResignReason,
     roles::{Ballot, Following, Leading, Progress, Resigning, RoleState},
 };
 
@@ -227,7 +228,7 @@ impl Raft {
         let RoleState::Leader(old) = old else { return };
         for token in old.parked.into_keys() {
             let response = self.fetch_refusal(ErrorCode::NotLeaderOrFollower);
-            self.respond(token, Response::Fetch(response));
+            self.respond(token, RaftResponse::Fetch(response));
         }
         if let Some(token) = old.change.and_then(|change| change.token) {
             let message = "the leader resigned before the change was committed".to_owned();

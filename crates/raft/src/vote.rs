@@ -9,8 +9,8 @@ use std::time::Duration;
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 
 use crate::{
-    QuorumState, Raft, ReplicaKey, Request, Response, Token, VoteRequest, VoteResponse, peers::RequestKind,
-    roles::RoleState, transition::LAST_EPOCH,
+    QuorumState, Raft, RaftRequest, RaftResponse, ReplicaKey, Token, VoteRequest, VoteResponse,
+    peers::RequestKind, roles::RoleState, transition::LAST_EPOCH,
 };
 
 impl Raft {
@@ -25,7 +25,7 @@ impl Raft {
                 self.vote_response(ErrorCode::None, granted)
             }
         };
-        self.respond(token, Response::Vote(response));
+        self.respond(token, RaftResponse::Vote(response));
     }
 
     fn check_vote_request(&mut self, now: Duration, request: &VoteRequest) -> Result<(), ErrorCode> {
@@ -127,7 +127,7 @@ impl Raft {
                 log_end: self.log.end(),
                 pre_vote,
             };
-            self.send(now, to, RequestKind::Vote { pre_vote }, Request::Vote(request));
+            self.send(now, to, RequestKind::Vote { pre_vote }, RaftRequest::Vote(request));
         }
     }
 

@@ -44,7 +44,7 @@ fn main() -> ExitCode {
     }
 }
 
-struct Options {
+struct Arguments {
     scenario: Option<String>,
     seeds: u64,
     from: u64,
@@ -53,10 +53,10 @@ struct Options {
     planted: Option<PlantedFault>,
 }
 
-impl Options {
-    fn parse() -> Result<Options> {
+impl Arguments {
+    fn parse() -> Result<Arguments> {
         let mut options =
-            Options { scenario: None, seeds: 20, from: 0, echo: false, traces: false, planted: None };
+            Arguments { scenario: None, seeds: 20, from: 0, echo: false, traces: false, planted: None };
         let mut arguments = std::env::args().skip(1);
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().with_context(|| format!("{argument} needs a value"));
@@ -90,7 +90,7 @@ fn shown(fault: PlantedFault) -> String {
 }
 
 fn run() -> Result<bool> {
-    let options = Options::parse()?;
+    let options = Arguments::parse()?;
     let chosen = |name: &str| options.scenario.as_ref().is_none_or(|wanted| wanted == name);
     if !SCENARIOS.iter().any(|(name, _)| chosen(name)) {
         let names = SCENARIOS.map(|(name, _)| name).join(", ");
@@ -104,7 +104,7 @@ fn run() -> Result<bool> {
 }
 
 /// Runs the seeds of a scenario; true if none found anything.
-fn run_seeds(name: &str, scenario: Scenario, options: &Options) -> Result<bool> {
+fn run_seeds(name: &str, scenario: Scenario, options: &Arguments) -> Result<bool> {
     let next = AtomicU64::new(options.from);
     let sum = Mutex::new((Tally::default(), 0u64));
     let end = options.from + options.seeds;
@@ -133,7 +133,7 @@ fn run_seeds(name: &str, scenario: Scenario, options: &Options) -> Result<bool> 
     Ok(failed == 0)
 }
 
-fn run_seed(name: &str, scenario: Scenario, seed: u64, options: &Options) -> (Tally, bool) {
+fn run_seed(name: &str, scenario: Scenario, seed: u64, options: &Arguments) -> (Tally, bool) {
     let once = || {
         let run = || scenarios::run(scenario, seed, options.planted, options.echo);
         std::panic::catch_unwind(run).unwrap_or_else(|panic| broken(&panic))

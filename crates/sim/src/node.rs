@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, Result};
 use chronik_broker::storage::{Format, format_directories};
-use chronik_broker::{Node, Options, in_force};
+use chronik_broker::{Node, NodeOptions, in_force};
 use chronik_config::NodeConfig;
 use chronik_log::Files;
 use chronik_log::disk::memory::MemoryDisk;
@@ -150,7 +150,7 @@ impl SimNode {
         self.life = Some(life);
         let why_not = Arc::clone(&self.run.why_not);
         self.run = Run { why_not: Arc::clone(&why_not), ..Run::default() };
-        let options = Options {
+        let options = NodeOptions {
             config: NodeConfig::resolve(&self.file)?,
             in_force: in_force(&self.file),
             file: self.file.clone(),
@@ -240,7 +240,7 @@ struct Up {
 }
 
 impl Up {
-    async fn run(self, env: Arc<SimEnv>, options: Options) -> Result<()> {
+    async fn run(self, env: Arc<SimEnv>, options: NodeOptions) -> Result<()> {
         let node = Node::boot(env, options)?;
         *self.run.node.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&node));
         let host = plan::host(self.plan.id);

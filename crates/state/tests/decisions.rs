@@ -142,30 +142,30 @@ fn command(line: &str, topic: TopicId) -> Command {
 }
 
 /// The answer in the words of the fixture.
-fn shown(reply: Reply) -> String {
+fn shown(reply: CommandReply) -> String {
     let code = |result: Result<(), CommandError>| {
         result.map_or_else(|why| why.code, |()| ErrorCode::None).to_string()
     };
     let or_code = |result: Result<String, CommandError>| result.unwrap_or_else(|why| why.code.to_string());
     match reply {
-        Reply::RegisterBroker(result) => or_code(result.map(|epoch| epoch.to_string())),
-        Reply::Heartbeat(result) => or_code(result.map(|status| {
+        CommandReply::RegisterBroker(result) => or_code(result.map(|epoch| epoch.to_string())),
+        CommandReply::Heartbeat(result) => or_code(result.map(|status| {
             let BrokerStatus { is_caught_up, is_fenced, in_controlled_shutdown, should_shut_down } = status;
             format!("{is_caught_up} {is_fenced} {in_controlled_shutdown} {should_shut_down}")
         })),
-        Reply::AlterPartition(result) => or_code(result.map(|mut states| {
+        CommandReply::AlterPartition(result) => or_code(result.map(|mut states| {
             states.remove(0).result.map_or_else(|code| code, |_| ErrorCode::None).to_string()
         })),
-        Reply::ElectLeaders(mut results) => code(results.remove(0).1.remove(0).1),
-        Reply::AlterPartitionReassignments(mut results) => code(results.remove(0).1.remove(0).1),
-        Reply::AssignReplicasToDirs(result) => or_code(result.map(|mut directories| {
+        CommandReply::ElectLeaders(mut results) => code(results.remove(0).1.remove(0).1),
+        CommandReply::AlterPartitionReassignments(mut results) => code(results.remove(0).1.remove(0).1),
+        CommandReply::AssignReplicasToDirs(result) => or_code(result.map(|mut directories| {
             let result = directories.remove(0).1.remove(0).1.remove(0).1;
             result.map_or_else(|code| code, |()| ErrorCode::None).to_string()
         })),
-        Reply::FenceBrokers(result) | Reply::UnregisterBroker(result) => {
+        CommandReply::FenceBrokers(result) | CommandReply::UnregisterBroker(result) => {
             or_code(result.map(|()| String::new()))
         }
-        Reply::BalanceLeaders(_) | Reply::ElectUncleanLeaders(_) => String::new(),
+        CommandReply::BalanceLeaders(_) | CommandReply::ElectUncleanLeaders(_) => String::new(),
         other => panic!("{other:?}"),
     }
 }

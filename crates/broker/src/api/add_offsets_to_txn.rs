@@ -4,7 +4,7 @@
 //! (TxnOffsetCommit).
 
 use chronik_coordinator::Producer;
-use chronik_coordinator::transaction::{Partitions, Reply, Request};
+use chronik_coordinator::transaction::{Partitions, TransactionReply, TransactionRequest};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, ProducerEpoch, ProducerId};
 use chronik_wire::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
@@ -34,9 +34,9 @@ async fn add(context: &RequestContext, request: &AddOffsetsToTxnRequest) -> Resu
         Producer { id: ProducerId(request.producer_id.0), epoch: ProducerEpoch(request.producer_epoch) };
     let id = name(&request.transactional_id);
     let partitions = vec![partition.ok_or(ErrorCode::CoordinatorNotAvailable)?];
-    let asked = Request::AddPartitions(Partitions { id: id.clone(), producer, partitions }, false);
+    let asked = TransactionRequest::AddPartitions(Partitions { id: id.clone(), producer, partitions }, false);
     match coordinators.ask_transaction(&context.client, &id, asked).await? {
-        Reply::Partitions(codes) => match codes[..] {
+        TransactionReply::Partitions(codes) => match codes[..] {
             [ErrorCode::None] => Ok(()),
             [code, ..] => Err(code),
             [] => unreachable!("there is an answer for the one partition"),

@@ -4,7 +4,7 @@
 //! be added (KIP-890). v2 knows `PRODUCER_FENCED`, v3 is flexible, v5 `TRANSACTION_ABORTABLE`.
 
 use chronik_coordinator::Producer;
-use chronik_coordinator::transaction::{Partitions, Reply, Request};
+use chronik_coordinator::transaction::{Partitions, TransactionReply, TransactionRequest};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition};
 use chronik_wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -96,9 +96,13 @@ async fn ask(
         return Err(ErrorCode::InvalidRequest);
     }
     let id = asked.id.clone();
-    let request = if adds { Request::AddPartitions(asked, is_newer) } else { Request::Verify(asked) };
+    let request = if adds {
+        TransactionRequest::AddPartitions(asked, is_newer)
+    } else {
+        TransactionRequest::Verify(asked)
+    };
     match context.coordinators().ask_transaction(&context.client, &id, request).await? {
-        Reply::Partitions(codes) => Ok(codes),
+        TransactionReply::Partitions(codes) => Ok(codes),
         other => unreachable!("a shard answers what it was asked, not {other:?}"),
     }
 }

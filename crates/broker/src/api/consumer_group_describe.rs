@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use chronik_coordinator::group::{
-    DescribedConsumerGroup, DescribedConsumerMember, GroupError, NamedPartitions, Reply, Request,
+    DescribedConsumerGroup, DescribedConsumerMember, GroupError, GroupReply, GroupRequest, NamedPartitions,
 };
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
@@ -30,7 +30,7 @@ async fn handle(
     let version = context.header.version;
     let served = groups::serves_consumer_protocol(context.cluster());
     let asked = request.group_ids.iter().map(|group| {
-        let described = served.then(|| ask(&context, Request::DescribeConsumerGroup(name(group))));
+        let described = served.then(|| ask(&context, GroupRequest::DescribeConsumerGroup(name(group))));
         async {
             let described = described.ok_or_else(|| GroupError::from(ErrorCode::UnsupportedVersion))?;
             reply!(described.await, DescribeConsumerGroup).unwrap_or_else(|code| Err(GroupError::from(code)))

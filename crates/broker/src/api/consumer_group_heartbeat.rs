@@ -3,7 +3,9 @@
 //! v1 adds the subscription by pattern, and the client makes its own member id. Without `group.version` 1, or with
 //! `consumer` missing from `group.coordinator.rebalance.protocols`, the answer is `UNSUPPORTED_VERSION`.
 
-use chronik_coordinator::group::{ConsumerHeartbeat, GroupError, Reply, Request, TopicPartitions, Visible};
+use chronik_coordinator::group::{
+    ConsumerHeartbeat, GroupError, GroupReply, GroupRequest, TopicPartitions, Visible,
+};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, PartitionIndex, TopicId};
 use chronik_wire::messages::consumer_group_heartbeat_request::TopicPartitions as Owned;
@@ -34,7 +36,7 @@ async fn handle(
         return refused(&GroupError::from(code));
     }
     let asked = asked(&context, &request);
-    let answered = reply!(ask(&context, Request::ConsumerHeartbeat(asked)).await, ConsumerHeartbeat);
+    let answered = reply!(ask(&context, GroupRequest::ConsumerHeartbeat(asked)).await, ConsumerHeartbeat);
     let heard = match answered.unwrap_or_else(|code| Err(GroupError::from(code))) {
         Ok(heard) => heard,
         Err(why) => return refused(&why),

@@ -2,7 +2,7 @@
 //!
 //! Deletes groups without members, and their offsets (KIP-229). v2 is flexible.
 
-use chronik_coordinator::group::{Reply, Request};
+use chronik_coordinator::group::{GroupReply, GroupRequest};
 use chronik_wire::messages::delete_groups_response::DeletableGroupResult;
 use chronik_wire::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use futures_util::future::join_all;
@@ -18,7 +18,7 @@ async fn handle(context: RequestContext, request: DeleteGroupsRequest) -> Delete
     // Each once: a group that was deleted is not there to be deleted again.
     let groups: IndexSet<_> = request.groups_names.iter().collect();
     let asked = groups.into_iter().map(|group| {
-        let deleted = ask(&context, Request::DeleteGroup(name(group)));
+        let deleted = ask(&context, GroupRequest::DeleteGroup(name(group)));
         async {
             let (Ok(code) | Err(code)) = reply!(deleted.await, DeleteGroup);
             DeletableGroupResult::default().with_group_id(group.clone()).with_error_code(code.code())

@@ -3,7 +3,7 @@
 //! v3 may ask what the client is allowed, v4 adds group instance ids (KIP-345), v5 is flexible, v6 says
 //! `GROUP_ID_NOT_FOUND` of a group that is not there or not classic (KIP-1043); before, it is in state `Dead`.
 
-use chronik_coordinator::group::{DescribedGroup, GroupError, Reply, Request};
+use chronik_coordinator::group::{DescribedGroup, GroupError, GroupReply, GroupRequest};
 use chronik_types::ErrorCode;
 use chronik_wire::messages::describe_groups_response::{DescribedGroup as Answer, DescribedGroupMember};
 use chronik_wire::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
@@ -19,7 +19,7 @@ super::serve!(DescribeGroupsRequest => async handle);
 async fn handle(context: RequestContext, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
     let version = context.header.version;
     let asked = request.groups.iter().map(|group| {
-        let described = ask(&context, Request::DescribeGroup(name(group)));
+        let described = ask(&context, GroupRequest::DescribeGroup(name(group)));
         async { reply!(described.await, DescribeGroup).unwrap_or_else(|code| Err(GroupError::from(code))) }
     });
     let described = join_all(asked).await;

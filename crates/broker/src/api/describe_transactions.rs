@@ -1,6 +1,6 @@
 //! DescribeTransactions (65), version 0 (KIP-664).
 
-use chronik_coordinator::transaction::{Reply, Request, Transaction};
+use chronik_coordinator::transaction::{Transaction, TransactionReply, TransactionRequest};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, TopicPartition};
 use chronik_wire::messages::describe_transactions_response::{TopicData, TransactionState};
@@ -57,9 +57,9 @@ async fn find(context: &RequestContext, id: &TransactionalId) -> Result<Transact
         return Err(ErrorCode::InvalidRequest);
     }
     context.authorize(Operation::Describe, ResourceType::TransactionalId, id)?;
-    let request = Request::Describe((***id).into());
+    let request = TransactionRequest::Describe((***id).into());
     match context.coordinators().ask_transaction(&context.client, id, request).await? {
-        Reply::Described(found) => found.ok_or(ErrorCode::TransactionalIdNotFound),
+        TransactionReply::Described(found) => found.ok_or(ErrorCode::TransactionalIdNotFound),
         other => unreachable!("a shard answers what it was asked, not {other:?}"),
     }
 }

@@ -5,7 +5,7 @@
 //! connection that its producer has replaced closes that connection ([`crate::coordinators::producer_connections`]).
 
 use chronik_coordinator::Producer;
-use chronik_coordinator::transaction::{EndTransaction, Request};
+use chronik_coordinator::transaction::{EndTransaction, TransactionRequest};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ProducerEpoch, ProducerId};
 use chronik_wire::messages::{self, EndTxnRequest, EndTxnResponse};
@@ -37,7 +37,13 @@ async fn handle(context: RequestContext, request: EndTxnRequest) -> EndTxnRespon
         Producer { id: ProducerId(request.producer_id.0), epoch: ProducerEpoch(request.producer_epoch) };
     let commit = request.committed;
     let asked = |fresh| {
-        Request::EndTransaction(EndTransaction { id: id.clone(), producer, commit, raises_epoch, fresh })
+        TransactionRequest::EndTransaction(EndTransaction {
+            id: id.clone(),
+            producer,
+            commit,
+            raises_epoch,
+            fresh,
+        })
     };
     let permitted = context.authorize(Operation::Write, ResourceType::TransactionalId, &id);
     let ended = match permitted {

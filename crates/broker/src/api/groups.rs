@@ -1,7 +1,7 @@
 //! Conversions that all handlers of group requests share.
 
 use bytes::Bytes;
-use chronik_coordinator::group::{Client as GroupClient, GroupError, Reply, Request};
+use chronik_coordinator::group::{Client as GroupClient, GroupError, GroupReply, GroupRequest};
 use chronik_state::records::Name;
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
@@ -23,20 +23,20 @@ pub(super) fn operations(context: &RequestContext, group: &str, is_asked: bool) 
 /// Errors: `GROUP_AUTHORIZATION_FAILED`, and those of `Coordinators::ask_group`.
 pub(super) fn ask(
     context: &RequestContext,
-    request: Request,
-) -> impl Future<Output = Result<Reply, ErrorCode>> + Send + use<> {
+    request: GroupRequest,
+) -> impl Future<Output = Result<GroupReply, ErrorCode>> + Send + use<> {
     let group = request.group_id().expect("a request of one group");
     let permitted = context.authorize(right(&request), ResourceType::Group, group);
     let asked = permitted.map(|()| context.coordinators().ask_group(&context.client, request));
     async move { asked?.await }
 }
 
-fn right(request: &Request) -> Operation {
+fn right(request: &GroupRequest) -> Operation {
     match request {
-        Request::DeleteGroup(_) | Request::OffsetDelete(_) => Operation::Delete,
-        Request::OffsetFetch(_) | Request::DescribeGroup(_) | Request::DescribeConsumerGroup(_) => {
-            Operation::Describe
-        }
+        GroupRequest::DeleteGroup(_) | GroupRequest::OffsetDelete(_) => Operation::Delete,
+        GroupRequest::OffsetFetch(_)
+        | GroupRequest::DescribeGroup(_)
+        | GroupRequest::DescribeConsumerGroup(_) => Operation::Describe,
         _ => Operation::Read,
     }
 }

@@ -3,7 +3,7 @@
 //! v1 adds the throttle time, v3 the group instance id (KIP-345), v4 is flexible. A member of a group that is being
 //! loaded gets no error, as in Kafka: it could only ask again.
 
-use chronik_coordinator::group::{Heartbeat, Reply, Request};
+use chronik_coordinator::group::{GroupReply, GroupRequest, Heartbeat};
 use chronik_types::ErrorCode;
 use chronik_wire::messages::{HeartbeatRequest, HeartbeatResponse};
 
@@ -20,7 +20,7 @@ async fn handle(context: RequestContext, request: HeartbeatRequest) -> Heartbeat
         member_id: name(&request.member_id),
         instance_id: nullable(request.group_instance_id.as_ref()),
     };
-    let code = match reply!(ask(&context, Request::Heartbeat(asked)).await, Heartbeat) {
+    let code = match reply!(ask(&context, GroupRequest::Heartbeat(asked)).await, Heartbeat) {
         Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,
         Ok(code) | Err(code) => code,
     };

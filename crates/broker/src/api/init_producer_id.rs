@@ -4,7 +4,7 @@
 //! Without a transactional id the producer always gets a new id at epoch 0, as in Kafka. With one, its coordinator decides.
 
 use chronik_coordinator::Producer;
-use chronik_coordinator::transaction::{InitProducerId, Request};
+use chronik_coordinator::transaction::{InitProducerId, TransactionRequest};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, ProducerEpoch, ProducerId};
 use chronik_wire::messages::{self, InitProducerIdRequest, InitProducerIdResponse};
@@ -45,7 +45,8 @@ async fn producer(context: &RequestContext, request: &InitProducerIdRequest) -> 
     context.authorize(Operation::Write, ResourceType::TransactionalId, of)?;
     let of = name(of);
     let timeout_ms = request.transaction_timeout_ms;
-    let asked =
-        |fresh| Request::InitProducerId(InitProducerId { id: of.clone(), timeout_ms, expected, fresh });
+    let asked = |fresh| {
+        TransactionRequest::InitProducerId(InitProducerId { id: of.clone(), timeout_ms, expected, fresh })
+    };
     context.coordinators().ask_producer(&context.client, &of, asked).await
 }

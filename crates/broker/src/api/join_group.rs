@@ -4,7 +4,7 @@
 //! v6 is flexible, v7 answers with the protocol's type, v8 adds the reason (KIP-800), v9 lets a leader skip the assignment
 //! (KIP-814). The answer comes when the rebalance has everyone, or its time is up.
 
-use chronik_coordinator::group::{JoinGroup, JoinedGroup, Reply, Request};
+use chronik_coordinator::group::{GroupReply, GroupRequest, JoinGroup, JoinedGroup};
 use chronik_types::ErrorCode;
 use chronik_wire::messages::join_group_response::JoinGroupResponseMember;
 use chronik_wire::messages::{JoinGroupRequest, JoinGroupResponse};
@@ -40,7 +40,7 @@ async fn handle(context: RequestContext, request: JoinGroupRequest) -> JoinGroup
         supports_skipping_assignment: version >= 9,
         fresh: Uuid::from_u128(cluster.env.random()),
     };
-    match reply!(ask(&context, Request::JoinGroup(asked)).await, JoinGroup) {
+    match reply!(ask(&context, GroupRequest::JoinGroup(asked)).await, JoinGroup) {
         Ok(joined) => answer(version, joined),
         Err(code) => refused(version, code).with_member_id(member_id),
     }

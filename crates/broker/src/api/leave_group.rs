@@ -3,7 +3,7 @@
 //! v3 names several members, static ones among them (KIP-345), v4 is flexible, v5 adds reasons (KIP-800). Before v3 the
 //! one member's error is the answer's.
 
-use chronik_coordinator::group::{LeaveGroup, LeavingMember, LeftGroup, Reply, Request};
+use chronik_coordinator::group::{GroupReply, GroupRequest, LeaveGroup, LeavingMember, LeftGroup};
 use chronik_wire::messages::leave_group_response::MemberResponse;
 use chronik_wire::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
@@ -27,7 +27,7 @@ async fn handle(context: RequestContext, request: LeaveGroupRequest) -> LeaveGro
         vec![LeavingMember { member_id: name(&request.member_id), instance_id: None, reason: None }]
     };
     let asked = LeaveGroup { group_id: name(&request.group_id), members };
-    match reply!(ask(&context, Request::LeaveGroup(asked)).await, LeaveGroup) {
+    match reply!(ask(&context, GroupRequest::LeaveGroup(asked)).await, LeaveGroup) {
         Ok(left) => answer(version, &left),
         Err(code) => LeaveGroupResponse::default().with_error_code(code.code()),
     }

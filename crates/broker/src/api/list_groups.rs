@@ -3,7 +3,7 @@
 //! v3 is flexible, v4 adds states and may filter by them (KIP-518), v5 does so with types (KIP-848). Each broker lists the
 //! groups that it coordinates; while one of its shards is being loaded, the answer is `COORDINATOR_LOAD_IN_PROGRESS`.
 
-use chronik_coordinator::group::{ListGroups, Reply, Request};
+use chronik_coordinator::group::{GroupReply, GroupRequest, ListGroups};
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
@@ -24,7 +24,7 @@ async fn handle(context: RequestContext, request: ListGroupsRequest) -> ListGrou
         states: request.states_filter.iter().map(|state| name(state)).collect(),
         types: request.types_filter.iter().map(|kind| name(kind)).collect(),
     };
-    let shards = context.coordinators().ask_every_shard(client, &Request::ListGroups(asked));
+    let shards = context.coordinators().ask_every_shard(client, &GroupRequest::ListGroups(asked));
     let mut groups = Vec::new();
     for answered in join_all(shards).await {
         match reply!(answered, ListGroups) {

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use chronik_coordinator::compile_pattern;
-use chronik_coordinator::transaction::{List, Listed, Reply, Request, Status};
+use chronik_coordinator::transaction::{List, Listed, Status, TransactionReply, TransactionRequest};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, ProducerId};
 use chronik_wire::messages::list_transactions_response::TransactionState;
@@ -40,12 +40,13 @@ async fn handle(context: RequestContext, request: ListTransactionsRequest) -> Li
         pattern,
     };
     let mut states = Vec::new();
-    for listed in
-        join_all(context.coordinators().ask_every_transaction_shard(&context.client, &Request::List(asked)))
-            .await
+    for listed in join_all(
+        context.coordinators().ask_every_transaction_shard(&context.client, &TransactionRequest::List(asked)),
+    )
+    .await
     {
         match listed {
-            Ok(Reply::Listed(listed)) => states.extend(listed),
+            Ok(TransactionReply::Listed(listed)) => states.extend(listed),
             Ok(other) => unreachable!("a shard answers what it was asked, not {other:?}"),
             // Another broker has them, and will list them.
             Err(ErrorCode::NotCoordinator) => {}

@@ -4,7 +4,7 @@
 //! v9 takes the epoch of a member of a consumer group (KIP-848), v10 names topics by id. Partitions that do not exist are
 //! refused one by one; the others are committed. The answer comes when the commit is.
 
-use chronik_coordinator::group::{CommitPartition, OffsetCommit, Reply, Request};
+use chronik_coordinator::group::{CommitPartition, GroupReply, GroupRequest, OffsetCommit};
 use chronik_state::cluster::Topic;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Offset, PartitionIndex};
@@ -63,7 +63,7 @@ async fn handle(context: RequestContext, request: OffsetCommitRequest) -> Offset
     if asked.partitions.is_empty() {
         return response.with_topics(topics);
     }
-    let answered = reply!(ask(&context, Request::OffsetCommit(asked)).await, OffsetCommit);
+    let answered = reply!(ask(&context, GroupRequest::OffsetCommit(asked)).await, OffsetCommit);
     let mut codes = answered.as_ref().map(|codes| codes.iter().copied()).map_err(|code| *code);
     let unanswered = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     for answer in unanswered.filter(|answer| answer.error_code == 0) {

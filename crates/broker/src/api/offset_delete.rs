@@ -3,7 +3,7 @@
 //! Deletes a group's offsets (KIP-496). Topics that the group is subscribed to are refused, as are partitions that do not
 //! exist, one by one; an error of the group is the whole answer.
 
-use chronik_coordinator::group::{OffsetDelete, Reply, Request};
+use chronik_coordinator::group::{GroupReply, GroupRequest, OffsetDelete};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, PartitionIndex};
 use chronik_wire::TopicKey;
@@ -45,7 +45,7 @@ async fn handle(context: RequestContext, request: OffsetDeleteRequest) -> Offset
         );
     }
     let asked = OffsetDelete { group_id: name(&request.group_id), partitions };
-    match reply!(ask(&context, Request::OffsetDelete(asked)).await, OffsetDelete) {
+    match reply!(ask(&context, GroupRequest::OffsetDelete(asked)).await, OffsetDelete) {
         Err(code) | Ok(Err(code)) => OffsetDeleteResponse::default().with_error_code(code.code()),
         Ok(Ok(codes)) => {
             let mut codes = codes.into_iter();

@@ -4,7 +4,7 @@
 //! may insist on stable offsets (KIP-447), v8 asks for several groups (KIP-709), v9 adds the member and its epoch
 //! (KIP-848), v10 names topics by id. What was not committed has offset -1 and no error.
 
-use chronik_coordinator::group::{FetchPartition, FetchedOffset, OffsetFetch, Reply, Request};
+use chronik_coordinator::group::{FetchPartition, FetchedOffset, GroupReply, GroupRequest, OffsetFetch};
 use chronik_state::cluster::ClusterState;
 use chronik_state::records::Name;
 use chronik_types::acl::{Operation, ResourceType};
@@ -97,7 +97,7 @@ async fn fetch(
         partitions: found.as_ref().map(|_| topics.clone().flat_map(partitions).collect()),
     };
     let answer = OffsetFetchResponseGroup::default().with_group_id(group_id(&wanted.group_id));
-    match reply!(ask(context, Request::OffsetFetch(asked)).await, OffsetFetch) {
+    match reply!(ask(context, GroupRequest::OffsetFetch(asked)).await, OffsetFetch) {
         Err(code) | Ok(Err(code)) => answer.with_error_code(code.code()),
         Ok(Ok(fetched)) => answer.with_topics(match &wanted.topics {
             Some(_) => in_order(topics, &fetched),

@@ -3,7 +3,7 @@
 //! v3 adds the group instance id (KIP-345), v4 is flexible, v5 the protocol's type and name, both of which it must have
 //! (KIP-559). The answer comes when the leader has given the assignments.
 
-use chronik_coordinator::group::{Reply, Request, SyncGroup};
+use chronik_coordinator::group::{GroupReply, GroupRequest, SyncGroup};
 use chronik_types::ErrorCode;
 use chronik_wire::messages::{SyncGroupRequest, SyncGroupResponse};
 
@@ -28,7 +28,7 @@ async fn handle(context: RequestContext, request: SyncGroupRequest) -> SyncGroup
         protocol_name: nullable(request.protocol_name.as_ref()),
         assignments: assignments.collect(),
     };
-    match reply!(ask(&context, Request::SyncGroup(asked)).await, SyncGroup) {
+    match reply!(ask(&context, GroupRequest::SyncGroup(asked)).await, SyncGroup) {
         Err(code) => refused(code),
         Ok(synced) => {
             let response = SyncGroupResponse::default()

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use chronik_coordinator::Producer;
-use chronik_coordinator::group::{CommitPartition, OffsetCommit, Reply, Request};
+use chronik_coordinator::group::{CommitPartition, GroupReply, GroupRequest, OffsetCommit};
 use chronik_replica::partition::Verification;
 use chronik_state::cluster::Topic;
 use chronik_types::acl::{Operation, ResourceType};
@@ -89,7 +89,7 @@ async fn commit(
         partitions,
     };
     reply!(
-        context.coordinators().ask_group(&context.client, Request::OffsetCommit(asked)).await,
+        context.coordinators().ask_group(&context.client, GroupRequest::OffsetCommit(asked)).await,
         OffsetCommit
     )
 }

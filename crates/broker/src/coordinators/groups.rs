@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_coordinator::engine::{Host, Shard, Shards};
-use chronik_coordinator::group::{Groups, Reply, Request};
+use chronik_coordinator::group::{GroupReply, GroupRequest, Groups};
 use chronik_state::cluster::GROUP_VERSION;
 use chronik_types::ErrorCode;
 
@@ -20,7 +20,7 @@ use crate::coordinator_topic::CoordinatorTopic;
 macro_rules! reply {
     ($answered:expr, $kind:ident) => {
         match $answered {
-            Ok(Reply::$kind(reply)) => Ok(reply),
+            Ok(GroupReply::$kind(reply)) => Ok(reply),
             Ok(other) => unreachable!("a shard answers what it was asked, not {other:?}"),
             Err(code) => Err(code),
         }
@@ -52,8 +52,8 @@ impl Coordinators {
     pub(crate) fn ask_group(
         self: &Arc<Coordinators>,
         client: &Arc<Client>,
-        request: Request,
-    ) -> impl Future<Output = Result<Reply, ErrorCode>> + Send + use<> {
+        request: GroupRequest,
+    ) -> impl Future<Output = Result<GroupReply, ErrorCode>> + Send + use<> {
         let group = request.group_id().expect("a request of one group").clone();
         let shard = self.shard_of(CoordinatorTopic::Groups, &group);
         self.ask_groups(client, shard, request)
@@ -63,8 +63,8 @@ impl Coordinators {
     pub(crate) fn ask_every_shard(
         self: &Arc<Coordinators>,
         client: &Arc<Client>,
-        request: &Request,
-    ) -> Vec<impl Future<Output = Result<Reply, ErrorCode>> + Send + use<>> {
+        request: &GroupRequest,
+    ) -> Vec<impl Future<Output = Result<GroupReply, ErrorCode>> + Send + use<>> {
         self.groups
             .all()
             .into_iter()
@@ -76,9 +76,9 @@ impl Coordinators {
         &self,
         client: &Client,
         shard: Result<Arc<Shard<Groups>>, ErrorCode>,
-        request: Request,
-    ) -> impl Future<Output = Result<Reply, ErrorCode>> + Send + use<> {
-        let waits_for_others = matches!(request, Request::JoinGroup(_) | Request::SyncGroup(_));
+        request: GroupRequest,
+    ) -> impl Future<Output = Result<GroupReply, ErrorCode>> + Send + use<> {
+        let waits_for_others = matches!(request, GroupRequest::JoinGroup(_) | GroupRequest::SyncGroup(_));
         let timeout = Duration::from_millis(self.cluster.config.load().groups.commit_timeout_ms);
         let timeout = (!waits_for_others).then_some(timeout);
         let asked = shard.and_then(|shard| self.ask_shard(client, &shard, request, timeout));

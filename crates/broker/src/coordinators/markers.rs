@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use chronik_coordinator::TransactionResult;
 use chronik_coordinator::engine::{Shard, marker_batch};
-use chronik_coordinator::group::{Reply as GroupReply, Request as GroupRequest};
-use chronik_coordinator::transaction::{Markers, Request, TransactionShard};
+use chronik_coordinator::group::{GroupReply, GroupRequest};
+use chronik_coordinator::transaction::{Markers, TransactionRequest, TransactionShard};
 use chronik_log::batch::{EndTxnMarker, Origin};
 use chronik_replica::partition::{AppendOptions, Partition, make_durable_together};
 use chronik_runtime::peers::Purpose;
@@ -59,7 +59,7 @@ pub(super) async fn tell(
         pause = (pause * 2).min(PAUSE_MAX);
     }
     loop {
-        let written = Request::MarkersWritten(markers.id.clone(), markers.producer);
+        let written = TransactionRequest::MarkersWritten(markers.id.clone(), markers.producer);
         let Err(code) = shard.ask(&**coordinators, written).await else { return };
         tracing::debug!(transactional_id = %markers.id, %code, "the end of a transaction will be written again");
         coordinators.cluster.env.sleep(pause).await;

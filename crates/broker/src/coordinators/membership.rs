@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_coordinator::Producer;
-use chronik_coordinator::transaction::{Partitions, Reply, Request, TransactionShard};
+use chronik_coordinator::transaction::{Partitions, TransactionReply, TransactionRequest, TransactionShard};
 use chronik_runtime::peers::Purpose;
 use chronik_types::{ErrorCode, Name, PartitionIndex, ProducerEpoch, TopicPartition};
 use chronik_wire::StrBytes;
@@ -60,9 +60,13 @@ async fn once(
     if leader == coordinators.cluster.node_id() {
         let shard = coordinators.shard_of::<TransactionShard>(CoordinatorTopic::Transactions, &request.id)?;
         let request = request.clone();
-        let asked = if adds { Request::AddPartitions(request, true) } else { Request::Verify(request) };
+        let asked = if adds {
+            TransactionRequest::AddPartitions(request, true)
+        } else {
+            TransactionRequest::Verify(request)
+        };
         return match shard.ask(&**coordinators, asked).await? {
-            Reply::Partitions(codes) => Ok(codes),
+            TransactionReply::Partitions(codes) => Ok(codes),
             other => unreachable!("a shard answers what it was asked, not {other:?}"),
         };
     }

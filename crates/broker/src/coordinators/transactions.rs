@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use chronik_coordinator::Producer;
 use chronik_coordinator::engine::{Host, Shard, Shards};
-use chronik_coordinator::transaction::{Markers, Reply, Request, TransactionShard};
+use chronik_coordinator::transaction::{Markers, TransactionReply, TransactionRequest, TransactionShard};
 use chronik_types::{ErrorCode, ProducerId};
 
 use super::{Coordinators, markers};
@@ -39,10 +39,10 @@ impl Coordinators {
         &self,
         client: &Client,
         id: &str,
-        request: Request,
-    ) -> Result<Reply, ErrorCode> {
+        request: TransactionRequest,
+    ) -> Result<TransactionReply, ErrorCode> {
         let shard = self.shard_of::<TransactionShard>(CoordinatorTopic::Transactions, id)?;
-        if let Request::AddPartitions(_, false) = request {
+        if let TransactionRequest::AddPartitions(_, false) = request {
             self.producer_connections.record(id, client.number, self.cluster.env.elapsed());
         }
         self.ask_shard(client, &shard, request, Some(COMMIT_MAX))?.get().await
@@ -52,8 +52,8 @@ impl Coordinators {
     pub(crate) fn ask_every_transaction_shard(
         &self,
         client: &Client,
-        request: &Request,
-    ) -> Vec<impl Future<Output = Result<Reply, ErrorCode>> + Send + use<>> {
+        request: &TransactionRequest,
+    ) -> Vec<impl Future<Output = Result<TransactionReply, ErrorCode>> + Send + use<>> {
         let ask = |shard: Arc<Shard<TransactionShard>>| {
             let asked = self.ask_shard(client, &shard, request.clone(), Some(COMMIT_MAX));
             async move { asked?.get().await }
@@ -68,7 +68,7 @@ impl Coordinators {
         self: &Arc<Coordinators>,
         client: &Client,
         id: &str,
-        request: impl Fn(Option<ProducerId>) -> Request,
+        request: impl Fn(Option<ProducerId>) -> TransactionRequest,
     ) -> Result<Producer, ErrorCode> {
         if id.is_empty() {
             return Err(ErrorCode::InvalidRequest);
@@ -76,8 +76,8 @@ impl Coordinators {
         let mut fresh = None;
         loop {
             match self.ask_transaction(client, id, request(fresh)).await? {
-                Reply::Producer(outcome) => return outcome,
-                Reply::NeedsProducerId => fresh = Some(self.next_producer_id().await?),
+                TransactionReply::Producer(outcome) => return outcome,
+                TransactionReply::NeedsProducerId => fresh = Some(self.next_producer_id().await?),
                 other => unreachable!("a shard answers what it was asked, not {other:?}"),
             }
         }

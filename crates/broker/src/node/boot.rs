@@ -8,16 +8,16 @@ use chronik_config::{BrokerConfig, Layers, NoOverrides, NodeConfig};
 use chronik_log::{Files, LogOptions};
 use chronik_quorum::reserve::Reserve;
 use chronik_quorum::{Boot, ControllerOptions};
-use chronik_raft::Options as RaftOptions;
+use chronik_raft::RaftOptions;
 use chronik_replica::data_dir::DataDir;
 use chronik_replica::dirs::Dir;
 use chronik_runtime::env::Env;
-use chronik_state::cluster::Options as ClusterOptions;
+use chronik_state::cluster::ClusterOptions;
 use chronik_types::{BrokerEpoch, Offset, TopicPartition};
 use indexmap::IndexMap;
 use uuid::Uuid;
 
-use super::Options;
+use super::NodeOptions;
 use crate::replicas::found::FoundLog;
 use crate::start_error::StartError;
 use crate::storage::{self, Storage};
@@ -106,7 +106,7 @@ fn last_epoch(of_dirs: &[Option<BrokerEpoch>]) -> BrokerEpoch {
 pub(super) fn of_quorum(
     env: &dyn Env,
     (files, reserve): (&Arc<Files>, &Arc<Reserve>),
-    options: &Options,
+    options: &NodeOptions,
     dir: &Dir,
     cluster_id: &str,
     metadata: &FoundMetadata,

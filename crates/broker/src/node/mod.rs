@@ -73,7 +73,7 @@ pub use inspect::Inspection;
 const IN_FLIGHT_BYTES_MAX: usize = 256 << 20;
 
 /// What a node is started with.
-pub struct Options {
+pub struct NodeOptions {
     /// The typed configuration. Listeners with port 0 must have been given their real ports.
     pub config: NodeConfig,
     /// Everything that was configured, by key: the layer below dynamic configuration.
@@ -88,7 +88,7 @@ pub struct Options {
     pub reserve_bytes: u64,
 }
 
-/// What is in force of what a node is started with, until its cluster says otherwise: for [`Options::in_force`].
+/// What is in force of what a node is started with, until its cluster says otherwise: for [`NodeOptions::in_force`].
 pub fn in_force(file: &BTreeMap<String, String>) -> Arc<ArcSwap<BrokerConfig>> {
     let layers = Layers { broker: &NoOverrides, cluster: &NoOverrides, file };
     Arc::new(ArcSwap::from_pointee(BrokerConfig::resolve(&layers)))
@@ -107,7 +107,7 @@ impl Node {
     ///
     /// # Errors
     /// As [`Node::boot`] and [`Node::join`].
-    pub async fn start(env: Arc<dyn Env>, options: Options) -> Result<Arc<Node>, StartError> {
+    pub async fn start(env: Arc<dyn Env>, options: NodeOptions) -> Result<Arc<Node>, StartError> {
         let node = Node::boot(env, options)?;
         node.join().await?;
         Ok(node)
@@ -118,7 +118,7 @@ impl Node {
     ///
     /// # Errors
     /// The directories or the metadata log cannot be used.
-    pub fn boot(env: Arc<dyn Env>, options: Options) -> Result<Arc<Node>, StartError> {
+    pub fn boot(env: Arc<dyn Env>, options: NodeOptions) -> Result<Arc<Node>, StartError> {
         let files = Files::new(Arc::clone(&options.disk), options.open_files_max);
         let storage = storage::open(&files, &options.config, env.now(), &mut || env.random())?;
         let file = Arc::new(options.file.clone());

@@ -17,7 +17,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use chronik_broker::{CloseReason, Connection, Identification, Node, Options, Peer, in_force};
+use chronik_broker::{CloseReason, Connection, Identification, Node, NodeOptions, Peer, in_force};
 use chronik_config::NodeConfig;
 use chronik_log::disk::memory::MemoryDisk;
 use chronik_runtime::env::{Blocking, Connecting, ConnectionError, Destination, Env, Task, Urgency};
@@ -170,7 +170,7 @@ pub fn node_and_tasks(disk: &MemoryDisk, set: &[(&str, &str)]) -> (Arc<Node>, Ar
 }
 
 /// What [`node`] starts with.
-pub fn options(disk: &MemoryDisk, set: &[(&str, &str)]) -> Options {
+pub fn options(disk: &MemoryDisk, set: &[(&str, &str)]) -> NodeOptions {
     let mut file: BTreeMap<String, String> = [
         ("process.roles", "broker,controller"),
         ("node.id", "1"),
@@ -185,7 +185,7 @@ pub fn options(disk: &MemoryDisk, set: &[(&str, &str)]) -> Options {
     file.extend(set.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
     let config = NodeConfig::resolve(&file).unwrap();
     let in_force = in_force(&file);
-    Options { config, file, in_force, disk: Arc::new(disk.clone()), open_files_max: 64, reserve_bytes: 0 }
+    NodeOptions { config, file, in_force, disk: Arc::new(disk.clone()), open_files_max: 64, reserve_bytes: 0 }
 }
 
 /// A client on its own connection.

@@ -11,7 +11,7 @@ use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use clap_complete::env::Shells;
 use clap_complete::{CompleteEnv, Shell};
 
-use super::client::{Client, Error, Options};
+use super::client::{Client, ClientOptions, Error};
 use super::connect::{Connect, known_profiles};
 use super::{Printer, examples, group};
 
@@ -70,7 +70,7 @@ fn beginning_with(
     names: impl Fn(&mut Client) -> Result<Vec<String>, Error>,
 ) -> Vec<CompletionCandidate> {
     let Some(connect) = Connect::without_options() else { return Vec::new() };
-    let mut client = Client::new(Options { timeout: PATIENCE, ..connect.options() });
+    let mut client = Client::new(ClientOptions { timeout: PATIENCE, ..connect.options() });
     candidates(typed, names(&mut client).unwrap_or_default())
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::Parser;
 
-use super::client::{Address, Client, Options, Security};
+use super::client::{Address, Client, ClientOptions, Security};
 use super::completions::profiles as profile_names;
 
 /// Where a broker without configuration listens.
@@ -103,12 +103,12 @@ impl Connect {
     }
 
     /// The same as the client's options.
-    pub fn options(&self) -> Options {
+    pub fn options(&self) -> ClientOptions {
         let profile = self.identity.profile.as_ref().map(|profile| profile.bootstrap.as_slice());
         let named =
             [&self.bootstrap_server, profile.unwrap_or_default(), &self.bootstrap_server_of_environment];
         let bootstrap = named.into_iter().find(|servers| !servers.is_empty());
-        Options {
+        ClientOptions {
             bootstrap: bootstrap.map_or_else(|| LOCAL.parse().into_iter().collect(), <[Address]>::to_vec),
             timeout: Duration::from_secs(self.timeout),
             security: self.identity.security(),

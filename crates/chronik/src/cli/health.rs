@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use chronik_wire::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use serde_json::json;
 
-use super::client::{Address, Client, Error, Options};
+use super::client::{Address, Client, ClientOptions, Error};
 use super::cluster::describe;
 use super::connect::Identity;
 use super::{Printer, time};
@@ -111,7 +111,7 @@ fn client_until(arguments: &Arguments, address: &Address, deadline: Instant) -> 
     // The client itself grants a silent broker a second more.
     let timeout = left.saturating_sub(Duration::from_secs(1)).max(Duration::from_millis(100));
     let security = arguments.identity.security();
-    Client::new(Options { bootstrap: vec![address.clone()], timeout, security })
+    Client::new(ClientOptions { bootstrap: vec![address.clone()], timeout, security })
 }
 
 fn check(answer: &DescribeClusterResponse, node: Option<i32>) -> Result<()> {

@@ -11,7 +11,7 @@ use maud::Markup;
 
 use super::session::{self, Session};
 use super::{Console, Entrance, PATIENCE, Page, page};
-use crate::cli::client::{Client, Error, InProcess, Options, Security};
+use crate::cli::client::{Client, ClientOptions, Error, InProcess, Security};
 
 /// What a page amounts to.
 pub enum Answer {
@@ -108,7 +108,7 @@ impl Visit {
     }
 
     fn connect(&self, security: Option<Security>, timeout: Duration) -> Client {
-        let options = Options { bootstrap: Vec::new(), timeout, security };
+        let options = ClientOptions { bootstrap: Vec::new(), timeout, security };
         let (console, address) = (Arc::clone(&self.console), self.address);
         let connect = Arc::new(move || match &console.entrance {
             Entrance::Open(door) | Entrance::Login(door, _) => door.open(address),

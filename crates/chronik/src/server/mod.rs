@@ -29,7 +29,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use arc_swap::ArcSwap;
-use chronik_broker::{Node, Options, in_force, may_form};
+use chronik_broker::{Node, NodeOptions, in_force, may_form};
 use chronik_config::{BrokerConfig, Endpoint, NodeConfig};
 use chronik_log::disk::real::RealDisk;
 use chronik_runtime::env::Env;
@@ -175,7 +175,7 @@ async fn start(
     let id = config.node_id;
     let dirs = config.log_dirs.clone();
     let of_brokers = config.listeners.inter_broker.clone();
-    let options = Options {
+    let options = NodeOptions {
         config,
         file,
         in_force,

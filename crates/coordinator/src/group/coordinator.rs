@@ -7,20 +7,20 @@ use chronik_config::{BrokerConfig, GroupConfig};
 use chronik_replica::partition::Partition;
 use chronik_types::{ErrorCode, Millis, Name, TopicId};
 
-use super::{GroupState, OffsetCommit, Reply, Request, Shard};
+use super::{GroupReply, GroupRequest, GroupShard, GroupState, OffsetCommit};
 use crate::engine::{Coordinator, Settings, Token};
 use crate::ledger::{Ledger, Log};
 use crate::machine::Machine;
 use crate::view::EventContext;
 
 /// The shard of a partition, whose askers wait for their replies.
-pub type Groups = Shard<Arc<chronik_runtime::pending_reply::PendingReply<Reply>>>;
+pub type Groups = GroupShard<Arc<chronik_runtime::pending_reply::PendingReply<GroupReply>>>;
 
 impl Coordinator for Groups {
     const WHAT: &'static str = "groups";
     type State = GroupState;
-    type Request = Request;
-    type Reply = Reply;
+    type Request = GroupRequest;
+    type Reply = GroupReply;
     /// All that is decided about groups is done by answers.
     type Action = Infallible;
 
@@ -36,32 +36,32 @@ impl Coordinator for Groups {
         log: Log,
         at: &EventContext<'_>,
     ) -> Self {
-        Shard::new(options(config, batch_bytes_max), machine, log, at)
+        GroupShard::new(options(config, batch_bytes_max), machine, log, at)
     }
 
     fn reconfigure(&mut self, config: &BrokerConfig, batch_bytes_max: usize) {
         self.options = options(config, batch_bytes_max);
     }
 
-    fn may_write(request: &Request) -> bool {
+    fn may_write(request: &GroupRequest) -> bool {
         !matches!(
             request,
-            Request::Heartbeat(_)
-                | Request::OffsetFetch(_)
-                | Request::ListGroups(_)
-                | Request::DescribeGroup(_)
-                | Request::DescribeConsumerGroup(_)
+            GroupRequest::Heartbeat(_)
+                | GroupRequest::OffsetFetch(_)
+                | GroupRequest::ListGroups(_)
+                | GroupRequest::DescribeGroup(_)
+                | GroupRequest::DescribeConsumerGroup(_)
         )
     }
 
-    fn admit(partition: &Partition, request: &Request) -> Result<(), ErrorCode> {
+    fn admit(partition: &Partition, request: &GroupRequest) -> Result<(), ErrorCode> {
         match request {
-            Request::OffsetCommit(OffsetCommit {
+            GroupRequest::OffsetCommit(OffsetCommit {
                 producer: Some(producer),
                 verification: Some(verification),
                 ..
             }) if !partition.is_verified(producer.id, *verification) => Err(ErrorCode::InvalidTxnState),
-            Request::EndTransaction(ending) => {
+            GroupRequest::EndTransaction(ending) => {
                 partition.end_verification(ending.producer.id, ending.below());
                 Ok(())
             }
@@ -69,7 +69,7 @@ impl Coordinator for Groups {
         }
     }
 
-    fn handle(&mut self, at: &EventContext<'_>, request: Request, token: Token<Self>) {
+    fn handle(&mut self, at: &EventContext<'_>, request: GroupRequest, token: Token<Self>) {
         self.handle(at, request, token);
     }
 
@@ -89,7 +89,7 @@ impl Coordinator for Groups {
         self.writes_were_blocked(ms);
     }
 
-    fn ledger(&mut self) -> &mut Ledger<GroupState, Token<Self>, Reply> {
+    fn ledger(&mut self) -> &mut Ledger<GroupState, Token<Self>, GroupReply> {
         self.ledger()
     }
 

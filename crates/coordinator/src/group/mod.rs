@@ -1,6 +1,6 @@
-//! The group coordinator: one [`Shard`] for each partition of `__consumer_offsets` that this node leads.
+//! The group coordinator: one [`GroupShard`] for each partition of `__consumer_offsets` that this node leads.
 //!
-//! [`GroupState`] is what the partition's records say. [`Shard`] leads it: it decides what clients ask ([`Request`]), along
+//! [`GroupState`] is what the partition's records say. [`GroupShard`] leads it: it decides what clients ask ([`GroupRequest`]), along
 //! with what Kafka keeps only in memory (members that wait in JoinGroup and SyncGroup, sessions, rebalances that run). It
 //! does no I/O: its [`Ledger`](crate::Ledger) returns what to append, is informed of commits, and returns each answer when
 //! all that it was decided on is committed, or when the rebalance that it waits for ends. With leadership the value goes;
@@ -24,6 +24,6 @@ mod tests;
 pub use coordinator::Groups;
 pub use replies::*;
 pub use requests::*;
-pub use shard::Shard;
+pub use shard::GroupShard;
 pub use state::{ConsumerGroup, ConsumerMember, GroupState, MemberState, Offsets};
 pub use subscription::read_assignment;

@@ -222,9 +222,9 @@ pub struct ConsumerHeartbeatReply {
     pub assignment: Option<Vec<TopicPartitions>>,
 }
 
-/// The answer to a [`super::Request`] of the same name.
+/// The answer to a [`super::GroupRequest`] of the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Reply {
+pub enum GroupReply {
     /// To a JoinGroup.
     JoinGroup(JoinedGroup),
     /// To a SyncGroup.

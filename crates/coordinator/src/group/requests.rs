@@ -254,7 +254,7 @@ pub struct ConsumerHeartbeat {
 
 /// All that a shard answers.
 #[derive(Clone, Debug)]
-pub enum Request {
+pub enum GroupRequest {
     /// A member of a classic group joins or rejoins. The answer may take as long as a rebalance.
     JoinGroup(JoinGroup),
     /// A member asks for its assignment, or the leader gives everyone's. The answer may take as long as a rebalance.
@@ -283,21 +283,21 @@ pub enum Request {
     EndTransaction(TransactionResult),
 }
 
-impl Request {
+impl GroupRequest {
     /// The group that decides which shard is asked; `None` for what every shard is asked.
     pub fn group_id(&self) -> Option<&Name> {
         match self {
-            Request::JoinGroup(request) => Some(&request.group_id),
-            Request::SyncGroup(request) => Some(&request.group_id),
-            Request::Heartbeat(request) => Some(&request.group_id),
-            Request::LeaveGroup(request) => Some(&request.group_id),
-            Request::OffsetCommit(request) => Some(&request.group_id),
-            Request::OffsetFetch(request) => Some(&request.group_id),
-            Request::OffsetDelete(request) => Some(&request.group_id),
-            Request::DeleteGroup(group) | Request::DescribeGroup(group) => Some(group),
-            Request::DescribeConsumerGroup(group) => Some(group),
-            Request::ListGroups(_) | Request::EndTransaction(_) => None,
-            Request::ConsumerHeartbeat(request) => Some(&request.group_id),
+            GroupRequest::JoinGroup(request) => Some(&request.group_id),
+            GroupRequest::SyncGroup(request) => Some(&request.group_id),
+            GroupRequest::Heartbeat(request) => Some(&request.group_id),
+            GroupRequest::LeaveGroup(request) => Some(&request.group_id),
+            GroupRequest::OffsetCommit(request) => Some(&request.group_id),
+            GroupRequest::OffsetFetch(request) => Some(&request.group_id),
+            GroupRequest::OffsetDelete(request) => Some(&request.group_id),
+            GroupRequest::DeleteGroup(group) | GroupRequest::DescribeGroup(group) => Some(group),
+            GroupRequest::DescribeConsumerGroup(group) => Some(group),
+            GroupRequest::ListGroups(_) | GroupRequest::EndTransaction(_) => None,
+            GroupRequest::ConsumerHeartbeat(request) => Some(&request.group_id),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use chronik_types::{ErrorCode, Name};
 
-use super::requests::{Partitions, Reply};
+use super::requests::{Partitions, TransactionReply};
 use super::shard::Transactions;
 use super::state::{Status, Transaction};
 use crate::ledger::Producer;
@@ -19,10 +19,12 @@ impl<T> Transactions<T> {
         let count = request.partitions.len();
         let known = match self.transaction_of(&request.id, request.producer) {
             Ok(known) => known,
-            Err(code) => return self.refuse_with(token, code, Reply::Partitions(vec![code; count])),
+            Err(code) => {
+                return self.refuse_with(token, code, TransactionReply::Partitions(vec![code; count]));
+            }
         };
         let is_open = known.status == Status::Ongoing;
-        let done = Reply::Partitions(vec![ErrorCode::None; count]);
+        let done = TransactionReply::Partitions(vec![ErrorCode::None; count]);
         if is_open && request.partitions.iter().all(|partition| known.partitions.contains(partition)) {
             return self.reply_as_leader(token, done);
         }
@@ -36,7 +38,7 @@ impl<T> Transactions<T> {
         };
         next.partitions.extend(request.partitions);
         if let Err(Some(token)) = self.write(&request.id, vec![next], Some((token, done))) {
-            self.reply(token, Reply::Partitions(vec![ErrorCode::UnknownServerError; count]));
+            self.reply(token, TransactionReply::Partitions(vec![ErrorCode::UnknownServerError; count]));
         }
     }
 
@@ -51,8 +53,8 @@ impl<T> Transactions<T> {
             }
         };
         match codes.iter().find(|code| !code.is_none()) {
-            Some(&code) => self.refuse_with(token, code, Reply::Partitions(codes)),
-            None => self.reply(token, Reply::Partitions(codes)),
+            Some(&code) => self.refuse_with(token, code, TransactionReply::Partitions(codes)),
+            None => self.reply(token, TransactionReply::Partitions(codes)),
         }
     }
 

@@ -6,20 +6,20 @@ use chronik_config::BrokerConfig;
 use chronik_runtime::pending_reply::PendingReply;
 use chronik_types::{Millis, Name, TopicId};
 
-use super::{Markers, Reply, Request, TransactionState, Transactions};
+use super::{Markers, TransactionReply, TransactionRequest, TransactionState, Transactions};
 use crate::engine::{Coordinator, Settings, Token};
 use crate::ledger::{Ledger, Log};
 use crate::machine::Machine;
 use crate::view::EventContext;
 
 /// The shard of a partition, whose askers wait for their replies.
-pub type TransactionShard = Transactions<Arc<PendingReply<Reply>>>;
+pub type TransactionShard = Transactions<Arc<PendingReply<TransactionReply>>>;
 
 impl Coordinator for TransactionShard {
     const WHAT: &'static str = "transactions";
     type State = TransactionState;
-    type Request = Request;
-    type Reply = Reply;
+    type Request = TransactionRequest;
+    type Reply = TransactionReply;
     type Action = Markers;
 
     fn settings(config: &BrokerConfig) -> Settings {
@@ -40,11 +40,11 @@ impl Coordinator for TransactionShard {
         (self.options, self.batch_bytes_max) = (config.transactions.clone(), batch_bytes_max);
     }
 
-    fn may_write(request: &Request) -> bool {
-        !matches!(request, Request::Describe(_) | Request::List(_))
+    fn may_write(request: &TransactionRequest) -> bool {
+        !matches!(request, TransactionRequest::Describe(_) | TransactionRequest::List(_))
     }
 
-    fn handle(&mut self, at: &EventContext<'_>, request: Request, token: Token<Self>) {
+    fn handle(&mut self, at: &EventContext<'_>, request: TransactionRequest, token: Token<Self>) {
         self.handle(at, request, token);
     }
 
@@ -62,7 +62,7 @@ impl Coordinator for TransactionShard {
     /// A transaction's time is the wall clock's.
     fn writes_were_blocked(&mut self, _: i64) {}
 
-    fn ledger(&mut self) -> &mut Ledger<TransactionState, Token<Self>, Reply> {
+    fn ledger(&mut self) -> &mut Ledger<TransactionState, Token<Self>, TransactionReply> {
         &mut self.ledger
     }
 

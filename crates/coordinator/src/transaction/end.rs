@@ -12,7 +12,7 @@
 
 use chronik_types::{ErrorCode, Name, ProducerEpoch, ProducerId};
 
-use super::requests::{EndTransaction, Reply};
+use super::requests::{EndTransaction, TransactionReply};
 use super::shard::Transactions;
 use super::state::{NO_ID, Status, Transaction, is_exhausted};
 use crate::ledger::Producer;
@@ -34,13 +34,13 @@ impl<T> Transactions<T> {
         let end = if request.raises_epoch { newer(&known, &request) } else { older(&known, &request) };
         match end {
             Err(code) => self.refuse(token, code),
-            Ok(End::Already) => self.reply_as_leader(token, Reply::Producer(Ok(known.producer))),
+            Ok(End::Already) => self.reply_as_leader(token, TransactionReply::Producer(Ok(known.producer))),
             Ok(End::Now) => {
                 let needs_id = request.raises_epoch && is_exhausted(known.producer.epoch);
                 let next_id = match request.fresh {
                     _ if !needs_id => NO_ID,
                     Some(fresh) => fresh,
-                    None => return self.reply(token, Reply::NeedsProducerId),
+                    None => return self.reply(token, TransactionReply::NeedsProducerId),
                 };
                 self.prepare(at, &request, &known, next_id, token);
             }
@@ -71,7 +71,7 @@ impl<T> Transactions<T> {
         if request.raises_epoch {
             self.former_epochs.insert(request.id.clone(), epoch);
         }
-        let reply = Reply::Producer(Ok(prepared.successor()));
+        let reply = TransactionReply::Producer(Ok(prepared.successor()));
         self.write_end(at, &request.id, prepared, Some((token, reply)));
     }
 
@@ -81,7 +81,7 @@ impl<T> Transactions<T> {
         at: &EventContext<'_>,
         id: &Name,
         prepared: Transaction,
-        caller: Option<(T, Reply)>,
+        caller: Option<(T, TransactionReply)>,
     ) {
         let mut steps = vec![prepared];
         if steps[0].partitions.is_empty() {
@@ -133,10 +133,12 @@ impl<T> Transactions<T> {
         let known = self.state().get(id);
         let known = known.filter(|known| known.status.is_prepared() && known.producer == producer);
         match known.map(|known| known.completed(at.now)) {
-            None => self.reply(token, Reply::Done),
+            None => self.reply(token, TransactionReply::Done),
             Some(completed) => {
-                if let Err(Some(token)) = self.write(id, vec![completed], Some((token, Reply::Done))) {
-                    self.reply(token, Reply::Done);
+                if let Err(Some(token)) =
+                    self.write(id, vec![completed], Some((token, TransactionReply::Done)))
+                {
+                    self.reply(token, TransactionReply::Done);
                 }
             }
         }

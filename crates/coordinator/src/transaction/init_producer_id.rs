@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use chronik_types::{ErrorCode, Millis, ProducerEpoch, ProducerId};
 
-use super::requests::{InitProducerId, Reply, Request};
+use super::requests::{InitProducerId, TransactionReply, TransactionRequest};
 use super::shard::{Transactions, idle};
 use super::state::{NO_ID, Status, Transaction, is_exhausted};
 use crate::ledger::Producer;
@@ -29,7 +29,9 @@ impl<T> Transactions<T> {
             return self.refuse(token, ErrorCode::InvalidTransactionTimeout);
         }
         let Some(known) = self.state().get(&request.id).cloned() else {
-            let Some(fresh) = request.fresh else { return self.reply(token, Reply::NeedsProducerId) };
+            let Some(fresh) = request.fresh else {
+                return self.reply(token, TransactionReply::NeedsProducerId);
+            };
             return self.begin_id(at, &request, fresh, token);
         };
         let former = self.former_epochs.get(&request.id).copied().unwrap_or(ProducerEpoch::NONE);
@@ -45,13 +47,15 @@ impl<T> Transactions<T> {
                 if !self.is_ending(&request.id) {
                     return self.refuse(token, ErrorCode::UnknownServerError);
                 }
-                if let Some((_, token)) = self.wait_for_end(at, Request::InitProducerId(request), token) {
+                if let Some((_, token)) =
+                    self.wait_for_end(at, TransactionRequest::InitProducerId(request), token)
+                {
                     self.refuse(token, ErrorCode::ConcurrentTransactions);
                 }
             }
             Status::Empty | Status::CompleteCommit | Status::CompleteAbort => {
                 let Some(next) = next(&known, former, request.expected, request.fresh) else {
-                    return self.reply(token, Reply::NeedsProducerId);
+                    return self.reply(token, TransactionReply::NeedsProducerId);
                 };
                 let producer = match next {
                     Next::Same => known.producer,
@@ -83,7 +87,7 @@ impl<T> Transactions<T> {
     }
 
     fn answer_producer(&mut self, request: &InitProducerId, transaction: Transaction, token: T) {
-        let reply = Reply::Producer(Ok(transaction.producer));
+        let reply = TransactionReply::Producer(Ok(transaction.producer));
         if let Err(Some(token)) = self.write(&request.id, vec![transaction], Some((token, reply))) {
             self.refuse(token, ErrorCode::UnknownServerError);
         }

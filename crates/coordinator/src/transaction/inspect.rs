@@ -1,6 +1,6 @@
 //! ListTransactions (`TransactionStateManager.listTransactionStates`).
 
-use super::requests::{List, Listed, Reply};
+use super::requests::{List, Listed, TransactionReply};
 use super::shard::Transactions;
 use super::state::Transaction;
 use crate::view::EventContext;
@@ -21,6 +21,6 @@ impl<T> Transactions<T> {
             status: transaction.status,
         });
         let listed = listed.collect();
-        self.reply(token, Reply::Listed(listed));
+        self.reply(token, TransactionReply::Listed(listed));
     }
 }

@@ -17,7 +17,7 @@ pub struct InitProducerId {
     pub timeout_ms: i32,
     /// The producer's former id and epoch, if it continues after an error (v3).
     pub expected: Option<Producer>,
-    /// An id that no producer has had. Without one the answer may be [`Reply::NeedsProducerId`].
+    /// An id that no producer has had. Without one the answer may be [`TransactionReply::NeedsProducerId`].
     pub fresh: Option<ProducerId>,
 }
 
@@ -62,7 +62,7 @@ pub struct List {
 
 /// All that a shard answers.
 #[derive(Clone, Debug)]
-pub enum Request {
+pub enum TransactionRequest {
     /// A producer starts, and the former one with its transactional id is fenced.
     InitProducerId(InitProducerId),
     /// A transaction is about to write to partitions. The flag: the producer speaks the newer protocol.
@@ -81,7 +81,7 @@ pub enum Request {
 
 /// What it says.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Reply {
+pub enum TransactionReply {
     /// The producer's id and epoch from now on.
     Producer(Result<Producer, ErrorCode>),
     /// It cannot be decided without a new producer id: the same is to be asked with one.
@@ -107,7 +107,7 @@ pub struct Listed {
     pub status: Status,
 }
 
-/// To be carried out: each partition gets the transaction's marker; then [`Request::MarkersWritten`].
+/// To be carried out: each partition gets the transaction's marker; then [`TransactionRequest::MarkersWritten`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Markers {
     /// The transactional id.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use chronik_config::TransactionConfig;
 use chronik_types::{ErrorCode, Millis, Name, Offset, ProducerEpoch};
 
-use super::requests::{Markers, Reply, Request};
+use super::requests::{Markers, TransactionReply, TransactionRequest};
 use super::state::{Change, NO_ID, Status, Transaction, TransactionState};
 use super::waiting::WaitingRequests;
 use crate::ledger::{Ledger, Log};
@@ -19,7 +19,7 @@ const BATCH_OVERHEAD: usize = 61;
 pub struct Transactions<T> {
     pub(super) options: TransactionConfig,
     pub(super) batch_bytes_max: usize,
-    pub(super) ledger: Ledger<TransactionState, T, Reply>,
+    pub(super) ledger: Ledger<TransactionState, T, TransactionReply>,
     /// The epoch that each producer had before: a request that it repeats is known by it.
     pub(super) former_epochs: BTreeMap<Name, ProducerEpoch>,
     /// Prepared transactions whose markers will be sent as soon as the log is committed up to there.
@@ -63,27 +63,29 @@ impl<T> Transactions<T> {
     }
 
     /// Decides a request, or has it wait for the end of the transaction before. Look into the ledger afterwards.
-    pub fn handle(&mut self, at: &EventContext<'_>, request: Request, token: T) {
+    pub fn handle(&mut self, at: &EventContext<'_>, request: TransactionRequest, token: T) {
         if let Some((request, token)) = self.wait_for_end(at, request, token) {
             self.decide(at, request, token);
         }
     }
 
-    pub(super) fn decide(&mut self, at: &EventContext<'_>, request: Request, token: T) {
+    pub(super) fn decide(&mut self, at: &EventContext<'_>, request: TransactionRequest, token: T) {
         match request {
-            Request::InitProducerId(request) => self.init_producer_id(at, request, token),
-            Request::AddPartitions(request, is_newer) => self.add_partitions(at, request, is_newer, token),
-            Request::Verify(request) => self.verify(&request, token),
-            Request::EndTransaction(request) => self.end_transaction(at, request, token),
-            Request::MarkersWritten(id, producer) => {
+            TransactionRequest::InitProducerId(request) => self.init_producer_id(at, request, token),
+            TransactionRequest::AddPartitions(request, is_newer) => {
+                self.add_partitions(at, request, is_newer, token);
+            }
+            TransactionRequest::Verify(request) => self.verify(&request, token),
+            TransactionRequest::EndTransaction(request) => self.end_transaction(at, request, token),
+            TransactionRequest::MarkersWritten(id, producer) => {
                 self.markers_written(at, &id, producer, token);
                 self.ended(at, &id);
             }
-            Request::Describe(id) => {
+            TransactionRequest::Describe(id) => {
                 let transaction = self.state().get(&id).cloned();
-                self.reply(token, Reply::Described(transaction));
+                self.reply(token, TransactionReply::Described(transaction));
             }
-            Request::List(request) => self.list(at, &request, token),
+            TransactionRequest::List(request) => self.list(at, &request, token),
         }
     }
 
@@ -145,24 +147,24 @@ impl<T> Transactions<T> {
     }
 
     /// Answers once all is committed that was decided before.
-    pub(super) fn reply(&mut self, token: T, reply: Reply) {
+    pub(super) fn reply(&mut self, token: T, reply: TransactionReply) {
         self.ledger.write(&[], Some((token, reply)));
     }
 
     /// Answers once a write has shown that this broker still leads: for answers that change nothing, and that a producer takes as
     /// final. A coordinator that was replaced without knowing it would otherwise fence a healthy producer, or confirm a commit
     /// because the transaction before was committed. What is written is a tombstone of the empty id, which no producer can have.
-    pub(super) fn reply_as_leader(&mut self, token: T, reply: Reply) {
+    pub(super) fn reply_as_leader(&mut self, token: T, reply: TransactionReply) {
         self.ledger.write(&[Change { id: "".into(), transaction: None }], Some((token, reply)));
     }
 
     /// Answers with `reply`, which holds the error `code`.
-    pub(super) fn refuse_with(&mut self, token: T, code: ErrorCode, reply: Reply) {
+    pub(super) fn refuse_with(&mut self, token: T, code: ErrorCode, reply: TransactionReply) {
         if code.is_retriable() { self.reply(token, reply) } else { self.reply_as_leader(token, reply) }
     }
 
     pub(super) fn refuse(&mut self, token: T, code: ErrorCode) {
-        self.refuse_with(token, code, Reply::Producer(Err(code)));
+        self.refuse_with(token, code, TransactionReply::Producer(Err(code)));
     }
 
     /// Writes what is so now, and answers once that is committed.
@@ -172,7 +174,7 @@ impl<T> Transactions<T> {
         &mut self,
         id: &Name,
         steps: Vec<Transaction>,
-        caller: Option<(T, Reply)>,
+        caller: Option<(T, TransactionReply)>,
     ) -> Result<(), Option<T>> {
         let change = |transaction| Change { id: id.clone(), transaction: Some(transaction) };
         let changes: Vec<Change> = steps.into_iter().map(change).collect();

@@ -68,7 +68,7 @@ impl World {
         World { shard, level, now: 0, log: Vec::new(), markers: Vec::new(), next_id: 7 }
     }
 
-    fn settle(&mut self) -> Option<Reply> {
+    fn settle(&mut self) -> Option<TransactionReply> {
         for append in self.shard.ledger.appends() {
             assert_eq!(append.base_offset, Offset(self.log.len() as i64));
             self.log.extend(append.records);
@@ -81,7 +81,7 @@ impl World {
     }
 
     /// Commits, and returns all answers.
-    fn answers(&mut self) -> Vec<(u64, Reply)> {
+    fn answers(&mut self) -> Vec<(u64, TransactionReply)> {
         let mut answers = Vec::new();
         loop {
             let appends = self.shard.ledger.appends();
@@ -100,50 +100,64 @@ impl World {
         }
     }
 
-    fn ask(&mut self, request: Request) -> Reply {
+    fn ask(&mut self, request: TransactionRequest) -> TransactionReply {
         let at =
             EventContext { now: Millis(1_000_000 + self.now), clock: Millis(self.now), view: &self.level };
         self.shard.handle(&at, request, 1);
         self.settle().expect("an answer at once")
     }
 
-    fn producer(&mut self, request: impl Fn(Option<ProducerId>) -> Request) -> Result<Producer, ErrorCode> {
+    fn producer(
+        &mut self,
+        request: impl Fn(Option<ProducerId>) -> TransactionRequest,
+    ) -> Result<Producer, ErrorCode> {
         let mut reply = self.ask(request(None));
-        if reply == Reply::NeedsProducerId {
+        if reply == TransactionReply::NeedsProducerId {
             self.next_id += 1;
             reply = self.ask(request(Some(ProducerId(self.next_id))));
         }
         match reply {
-            Reply::Producer(outcome) => outcome,
+            TransactionReply::Producer(outcome) => outcome,
             other => panic!("{other:?}"),
         }
     }
 
     fn init(&mut self, expected: Option<Producer>) -> Result<Producer, ErrorCode> {
         self.producer(|fresh| {
-            Request::InitProducerId(InitProducerId { id: ID.into(), timeout_ms: 60_000, expected, fresh })
+            TransactionRequest::InitProducerId(InitProducerId {
+                id: ID.into(),
+                timeout_ms: 60_000,
+                expected,
+                fresh,
+            })
         })
     }
 
     fn end(&mut self, producer: Producer, commit: bool, raises_epoch: bool) -> Result<Producer, ErrorCode> {
         self.producer(|fresh| {
-            Request::EndTransaction(EndTransaction { id: ID.into(), producer, commit, raises_epoch, fresh })
+            TransactionRequest::EndTransaction(EndTransaction {
+                id: ID.into(),
+                producer,
+                commit,
+                raises_epoch,
+                fresh,
+            })
         })
     }
 
     fn add(&mut self, producer: Producer, partition: i32, is_newer: bool) -> ErrorCode {
         let partitions = vec![TopicPartition::new("orders", partition)];
         let request = Partitions { id: ID.into(), producer, partitions };
-        match self.ask(Request::AddPartitions(request, is_newer)) {
-            Reply::Partitions(codes) => codes[0],
+        match self.ask(TransactionRequest::AddPartitions(request, is_newer)) {
+            TransactionReply::Partitions(codes) => codes[0],
             other => panic!("{other:?}"),
         }
     }
 
     fn verify(&mut self, producer: Producer, partition: i32) -> ErrorCode {
         let partitions = vec![TopicPartition::new("orders", partition)];
-        match self.ask(Request::Verify(Partitions { id: ID.into(), producer, partitions })) {
-            Reply::Partitions(codes) => codes[0],
+        match self.ask(TransactionRequest::Verify(Partitions { id: ID.into(), producer, partitions })) {
+            TransactionReply::Partitions(codes) => codes[0],
             other => panic!("{other:?}"),
         }
     }
@@ -151,7 +165,10 @@ impl World {
     /// All partitions have got their markers.
     fn tell(&mut self) -> Markers {
         let markers = self.markers.remove(0);
-        assert_eq!(self.ask(Request::MarkersWritten(markers.id.clone(), markers.producer)), Reply::Done);
+        assert_eq!(
+            self.ask(TransactionRequest::MarkersWritten(markers.id.clone(), markers.producer)),
+            TransactionReply::Done
+        );
         markers
     }
 
@@ -245,17 +262,20 @@ fn what_comes_while_a_transaction_ends_is_served_in_order_when_it_has_ended() {
     let at = EventContext { now: Millis(1_000_000), clock: Millis(0), view: &Level(0) };
     world.shard.handle(
         &at,
-        Request::AddPartitions(Partitions { id: ID.into(), producer, partitions }, false),
+        TransactionRequest::AddPartitions(Partitions { id: ID.into(), producer, partitions }, false),
         2,
     );
-    world.shard.handle(&at, Request::EndTransaction(end.clone()), 3);
-    world.shard.handle(&at, Request::EndTransaction(EndTransaction { commit: true, ..end }), 4);
+    world.shard.handle(&at, TransactionRequest::EndTransaction(end.clone()), 3);
+    world.shard.handle(&at, TransactionRequest::EndTransaction(EndTransaction { commit: true, ..end }), 4);
     assert_eq!(world.settle(), None);
     let markers = world.markers.remove(0);
-    world.shard.handle(&at, Request::MarkersWritten(markers.id, producer), 5);
+    world.shard.handle(&at, TransactionRequest::MarkersWritten(markers.id, producer), 5);
     let answers = world.answers();
-    let done = Reply::Partitions(vec![ErrorCode::None]);
-    assert_eq!(answers, [(5, Reply::Done), (2, done), (3, Reply::Producer(Ok(producer)))]);
+    let done = TransactionReply::Partitions(vec![ErrorCode::None]);
+    assert_eq!(
+        answers,
+        [(5, TransactionReply::Done), (2, done), (3, TransactionReply::Producer(Ok(producer)))]
+    );
     let markers = world.markers.remove(0);
     assert!(!markers.commit && markers.partitions == [TopicPartition::new("orders", 1)]);
     assert_eq!(world.shard.next_deadline(), Millis(100));
@@ -263,7 +283,7 @@ fn what_comes_while_a_transaction_ends_is_served_in_order_when_it_has_ended() {
     assert_eq!(world.answers(), []);
     let at = EventContext { now: Millis(1_000_000), clock: Millis(100), view: &Level(0) };
     world.shard.tick(&at);
-    assert_eq!(world.answers(), [(4, Reply::Producer(Err(ErrorCode::InvalidTxnState)))]);
+    assert_eq!(world.answers(), [(4, TransactionReply::Producer(Err(ErrorCode::InvalidTxnState)))]);
 }
 
 #[test]
@@ -274,12 +294,12 @@ fn a_successor_is_answered_when_its_predecessors_transaction_is_aborted() {
     world.add(old, 0, true);
     let at = EventContext { now: Millis(1_000_000), clock: Millis(0), view: &Level(2) };
     let init = InitProducerId { id: ID.into(), timeout_ms: 60_000, expected: None, fresh: None };
-    world.shard.handle(&at, Request::InitProducerId(init), 2);
+    world.shard.handle(&at, TransactionRequest::InitProducerId(init), 2);
     assert_eq!(world.settle(), None);
     let markers = world.markers.remove(0);
-    world.shard.handle(&at, Request::MarkersWritten(markers.id, markers.producer), 3);
-    let new = Reply::Producer(Ok(raised(raised(old))));
-    assert_eq!(world.answers(), [(3, Reply::Done), (2, new)]);
+    world.shard.handle(&at, TransactionRequest::MarkersWritten(markers.id, markers.producer), 3);
+    let new = TransactionReply::Producer(Ok(raised(raised(old))));
+    assert_eq!(world.answers(), [(3, TransactionReply::Done), (2, new)]);
 }
 
 #[test]
@@ -364,7 +384,7 @@ fn what_the_log_refuses_was_never_decided() {
     world.add(producer, 0, true);
     let at = EventContext { now: Millis(1_000_000), clock: Millis(0), view: &Level(2) };
     let end = EndTransaction { id: ID.into(), producer, commit: true, raises_epoch: true, fresh: None };
-    world.shard.handle(&at, Request::EndTransaction(end), 9);
+    world.shard.handle(&at, TransactionRequest::EndTransaction(end), 9);
     assert_eq!((world.status(), world.shard.refused()), (Status::PrepareCommit, vec![9]));
     assert_eq!((world.status(), world.settle()), (Status::Ongoing, None));
     assert!(world.markers.is_empty());
@@ -375,12 +395,14 @@ fn what_the_log_refuses_was_never_decided() {
 fn unused_ids_are_forgotten() {
     let mut world = World::new(2);
     world.init(None).unwrap();
-    let Reply::Listed(listed) = world.ask(Request::List(List::default())) else { panic!() };
+    let TransactionReply::Listed(listed) = world.ask(TransactionRequest::List(List::default())) else {
+        panic!()
+    };
     assert_eq!((listed.len(), listed[0].status), (1, Status::Empty));
     world.pass(options().id_expiration_ms - 1);
-    assert_eq!(world.ask(Request::List(List::default())), Reply::Listed(listed));
+    assert_eq!(world.ask(TransactionRequest::List(List::default())), TransactionReply::Listed(listed));
     world.pass(options().expiration_check_interval_ms);
-    assert_eq!(world.ask(Request::List(List::default())), Reply::Listed(Vec::new()));
+    assert_eq!(world.ask(TransactionRequest::List(List::default())), TransactionReply::Listed(Vec::new()));
     world.fail_over();
 }
 
@@ -390,7 +412,7 @@ fn a_coordinator_that_cannot_commit_gives_no_final_answer() {
     // What producers ask that have continued with this coordinator's successor.
     let later = Producer { epoch: ProducerEpoch(1), ..producer };
     let commit = |id: &str, producer| {
-        Request::EndTransaction(EndTransaction {
+        TransactionRequest::EndTransaction(EndTransaction {
             id: id.into(),
             producer,
             commit: true,
@@ -404,8 +426,8 @@ fn a_coordinator_that_cannot_commit_gives_no_final_answer() {
         commit(ID, producer),
         commit(ID, later),
         commit("new", producer),
-        Request::AddPartitions(partitions(later), false),
-        Request::Verify(partitions(producer)),
+        TransactionRequest::AddPartitions(partitions(later), false),
+        TransactionRequest::Verify(partitions(producer)),
     ] {
         let mut world = World::new(2);
         assert_eq!(world.init(None), Ok(producer));

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use chronik_types::{Millis, Name};
 
-use super::requests::Request;
+use super::requests::TransactionRequest;
 use super::shard::Transactions;
 use crate::view::EventContext;
 
@@ -27,7 +27,7 @@ pub(super) struct WaitingRequests<T> {
 /// The requests of one id, in the order in which they came.
 struct Waiting<T> {
     until: Millis,
-    requests: VecDeque<(Request, T)>,
+    requests: VecDeque<(TransactionRequest, T)>,
 }
 
 impl<T> WaitingRequests<T> {
@@ -35,7 +35,7 @@ impl<T> WaitingRequests<T> {
         WaitingRequests { waiting: BTreeMap::new(), deadlines: VecDeque::new(), wait_max_ms: WAIT_MAX_MS }
     }
 
-    fn push(&mut self, id: Name, until: Millis, request: Request, token: T) {
+    fn push(&mut self, id: Name, until: Millis, request: TransactionRequest, token: T) {
         let waiting = self.waiting.entry(id).or_insert_with_key(|id| {
             self.deadlines.push_back((until, id.clone()));
             Waiting { until, requests: VecDeque::new() }
@@ -63,11 +63,11 @@ impl<T> WaitingRequests<T> {
 }
 
 /// Whose end a request waits for. What brokers ask for their producers they repeat themselves: their connection is shared by many.
-fn waits_for(request: &Request) -> Option<&Name> {
+fn waits_for(request: &TransactionRequest) -> Option<&Name> {
     match request {
-        Request::InitProducerId(request) => Some(&request.id),
-        Request::AddPartitions(request, false) => Some(&request.id),
-        Request::EndTransaction(request) => Some(&request.id),
+        TransactionRequest::InitProducerId(request) => Some(&request.id),
+        TransactionRequest::AddPartitions(request, false) => Some(&request.id),
+        TransactionRequest::EndTransaction(request) => Some(&request.id),
         _ => None,
     }
 }
@@ -81,9 +81,9 @@ impl<T> Transactions<T> {
     pub(super) fn wait_for_end(
         &mut self,
         at: &EventContext<'_>,
-        request: Request,
+        request: TransactionRequest,
         token: T,
-    ) -> Option<(Request, T)> {
+    ) -> Option<(TransactionRequest, T)> {
         let wait_ms = self.behind.wait_max_ms;
         let id = waits_for(&request).filter(|_| wait_ms > 0);
         let id = id.filter(|id| self.is_ending(id) || self.behind.waiting.contains_key(*id)).cloned();

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_raft::{Ack, AddVoterRequest, DirectoryId, ReplicaKey, Request, Response};
+use chronik_raft::{Ack, AddVoterRequest, DirectoryId, RaftRequest, RaftResponse, ReplicaKey};
 use chronik_types::{ErrorCode, NodeId};
 use chronik_wire::StrBytes;
 use chronik_wire::client::decode_response;
@@ -20,7 +20,7 @@ impl Served for AddRaftVoterRequest {
 
     fn inbound(self) -> Result<Inbound, AddRaftVoterResponse> {
         let endpoints = self.listeners.into_iter().map(|at| (at.name, at.host, at.port));
-        let request = Request::AddVoter(AddVoterRequest {
+        let request = RaftRequest::AddVoter(AddVoterRequest {
             timeout: Duration::from_millis(self.timeout_ms.max(0).unsigned_abs().into()),
             voter: ReplicaKey::new(NodeId(self.voter_id), DirectoryId(self.voter_directory_id)),
             endpoints: leader::endpoints(endpoints),
@@ -29,8 +29,8 @@ impl Served for AddRaftVoterRequest {
         Ok(Inbound { cluster_id: super::cluster_id(self.cluster_id), request })
     }
 
-    fn answer(response: Response, _: Answering<'_>, _: Bytes) -> AddRaftVoterResponse {
-        let Response::Ack(ack) = response else { other_kind(&response) };
+    fn answer(response: RaftResponse, _: Answering<'_>, _: Bytes) -> AddRaftVoterResponse {
+        let RaftResponse::Ack(ack) = response else { other_kind(&response) };
         AddRaftVoterResponse::default()
             .with_error_code(ack.error.code())
             .with_error_message(ack.message.map(StrBytes::from_string))
@@ -51,8 +51,8 @@ pub(super) fn request(request: &AddVoterRequest, cluster_id: &StrBytes) -> AddRa
     }
 }
 
-pub(super) fn read(version: i16, frame: Bytes) -> Result<Response, Fault> {
+pub(super) fn read(version: i16, frame: Bytes) -> Result<RaftResponse, Fault> {
     let (_, response) = decode_response::<AddRaftVoterRequest>(version, frame)?;
     let message = response.error_message.map(|message| message.to_string());
-    Ok(Response::Ack(Ack { error: ErrorCode::from_code(response.error_code), message }))
+    Ok(RaftResponse::Ack(Ack { error: ErrorCode::from_code(response.error_code), message }))
 }

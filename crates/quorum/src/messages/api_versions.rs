@@ -4,7 +4,7 @@
 //! known, and it cannot be added.
 
 use bytes::Bytes;
-use chronik_raft::{ApiVersionsResponse, KRaftVersionRange, Response};
+use chronik_raft::{ApiVersionsResponse, KRaftVersionRange, RaftResponse};
 use chronik_types::ErrorCode;
 use chronik_wire::StrBytes;
 use chronik_wire::client::decode_response;
@@ -20,10 +20,10 @@ pub(super) fn request() -> ApiVersionsRequest {
         .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
 }
 
-pub(super) fn read(version: i16, frame: Bytes) -> Result<Response, Fault> {
+pub(super) fn read(version: i16, frame: Bytes) -> Result<RaftResponse, Fault> {
     let (_, response) = decode_response::<ApiVersionsRequest>(version, frame)?;
     let feature = response.supported_features.iter().find(|feature| &*feature.name == KRAFT_VERSION);
-    Ok(Response::ApiVersions(ApiVersionsResponse {
+    Ok(RaftResponse::ApiVersions(ApiVersionsResponse {
         error: ErrorCode::from_code(response.error_code),
         versions: feature
             .map(|feature| KRaftVersionRange { min: feature.min_version, max: feature.max_version }),

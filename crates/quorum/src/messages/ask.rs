@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_raft::{Ack, ApiVersionsResponse, Request, Response};
+use chronik_raft::{Ack, ApiVersionsResponse, RaftRequest, RaftResponse};
 use chronik_runtime::peers::{CallError, Channel, Encoded};
 use chronik_types::ErrorCode;
 use chronik_wire::client::{encode_request, versions};
@@ -44,10 +44,10 @@ impl Failed {
 pub(crate) async fn ask(
     channel: &Arc<Channel>,
     timeout: Duration,
-    request: Request,
+    request: RaftRequest,
     cluster_id: StrBytes,
     listener: &str,
-) -> Result<Response, Failed> {
+) -> Result<RaftResponse, Failed> {
     let request = Arc::new(request);
     let (sent, client_id) = (Arc::clone(&request), Arc::clone(channel.client_id()));
     let answer = channel.call(timeout, move |peer, correlation_id| {
@@ -64,28 +64,28 @@ pub(crate) async fn ask(
 }
 
 /// The key of a request's API, and the versions that can carry it.
-pub(super) fn api(request: &Request) -> (i16, (i16, i16)) {
+pub(super) fn api(request: &RaftRequest) -> (i16, (i16, i16)) {
     fn of<R: WireRequest>(least: i16) -> (i16, (i16, i16)) {
         let (min, max) = versions::<R>();
         (R::KEY, (min.max(least), max))
     }
     match request {
-        Request::Vote(request) => of::<VoteRequest>(if request.pre_vote { 2 } else { 0 }),
-        Request::BeginQuorumEpoch(_) => of::<BeginQuorumEpochRequest>(0),
-        Request::EndQuorumEpoch(_) => of::<EndQuorumEpochRequest>(0),
-        Request::Fetch(_) => of::<FetchRequest>(fetch::OLDEST),
-        Request::FetchSnapshot(_) => of::<FetchSnapshotRequest>(0),
+        RaftRequest::Vote(request) => of::<VoteRequest>(if request.pre_vote { 2 } else { 0 }),
+        RaftRequest::BeginQuorumEpoch(_) => of::<BeginQuorumEpochRequest>(0),
+        RaftRequest::EndQuorumEpoch(_) => of::<EndQuorumEpochRequest>(0),
+        RaftRequest::Fetch(_) => of::<FetchRequest>(fetch::OLDEST),
+        RaftRequest::FetchSnapshot(_) => of::<FetchSnapshotRequest>(0),
         // Version 0 waits for the commit.
-        Request::AddVoter(request) => of::<AddRaftVoterRequest>(i16::from(!request.ack_when_committed)),
-        Request::RemoveVoter(_) => of::<RemoveRaftVoterRequest>(0),
-        Request::UpdateVoter(_) => of::<UpdateRaftVoterRequest>(0),
-        Request::ApiVersions => of::<ApiVersionsRequest>(0),
+        RaftRequest::AddVoter(request) => of::<AddRaftVoterRequest>(i16::from(!request.ack_when_committed)),
+        RaftRequest::RemoveVoter(_) => of::<RemoveRaftVoterRequest>(0),
+        RaftRequest::UpdateVoter(_) => of::<UpdateRaftVoterRequest>(0),
+        RaftRequest::ApiVersions => of::<ApiVersionsRequest>(0),
     }
 }
 
 /// The request's frame; `from` are the sender's client id and cluster id.
 pub(super) fn encode(
-    request: &Request,
+    request: &RaftRequest,
     version: i16,
     correlation_id: i32,
     from: (&str, &StrBytes),
@@ -96,47 +96,56 @@ pub(super) fn encode(
     let (client_id, cluster_id) = from;
     let at = (version, correlation_id, client_id);
     match request {
-        Request::Vote(request) => frame(at, &vote::request(request, version, cluster_id)),
-        Request::BeginQuorumEpoch(request) => {
+        RaftRequest::Vote(request) => frame(at, &vote::request(request, version, cluster_id)),
+        RaftRequest::BeginQuorumEpoch(request) => {
             frame(at, &begin_quorum_epoch::request(request, version, cluster_id))
         }
-        Request::EndQuorumEpoch(request) => {
+        RaftRequest::EndQuorumEpoch(request) => {
             frame(at, &end_quorum_epoch::request(request, version, cluster_id))
         }
-        Request::Fetch(request) => frame(at, &fetch::request(request, version, cluster_id)),
-        Request::FetchSnapshot(request) => frame(at, &fetch_snapshot::request(request, version, cluster_id)),
-        Request::AddVoter(request) => frame(at, &add_raft_voter::request(request, cluster_id)),
-        Request::RemoveVoter(request) => frame(at, &remove_raft_voter::request(request, cluster_id)),
-        Request::UpdateVoter(request) => frame(at, &update_raft_voter::request(request, cluster_id)),
-        Request::ApiVersions => frame(at, &api_versions::request()),
+        RaftRequest::Fetch(request) => frame(at, &fetch::request(request, version, cluster_id)),
+        RaftRequest::FetchSnapshot(request) => {
+            frame(at, &fetch_snapshot::request(request, version, cluster_id))
+        }
+        RaftRequest::AddVoter(request) => frame(at, &add_raft_voter::request(request, cluster_id)),
+        RaftRequest::RemoveVoter(request) => frame(at, &remove_raft_voter::request(request, cluster_id)),
+        RaftRequest::UpdateVoter(request) => frame(at, &update_raft_voter::request(request, cluster_id)),
+        RaftRequest::ApiVersions => frame(at, &api_versions::request()),
     }
 }
 
 /// The answer to a request that was sent at `version`, from a frame without its size.
-pub(super) fn read(request: &Request, version: i16, frame: Bytes, listener: &str) -> Result<Response, Fault> {
+pub(super) fn read(
+    request: &RaftRequest,
+    version: i16,
+    frame: Bytes,
+    listener: &str,
+) -> Result<RaftResponse, Fault> {
     match request {
-        Request::Vote(_) => vote::read(version, frame, listener),
-        Request::BeginQuorumEpoch(_) => begin_quorum_epoch::read(version, frame, listener),
-        Request::EndQuorumEpoch(_) => end_quorum_epoch::read(version, frame, listener),
-        Request::Fetch(_) => fetch::read(version, frame, listener),
-        Request::FetchSnapshot(_) => fetch_snapshot::read(version, frame, listener),
-        Request::AddVoter(_) => add_raft_voter::read(version, frame),
-        Request::RemoveVoter(_) => remove_raft_voter::read(version, frame),
-        Request::UpdateVoter(_) => update_raft_voter::read(version, frame, listener),
-        Request::ApiVersions => api_versions::read(version, frame),
+        RaftRequest::Vote(_) => vote::read(version, frame, listener),
+        RaftRequest::BeginQuorumEpoch(_) => begin_quorum_epoch::read(version, frame, listener),
+        RaftRequest::EndQuorumEpoch(_) => end_quorum_epoch::read(version, frame, listener),
+        RaftRequest::Fetch(_) => fetch::read(version, frame, listener),
+        RaftRequest::FetchSnapshot(_) => fetch_snapshot::read(version, frame, listener),
+        RaftRequest::AddVoter(_) => add_raft_voter::read(version, frame),
+        RaftRequest::RemoveVoter(_) => remove_raft_voter::read(version, frame),
+        RaftRequest::UpdateVoter(_) => update_raft_voter::read(version, frame, listener),
+        RaftRequest::ApiVersions => api_versions::read(version, frame),
     }
 }
 
 /// A response to no request.
-fn unasked(request: &Request, error: ErrorCode) -> Response {
+fn unasked(request: &RaftRequest, error: ErrorCode) -> RaftResponse {
     match request {
-        Request::Vote(_) => Response::Vote(vote::refused(error)),
-        Request::BeginQuorumEpoch(_) => Response::BeginQuorumEpoch(leader::refused(error)),
-        Request::EndQuorumEpoch(_) => Response::EndQuorumEpoch(leader::refused(error)),
-        Request::Fetch(_) => Response::Fetch(fetch::refused(error)),
-        Request::FetchSnapshot(_) => Response::FetchSnapshot(fetch_snapshot::refused(error)),
-        Request::AddVoter(_) | Request::RemoveVoter(_) => Response::Ack(Ack { error, message: None }),
-        Request::UpdateVoter(_) => Response::UpdateVoter(leader::refused(error)),
-        Request::ApiVersions => Response::ApiVersions(ApiVersionsResponse { error, versions: None }),
+        RaftRequest::Vote(_) => RaftResponse::Vote(vote::refused(error)),
+        RaftRequest::BeginQuorumEpoch(_) => RaftResponse::BeginQuorumEpoch(leader::refused(error)),
+        RaftRequest::EndQuorumEpoch(_) => RaftResponse::EndQuorumEpoch(leader::refused(error)),
+        RaftRequest::Fetch(_) => RaftResponse::Fetch(fetch::refused(error)),
+        RaftRequest::FetchSnapshot(_) => RaftResponse::FetchSnapshot(fetch_snapshot::refused(error)),
+        RaftRequest::AddVoter(_) | RaftRequest::RemoveVoter(_) => {
+            RaftResponse::Ack(Ack { error, message: None })
+        }
+        RaftRequest::UpdateVoter(_) => RaftResponse::UpdateVoter(leader::refused(error)),
+        RaftRequest::ApiVersions => RaftResponse::ApiVersions(ApiVersionsResponse { error, versions: None }),
     }
 }

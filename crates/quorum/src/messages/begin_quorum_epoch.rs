@@ -3,7 +3,7 @@
 //! v1 is flexible, and adds the receiver and the leader's address (KIP-853).
 
 use bytes::Bytes;
-use chronik_raft::{DirectoryId, EpochResponse, ReplicaKey, Request, Response, is_top_level};
+use chronik_raft::{DirectoryId, EpochResponse, RaftRequest, RaftResponse, ReplicaKey, is_top_level};
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId};
 use chronik_wire::StrBytes;
 use chronik_wire::client::decode_response;
@@ -23,7 +23,7 @@ impl Served for BeginQuorumEpochRequest {
             return Err(BeginQuorumEpochResponse::default().with_error_code(ErrorCode::InvalidRequest.code()));
         };
         let endpoints = self.leader_endpoints.into_iter().map(|at| (at.name, at.host, at.port));
-        let request = Request::BeginQuorumEpoch(chronik_raft::BeginQuorumEpochRequest {
+        let request = RaftRequest::BeginQuorumEpoch(chronik_raft::BeginQuorumEpochRequest {
             voter: ReplicaKey::new(NodeId(self.voter_id.0), DirectoryId(partition.voter_directory_id)),
             leader: NodeId(partition.leader_id.0),
             epoch: LeaderEpoch(partition.leader_epoch),
@@ -32,8 +32,8 @@ impl Served for BeginQuorumEpochRequest {
         Ok(Inbound { cluster_id: super::cluster_id(self.cluster_id), request })
     }
 
-    fn answer(response: Response, to: Answering<'_>, _: Bytes) -> BeginQuorumEpochResponse {
-        let Response::BeginQuorumEpoch(response) = response else { other_kind(&response) };
+    fn answer(response: RaftResponse, to: Answering<'_>, _: Bytes) -> BeginQuorumEpochResponse {
+        let RaftResponse::BeginQuorumEpoch(response) = response else { other_kind(&response) };
         let code = response.error.code();
         if is_top_level(response.error) {
             return BeginQuorumEpochResponse::default().with_error_code(code);
@@ -81,18 +81,18 @@ pub(super) fn request(
     wire.with_topics(vec![topic])
 }
 
-pub(super) fn read(version: i16, frame: Bytes, listener: &str) -> Result<Response, Fault> {
+pub(super) fn read(version: i16, frame: Bytes, listener: &str) -> Result<RaftResponse, Fault> {
     let (_, response) = decode_response::<BeginQuorumEpochRequest>(version, frame)?;
     let error = ErrorCode::from_code(response.error_code);
     if error != ErrorCode::None {
-        return Ok(Response::BeginQuorumEpoch(leader::refused(error)));
+        return Ok(RaftResponse::BeginQuorumEpoch(leader::refused(error)));
     }
     let open =
         |topic: begin_quorum_epoch_response::TopicData| (&**topic.topic_name == METADATA, topic.partitions);
     let partition = only_partition(response.topics, open, |partition| partition.partition_index);
     let partition = partition.ok_or(Fault::Elsewhere("BeginQuorumEpoch response"))?;
     let located = response.node_endpoints.into_iter().map(|node| (node.node_id, node.host, node.port));
-    Ok(Response::BeginQuorumEpoch(EpochResponse {
+    Ok(RaftResponse::BeginQuorumEpoch(EpochResponse {
         error: ErrorCode::from_code(partition.error_code),
         hint: leader::hint(partition.leader_id, partition.leader_epoch, located, listener),
     }))

@@ -3,7 +3,7 @@
 //! v1 is flexible, names the successors with their directories, and adds where the leader listens (KIP-853).
 
 use bytes::Bytes;
-use chronik_raft::{DirectoryId, EpochResponse, ReplicaKey, Request, Response, is_top_level};
+use chronik_raft::{DirectoryId, EpochResponse, RaftRequest, RaftResponse, ReplicaKey, is_top_level};
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId};
 use chronik_wire::StrBytes;
 use chronik_wire::client::decode_response;
@@ -32,7 +32,7 @@ impl Served for EndQuorumEpochRequest {
             ReplicaKey::new(NodeId(candidate.candidate_id.0), directory)
         });
         let endpoints = self.leader_endpoints.into_iter().map(|at| (at.name, at.host, at.port));
-        let request = Request::EndQuorumEpoch(chronik_raft::EndQuorumEpochRequest {
+        let request = RaftRequest::EndQuorumEpoch(chronik_raft::EndQuorumEpochRequest {
             leader: NodeId(partition.leader_id.0),
             epoch: LeaderEpoch(partition.leader_epoch),
             preferred: successors.chain(candidates).collect(),
@@ -41,8 +41,8 @@ impl Served for EndQuorumEpochRequest {
         Ok(Inbound { cluster_id: super::cluster_id(self.cluster_id), request })
     }
 
-    fn answer(response: Response, to: Answering<'_>, _: Bytes) -> EndQuorumEpochResponse {
-        let Response::EndQuorumEpoch(response) = response else { other_kind(&response) };
+    fn answer(response: RaftResponse, to: Answering<'_>, _: Bytes) -> EndQuorumEpochResponse {
+        let RaftResponse::EndQuorumEpoch(response) = response else { other_kind(&response) };
         let code = response.error.code();
         if is_top_level(response.error) {
             return EndQuorumEpochResponse::default().with_error_code(code);
@@ -96,18 +96,18 @@ pub(super) fn request(
     wire.with_topics(vec![topic])
 }
 
-pub(super) fn read(version: i16, frame: Bytes, listener: &str) -> Result<Response, Fault> {
+pub(super) fn read(version: i16, frame: Bytes, listener: &str) -> Result<RaftResponse, Fault> {
     let (_, response) = decode_response::<EndQuorumEpochRequest>(version, frame)?;
     let error = ErrorCode::from_code(response.error_code);
     if error != ErrorCode::None {
-        return Ok(Response::EndQuorumEpoch(leader::refused(error)));
+        return Ok(RaftResponse::EndQuorumEpoch(leader::refused(error)));
     }
     let open =
         |topic: end_quorum_epoch_response::TopicData| (&**topic.topic_name == METADATA, topic.partitions);
     let partition = only_partition(response.topics, open, |partition| partition.partition_index);
     let partition = partition.ok_or(Fault::Elsewhere("EndQuorumEpoch response"))?;
     let located = response.node_endpoints.into_iter().map(|node| (node.node_id, node.host, node.port));
-    Ok(Response::EndQuorumEpoch(EpochResponse {
+    Ok(RaftResponse::EndQuorumEpoch(EpochResponse {
         error: ErrorCode::from_code(partition.error_code),
         hint: leader::hint(partition.leader_id, partition.leader_epoch, located, listener),
     }))

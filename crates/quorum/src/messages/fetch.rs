@@ -9,7 +9,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_raft::{DirectoryId, OffsetAndEpoch, Records, ReplicaKey, Request, Response, is_top_level};
+use chronik_raft::{
+    DirectoryId, OffsetAndEpoch, RaftRequest, RaftResponse, Records, ReplicaKey, is_top_level,
+};
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 use chronik_wire::client::decode_response;
 use chronik_wire::fetch::{self, FetchResponse, FetchTopic, FetchedPartition, FetchedTopic, NodeEndpoint};
@@ -37,7 +39,7 @@ impl Served for fetch::FetchRequest {
         let (Some(partition), Some(max_wait_ms)) = (partition, max_wait) else {
             return Err(FetchResponse::empty(ErrorCode::InvalidRequest, 0));
         };
-        let request = Request::Fetch(chronik_raft::FetchRequest {
+        let request = RaftRequest::Fetch(chronik_raft::FetchRequest {
             replica: ReplicaKey::new(self.replica_id, DirectoryId(partition.replica_directory_id)),
             current_epoch: partition.current_leader_epoch,
             fetch_offset: partition.fetch_offset,
@@ -49,8 +51,8 @@ impl Served for fetch::FetchRequest {
         Ok(Inbound { cluster_id: super::cluster_id(self.cluster_id), request })
     }
 
-    fn answer(response: Response, to: Answering<'_>, read: Bytes) -> FetchResponse {
-        let Response::Fetch(response) = response else { other_kind(&response) };
+    fn answer(response: RaftResponse, to: Answering<'_>, read: Bytes) -> FetchResponse {
+        let RaftResponse::Fetch(response) = response else { other_kind(&response) };
         if is_top_level(response.error) {
             return FetchResponse::empty(response.error, 0);
         }
@@ -114,11 +116,11 @@ pub(super) fn request(
     }
 }
 
-pub(super) fn read(version: i16, frame: Bytes, listener: &str) -> Result<Response, Fault> {
+pub(super) fn read(version: i16, frame: Bytes, listener: &str) -> Result<RaftResponse, Fault> {
     let (_, response) = decode_response::<FetchRequest>(version, frame)?;
     let error = ErrorCode::from_code(response.error_code);
     if error != ErrorCode::None {
-        return Ok(Response::Fetch(refused(error)));
+        return Ok(RaftResponse::Fetch(refused(error)));
     }
     let open = |topic: fetch_response::FetchableTopicResponse| {
         (topic.topic_id == TopicId::METADATA.0, topic.partitions)
@@ -133,7 +135,7 @@ pub(super) fn read(version: i16, frame: Bytes, listener: &str) -> Result<Respons
     let some = |offset: i64, epoch: i32| {
         (offset >= 0).then_some(OffsetAndEpoch { offset: Offset(offset), epoch: LeaderEpoch(epoch) })
     };
-    Ok(Response::Fetch(chronik_raft::FetchResponse {
+    Ok(RaftResponse::Fetch(chronik_raft::FetchResponse {
         error: ErrorCode::from_code(partition.error_code),
         hint: leader::hint(leads.leader_id, leads.leader_epoch, located, listener),
         high_watermark: Offset(partition.high_watermark),

@@ -4,7 +4,7 @@
 //! one that no snapshot reaches, so that it is answered with `POSITION_OUT_OF_RANGE`.
 
 use bytes::Bytes;
-use chronik_raft::{DirectoryId, ReplicaKey, Request, Response, SnapshotId, is_top_level};
+use chronik_raft::{DirectoryId, RaftRequest, RaftResponse, ReplicaKey, SnapshotId, is_top_level};
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use chronik_wire::StrBytes;
 use chronik_wire::client::decode_response;
@@ -33,7 +33,7 @@ impl Served for FetchSnapshotRequest {
                     .with_partitions(vec![partition]),
             ]));
         }
-        let request = Request::FetchSnapshot(chronik_raft::FetchSnapshotRequest {
+        let request = RaftRequest::FetchSnapshot(chronik_raft::FetchSnapshotRequest {
             replica: ReplicaKey::new(NodeId(self.replica_id.0), DirectoryId(partition.replica_directory_id)),
             current_epoch: LeaderEpoch(partition.current_leader_epoch),
             snapshot: SnapshotId {
@@ -46,8 +46,8 @@ impl Served for FetchSnapshotRequest {
         Ok(Inbound { cluster_id: super::cluster_id(self.cluster_id), request })
     }
 
-    fn answer(response: Response, to: Answering<'_>, read: Bytes) -> FetchSnapshotResponse {
-        let Response::FetchSnapshot(response) = response else { other_kind(&response) };
+    fn answer(response: RaftResponse, to: Answering<'_>, read: Bytes) -> FetchSnapshotResponse {
+        let RaftResponse::FetchSnapshot(response) = response else { other_kind(&response) };
         let code = response.error.code();
         if is_top_level(response.error) {
             return FetchSnapshotResponse::default().with_error_code(code);
@@ -102,18 +102,18 @@ pub(super) fn request(
         .with_topics(vec![topic])
 }
 
-pub(super) fn read(version: i16, frame: Bytes, listener: &str) -> Result<Response, Fault> {
+pub(super) fn read(version: i16, frame: Bytes, listener: &str) -> Result<RaftResponse, Fault> {
     let (_, response) = decode_response::<FetchSnapshotRequest>(version, frame)?;
     let error = ErrorCode::from_code(response.error_code);
     if error != ErrorCode::None {
-        return Ok(Response::FetchSnapshot(refused(error)));
+        return Ok(RaftResponse::FetchSnapshot(refused(error)));
     }
     let open = |topic: fetch_snapshot_response::TopicSnapshot| (&**topic.name == METADATA, topic.partitions);
     let partition = only_partition(response.topics, open, |partition| partition.index);
     let partition = partition.ok_or(Fault::Elsewhere("FetchSnapshot response"))?;
     let located = response.node_endpoints.into_iter().map(|node| (node.node_id, node.host, node.port));
     let leads = partition.current_leader;
-    Ok(Response::FetchSnapshot(chronik_raft::FetchSnapshotResponse {
+    Ok(RaftResponse::FetchSnapshot(chronik_raft::FetchSnapshotResponse {
         error: ErrorCode::from_code(partition.error_code),
         hint: leader::hint(leads.leader_id, leads.leader_epoch, located, listener),
         snapshot: SnapshotId {

@@ -26,7 +26,7 @@ mod vote;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_raft::{Request, Response};
+use chronik_raft::{RaftRequest, RaftResponse};
 use chronik_wire::{DecodeError, StrBytes};
 
 pub(crate) use ask::ask;
@@ -48,7 +48,7 @@ pub trait Served: Sized {
     /// The response of raft's answer to this kind of request. `read` is what the shell has read for it: whole batches
     /// for a Fetch that says what to read, a piece of the snapshot for a FetchSnapshot without an error (`size` and a
     /// late error are to be put into the answer); empty for all others.
-    fn answer(response: Response, to: Answering<'_>, read: Bytes) -> Self::Response;
+    fn answer(response: RaftResponse, to: Answering<'_>, read: Bytes) -> Self::Response;
 }
 
 /// A request for raft, and the data sent with it.
@@ -56,7 +56,7 @@ pub trait Served: Sized {
 pub struct Inbound {
     /// The cluster that the sender believes in; `None` if it does not say.
     pub cluster_id: Option<Arc<str>>,
-    pub request: Request,
+    pub request: RaftRequest,
 }
 
 /// What an answer needs to know of its request.
@@ -108,6 +108,6 @@ fn cluster_id(id: Option<StrBytes>) -> Option<Arc<str>> {
 }
 
 /// Which of raft's answers it is was decided by the request.
-fn other_kind(response: &Response) -> ! {
+fn other_kind(response: &RaftResponse) -> ! {
     unreachable!("raft answers a request in kind, not with {response:?}")
 }

@@ -9,8 +9,8 @@ use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_raft::{
     Ack, AddVoterRequest, BeginQuorumEpochRequest, ControlRecord, DirectoryId, EndQuorumEpochRequest,
     Endpoint, Endpoints, EpochResponse, FetchRequest, FetchResponse, FetchSnapshotRequest,
-    FetchSnapshotResponse, KRaftVersionRange, LeaderChange, LeaderHint, OffsetAndEpoch, Records,
-    RemoveVoterRequest, ReplicaKey, Request, Response, UpdateVoterRequest, VoteRequest, VoteResponse,
+    FetchSnapshotResponse, KRaftVersionRange, LeaderChange, LeaderHint, OffsetAndEpoch, RaftRequest,
+    RaftResponse, Records, RemoveVoterRequest, ReplicaKey, UpdateVoterRequest, VoteRequest, VoteResponse,
 };
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
 use chronik_wire::messages::{AddRaftVoterRequest, Message};
@@ -44,7 +44,7 @@ fn endpoints() -> Endpoints {
 }
 
 /// The request of a fixture's line; `version` blanks what that version does not carry, unless it is `None`.
-fn request(name: &str, version: Option<i16>) -> Option<Request> {
+fn request(name: &str, version: Option<i16>) -> Option<RaftRequest> {
     let since = |first: i16| version.is_none_or(|version| version >= first);
     let known = |first: i16, key: ReplicaKey| {
         if since(first) { key } else { ReplicaKey::without_directory(key.id) }
@@ -52,26 +52,26 @@ fn request(name: &str, version: Option<i16>) -> Option<Request> {
     let told = |first: i16, key: ReplicaKey| if since(first) { key } else { self::key(-1, 0) };
     let located = |first: i16| if since(first) { endpoints() } else { Endpoints::EMPTY };
     Some(match name {
-        "VoteRequest" | "PreVoteRequest" => Request::Vote(VoteRequest {
+        "VoteRequest" | "PreVoteRequest" => RaftRequest::Vote(VoteRequest {
             voter: told(1, key(2, 22)),
             epoch: LeaderEpoch(5),
             candidate: known(1, key(1, 11)),
             log_end: at(100, 4),
             pre_vote: name == "PreVoteRequest",
         }),
-        "BeginQuorumEpochRequest" => Request::BeginQuorumEpoch(BeginQuorumEpochRequest {
+        "BeginQuorumEpochRequest" => RaftRequest::BeginQuorumEpoch(BeginQuorumEpochRequest {
             voter: told(1, key(2, 22)),
             leader: NodeId(3),
             epoch: LeaderEpoch(5),
             endpoints: located(1),
         }),
-        "EndQuorumEpochRequest" => Request::EndQuorumEpoch(EndQuorumEpochRequest {
+        "EndQuorumEpochRequest" => RaftRequest::EndQuorumEpoch(EndQuorumEpochRequest {
             leader: NodeId(3),
             epoch: LeaderEpoch(5),
             preferred: vec![known(1, key(2, 22)), known(1, key(1, 11))],
             endpoints: Endpoints::EMPTY,
         }),
-        "FetchRequest" => Request::Fetch(FetchRequest {
+        "FetchRequest" => RaftRequest::Fetch(FetchRequest {
             replica: known(17, key(1, 11)),
             current_epoch: LeaderEpoch(5),
             fetch_offset: Offset(100),
@@ -80,21 +80,21 @@ fn request(name: &str, version: Option<i16>) -> Option<Request> {
             max_wait: Duration::from_millis(500),
             max_bytes: 1000,
         }),
-        "FetchSnapshotRequest" => Request::FetchSnapshot(FetchSnapshotRequest {
+        "FetchSnapshotRequest" => RaftRequest::FetchSnapshot(FetchSnapshotRequest {
             replica: known(1, key(1, 11)),
             current_epoch: LeaderEpoch(5),
             snapshot: at(90, 4),
             position: 64,
             max_bytes: 1000,
         }),
-        "AddRaftVoterRequest" | "AddRaftVoterUncommittedRequest" => Request::AddVoter(AddVoterRequest {
+        "AddRaftVoterRequest" | "AddRaftVoterUncommittedRequest" => RaftRequest::AddVoter(AddVoterRequest {
             timeout: Duration::from_secs(3),
             voter: key(1, 11),
             endpoints: endpoints(),
             ack_when_committed: name == "AddRaftVoterRequest",
         }),
-        "RemoveRaftVoterRequest" => Request::RemoveVoter(RemoveVoterRequest { voter: key(1, 11) }),
-        "UpdateRaftVoterRequest" => Request::UpdateVoter(UpdateVoterRequest {
+        "RemoveRaftVoterRequest" => RaftRequest::RemoveVoter(RemoveVoterRequest { voter: key(1, 11) }),
+        "UpdateRaftVoterRequest" => RaftRequest::UpdateVoter(UpdateVoterRequest {
             current_epoch: LeaderEpoch(5),
             voter: key(1, 11),
             endpoints: endpoints(),
@@ -106,7 +106,7 @@ fn request(name: &str, version: Option<i16>) -> Option<Request> {
 
 /// The response of a fixture's line, with the error code and what the shell would have read; `located`: with the
 /// leader's address.
-fn response(name: &str, located: bool) -> Option<(Response, Bytes)> {
+fn response(name: &str, located: bool) -> Option<(RaftResponse, Bytes)> {
     let hint = LeaderHint {
         epoch: LeaderEpoch(5),
         leader: Some(NodeId(3)),
@@ -134,26 +134,26 @@ fn response(name: &str, located: bool) -> Option<(Response, Bytes)> {
     };
     let read = Bytes::from(vec![7; 600]);
     let ack =
-        |error, message: Option<&str>| Response::Ack(Ack { error, message: message.map(str::to_owned) });
+        |error, message: Option<&str>| RaftResponse::Ack(Ack { error, message: message.map(str::to_owned) });
     let response = match name {
-        "VoteResponse" => Response::Vote(VoteResponse { error: ErrorCode::None, hint, granted: true }),
-        "BeginQuorumEpochResponse" => Response::BeginQuorumEpoch(of_epoch(ErrorCode::FencedLeaderEpoch)),
-        "EndQuorumEpochResponse" => Response::EndQuorumEpoch(of_epoch(ErrorCode::FencedLeaderEpoch)),
-        "FetchResponse" => return Some((Response::Fetch(fetched(None, None)), read)),
-        "FetchDivergingResponse" => Response::Fetch(fetched(Some(at(80, 4)), None)),
-        "FetchInSnapshotResponse" => Response::Fetch(fetched(None, Some(at(90, 4)))),
+        "VoteResponse" => RaftResponse::Vote(VoteResponse { error: ErrorCode::None, hint, granted: true }),
+        "BeginQuorumEpochResponse" => RaftResponse::BeginQuorumEpoch(of_epoch(ErrorCode::FencedLeaderEpoch)),
+        "EndQuorumEpochResponse" => RaftResponse::EndQuorumEpoch(of_epoch(ErrorCode::FencedLeaderEpoch)),
+        "FetchResponse" => return Some((RaftResponse::Fetch(fetched(None, None)), read)),
+        "FetchDivergingResponse" => RaftResponse::Fetch(fetched(Some(at(80, 4)), None)),
+        "FetchInSnapshotResponse" => RaftResponse::Fetch(fetched(None, Some(at(90, 4)))),
         "FetchSnapshotResponse" => {
-            return Some((Response::FetchSnapshot(piece(ErrorCode::None, read.clone())), read));
+            return Some((RaftResponse::FetchSnapshot(piece(ErrorCode::None, read.clone())), read));
         }
         "AddRaftVoterResponse" => ack(ErrorCode::DuplicateVoter, Some("there")),
         "AddRaftVoterDoneResponse" => ack(ErrorCode::None, None),
         "RemoveRaftVoterResponse" => ack(ErrorCode::VoterNotFound, Some("gone")),
-        "UpdateRaftVoterResponse" => Response::UpdateVoter(of_epoch(ErrorCode::None)),
-        "VoteRefusal" => Response::Vote(VoteResponse { error: refused, hint, granted: false }),
-        "BeginQuorumEpochRefusal" => Response::BeginQuorumEpoch(of_epoch(refused)),
-        "EndQuorumEpochRefusal" => Response::EndQuorumEpoch(of_epoch(refused)),
-        "FetchRefusal" => Response::Fetch(FetchResponse { error: refused, ..fetched(None, None) }),
-        "FetchSnapshotRefusal" => Response::FetchSnapshot(piece(refused, Bytes::new())),
+        "UpdateRaftVoterResponse" => RaftResponse::UpdateVoter(of_epoch(ErrorCode::None)),
+        "VoteRefusal" => RaftResponse::Vote(VoteResponse { error: refused, hint, granted: false }),
+        "BeginQuorumEpochRefusal" => RaftResponse::BeginQuorumEpoch(of_epoch(refused)),
+        "EndQuorumEpochRefusal" => RaftResponse::EndQuorumEpoch(of_epoch(refused)),
+        "FetchRefusal" => RaftResponse::Fetch(FetchResponse { error: refused, ..fetched(None, None) }),
+        "FetchSnapshotRefusal" => RaftResponse::FetchSnapshot(piece(refused, Bytes::new())),
         _ => return None,
     };
     Some((response, Bytes::new()))
@@ -185,44 +185,44 @@ fn fetch_header(version: i16) -> RequestHeader {
 
 /// The body of the server's answer.
 fn answered(name: &str, version: i16) -> Option<Bytes> {
-    fn of<T: Served<Response: Message>>(version: i16, response: (Response, Bytes)) -> Bytes {
+    fn of<T: Served<Response: Message>>(version: i16, response: (RaftResponse, Bytes)) -> Bytes {
         let to = Answering { version, listener: LISTENER };
         T::answer(response.0, to, response.1).encode(version).unwrap()
     }
     let response = response(name, true)?;
     Some(match response.0 {
-        Response::Vote(_) => of::<messages::VoteRequest>(version, response),
-        Response::BeginQuorumEpoch(_) => of::<messages::BeginQuorumEpochRequest>(version, response),
-        Response::EndQuorumEpoch(_) => of::<messages::EndQuorumEpochRequest>(version, response),
-        Response::FetchSnapshot(_) => of::<messages::FetchSnapshotRequest>(version, response),
-        Response::UpdateVoter(_) => of::<messages::UpdateRaftVoterRequest>(version, response),
-        Response::Ack(_) if name.starts_with("Remove") => {
+        RaftResponse::Vote(_) => of::<messages::VoteRequest>(version, response),
+        RaftResponse::BeginQuorumEpoch(_) => of::<messages::BeginQuorumEpochRequest>(version, response),
+        RaftResponse::EndQuorumEpoch(_) => of::<messages::EndQuorumEpochRequest>(version, response),
+        RaftResponse::FetchSnapshot(_) => of::<messages::FetchSnapshotRequest>(version, response),
+        RaftResponse::UpdateVoter(_) => of::<messages::UpdateRaftVoterRequest>(version, response),
+        RaftResponse::Ack(_) if name.starts_with("Remove") => {
             of::<messages::RemoveRaftVoterRequest>(version, response)
         }
-        Response::Ack(_) => of::<AddRaftVoterRequest>(version, response),
-        Response::Fetch(_) => {
+        RaftResponse::Ack(_) => of::<AddRaftVoterRequest>(version, response),
+        RaftResponse::Fetch(_) => {
             let to = Answering { version, listener: LISTENER };
             let answer = fetch::FetchRequest::answer(response.0, to, response.1);
             let frame = encode_response(&fetch_header(version), answer.into()).unwrap();
             frame.into_bytes().slice(9..)
         }
-        Response::ApiVersions(_) => return None,
+        RaftResponse::ApiVersions(_) => return None,
     })
 }
 
 /// The request that a response of that name answers.
-fn asked(name: &str) -> Request {
+fn asked(name: &str) -> RaftRequest {
     let kind = name.trim_end_matches("Response").trim_end_matches("Refusal").trim_end_matches("Done");
     let kind = kind.trim_end_matches("Diverging").trim_end_matches("InSnapshot");
     request(&format!("{kind}Request"), None).unwrap()
 }
 
 /// What the client makes of a body.
-fn read(name: &str, version: i16, body: &[u8]) -> Result<Response, Fault> {
+fn read(name: &str, version: i16, body: &[u8]) -> Result<RaftResponse, Fault> {
     let asked = asked(name);
     let has_tags = match asked {
-        Request::BeginQuorumEpoch(_) => version >= messages::BeginQuorumEpochResponse::FLEXIBLE,
-        Request::EndQuorumEpoch(_) => version >= messages::EndQuorumEpochResponse::FLEXIBLE,
+        RaftRequest::BeginQuorumEpoch(_) => version >= messages::BeginQuorumEpochResponse::FLEXIBLE,
+        RaftRequest::EndQuorumEpoch(_) => version >= messages::EndQuorumEpochResponse::FLEXIBLE,
         _ => true,
     };
     let mut frame = BytesMut::from(&7i32.to_be_bytes()[..]);
@@ -303,7 +303,7 @@ fn an_older_peer_is_not_asked_what_it_cannot_know() {
     assert_eq!(ask::api(&request("FetchRequest", None).unwrap()), (1, (13, 18)));
     let cluster_id = StrBytes::from_static_str(CLUSTER);
     for version in 0..=4 {
-        assert!(ask::encode(&Request::ApiVersions, version, 1, ("me", &cluster_id)).is_ok());
+        assert!(ask::encode(&RaftRequest::ApiVersions, version, 1, ("me", &cluster_id)).is_ok());
     }
 }
 
@@ -316,8 +316,8 @@ fn kraft_versions_are_a_feature_of_the_peer() {
         let mut frame = BytesMut::from(&7i32.to_be_bytes()[..]);
         let response = messages::ApiVersionsResponse::default();
         frame.put_slice(&response.with_supported_features(vec![feature]).encode(version).unwrap());
-        match ask::read(&Request::ApiVersions, version, frame.freeze(), LISTENER) {
-            Ok(Response::ApiVersions(response)) => response.versions,
+        match ask::read(&RaftRequest::ApiVersions, version, frame.freeze(), LISTENER) {
+            Ok(RaftResponse::ApiVersions(response)) => response.versions,
             other => panic!("{other:?}"),
         }
     };
@@ -344,8 +344,10 @@ fn the_address_told_is_the_one_on_the_requests_listener() {
 fn a_request_about_another_partition_never_reaches_raft() {
     for (name, version, body) in kafkas() {
         let Some(request) = request(name, None) else { continue };
-        let about_partition =
-            !matches!(request, Request::AddVoter(_) | Request::RemoveVoter(_) | Request::UpdateVoter(_));
+        let about_partition = !matches!(
+            request,
+            RaftRequest::AddVoter(_) | RaftRequest::RemoveVoter(_) | RaftRequest::UpdateVoter(_)
+        );
         let mut body = body.to_vec();
         let topic = body.windows(18).position(|window| window == b"__cluster_metadata");
         let id = body.windows(16).position(|window| window == Uuid::from_u128(1).as_bytes());

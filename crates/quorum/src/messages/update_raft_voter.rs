@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use chronik_raft::{
-    DirectoryId, EpochResponse, KRaftVersionRange, ReplicaKey, Request, Response, UpdateVoterRequest,
+    DirectoryId, EpochResponse, KRaftVersionRange, RaftRequest, RaftResponse, ReplicaKey, UpdateVoterRequest,
     is_top_level,
 };
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId};
@@ -20,7 +20,7 @@ impl Served for UpdateRaftVoterRequest {
     fn inbound(self) -> Result<Inbound, UpdateRaftVoterResponse> {
         let endpoints = self.listeners.into_iter().map(|at| (at.name, at.host, at.port));
         let versions = self.kraft_version_feature;
-        let request = Request::UpdateVoter(UpdateVoterRequest {
+        let request = RaftRequest::UpdateVoter(UpdateVoterRequest {
             current_epoch: LeaderEpoch(self.current_leader_epoch),
             voter: ReplicaKey::new(NodeId(self.voter_id), DirectoryId(self.voter_directory_id)),
             endpoints: leader::endpoints(endpoints),
@@ -32,8 +32,8 @@ impl Served for UpdateRaftVoterRequest {
         Ok(Inbound { cluster_id: super::cluster_id(self.cluster_id), request })
     }
 
-    fn answer(response: Response, to: Answering<'_>, _: Bytes) -> UpdateRaftVoterResponse {
-        let Response::UpdateVoter(response) = response else { other_kind(&response) };
+    fn answer(response: RaftResponse, to: Answering<'_>, _: Bytes) -> UpdateRaftVoterResponse {
+        let RaftResponse::UpdateVoter(response) = response else { other_kind(&response) };
         let wire = UpdateRaftVoterResponse::default().with_error_code(response.error.code());
         if is_top_level(response.error) {
             return wire;
@@ -64,15 +64,15 @@ pub(super) fn request(request: &UpdateVoterRequest, cluster_id: &StrBytes) -> Up
         .with_kraft_version_feature(versions)
 }
 
-pub(super) fn read(version: i16, frame: Bytes, listener: &str) -> Result<Response, Fault> {
+pub(super) fn read(version: i16, frame: Bytes, listener: &str) -> Result<RaftResponse, Fault> {
     let (_, response) = decode_response::<UpdateRaftVoterRequest>(version, frame)?;
     let error = ErrorCode::from_code(response.error_code);
     if is_top_level(error) {
-        return Ok(Response::UpdateVoter(leader::refused(error)));
+        return Ok(RaftResponse::UpdateVoter(leader::refused(error)));
     }
     let leads = response.current_leader;
     let port = u16::try_from(leads.port).ok().filter(|_| !leads.host.is_empty());
     let located = port.map(|port| (leads.leader_id, leads.host, port));
     let hint = leader::hint(leads.leader_id, leads.leader_epoch, located, listener);
-    Ok(Response::UpdateVoter(EpochResponse { error, hint }))
+    Ok(RaftResponse::UpdateVoter(EpochResponse { error, hint }))
 }

@@ -4,7 +4,7 @@
 //! no pre-votes.
 
 use bytes::Bytes;
-use chronik_raft::{DirectoryId, OffsetAndEpoch, ReplicaKey, Request, Response, is_top_level};
+use chronik_raft::{DirectoryId, OffsetAndEpoch, RaftRequest, RaftResponse, ReplicaKey, is_top_level};
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use chronik_wire::StrBytes;
 use chronik_wire::client::decode_response;
@@ -23,7 +23,7 @@ impl Served for VoteRequest {
         let Some(partition) = partition else {
             return Err(VoteResponse::default().with_error_code(ErrorCode::InvalidRequest.code()));
         };
-        let request = Request::Vote(chronik_raft::VoteRequest {
+        let request = RaftRequest::Vote(chronik_raft::VoteRequest {
             voter: ReplicaKey::new(NodeId(self.voter_id.0), DirectoryId(partition.voter_directory_id)),
             epoch: LeaderEpoch(partition.replica_epoch),
             candidate: ReplicaKey::new(
@@ -39,8 +39,8 @@ impl Served for VoteRequest {
         Ok(Inbound { cluster_id: super::cluster_id(self.cluster_id), request })
     }
 
-    fn answer(response: Response, to: Answering<'_>, _: Bytes) -> VoteResponse {
-        let Response::Vote(response) = response else { other_kind(&response) };
+    fn answer(response: RaftResponse, to: Answering<'_>, _: Bytes) -> VoteResponse {
+        let RaftResponse::Vote(response) = response else { other_kind(&response) };
         let code = response.error.code();
         if is_top_level(response.error) {
             return VoteResponse::default().with_error_code(code);
@@ -86,17 +86,17 @@ pub(super) fn request(
         .with_topics(vec![topic])
 }
 
-pub(super) fn read(version: i16, frame: Bytes, listener: &str) -> Result<Response, Fault> {
+pub(super) fn read(version: i16, frame: Bytes, listener: &str) -> Result<RaftResponse, Fault> {
     let (_, response) = decode_response::<VoteRequest>(version, frame)?;
     let error = ErrorCode::from_code(response.error_code);
     if error != ErrorCode::None {
-        return Ok(Response::Vote(refused(error)));
+        return Ok(RaftResponse::Vote(refused(error)));
     }
     let open = |topic: vote_response::TopicData| (&**topic.topic_name == METADATA, topic.partitions);
     let partition = only_partition(response.topics, open, |partition| partition.partition_index);
     let partition = partition.ok_or(Fault::Elsewhere("Vote response"))?;
     let located = response.node_endpoints.into_iter().map(|node| (node.node_id, node.host, node.port));
-    Ok(Response::Vote(chronik_raft::VoteResponse {
+    Ok(RaftResponse::Vote(chronik_raft::VoteResponse {
         error: ErrorCode::from_code(partition.error_code),
         hint: leader::hint(partition.leader_id, partition.leader_epoch, located, listener),
         granted: partition.vote_granted,

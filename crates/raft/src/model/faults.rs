@@ -8,7 +8,7 @@ use super::{
     network::Delivery,
     world::{FaultRates, World},
 };
-use crate::{AddVoterRequest, Event, RemoveVoterRequest, Request};
+use crate::{AddVoterRequest, Event, RaftRequest, RemoveVoterRequest};
 
 impl World {
     fn pick(&mut self, from: &[NodeId]) -> Option<NodeId> {
@@ -139,10 +139,10 @@ impl World {
         let Some(target) = self.lost_disk().or_else(|| self.pick(&ids)) else { return };
         let Some(raft) = &self.nodes[&leader].raft else { return };
         let request = if let Some(voter) = raft.voters().get(target) {
-            Request::RemoveVoter(RemoveVoterRequest { voter: voter.key })
+            RaftRequest::RemoveVoter(RemoveVoterRequest { voter: voter.key })
         } else {
             let node = &self.nodes[&target];
-            Request::AddVoter(AddVoterRequest {
+            RaftRequest::AddVoter(AddVoterRequest {
                 timeout: Duration::from_secs(1),
                 voter: node.options.key(),
                 endpoints: node.options.endpoints.clone(),

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use chronik_types::NodeId;
 
-use crate::{Request, RequestId, Response, Token};
+use crate::{RaftRequest, RaftResponse, RequestId, Token};
 
 #[derive(Clone, Debug)]
 pub(crate) enum Delivery {
@@ -13,14 +13,14 @@ pub(crate) enum Delivery {
         life: u64,
         id: RequestId,
         to: NodeId,
-        request: Request,
+        request: RaftRequest,
     },
     Response {
         to: NodeId,
         life: u64,
         id: RequestId,
         from: NodeId,
-        response: Response,
+        response: RaftResponse,
     },
     Lost {
         to: NodeId,
@@ -48,7 +48,7 @@ pub(crate) struct Caller {
     pub(crate) node: NodeId,
     pub(crate) life: u64,
     pub(crate) id: RequestId,
-    pub(crate) request: Request,
+    pub(crate) request: RaftRequest,
 }
 
 #[derive(Debug, Default)]

@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{
     Action, ApiVersionsResponse, AppendBatch, Boot, DirectoryId, Endpoints, Event, FetchedBatch,
-    KRaftVersionRange, Options, PlantedFault, Proposal, Raft, Records, ReplicaKey, Request, RequestId,
-    Response, SnapshotId, Token, Voter, VoterSet, rng::Rng,
+    KRaftVersionRange, PlantedFault, Proposal, Raft, RaftOptions, RaftRequest, RaftResponse, Records,
+    ReplicaKey, RequestId, SnapshotId, Token, Voter, VoterSet, rng::Rng,
 };
 
 /// The n-th disk of a node.
@@ -23,7 +23,7 @@ fn directory(id: NodeId, disk: u128) -> DirectoryId {
 
 #[derive(Debug)]
 pub(crate) struct Node {
-    pub(crate) options: Options,
+    pub(crate) options: RaftOptions,
     pub(crate) raft: Option<Raft>,
     pub(crate) disk: Disk,
     /// Counts the incarnations: an answer to a former one is not delivered.
@@ -137,7 +137,7 @@ impl World {
             versions: KRaftVersionRange { min: 0, max: 1 },
         }));
         for id in &ids {
-            let mut options = Options::new(*id, directory(*id, 1), "model", endpoints(*id, 9093));
+            let mut options = RaftOptions::new(*id, directory(*id, 1), "model", endpoints(*id, 9093));
             options.seed = plan.seed.wrapping_mul(31).wrapping_add(id.0 as u64);
             options.bootstrap_servers = ids.iter().map(|id| (format!("n{id}").into(), 9093)).collect();
             options.election_timeout = Duration::from_millis(100);
@@ -426,7 +426,7 @@ impl World {
         Duration::from_micros(50 + self.rng.below(most_ms * 1000) as u64)
     }
 
-    fn send(&mut self, from: NodeId, id: RequestId, to: NodeId, request: Request) {
+    fn send(&mut self, from: NodeId, id: RequestId, to: NodeId, request: RaftRequest) {
         let life = self.node(from).life;
         let copies = if self.chance(self.weather.loss) {
             0
@@ -444,15 +444,15 @@ impl World {
         }
     }
 
-    fn respond(&mut self, from: NodeId, token: Token, response: Response) {
+    fn respond(&mut self, from: NodeId, token: Token, response: RaftResponse) {
         let Some(Caller { node, life, id, request }) = self.network.callers.remove(&token) else {
-            if let Response::Ack(ack) = response {
+            if let RaftResponse::Ack(ack) = response {
                 self.answers.push(ack.error);
             }
             return;
         };
         let response = match response {
-            Response::Fetch(mut fetch) => {
+            RaftResponse::Fetch(mut fetch) => {
                 if let Records::Read { from: first, to, max_bytes: _ } = fetch.records {
                     let most = 1 + self.rng.below(4);
                     let log = &self.nodes[&from].disk.log;
@@ -460,9 +460,9 @@ impl World {
                         log.iter().filter(|batch| batch.base_offset >= first && batch.last_offset < to);
                     fetch.records = Records::Batches(batches.take(most).cloned().collect());
                 }
-                Response::Fetch(fetch)
+                RaftResponse::Fetch(fetch)
             }
-            Response::FetchSnapshot(mut piece) => {
+            RaftResponse::FetchSnapshot(mut piece) => {
                 if piece.error == ErrorCode::None {
                     match self.snapshots.get(&(piece.snapshot.offset, piece.snapshot.epoch)) {
                         Some(snapshot) if self.nodes[&from].disk.snapshot == Some(piece.snapshot) => {
@@ -474,15 +474,15 @@ impl World {
                         _ => piece.error = ErrorCode::SnapshotNotFound,
                     }
                 }
-                Response::FetchSnapshot(piece)
+                RaftResponse::FetchSnapshot(piece)
             }
-            Response::Vote(vote) => {
-                if let (true, Request::Vote(asked)) = (vote.granted, &request)
+            RaftResponse::Vote(vote) => {
+                if let (true, RaftRequest::Vote(asked)) = (vote.granted, &request)
                     && !asked.pre_vote
                 {
                     self.checks.votes(self.nodes[&from].options.key(), asked.epoch, asked.candidate);
                 }
-                Response::Vote(vote)
+                RaftResponse::Vote(vote)
             }
             other => other,
         };
@@ -527,10 +527,10 @@ impl World {
                     self.network.put(at, Delivery::Lost { to: from, life, id, gone });
                     return;
                 }
-                if request == Request::ApiVersions {
+                if request == RaftRequest::ApiVersions {
                     let versions = Some(KRaftVersionRange { min: 0, max: 1 });
                     let response =
-                        Response::ApiVersions(ApiVersionsResponse { error: ErrorCode::None, versions });
+                        RaftResponse::ApiVersions(ApiVersionsResponse { error: ErrorCode::None, versions });
                     let at = self.now + self.delay(self.weather.delay_ms);
                     self.network.put(at, Delivery::Response { to: from, life, id, from: to, response });
                     return;

@@ -5,7 +5,7 @@ use super::*;
 /// Answers the last Vote to node 3 as it did: refused, or granted.
 fn voted(raft: &mut Raft, now: u64, sent: &[Action], is_granted: bool) -> Vec<Action> {
     let response = VoteResponse { error: ErrorCode::None, hint: hint(0, None), granted: is_granted };
-    answer(raft, now, sent, 3, Response::Vote(response))
+    answer(raft, now, sent, 3, RaftResponse::Vote(response))
 }
 
 #[test]

@@ -30,13 +30,13 @@ fn it_neither_starts_elections_nor_votes_until_it_has_what_is_committed() {
         endpoints: endpoints(2),
     };
     raft.step(ms(20000), Event::Tick);
-    let sent = request(&mut raft, 20001, 3, Request::BeginQuorumEpoch(begin));
+    let sent = request(&mut raft, 20001, 3, RaftRequest::BeginQuorumEpoch(begin));
     // The leader has not committed in its own epoch yet: there may be more.
     let records = Records::Batches(vec![batch(3, 5, 2), batch(6, 6, 3)]);
-    let actions = answer(&mut raft, 20002, &sent, 2, Response::Fetch(fetched(3, 2, 3, records)));
+    let actions = answer(&mut raft, 20002, &sent, 2, RaftResponse::Fetch(fetched(3, 2, 3, records)));
     assert!(!actions.contains(&Action::Remembers));
     let sent = raft.step(ms(20003), Event::Durable { end: Offset(7) });
-    let actions = answer(&mut raft, 20004, &sent, 2, Response::Fetch(fetched(3, 2, 7, Records::Empty)));
+    let actions = answer(&mut raft, 20004, &sent, 2, RaftResponse::Fetch(fetched(3, 2, 7, Records::Empty)));
     assert!(actions.contains(&Action::Remembers));
     assert!(is_granted(&request(&mut raft, 20005, 4, vote(3, 1, 4, (7, 3), false))));
 }

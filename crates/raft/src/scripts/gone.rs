@@ -31,7 +31,7 @@ fn voters_without_a_leader_do_not_all_start_elections_at_once() {
             epoch: LeaderEpoch(1),
             endpoints: endpoints(2),
         };
-        let sent = request(&mut raft, 1, 1, Request::BeginQuorumEpoch(begin));
+        let sent = request(&mut raft, 1, 1, RaftRequest::BeginQuorumEpoch(begin));
         let Some(Action::Send { id: unanswered, .. }) =
             sent.iter().find(|action| matches!(action, Action::Send { .. }))
         else {

@@ -18,7 +18,7 @@ use crate::machine::{Decision, DecisionContext, Machine};
 use crate::records::Change;
 
 pub use commands::*;
-pub use options::Options;
+pub use options::ClusterOptions;
 pub use placement::{Placement, PlacementError, Slot, place};
 pub use random::{Random, Seed};
 pub use sessions::Sessions;
@@ -28,13 +28,13 @@ pub use topic_name::{META_TOPIC, check_topic_name, is_internal_topic};
 /// The controller's machine.
 #[derive(Clone, Debug)]
 pub struct ClusterMachine {
-    options: Options,
+    options: ClusterOptions,
     state: ClusterState,
 }
 
 impl ClusterMachine {
     /// A machine that continues from `state`, which is a new cluster's if it is empty.
-    pub fn new(options: Options, state: ClusterState) -> Self {
+    pub fn new(options: ClusterOptions, state: ClusterState) -> Self {
         ClusterMachine { options, state }
     }
 
@@ -44,7 +44,7 @@ impl ClusterMachine {
     }
 
     /// What the node's configuration adds to decisions.
-    pub fn options(&self) -> &Options {
+    pub fn options(&self) -> &ClusterOptions {
         &self.options
     }
 }
@@ -52,9 +52,9 @@ impl ClusterMachine {
 impl Machine for ClusterMachine {
     type Command = Command;
     type Change = Change;
-    type Reply = Reply;
+    type Reply = CommandReply;
 
-    fn decide(&self, at: DecisionContext, command: Command) -> Decision<Change, Reply> {
+    fn decide(&self, at: DecisionContext, command: Command) -> Decision<Change, CommandReply> {
         commands::decide(&Context { options: &self.options, state: &self.state, at }, command)
     }
 
@@ -65,7 +65,7 @@ impl Machine for ClusterMachine {
 
 /// The data for a decision.
 pub(crate) struct Context<'a> {
-    pub(crate) options: &'a Options,
+    pub(crate) options: &'a ClusterOptions,
     pub(crate) state: &'a ClusterState,
     pub(crate) at: DecisionContext,
 }

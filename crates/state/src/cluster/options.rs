@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 /// The configuration of the cluster machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Options {
+pub struct ClusterOptions {
     /// The cluster's id, which a broker must name to register.
     pub cluster_id: String,
     /// `num.partitions`: for topics that don't say.
@@ -17,9 +17,9 @@ pub struct Options {
     pub file: BTreeMap<String, String>,
 }
 
-impl Default for Options {
+impl Default for ClusterOptions {
     fn default() -> Self {
-        Options {
+        ClusterOptions {
             cluster_id: String::new(),
             num_partitions: 1,
             default_replication_factor: 1,

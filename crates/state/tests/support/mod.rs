@@ -6,8 +6,8 @@
 use std::fmt::Write;
 
 use chronik_state::cluster::{
-    Activate, Ask, ClusterMachine, ClusterState, CreateTopics, Heartbeat, NewTopic, Options, Partition,
-    RegisterBroker, SUPPORTED_FEATURES, Seed,
+    Activate, Ask, ClusterMachine, ClusterOptions, ClusterState, CreateTopics, Heartbeat, NewTopic,
+    Partition, RegisterBroker, SUPPORTED_FEATURES, Seed,
 };
 use chronik_state::image::ImageBuilder;
 use chronik_state::leader::Leader;
@@ -22,8 +22,8 @@ pub struct Cluster {
     pub transcript: String,
 }
 
-pub fn options() -> Options {
-    Options { cluster_id: "the-cluster".to_owned(), ..Options::default() }
+pub fn options() -> ClusterOptions {
+    ClusterOptions { cluster_id: "the-cluster".to_owned(), ..ClusterOptions::default() }
 }
 
 impl Cluster {

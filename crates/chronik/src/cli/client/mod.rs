@@ -49,7 +49,7 @@ const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 
 /// How the commands reach a cluster.
 #[derive(Debug, Clone)]
-pub struct Options {
+pub struct ClientOptions {
     /// Tried in order until one answers.
     pub bootstrap: Vec<Address>,
     /// How long a command tries before it gives up.
@@ -68,7 +68,7 @@ pub struct InProcess {
 
 /// A connection to a cluster: to whichever broker answered first, and to the leaders as they are needed.
 pub struct Client {
-    options: Options,
+    options: ClientOptions,
     inside: Option<InProcess>,
     nodes: BTreeMap<NodeId, Address>,
     to_nodes: BTreeMap<NodeId, Connection>,
@@ -79,7 +79,7 @@ pub struct Client {
 
 impl Client {
     /// A client that connects when it is first used.
-    pub fn new(options: Options) -> Self {
+    pub fn new(options: ClientOptions) -> Self {
         Self {
             options,
             inside: None,
@@ -91,7 +91,7 @@ impl Client {
     }
 
     /// A client within a node, which it asks first; the others it reaches as everybody does.
-    pub fn inside(options: Options, inside: InProcess) -> Self {
+    pub fn inside(options: ClientOptions, inside: InProcess) -> Self {
         Self { inside: Some(inside), ..Self::new(options) }
     }
 
@@ -185,7 +185,7 @@ impl Client {
         }
         if !self.to_nodes.contains_key(&node) {
             let address = self.nodes.get(&node).ok_or(Error::UnknownNode { node })?;
-            let Options { timeout, security, .. } = &self.options;
+            let ClientOptions { timeout, security, .. } = &self.options;
             let connection = Connection::open(address, *timeout, security.as_ref());
             let connection = connection.map_err(|error| error.advertised())?;
             self.to_nodes.insert(node, connection);

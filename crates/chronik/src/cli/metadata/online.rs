@@ -16,7 +16,7 @@ use chronik_wire::messages::fetch_snapshot_request::{
 use chronik_wire::messages::{BrokerId, FetchRequest, FetchSnapshotRequest, TopicName};
 
 use super::{Each, SnapshotId, entries};
-use crate::cli::client::{Client, Error, Options};
+use crate::cli::client::{Client, ClientOptions, Error};
 use crate::cli::cluster::{METADATA, Quorum, describe};
 use crate::cli::connect::Connect;
 
@@ -38,7 +38,7 @@ struct At {
 pub fn read(client: &mut Client, connect: &Connect, each: Each<'_>) -> Result<()> {
     let quorum = describe(client)?;
     let leader = quorum.leader_address().context("the quorum did not report its leader's address")?;
-    let options = Options { bootstrap: vec![leader.clone()], ..connect.options() };
+    let options = ClientOptions { bootstrap: vec![leader.clone()], ..connect.options() };
     let mut leader = Client::new(options);
     let mut at = At { next: Offset(0), epoch: LeaderEpoch(0) };
     while at.next < Offset(quorum.high_watermark) {

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use input::{Format, Lines};
 use partitioner::Partitioner;
-pub use sender::{Options, Sender};
+pub use sender::{Sender, SenderOptions};
 
 use super::Printer;
 use super::client::Error;
@@ -92,7 +92,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         None => (Lines::stdin(), None),
     };
     let connect = arguments.connect.options();
-    let options = Options {
+    let options = SenderOptions {
         acks: match arguments.acks {
             Acks::All => -1,
             Acks::Leader => 1,

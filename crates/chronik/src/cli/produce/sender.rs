@@ -21,7 +21,7 @@ const INIT_VERSION_MAX: i16 = 5;
 
 /// How batches are made and sent.
 #[derive(Debug, Clone, Copy)]
-pub struct Options {
+pub struct SenderOptions {
     /// -1: all in-sync replicas, 1: the leader, 0: no answer is awaited.
     pub acks: i16,
     pub compression: Compression,
@@ -42,7 +42,7 @@ pub struct Written {
 pub struct Sender {
     client: Client,
     topic: Topic,
-    options: Options,
+    options: SenderOptions,
     producer: Option<(ProducerId, ProducerEpoch)>,
     next_sequence: BTreeMap<i32, i32>,
     open: BTreeMap<i32, BatchBuilder>,
@@ -58,7 +58,7 @@ struct Ready {
 
 impl Sender {
     /// A producer to a topic that is there (or that the broker makes when it is asked for).
-    pub fn open(mut client: Client, topic: &str, options: Options) -> Result<Self, Error> {
+    pub fn open(mut client: Client, topic: &str, options: SenderOptions) -> Result<Self, Error> {
         let topic = match client.topic(topic, false) {
             Err(Error::MissingTopic { .. }) => {
                 client.topic(topic, true).inspect(|_| eprintln!("created topic {topic}"))
@@ -124,7 +124,7 @@ fn init_producer(client: &mut Client) -> Result<(ProducerId, ProducerEpoch), Err
 fn send(
     client: &mut Client,
     topic: &Topic,
-    options: Options,
+    options: SenderOptions,
     waiting: &mut Vec<Ready>,
     written: &mut BTreeMap<i32, Written>,
 ) -> Result<(), Error> {
@@ -160,7 +160,7 @@ type Results = Vec<(i32, Result<Option<i64>, Error>)>;
 fn send_to(
     client: &mut Client,
     topic: &Topic,
-    options: Options,
+    options: SenderOptions,
     leader: NodeId,
     waiting: &[Ready],
     partitions: &[i32],

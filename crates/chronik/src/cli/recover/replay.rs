@@ -8,7 +8,7 @@ use chronik_log::batch::{Compression, NewRecord};
 use super::find::{SetAside, records};
 use crate::cli::client::Client;
 use crate::cli::print::counted;
-use crate::cli::produce::{Options, Sender};
+use crate::cli::produce::{Sender, SenderOptions};
 
 const ACKS_ALL: i16 = -1;
 const BATCH_BYTES_MAX: usize = 512 * 1024;
@@ -16,7 +16,7 @@ const TIMEOUT_MS: i32 = 30_000;
 
 /// Writes the records; returns how many there were.
 pub fn replay(client: Client, topic: &str, found: &[SetAside]) -> Result<u64> {
-    let options = Options {
+    let options = SenderOptions {
         acks: ACKS_ALL,
         compression: Compression::None,
         batch_bytes_max: BATCH_BYTES_MAX,

@@ -9,21 +9,21 @@ use chronik_types::Name;
 
 use super::consumer_heartbeat::{Step, replace_static};
 use super::migrate::{assignment_bytes, with_ids};
-use crate::group::Shard;
+use crate::group::GroupShard;
 use crate::group::records::{ClassicMember, ClassicProtocol, MemberValue};
-use crate::group::replies::{GroupError, JoinedGroup, LeftGroup, LeftMember, Reply, SyncedGroup};
+use crate::group::replies::{GroupError, GroupReply, JoinedGroup, LeftGroup, LeftMember, SyncedGroup};
 use crate::group::requests::{Heartbeat, JoinGroup, LeaveGroup, LeavingMember, SyncGroup, TopicPartitions};
 use crate::group::shard::{CONSUMER, Timer};
 use crate::group::state::{ConsumerGroup, ConsumerMember, MemberState};
 use crate::group::subscription::{self, Subscription};
 use crate::view::EventContext;
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     pub(super) fn join_consumer_group(&mut self, at: &EventContext<'_>, request: JoinGroup, token: T) {
         let name = request.group_id.clone();
         match self.join_step(at, &request) {
             Err((error, id)) => {
-                self.reply(token, Reply::JoinGroup(JoinedGroup::refused(error, id)));
+                self.reply(token, GroupReply::JoinGroup(JoinedGroup::refused(error, id)));
             }
             Ok(stepped) => {
                 let (id, timeout_ms) = (stepped.id.clone(), request.rebalance_timeout_ms);
@@ -33,7 +33,7 @@ impl<T> Shard<T> {
                     protocol_name: request.protocols.first().map(|(name, _)| name.clone()),
                     ..JoinedGroup::refused(ErrorCode::None, id.clone())
                 };
-                self.take_step(at, &name, stepped, Some((token, Reply::JoinGroup(answer))));
+                self.take_step(at, &name, stepped, Some((token, GroupReply::JoinGroup(answer))));
                 // It has as long to ask for its assignment.
                 self.timers.set(Timer::ConsumerRejoin(name.clone(), id), super::after(at, timeout_ms));
                 let group = self.state().consumer(&name).filter(|group| self.is_classic_again(group));
@@ -107,7 +107,7 @@ impl<T> Shard<T> {
         } else if synced.error == ErrorCode::RebalanceInProgress {
             self.await_rejoin(at, name, &request.member_id);
         }
-        self.reply(token, Reply::SyncGroup(synced));
+        self.reply(token, GroupReply::SyncGroup(synced));
     }
 
     fn check_sync(&self, request: &SyncGroup) -> Result<ConsumerMember, ErrorCode> {

@@ -10,12 +10,12 @@ use chronik_types::Name;
 use chronik_types::{ErrorCode, TopicId};
 
 use super::rebalance::after;
-use crate::group::Shard;
+use crate::group::GroupShard;
 use crate::group::consumer::{
     Draft, Owned, ReconcileInput, check_pattern, metadata_hash, reconcile, refresh_patterns, update_target,
 };
 use crate::group::records::{Change, EpochValue, MemberValue};
-use crate::group::replies::{ConsumerHeartbeatReply, GroupError, Reply};
+use crate::group::replies::{ConsumerHeartbeatReply, GroupError, GroupReply};
 use crate::group::requests::{ConsumerHeartbeat, TopicPartitions, Visible};
 use crate::group::shard::{ClassicState, Timer};
 use crate::group::state::{ConsumerMember, MemberState, target_value};
@@ -34,7 +34,7 @@ pub(super) struct StepOutcome {
     pub(super) after: ConsumerMember,
 }
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     pub(in crate::group) fn consumer_heartbeat(
         &mut self,
         at: &EventContext<'_>,
@@ -42,13 +42,13 @@ impl<T> Shard<T> {
         token: T,
     ) {
         if let Err(refused) = self.check_heartbeat(&request) {
-            return self.reply(token, Reply::ConsumerHeartbeat(Err(refused)));
+            return self.reply(token, GroupReply::ConsumerHeartbeat(Err(refused)));
         }
         if request.member_epoch < JOINS {
             return self.leave_consumer(at, &request, token);
         }
         match self.step_consumer(at, &request) {
-            Err(refused) => self.reply(token, Reply::ConsumerHeartbeat(Err(refused))),
+            Err(refused) => self.reply(token, GroupReply::ConsumerHeartbeat(Err(refused))),
             Ok(stepped) => {
                 let is_full = request.member_epoch == JOINS
                     || request.rebalance_timeout_ms != -1
@@ -66,7 +66,7 @@ impl<T> Shard<T> {
                     at,
                     &request.group_id,
                     stepped,
-                    Some((token, Reply::ConsumerHeartbeat(Ok(reply)))),
+                    Some((token, GroupReply::ConsumerHeartbeat(Ok(reply)))),
                 );
             }
         }
@@ -78,7 +78,7 @@ impl<T> Shard<T> {
         at: &EventContext<'_>,
         name: &Name,
         stepped: StepOutcome,
-        caller: Option<(T, Reply)>,
+        caller: Option<(T, GroupReply)>,
     ) {
         self.dissolve_classic(at, name);
         self.submit(&stepped.changes, caller);

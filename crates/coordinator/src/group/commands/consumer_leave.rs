@@ -6,15 +6,15 @@ use chronik_types::ErrorCode;
 use chronik_types::Name;
 
 use super::consumer_heartbeat::{LEAVES_STATIC, check_instance, unknown_member};
-use crate::group::Shard;
+use crate::group::GroupShard;
 use crate::group::consumer::{Draft, refresh_patterns};
-use crate::group::replies::{ConsumerHeartbeatReply, GroupError, Reply};
+use crate::group::replies::{ConsumerHeartbeatReply, GroupError, GroupReply};
 use crate::group::requests::ConsumerHeartbeat;
 use crate::group::shard::Timer;
 use crate::group::state::{ConsumerMember, MemberState};
 use crate::view::EventContext;
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     /// A member says that it leaves.
     pub(super) fn leave_consumer(&mut self, at: &EventContext<'_>, request: &ConsumerHeartbeat, token: T) {
         let name = &request.group_id;
@@ -32,7 +32,7 @@ impl<T> Shard<T> {
                 assignment: None,
             }
         });
-        self.reply(token, Reply::ConsumerHeartbeat(left));
+        self.reply(token, GroupReply::ConsumerHeartbeat(left));
     }
 
     fn find_leaving(&self, at: &EventContext<'_>, request: &ConsumerHeartbeat) -> Result<Name, GroupError> {

@@ -5,12 +5,12 @@ use chronik_types::ErrorCode;
 use chronik_types::Name;
 
 use super::offset_delete::tombstone;
-use crate::group::Shard;
+use crate::group::GroupShard;
 use crate::group::records::{Change, GroupKey, MemberKey, PatternKey};
-use crate::group::replies::Reply;
+use crate::group::replies::GroupReply;
 use crate::group::shard::{ClassicState, Timer};
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     pub(in crate::group) fn delete_group(&mut self, name: &Name, token: T) {
         let outcome = self.check_delete(name);
         if outcome.is_ok() {
@@ -20,7 +20,7 @@ impl<T> Shard<T> {
             self.write_many(changes);
             self.forget_group(name);
         }
-        self.reply(token, Reply::DeleteGroup(outcome.err().unwrap_or(ErrorCode::None)));
+        self.reply(token, GroupReply::DeleteGroup(outcome.err().unwrap_or(ErrorCode::None)));
     }
 
     fn check_delete(&self, name: &Name) -> Result<(), ErrorCode> {

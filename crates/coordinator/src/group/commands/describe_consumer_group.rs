@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use chronik_types::Name;
 use chronik_types::{ErrorCode, PartitionIndex, TopicId};
 
-use crate::group::Shard;
+use crate::group::GroupShard;
 use crate::group::consumer::assignor_name;
 use crate::group::replies::{
-    DescribedConsumerGroup, DescribedConsumerMember, GroupError, NamedPartitions, Reply,
+    DescribedConsumerGroup, DescribedConsumerMember, GroupError, GroupReply, NamedPartitions,
 };
 use crate::group::state::{ConsumerGroup, ConsumerMember};
 use crate::view::EventContext;
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     pub(in crate::group) fn describe_consumer_group(&mut self, at: &EventContext<'_>, name: &Name, token: T) {
         let described = match self.state().consumer(name) {
             Some(group) => Ok(DescribedConsumerGroup {
@@ -32,7 +32,7 @@ impl<T> Shard<T> {
                 Err(GroupError::with_message(ErrorCode::GroupIdNotFound, format!("Group {name} {why}.")))
             }
         };
-        self.reply(token, Reply::DescribeConsumerGroup(described));
+        self.reply(token, GroupReply::DescribeConsumerGroup(described));
     }
 }
 

@@ -4,14 +4,14 @@ use bytes::Bytes;
 use chronik_types::ErrorCode;
 use chronik_types::Name;
 
-use crate::group::Shard;
-use crate::group::replies::{DescribedGroup, DescribedMember, GroupError, Reply};
+use crate::group::GroupShard;
+use crate::group::replies::{DescribedGroup, DescribedMember, GroupError, GroupReply};
 use crate::group::shard::{ClassicGroup, ClassicState};
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     pub(in crate::group) fn describe_group(&mut self, name: &Name, token: T) {
         let described = self.describe(name);
-        self.reply(token, Reply::DescribeGroup(described));
+        self.reply(token, GroupReply::DescribeGroup(described));
     }
 
     fn describe(&self, name: &Name) -> Result<DescribedGroup, GroupError> {

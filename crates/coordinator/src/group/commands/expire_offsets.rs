@@ -9,11 +9,11 @@ use chronik_types::Name;
 use super::offset_commit::is_expired;
 use super::offset_delete::tombstone;
 use super::rebalance::after;
-use crate::group::Shard;
+use crate::group::GroupShard;
 use crate::group::shard::{ClassicState, Timer};
 use crate::view::EventContext;
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     /// Checks everything, and sets the timer for the next check.
     pub(in crate::group) fn expire_offsets(&mut self, at: &EventContext<'_>) {
         let interval_ms = i32::try_from(self.options.offsets_retention_check_interval_ms).unwrap_or(i32::MAX);

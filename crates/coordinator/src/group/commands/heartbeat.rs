@@ -3,13 +3,13 @@
 
 use chronik_types::ErrorCode;
 
-use crate::group::Shard;
-use crate::group::replies::Reply;
+use crate::group::GroupShard;
+use crate::group::replies::GroupReply;
 use crate::group::requests::Heartbeat;
 use crate::group::shard::ClassicState;
 use crate::view::EventContext;
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     pub(in crate::group) fn heartbeat(&mut self, at: &EventContext<'_>, request: Heartbeat, token: T) {
         let outcome = if request.group_id.is_empty() {
             Err(ErrorCode::InvalidGroupId)
@@ -18,7 +18,7 @@ impl<T> Shard<T> {
         } else {
             self.beat(at, &request)
         };
-        self.reply(token, Reply::Heartbeat(outcome.err().unwrap_or(ErrorCode::None)));
+        self.reply(token, GroupReply::Heartbeat(outcome.err().unwrap_or(ErrorCode::None)));
     }
 
     fn beat(&mut self, at: &EventContext<'_>, request: &Heartbeat) -> Result<(), ErrorCode> {

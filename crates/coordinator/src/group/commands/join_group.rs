@@ -8,8 +8,8 @@ use chronik_types::ErrorCode;
 use chronik_types::Name;
 
 use super::rebalance::{after, removal_replies};
-use crate::group::Shard;
-use crate::group::replies::{JoinedGroup, Reply};
+use crate::group::GroupShard;
+use crate::group::replies::{GroupReply, JoinedGroup};
 use crate::group::requests::JoinGroup;
 use crate::group::shard::{ClassicGroup, ClassicMember, ClassicState, Timer};
 use crate::view::EventContext;
@@ -17,7 +17,7 @@ use crate::view::EventContext;
 /// How long a member that never was in a generation may wait in JoinGroup: its client may be gone unnoticed.
 const NEW_MEMBER_JOIN_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     pub(in crate::group) fn join_group(&mut self, at: &EventContext<'_>, request: JoinGroup, token: T) {
         if request.group_id.is_empty() {
             return self.refuse_join(token, ErrorCode::InvalidGroupId, request.member_id);
@@ -60,7 +60,7 @@ impl<T> Shard<T> {
     }
 
     fn refuse_join(&mut self, token: T, error: ErrorCode, member_id: Name) {
-        self.reply(token, Reply::JoinGroup(JoinedGroup::refused(error, member_id)));
+        self.reply(token, GroupReply::JoinGroup(JoinedGroup::refused(error, member_id)));
     }
 
     /// Whether the group has room. While it rebalances only those count that have joined.
@@ -120,7 +120,7 @@ impl<T> Shard<T> {
             _ => None,
         };
         match answer {
-            Some(answer) => self.reply(token, Reply::JoinGroup(answer)),
+            Some(answer) => self.reply(token, GroupReply::JoinGroup(answer)),
             None => {
                 self.update_member(&request, &id, token);
                 self.rebalance_or_complete(at, &name);
@@ -219,7 +219,7 @@ impl<T> Shard<T> {
                 }
                 let record = group.record(&name);
                 let token = group.members.get_mut(&id).and_then(|member| member.joining.take());
-                self.submit(&[record], token.map(|token| (token, Reply::JoinGroup(answer))));
+                self.submit(&[record], token.map(|token| (token, GroupReply::JoinGroup(answer))));
             }
             ClassicState::PreparingRebalance => self.complete_join_if_all(at, &name),
             _ => self.prepare_rebalance(at, &name),

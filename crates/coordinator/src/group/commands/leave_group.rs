@@ -4,13 +4,13 @@
 use chronik_types::ErrorCode;
 use chronik_types::Name;
 
-use crate::group::Shard;
-use crate::group::replies::{LeftGroup, LeftMember, Reply};
+use crate::group::GroupShard;
+use crate::group::replies::{GroupReply, LeftGroup, LeftMember};
 use crate::group::requests::{LeaveGroup, LeavingMember};
 use crate::group::shard::{ClassicState, Timer};
 use crate::view::EventContext;
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     pub(in crate::group) fn leave_group(&mut self, at: &EventContext<'_>, request: LeaveGroup, token: T) {
         let name = request.group_id.clone();
         let left = if name.is_empty() {
@@ -20,7 +20,7 @@ impl<T> Shard<T> {
         } else {
             self.leave(at, &name, request.members)
         };
-        self.reply(token, Reply::LeaveGroup(left));
+        self.reply(token, GroupReply::LeaveGroup(left));
     }
 
     /// In a group that does not exist, no member is known: this is reported per member, not for the group.

@@ -2,19 +2,19 @@
 
 use chronik_types::Name;
 
-use crate::group::Shard;
-use crate::group::replies::{ListedGroup, Reply};
+use crate::group::GroupShard;
+use crate::group::replies::{GroupReply, ListedGroup};
 use crate::group::requests::ListGroups;
 use crate::group::shard::{CONSUMER, ClassicState};
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     pub(in crate::group) fn list_groups(&mut self, request: &ListGroups, token: T) {
         let is_asked = |filter: &[Name], value: &str| {
             filter.is_empty() || filter.iter().any(|one| one.eq_ignore_ascii_case(value))
         };
         let mut groups = self.all_groups();
         groups.retain(|group| is_asked(&request.states, group.state) && is_asked(&request.types, group.kind));
-        self.reply(token, Reply::ListGroups(groups));
+        self.reply(token, GroupReply::ListGroups(groups));
     }
 
     fn all_groups(&self) -> Vec<ListedGroup> {

@@ -11,18 +11,18 @@ use bytes::Bytes;
 use chronik_types::Name;
 use chronik_types::{ErrorCode, PartitionIndex, TopicId};
 
-use crate::group::Shard;
+use crate::group::GroupShard;
 use crate::group::consumer::{Draft, metadata_hash};
 use crate::group::records::{
     Change, ClassicMember as ClassicMetadata, ClassicProtocol, EpochValue, MemberValue, TargetEpochValue,
 };
-use crate::group::replies::{GroupError, JoinedGroup, Reply, SyncedGroup};
+use crate::group::replies::{GroupError, GroupReply, JoinedGroup, SyncedGroup};
 use crate::group::shard::{CONSUMER, ClassicGroup, ClassicMember, ClassicState, Timer};
 use crate::group::state::{ConsumerGroup, ConsumerMember, MemberState, target_value};
 use crate::group::subscription;
 use crate::view::EventContext;
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     /// Makes a consumer group of a classic one, in the draft (`ConsumerGroup.fromClassicGroup`).
     pub(super) fn upgrade(
         &self,
@@ -85,9 +85,9 @@ impl<T> Shard<T> {
             let deadline = super::after(at, member.session_timeout_ms);
             self.timers.set(Timer::ConsumerSession(name.clone(), id.clone()), deadline);
             let error = ErrorCode::RebalanceInProgress;
-            let refused = Reply::JoinGroup(JoinedGroup::refused(error, id.clone()));
+            let refused = GroupReply::JoinGroup(JoinedGroup::refused(error, id.clone()));
             answers.extend(member.joining.take().map(|token| (token, refused)));
-            let refused = Reply::SyncGroup(SyncedGroup::refused(error));
+            let refused = GroupReply::SyncGroup(SyncedGroup::refused(error));
             answers.extend(member.syncing.take().map(|token| (token, refused)));
         }
         self.answer(answers);

@@ -7,9 +7,9 @@
 use chronik_types::{ErrorCode, Millis};
 
 use super::too_long::TEXT_BYTES_MAX;
-use crate::group::Shard;
+use crate::group::GroupShard;
 use crate::group::records::{Change, OffsetKey, OffsetValue};
-use crate::group::replies::Reply;
+use crate::group::replies::GroupReply;
 use crate::group::requests::{CommitPartition, OffsetCommit};
 use crate::group::shard::{BATCH_OVERHEAD, ClassicGroup, ClassicState};
 use crate::group::state::{ConsumerGroup, ConsumerMember};
@@ -18,7 +18,7 @@ use crate::view::EventContext;
 /// The largest size of an offset's record without its texts.
 const OFFSET_OVERHEAD: usize = 96;
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     pub(in crate::group) fn offset_commit(&mut self, at: &EventContext<'_>, request: OffsetCommit, token: T) {
         let count = request.partitions.len();
         let (errors, changes) = match self.check_commit(&request) {
@@ -40,9 +40,9 @@ impl<T> Shard<T> {
         // What is far from the limit need not be measured.
         if bytes + BATCH_OVERHEAD > self.options.batch_bytes_max && !self.fits(&changes) {
             let errors = vec![ErrorCode::InvalidCommitOffsetSize; count];
-            return self.reply(token, Reply::OffsetCommit(errors));
+            return self.reply(token, GroupReply::OffsetCommit(errors));
         }
-        let caller = (token, Reply::OffsetCommit(errors));
+        let caller = (token, GroupReply::OffsetCommit(errors));
         match request.producer {
             Some(producer) => self.submit_pending(producer, &changes, caller),
             None => self.submit(&changes, Some(caller)),
@@ -104,7 +104,7 @@ impl<T> Shard<T> {
 }
 
 #[cfg(feature = "planted")]
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     /// Takes what planted faults have it take.
     fn overlook(&self, checked: Result<(), ErrorCode>) -> Result<(), ErrorCode> {
         use chronik_runtime::PlantedFault;

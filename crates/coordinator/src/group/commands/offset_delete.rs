@@ -3,17 +3,17 @@
 use chronik_types::Name;
 use chronik_types::{ErrorCode, PartitionIndex, TopicId};
 
-use crate::group::Shard;
+use crate::group::GroupShard;
 use crate::group::records::{Change, OffsetKey, OffsetValue};
-use crate::group::replies::Reply;
+use crate::group::replies::GroupReply;
 use crate::group::requests::OffsetDelete;
 use crate::group::shard::ClassicState;
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     pub(in crate::group) fn offset_delete(&mut self, request: &OffsetDelete, token: T) {
         let name = &request.group_id;
         if let Err(error) = self.check_offset_delete(name) {
-            return self.reply(token, Reply::OffsetDelete(Err(error)));
+            return self.reply(token, GroupReply::OffsetDelete(Err(error)));
         }
         let mut errors = Vec::with_capacity(request.partitions.len());
         let mut changes = Vec::new();
@@ -28,7 +28,7 @@ impl<T> Shard<T> {
             }
         }
         self.write_many(changes);
-        self.reply(token, Reply::OffsetDelete(Ok(errors)));
+        self.reply(token, GroupReply::OffsetDelete(Ok(errors)));
     }
 
     fn check_offset_delete(&self, name: &Name) -> Result<(), ErrorCode> {

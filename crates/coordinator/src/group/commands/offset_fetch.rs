@@ -6,16 +6,16 @@ use chronik_types::Name;
 use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
 
 use super::offset_commit::stale;
-use crate::group::Shard;
+use crate::group::GroupShard;
 use crate::group::records::OffsetValue;
-use crate::group::replies::{FetchedOffset, Reply};
+use crate::group::replies::{FetchedOffset, GroupReply};
 use crate::group::requests::OffsetFetch;
 use crate::view::EventContext;
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     pub(in crate::group) fn offset_fetch(&mut self, at: &EventContext<'_>, request: &OffsetFetch, token: T) {
         let fetched = self.check_fetch(request).map(|()| self.fetch(at, request));
-        self.reply(token, Reply::OffsetFetch(fetched));
+        self.reply(token, GroupReply::OffsetFetch(fetched));
     }
 
     /// `ConsumerGroup.validateOffsetFetch`; members of classic groups need not identify themselves.

@@ -8,15 +8,15 @@ use bytes::Bytes;
 use chronik_types::Name;
 use chronik_types::{ErrorCode, Millis};
 
-use crate::group::Shard;
-use crate::group::replies::{JoinedGroup, Reply, SyncedGroup};
+use crate::group::GroupShard;
+use crate::group::replies::{GroupReply, JoinedGroup, SyncedGroup};
 use crate::group::shard::{ClassicMember, ClassicState, Initial, Timer};
 use crate::view::EventContext;
 
 /// How long a group waits at least for its static members before it looks again, in ms: they may have asked for no time.
 const AGAIN_MS_MIN: i32 = 1000;
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     /// Something about the group's members changed: a rebalance begins, or the one that runs may be complete.
     pub(super) fn rebalance_or_complete(&mut self, at: &EventContext<'_>, name: &Name) {
         let Some(group) = self.classic.get(name) else { return };
@@ -115,7 +115,7 @@ impl<T> Shard<T> {
             member.is_new = false;
             let deadline = after(at, member.session_timeout_ms);
             self.timers.set(Timer::Session(name.clone(), id.clone()), deadline);
-            answers.extend(member.joining.take().map(|token| (token, Reply::JoinGroup(answer))));
+            answers.extend(member.joining.take().map(|token| (token, GroupReply::JoinGroup(answer))));
         }
         self.timers.set(Timer::Sync(name.clone()), after(at, timeout_ms));
         self.answer(answers);
@@ -137,7 +137,7 @@ impl<T> Shard<T> {
                 Ok(()) => group.synced(assignment),
                 Err(error) => SyncedGroup::refused(error),
             };
-            answers.push((token, Reply::SyncGroup(answer)));
+            answers.push((token, GroupReply::SyncGroup(answer)));
             self.timers.set(Timer::Session(name.clone(), id), after(at, timeout_ms));
         }
         self.answer(answers);
@@ -204,8 +204,12 @@ pub(in crate::group) fn after(at: &EventContext<'_>, ms: i32) -> Millis {
 }
 
 /// The answer to a waiting request when its member is removed.
-pub(super) fn removal_replies<T>(member: ClassicMember<T>, id: Name, error: ErrorCode) -> Vec<(T, Reply)> {
-    let joining = member.joining.map(|token| (token, Reply::JoinGroup(JoinedGroup::refused(error, id))));
-    let syncing = member.syncing.map(|token| (token, Reply::SyncGroup(SyncedGroup::refused(error))));
+pub(super) fn removal_replies<T>(
+    member: ClassicMember<T>,
+    id: Name,
+    error: ErrorCode,
+) -> Vec<(T, GroupReply)> {
+    let joining = member.joining.map(|token| (token, GroupReply::JoinGroup(JoinedGroup::refused(error, id))));
+    let syncing = member.syncing.map(|token| (token, GroupReply::SyncGroup(SyncedGroup::refused(error))));
     joining.into_iter().chain(syncing).collect()
 }

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use chronik_types::ErrorCode;
 use chronik_types::Name;
 
-use crate::group::Shard;
-use crate::group::replies::{Reply, SyncedGroup};
+use crate::group::GroupShard;
+use crate::group::replies::{GroupReply, SyncedGroup};
 use crate::group::requests::SyncGroup;
 use crate::group::shard::{ClassicGroup, ClassicState, Timer};
 use crate::view::EventContext;
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     pub(in crate::group) fn sync_group(&mut self, at: &EventContext<'_>, request: SyncGroup, token: T) {
         let name = request.group_id.clone();
         if name.is_empty() {
@@ -35,7 +35,7 @@ impl<T> Shard<T> {
         if group.state == ClassicState::Stable {
             let assignment = group.members.get(&request.member_id).map(|member| member.assignment.clone());
             let answer = group.synced(assignment.unwrap_or_default());
-            return self.reply(token, Reply::SyncGroup(answer));
+            return self.reply(token, GroupReply::SyncGroup(answer));
         }
         let before =
             group.members.get_mut(&request.member_id).and_then(|member| member.syncing.replace(token));
@@ -49,7 +49,7 @@ impl<T> Shard<T> {
     }
 
     pub(super) fn refuse_sync(&mut self, token: T, error: ErrorCode) {
-        self.reply(token, Reply::SyncGroup(SyncedGroup::refused(error)));
+        self.reply(token, GroupReply::SyncGroup(SyncedGroup::refused(error)));
     }
 
     /// The leader's assignment: written, then sent.

@@ -2,7 +2,7 @@
 //!
 //! Each caller provides a token. A decision goes through the [`Ledger`], so its answer waits for the commit of all that
 //! it may have read; a member that waits for others has its token parked with its group, and goes the same way when the
-//! wait ends. So every token comes back exactly once: in [`Ledger::ready`], [`Shard::refused`] or [`Shard::resign`].
+//! wait ends. So every token comes back exactly once: in [`Ledger::ready`], [`GroupShard::refused`] or [`GroupShard::resign`].
 
 mod classic;
 mod timers;
@@ -19,8 +19,8 @@ use chronik_types::{Name, PartitionIndex};
 
 use super::commands::{after, too_long};
 use super::records::Change;
-use super::replies::Reply;
-use super::requests::Request;
+use super::replies::GroupReply;
+use super::requests::GroupRequest;
 use super::state::GroupState;
 use crate::ledger::{Ledger, Log, Producer, TransactionResult};
 use crate::machine::Machine;
@@ -37,9 +37,9 @@ pub(super) struct Initial {
 }
 
 /// A coordinator's shard on the node that leads its partition, in one epoch.
-pub struct Shard<T> {
+pub struct GroupShard<T> {
     pub(super) options: Arc<GroupConfig>,
-    ledger: Ledger<GroupState, T, Reply>,
+    ledger: Ledger<GroupState, T, GroupReply>,
     /// The classic groups as they live, ahead of what is written of them.
     pub(super) classic: BTreeMap<Name, ClassicGroup<T>>,
     /// What is left of the initial delay of the groups that are in it.
@@ -51,7 +51,7 @@ pub struct Shard<T> {
     pub(super) planted: Option<chronik_runtime::PlantedFault>,
 }
 
-impl<T> Shard<T> {
+impl<T> GroupShard<T> {
     /// Becomes leader. Every member that the log knows gets a whole session to be heard of.
     pub fn new(
         options: Arc<GroupConfig>,
@@ -59,7 +59,7 @@ impl<T> Shard<T> {
         log: Log,
         at: &EventContext<'_>,
     ) -> Self {
-        let mut shard = Shard {
+        let mut shard = GroupShard {
             options,
             ledger: Ledger::new(machine, log),
             classic: BTreeMap::new(),
@@ -128,31 +128,32 @@ impl<T> Shard<T> {
     }
 
     /// Decides a request. Look into the ledger afterwards.
-    pub fn handle(&mut self, at: &EventContext<'_>, request: Request, token: T) {
+    pub fn handle(&mut self, at: &EventContext<'_>, request: GroupRequest, token: T) {
         if let Some(refusal) = too_long(&request) {
             return self.reply(token, refusal);
         }
         match request {
-            Request::JoinGroup(request) => self.join_group(at, request, token),
-            Request::SyncGroup(request) => self.sync_group(at, request, token),
-            Request::Heartbeat(request) => self.heartbeat(at, request, token),
-            Request::LeaveGroup(request) => self.leave_group(at, request, token),
-            Request::OffsetCommit(request) => self.offset_commit(at, request, token),
-            Request::OffsetFetch(request) => self.offset_fetch(at, &request, token),
-            Request::OffsetDelete(request) => self.offset_delete(&request, token),
-            Request::DeleteGroup(group) => self.delete_group(&group, token),
-            Request::DescribeGroup(group) => self.describe_group(&group, token),
-            Request::ListGroups(request) => self.list_groups(&request, token),
-            Request::DescribeConsumerGroup(group) => self.describe_consumer_group(at, &group, token),
-            Request::ConsumerHeartbeat(request) => self.consumer_heartbeat(at, request, token),
+            GroupRequest::JoinGroup(request) => self.join_group(at, request, token),
+            GroupRequest::SyncGroup(request) => self.sync_group(at, request, token),
+            GroupRequest::Heartbeat(request) => self.heartbeat(at, request, token),
+            GroupRequest::LeaveGroup(request) => self.leave_group(at, request, token),
+            GroupRequest::OffsetCommit(request) => self.offset_commit(at, request, token),
+            GroupRequest::OffsetFetch(request) => self.offset_fetch(at, &request, token),
+            GroupRequest::OffsetDelete(request) => self.offset_delete(&request, token),
+            GroupRequest::DeleteGroup(group) => self.delete_group(&group, token),
+            GroupRequest::DescribeGroup(group) => self.describe_group(&group, token),
+            GroupRequest::ListGroups(request) => self.list_groups(&request, token),
+            GroupRequest::DescribeConsumerGroup(group) => self.describe_consumer_group(at, &group, token),
+            GroupRequest::ConsumerHeartbeat(request) => self.consumer_heartbeat(at, request, token),
             // The marker comes again, and the producer's next transaction has written since.
-            Request::EndTransaction(TransactionResult { producer, raises_epoch: true, .. })
+            GroupRequest::EndTransaction(TransactionResult { producer, raises_epoch: true, .. })
                 if self.ledger.machine().has_transaction(producer) =>
             {
-                self.reply(token, Reply::EndTransaction(ErrorCode::InvalidProducerEpoch));
+                self.reply(token, GroupReply::EndTransaction(ErrorCode::InvalidProducerEpoch));
             }
-            Request::EndTransaction(ending) => {
-                self.ledger.end_transaction(ending, Some((token, Reply::EndTransaction(ErrorCode::None))));
+            GroupRequest::EndTransaction(ending) => {
+                self.ledger
+                    .end_transaction(ending, Some((token, GroupReply::EndTransaction(ErrorCode::None))));
             }
         }
     }
@@ -180,13 +181,13 @@ impl<T> Shard<T> {
         self.timers.delay(ms);
     }
 
-    /// When [`Shard::tick`] has something to do, on the monotonic clock; a time that is past means now.
+    /// When [`GroupShard::tick`] has something to do, on the monotonic clock; a time that is past means now.
     pub fn next_deadline(&self) -> Option<Millis> {
         self.timers.next()
     }
 
     /// Decisions, and the callers that wait for them.
-    pub fn ledger(&mut self) -> &mut Ledger<GroupState, T, Reply> {
+    pub fn ledger(&mut self) -> &mut Ledger<GroupState, T, GroupReply> {
         &mut self.ledger
     }
 
@@ -216,22 +217,22 @@ impl<T> Shard<T> {
     }
 
     /// Writes changes as one batch, and answers once they are committed.
-    pub(super) fn submit(&mut self, changes: &[Change], caller: Option<(T, Reply)>) {
+    pub(super) fn submit(&mut self, changes: &[Change], caller: Option<(T, GroupReply)>) {
         self.ledger.write(changes, caller);
     }
 
-    /// As [`Shard::submit`], for what counts when the producer's transaction is committed.
-    pub(super) fn submit_pending(&mut self, producer: Producer, changes: &[Change], caller: (T, Reply)) {
+    /// As [`GroupShard::submit`], for what counts when the producer's transaction is committed.
+    pub(super) fn submit_pending(&mut self, producer: Producer, changes: &[Change], caller: (T, GroupReply)) {
         self.ledger.write_pending(producer, changes, Some(caller));
     }
 
     /// Answers once all is committed that was decided before.
-    pub(super) fn reply(&mut self, token: T, reply: Reply) {
+    pub(super) fn reply(&mut self, token: T, reply: GroupReply) {
         self.submit(&[], Some((token, reply)));
     }
 
-    /// Answers several, as [`Shard::reply`].
-    pub(super) fn answer(&mut self, answers: Vec<(T, Reply)>) {
+    /// Answers several, as [`GroupShard::reply`].
+    pub(super) fn answer(&mut self, answers: Vec<(T, GroupReply)>) {
         for (token, reply) in answers {
             self.reply(token, reply);
         }

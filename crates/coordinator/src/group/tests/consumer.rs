@@ -89,8 +89,8 @@ impl Consumer {
 }
 
 fn heartbeat(world: &mut World, request: ConsumerHeartbeat) -> Result<ConsumerHeartbeatReply, ErrorCode> {
-    match world.ask(Request::ConsumerHeartbeat(request)) {
-        Reply::ConsumerHeartbeat(reply) => reply.map_err(|refused| refused.code),
+    match world.ask(GroupRequest::ConsumerHeartbeat(request)) {
+        GroupReply::ConsumerHeartbeat(reply) => reply.map_err(|refused| refused.code),
         other => panic!("{other:?}"),
     }
 }
@@ -113,8 +113,8 @@ pub(super) fn converge(world: &mut World, consumers: &mut [Consumer]) {
 }
 
 fn describe(world: &mut World) -> DescribedConsumerGroup {
-    match world.ask(Request::DescribeConsumerGroup("g".into())) {
-        Reply::DescribeConsumerGroup(Ok(group)) => group,
+    match world.ask(GroupRequest::DescribeConsumerGroup("g".into())) {
+        GroupReply::DescribeConsumerGroup(Ok(group)) => group,
         other => panic!("{other:?}"),
     }
 }
@@ -242,7 +242,7 @@ fn the_last_one_out_leaves_the_group_empty() {
     one.beat(&mut world).unwrap();
     one.leave(&mut world, -1).unwrap();
     assert_eq!(describe(&mut world).state, "Empty");
-    assert_eq!(world.ask(Request::DeleteGroup("g".into())), Reply::DeleteGroup(ErrorCode::None));
+    assert_eq!(world.ask(GroupRequest::DeleteGroup("g".into())), GroupReply::DeleteGroup(ErrorCode::None));
     assert_eq!(world.replayed(), Machine::default());
 }
 
@@ -318,8 +318,8 @@ fn a_commit_needs_the_epoch_in_which_the_partition_came() {
         let first = CommitPartition { topic_id, ..request.partitions.remove(0) };
         let partition = |index: &i32| CommitPartition { partition: PartitionIndex(*index), ..first.clone() };
         request.partitions = partitions.iter().map(partition).collect();
-        match world.ask(Request::OffsetCommit(request)) {
-            Reply::OffsetCommit(errors) => errors,
+        match world.ask(GroupRequest::OffsetCommit(request)) {
+            GroupReply::OffsetCommit(errors) => errors,
             other => panic!("{other:?}"),
         }
     };
@@ -335,8 +335,8 @@ fn a_commit_needs_the_epoch_in_which_the_partition_came() {
     let refused = commit_of(&mut world, 2, 9, &[0, 5]);
     assert_eq!(refused, [ErrorCode::StaleMemberEpoch; 2], "all or nothing");
     let fetch = OffsetFetch { member_id: Some("one".into()), member_epoch: 2, ..fetch_all("g") };
-    let fetched = world.ask(Request::OffsetFetch(fetch));
-    assert_eq!(fetched, Reply::OffsetFetch(Err(ErrorCode::StaleMemberEpoch)));
+    let fetched = world.ask(GroupRequest::OffsetFetch(fetch));
+    assert_eq!(fetched, GroupReply::OffsetFetch(Err(ErrorCode::StaleMemberEpoch)));
 }
 
 #[test]
@@ -379,8 +379,8 @@ fn a_member_without_subscriptions_is_still_a_member() {
 fn no_group_is_described_without_a_name() {
     let mut world = World::new(GroupConfig::default());
     for (group, error) in [("", ErrorCode::InvalidGroupId), ("g", ErrorCode::GroupIdNotFound)] {
-        let described = world.ask(Request::DescribeConsumerGroup(group.into()));
-        let Reply::DescribeConsumerGroup(Err(refused)) = described else { panic!("{described:?}") };
+        let described = world.ask(GroupRequest::DescribeConsumerGroup(group.into()));
+        let GroupReply::DescribeConsumerGroup(Err(refused)) = described else { panic!("{described:?}") };
         assert_eq!(refused.code, error);
     }
 }
@@ -399,8 +399,8 @@ fn an_administrator_removes_members() {
         reason: None,
     };
     let members = vec![leaving("", Some("i")), leaving("two", None), leaving("three", None)];
-    let left = world.ask(Request::LeaveGroup(LeaveGroup { group_id: "g".into(), members }));
-    let Reply::LeaveGroup(left) = left else { panic!("{left:?}") };
+    let left = world.ask(GroupRequest::LeaveGroup(LeaveGroup { group_id: "g".into(), members }));
+    let GroupReply::LeaveGroup(left) = left else { panic!("{left:?}") };
     let errors: Vec<ErrorCode> = left.members.iter().map(|member| member.error).collect();
     assert_eq!(errors, [ErrorCode::None, ErrorCode::None, ErrorCode::UnknownMemberId]);
     assert!(describe(&mut world).members.is_empty());

@@ -19,15 +19,15 @@ fn subscription(partitions: &[i32]) -> Bytes {
     })
 }
 
-fn request(member: &Name, partitions: &[i32]) -> Request {
+fn request(member: &Name, partitions: &[i32]) -> GroupRequest {
     let mut request = join("g", member, 1);
     request.protocols = vec![("cooperative-sticky".into(), subscription(partitions))];
-    Request::JoinGroup(request)
+    GroupRequest::JoinGroup(request)
 }
 
-fn joined(reply: Reply) -> JoinedGroup {
+fn joined(reply: GroupReply) -> JoinedGroup {
     match reply {
-        Reply::JoinGroup(joined) => joined,
+        GroupReply::JoinGroup(joined) => joined,
         other => panic!("{other:?}"),
     }
 }
@@ -43,16 +43,16 @@ fn synced(world: &mut World, generation: i32, id: &Name, given: &[i32]) -> Synce
         protocol_name: Some("cooperative-sticky".into()),
         assignments: if given.is_empty() { Vec::new() } else { vec![(id.clone(), assignment)] },
     };
-    match world.ask(Request::SyncGroup(request)) {
-        Reply::SyncGroup(synced) => synced,
+    match world.ask(GroupRequest::SyncGroup(request)) {
+        GroupReply::SyncGroup(synced) => synced,
         other => panic!("{other:?}"),
     }
 }
 
 fn beat(world: &mut World, generation: i32, id: &Name) -> ErrorCode {
     let request = Heartbeat { group_id: "g".into(), generation, member_id: id.clone(), instance_id: None };
-    match world.ask(Request::Heartbeat(request)) {
-        Reply::Heartbeat(error) => error,
+    match world.ask(GroupRequest::Heartbeat(request)) {
+        GroupReply::Heartbeat(error) => error,
         other => panic!("{other:?}"),
     }
 }
@@ -91,7 +91,9 @@ fn a_classic_group_becomes_a_consumer_group_and_back() {
     assert_eq!(two.count(), 2);
 
     two.leave(&mut world, -1).unwrap();
-    let Reply::DescribeGroup(Ok(group)) = world.ask(Request::DescribeGroup("g".into())) else { panic!() };
+    let GroupReply::DescribeGroup(Ok(group)) = world.ask(GroupRequest::DescribeGroup("g".into())) else {
+        panic!()
+    };
     assert_eq!((group.state, group.members.len()), ("PreparingRebalance", 1));
     assert!(!group.members[0].assignment.is_empty(), "it goes on with what it has until it joins");
     assert_eq!(beat(&mut world, 2, &id), ErrorCode::RebalanceInProgress, "its generation goes on");
@@ -144,10 +146,10 @@ fn a_subscription_that_cannot_be_read_gets_an_id_and_no_further() {
     Consumer::new("two", &["a"]).beat(&mut world).unwrap();
     let mut unreadable = join("g", "", 1);
     unreadable.protocols = vec![("range".into(), Bytes::from_static(&[1, 2]))];
-    let told = joined(world.ask(Request::JoinGroup(unreadable.clone())));
+    let told = joined(world.ask(GroupRequest::JoinGroup(unreadable.clone())));
     assert_eq!(told.error, ErrorCode::MemberIdRequired);
     unreadable.member_id = told.member_id;
-    let refused = joined(world.ask(Request::JoinGroup(unreadable)));
+    let refused = joined(world.ask(GroupRequest::JoinGroup(unreadable)));
     assert_eq!((refused.error, &*refused.member_id), (ErrorCode::UnknownServerError, ""));
 }
 
@@ -157,8 +159,8 @@ fn a_classic_member_may_leave_a_consumer_group() {
     let mut two = Consumer::new("two", &["a"]);
     two.beat(&mut world).unwrap();
     let members = vec![LeavingMember { member_id: id.clone(), instance_id: None, reason: None }];
-    let left = world.ask(Request::LeaveGroup(LeaveGroup { group_id: "g".into(), members }));
-    let Reply::LeaveGroup(left) = left else { panic!() };
+    let left = world.ask(GroupRequest::LeaveGroup(LeaveGroup { group_id: "g".into(), members }));
+    let GroupReply::LeaveGroup(left) = left else { panic!() };
     assert_eq!(left.members[0].error, ErrorCode::None);
     converge(&mut world, std::slice::from_mut(&mut two));
     assert_eq!(two.count(), 4);
@@ -173,7 +175,7 @@ fn a_static_member_that_changes_its_protocol_takes_its_own_place() {
     let mut request = join("g", &Name::from(""), 3);
     request.protocols = vec![("cooperative-sticky".into(), subscription(&[]))];
     request.instance_id = Some("i".into());
-    let before = joined(world.ask(Request::JoinGroup(request)));
+    let before = joined(world.ask(GroupRequest::JoinGroup(request)));
     assert_eq!(before.error, ErrorCode::None);
     let mut after = Consumer { instance: Some("i".into()), ..Consumer::new("three", &["a"]) };
     assert!(after.beat(&mut world).is_ok(), "a rolling upgrade");
@@ -188,7 +190,7 @@ fn a_static_classic_member_that_restarts_takes_its_step_towards_the_target() {
         let mut request = join("g", &Name::from(""), asked);
         request.protocols = vec![("cooperative-sticky".into(), subscription(&[]))];
         request.instance_id = Some("i".into());
-        world.start(Request::JoinGroup(request))
+        world.start(GroupRequest::JoinGroup(request))
     };
     let token = restart(&mut world, 1);
     world.pass(3000);
@@ -214,7 +216,7 @@ fn a_static_member_that_returns_to_the_classic_protocol_causes_no_rebalance() {
     let mut back = join("g", &Name::from(""), 3);
     back.protocols = vec![("cooperative-sticky".into(), subscription(&[]))];
     back.instance_id = Some("i".into());
-    let back = joined(world.ask(Request::JoinGroup(back)));
+    let back = joined(world.ask(GroupRequest::JoinGroup(back)));
     assert_eq!((back.error, back.generation), (ErrorCode::None, 2));
     assert_eq!(beat(&mut world, back.generation, &back.member_id), ErrorCode::None);
     let mine = synced(&mut world, back.generation, &back.member_id, &[]);
@@ -229,7 +231,7 @@ fn a_static_classic_member_has_no_id_of_its_own() {
     let mut request = join("g", &Name::from("mine"), 3);
     request.protocols = vec![("cooperative-sticky".into(), subscription(&[]))];
     request.instance_id = Some("i".into());
-    assert_eq!(joined(world.ask(Request::JoinGroup(request))).error, ErrorCode::UnknownMemberId);
+    assert_eq!(joined(world.ask(GroupRequest::JoinGroup(request))).error, ErrorCode::UnknownMemberId);
 }
 
 #[test]
@@ -244,7 +246,7 @@ fn a_group_whose_assignor_tells_more_than_partitions_stays_classic() {
         let mut request = sync("g", rejoined.generation, &id, &[]);
         request.protocol_name = None;
         request.assignments = vec![(id.clone(), assignment.into())];
-        world.ask(Request::SyncGroup(request));
+        world.ask(GroupRequest::SyncGroup(request));
     };
     let mut two = Consumer::new("two", &["a"]);
     assign(&mut world, b"more");

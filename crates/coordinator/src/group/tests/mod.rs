@@ -68,12 +68,12 @@ impl View for Cluster {
 
 /// The environment of one shard.
 pub(super) struct World {
-    pub(super) shard: Shard<u64>,
+    pub(super) shard: GroupShard<u64>,
     pub(super) options: Arc<GroupConfig>,
     pub(super) cluster: Cluster,
     pub(super) now: i64,
     pub(super) log: Vec<Encoded>,
-    pub(super) replies: BTreeMap<u64, Reply>,
+    pub(super) replies: BTreeMap<u64, GroupReply>,
     /// The log takes nothing.
     pub(super) refuses: bool,
     /// Callers that got no answer because the log refused the write.
@@ -86,7 +86,7 @@ impl World {
         let (options, cluster) = (Arc::new(options), Cluster::default());
         let at = EventContext { now: Millis(1_000_000), clock: Millis(0), view: &cluster };
         let log = Log { epoch: LeaderEpoch(1), end: Offset(0), committed: Offset(0) };
-        let shard = Shard::new(Arc::clone(&options), Machine::default(), log, &at);
+        let shard = GroupShard::new(Arc::clone(&options), Machine::default(), log, &at);
         World {
             shard,
             options,
@@ -100,7 +100,7 @@ impl World {
         }
     }
 
-    fn with<R>(&mut self, act: impl FnOnce(&mut Shard<u64>, &EventContext<'_>) -> R) -> R {
+    fn with<R>(&mut self, act: impl FnOnce(&mut GroupShard<u64>, &EventContext<'_>) -> R) -> R {
         let at =
             EventContext { now: Millis(1_000_000 + self.now), clock: Millis(self.now), view: &self.cluster };
         act(&mut self.shard, &at)
@@ -127,7 +127,7 @@ impl World {
         }
     }
 
-    pub(super) fn start(&mut self, request: Request) -> u64 {
+    pub(super) fn start(&mut self, request: GroupRequest) -> u64 {
         self.asked += 1;
         let token = self.asked;
         self.with(|shard, at| shard.handle(at, request, token));
@@ -135,12 +135,12 @@ impl World {
         token
     }
 
-    pub(super) fn ask(&mut self, request: Request) -> Reply {
+    pub(super) fn ask(&mut self, request: GroupRequest) -> GroupReply {
         let token = self.start(request);
         self.replies.remove(&token).expect("an answer at once")
     }
 
-    pub(super) fn answer(&mut self, token: u64) -> Reply {
+    pub(super) fn answer(&mut self, token: u64) -> GroupReply {
         self.replies.remove(&token).expect("an answer by now")
     }
 
@@ -181,7 +181,7 @@ impl World {
         let end = Offset(self.log.len() as i64);
         let log = Log { epoch: self.shard.epoch(), end, committed: end };
         let options = Arc::clone(&self.options);
-        let shard = self.with(|_, at| Shard::new(options, machine, log, at));
+        let shard = self.with(|_, at| GroupShard::new(options, machine, log, at));
         let tokens = std::mem::replace(&mut self.shard, shard).resign();
         self.settle();
         tokens

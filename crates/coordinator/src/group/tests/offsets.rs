@@ -7,8 +7,8 @@ use super::*;
 use crate::{Producer, TransactionResult};
 
 fn fetched(world: &mut World, group: &str) -> Vec<FetchedOffset> {
-    match world.ask(Request::OffsetFetch(fetch_all(group))) {
-        Reply::OffsetFetch(Ok(fetched)) => fetched,
+    match world.ask(GroupRequest::OffsetFetch(fetch_all(group))) {
+        GroupReply::OffsetFetch(Ok(fetched)) => fetched,
         other => panic!("{other:?}"),
     }
 }
@@ -16,13 +16,15 @@ fn fetched(world: &mut World, group: &str) -> Vec<FetchedOffset> {
 #[test]
 fn a_group_may_only_commit() {
     let mut world = World::new(GroupConfig::default());
-    let committed = world.ask(Request::OffsetCommit(commit("g", -1, "", 42)));
-    assert_eq!(committed, Reply::OffsetCommit(vec![ErrorCode::None]));
+    let committed = world.ask(GroupRequest::OffsetCommit(commit("g", -1, "", 42)));
+    assert_eq!(committed, GroupReply::OffsetCommit(vec![ErrorCode::None]));
     let offsets = fetched(&mut world, "g");
     assert_eq!((offsets.len(), offsets[0].offset, offsets[0].leader_epoch), (1, Offset(42), 3));
     world.fail_over();
     assert_eq!(fetched(&mut world, "g"), offsets);
-    let Reply::ListGroups(groups) = world.ask(Request::ListGroups(ListGroups::default())) else { panic!() };
+    let GroupReply::ListGroups(groups) = world.ask(GroupRequest::ListGroups(ListGroups::default())) else {
+        panic!()
+    };
     assert_eq!((&*groups[0].group_id, groups[0].state, groups[0].kind), ("g", "Empty", "classic"));
     assert_eq!(fetched(&mut world, "other"), []);
 }
@@ -30,28 +32,31 @@ fn a_group_may_only_commit() {
 #[test]
 fn a_commit_of_a_generation_that_is_not_is_refused() {
     let mut world = World::new(GroupConfig::default());
-    let refused = world.ask(Request::OffsetCommit(commit("g", 5, "m", 1)));
-    assert_eq!(refused, Reply::OffsetCommit(vec![ErrorCode::GroupIdNotFound]));
+    let refused = world.ask(GroupRequest::OffsetCommit(commit("g", 5, "m", 1)));
+    assert_eq!(refused, GroupReply::OffsetCommit(vec![ErrorCode::GroupIdNotFound]));
     let older = OffsetCommit { version: 8, ..commit("g", 5, "m", 1) };
-    let refused = world.ask(Request::OffsetCommit(older));
-    assert_eq!(refused, Reply::OffsetCommit(vec![ErrorCode::IllegalGeneration]));
+    let refused = world.ask(GroupRequest::OffsetCommit(older));
+    assert_eq!(refused, GroupReply::OffsetCommit(vec![ErrorCode::IllegalGeneration]));
     let mut long = commit("g", -1, "", 1);
     long.partitions[0].metadata = Some("x".repeat(4097).into());
-    let refused = world.ask(Request::OffsetCommit(long));
-    assert_eq!(refused, Reply::OffsetCommit(vec![ErrorCode::OffsetMetadataTooLarge]));
+    let refused = world.ask(GroupRequest::OffsetCommit(long));
+    assert_eq!(refused, GroupReply::OffsetCommit(vec![ErrorCode::OffsetMetadataTooLarge]));
     assert!(world.log.is_empty());
 }
 
 #[test]
 fn offsets_expire_and_their_group_with_them() {
     let mut world = World::new(GroupConfig::default());
-    world.ask(Request::OffsetCommit(commit("g", -1, "", 42)));
+    world.ask(GroupRequest::OffsetCommit(commit("g", -1, "", 42)));
     let retention = world.options.offsets_retention_ms;
     world.pass(retention - 1);
     assert_eq!(fetched(&mut world, "g").len(), 1);
     world.pass(600_001);
     assert_eq!(fetched(&mut world, "g"), []);
-    assert_eq!(world.ask(Request::DeleteGroup("g".into())), Reply::DeleteGroup(ErrorCode::GroupIdNotFound));
+    assert_eq!(
+        world.ask(GroupRequest::DeleteGroup("g".into())),
+        GroupReply::DeleteGroup(ErrorCode::GroupIdNotFound)
+    );
     assert_eq!(world.replayed(), Machine::default());
 }
 
@@ -59,7 +64,7 @@ fn offsets_expire_and_their_group_with_them() {
 fn a_short_retention_of_its_own_counts() {
     let mut world = World::new(GroupConfig::default());
     let request = OffsetCommit { retention_ms: Some(1000), version: 4, ..commit("g", -1, "", 42) };
-    world.ask(Request::OffsetCommit(request));
+    world.ask(GroupRequest::OffsetCommit(request));
     world.pass(600_001);
     assert_eq!(fetched(&mut world, "g"), []);
 }
@@ -67,17 +72,17 @@ fn a_short_retention_of_its_own_counts() {
 #[test]
 fn offsets_are_deleted_one_by_one_or_with_their_topic() {
     let mut world = World::new(GroupConfig::default());
-    world.ask(Request::OffsetCommit(commit("g", -1, "", 42)));
+    world.ask(GroupRequest::OffsetCommit(commit("g", -1, "", 42)));
     let partitions = vec![("a".into(), PartitionIndex(0)), ("b".into(), PartitionIndex(0))];
     let request = OffsetDelete { group_id: "g".into(), partitions };
-    let deleted = world.ask(Request::OffsetDelete(request.clone()));
-    assert_eq!(deleted, Reply::OffsetDelete(Ok(vec![ErrorCode::None; 2])));
+    let deleted = world.ask(GroupRequest::OffsetDelete(request.clone()));
+    assert_eq!(deleted, GroupReply::OffsetDelete(Ok(vec![ErrorCode::None; 2])));
     assert_eq!(fetched(&mut world, "g"), []);
-    let deleted = world.ask(Request::OffsetDelete(request));
-    assert_eq!(deleted, Reply::OffsetDelete(Err(ErrorCode::GroupIdNotFound)));
+    let deleted = world.ask(GroupRequest::OffsetDelete(request));
+    assert_eq!(deleted, GroupReply::OffsetDelete(Err(ErrorCode::GroupIdNotFound)));
     let of_unknown = OffsetDelete { group_id: "".into(), partitions: Vec::new() };
-    let deleted = world.ask(Request::OffsetDelete(of_unknown));
-    assert_eq!(deleted, Reply::OffsetDelete(Err(ErrorCode::InvalidGroupId)));
+    let deleted = world.ask(GroupRequest::OffsetDelete(of_unknown));
+    assert_eq!(deleted, GroupReply::OffsetDelete(Err(ErrorCode::InvalidGroupId)));
 }
 
 #[test]
@@ -87,7 +92,7 @@ fn offsets_go_with_their_topic_but_not_with_one_that_had_its_name() {
     for (committed, deleted, left) in [(old, old, 0), (new, old, 1), (new, new, 0), (TopicId::ZERO, new, 0)] {
         let mut request = commit("g", -1, "", 43);
         request.partitions[0].topic_id = committed;
-        world.ask(Request::OffsetCommit(request));
+        world.ask(GroupRequest::OffsetCommit(request));
         world.with(|shard, _| shard.topics_deleted(&[(deleted, "a".into())]));
         world.settle();
         assert_eq!(fetched(&mut world, "g").len(), left);
@@ -97,8 +102,8 @@ fn offsets_go_with_their_topic_but_not_with_one_that_had_its_name() {
 #[test]
 fn a_commit_that_no_batch_takes_is_refused() {
     let mut world = World::new(GroupConfig { batch_bytes_max: 100, ..GroupConfig::default() });
-    let refused = world.ask(Request::OffsetCommit(commit("g", -1, "", 42)));
-    assert_eq!(refused, Reply::OffsetCommit(vec![ErrorCode::InvalidCommitOffsetSize]));
+    let refused = world.ask(GroupRequest::OffsetCommit(commit("g", -1, "", 42)));
+    assert_eq!(refused, GroupReply::OffsetCommit(vec![ErrorCode::InvalidCommitOffsetSize]));
     assert!(world.log.is_empty());
 }
 
@@ -110,8 +115,8 @@ fn thousands_of_partitions_are_committed_at_once() {
         CommitPartition { topic: "a-topic-with-a-name-of-30-byte".into(), ..request.partitions[0].clone() };
     let partition = |index| CommitPartition { partition: PartitionIndex(index), ..one.clone() };
     request.partitions = (0..9000).map(partition).collect();
-    let committed = world.ask(Request::OffsetCommit(request));
-    assert_eq!(committed, Reply::OffsetCommit(vec![ErrorCode::None; 9000]));
+    let committed = world.ask(GroupRequest::OffsetCommit(request));
+    assert_eq!(committed, GroupReply::OffsetCommit(vec![ErrorCode::None; 9000]));
 }
 
 /// A transaction commits an offset, and ends.
@@ -120,18 +125,23 @@ fn a_transaction_counts_when_it_is_committed() {
     const PRODUCER: Producer = Producer { id: ProducerId(1), epoch: ProducerEpoch(0) };
     let end = |commit| {
         let marker = EndTxnMarker { commit, coordinator_epoch: 0 };
-        Request::EndTransaction(TransactionResult { producer: PRODUCER, marker, raises_epoch: false })
+        GroupRequest::EndTransaction(TransactionResult { producer: PRODUCER, marker, raises_epoch: false })
     };
     let stable = || OffsetFetch { require_stable: true, ..fetch_all("g") };
     let mut world = World::new(GroupConfig::default());
-    world.ask(Request::OffsetCommit(commit("g", -1, "", 42)));
+    world.ask(GroupRequest::OffsetCommit(commit("g", -1, "", 42)));
     for (commits, offset) in [(false, 42), (true, 43)] {
         let request = OffsetCommit { producer: Some(PRODUCER), ..commit("g", -1, "", 43) };
-        assert_eq!(world.ask(Request::OffsetCommit(request)), Reply::OffsetCommit(vec![ErrorCode::None]));
+        assert_eq!(
+            world.ask(GroupRequest::OffsetCommit(request)),
+            GroupReply::OffsetCommit(vec![ErrorCode::None])
+        );
         assert_eq!(fetched(&mut world, "g")[0].offset, Offset(42));
-        let Reply::OffsetFetch(Ok(unstable)) = world.ask(Request::OffsetFetch(stable())) else { panic!() };
+        let GroupReply::OffsetFetch(Ok(unstable)) = world.ask(GroupRequest::OffsetFetch(stable())) else {
+            panic!()
+        };
         assert_eq!(unstable[0].error, ErrorCode::UnstableOffsetCommit);
-        assert_eq!(world.ask(end(commits)), Reply::EndTransaction(ErrorCode::None));
+        assert_eq!(world.ask(end(commits)), GroupReply::EndTransaction(ErrorCode::None));
         assert_eq!(fetched(&mut world, "g")[0].offset, Offset(offset));
     }
 }
@@ -141,19 +151,26 @@ fn a_transaction_counts_when_it_is_committed() {
 fn a_marker_that_comes_again_does_not_end_the_next_transaction() {
     let producer = |epoch| Producer { id: ProducerId(1), epoch: ProducerEpoch(epoch) };
     let write = |epoch, offset| {
-        Request::OffsetCommit(OffsetCommit { producer: Some(producer(epoch)), ..commit("g", -1, "", offset) })
+        GroupRequest::OffsetCommit(OffsetCommit {
+            producer: Some(producer(epoch)),
+            ..commit("g", -1, "", offset)
+        })
     };
     let end = |epoch, commit| {
         let marker = EndTxnMarker { commit, coordinator_epoch: 0 };
-        Request::EndTransaction(TransactionResult { producer: producer(epoch), marker, raises_epoch: true })
+        GroupRequest::EndTransaction(TransactionResult {
+            producer: producer(epoch),
+            marker,
+            raises_epoch: true,
+        })
     };
     let mut world = World::new(GroupConfig::default());
     world.ask(write(0, 42));
-    assert_eq!(world.ask(end(1, true)), Reply::EndTransaction(ErrorCode::None));
-    assert_eq!(world.ask(end(1, true)), Reply::EndTransaction(ErrorCode::None), "nothing is open");
+    assert_eq!(world.ask(end(1, true)), GroupReply::EndTransaction(ErrorCode::None));
+    assert_eq!(world.ask(end(1, true)), GroupReply::EndTransaction(ErrorCode::None), "nothing is open");
     world.ask(write(1, 43));
-    assert_eq!(world.ask(end(1, true)), Reply::EndTransaction(ErrorCode::InvalidProducerEpoch));
+    assert_eq!(world.ask(end(1, true)), GroupReply::EndTransaction(ErrorCode::InvalidProducerEpoch));
     assert_eq!(fetched(&mut world, "g")[0].offset, Offset(42));
-    assert_eq!(world.ask(end(2, false)), Reply::EndTransaction(ErrorCode::None));
+    assert_eq!(world.ask(end(2, false)), GroupReply::EndTransaction(ErrorCode::None));
     assert_eq!(fetched(&mut world, "g")[0].offset, Offset(42));
 }

@@ -100,7 +100,7 @@ fn act(world: &mut World, consumers: &mut [Consumer], step: &Step) {
         Step::FailOver => assert_eq!(world.fail_over(), [] as [u64; 0], "nobody waits in this protocol"),
         Step::Refuse(at) => {
             world.refuses = true;
-            world.start(Request::ConsumerHeartbeat(consumers[*at].request(consumers[*at].epoch)));
+            world.start(GroupRequest::ConsumerHeartbeat(consumers[*at].request(consumers[*at].epoch)));
             world.pass(9_000);
             world.refuses = false;
             world.replies.clear();
@@ -201,7 +201,7 @@ impl Classics {
         let Some(reply) = world.replies.remove(&token) else { return };
         member.waits = None;
         match reply {
-            Reply::JoinGroup(joined) if joined.error.is_none() => {
+            GroupReply::JoinGroup(joined) if joined.error.is_none() => {
                 member.id = joined.member_id.to_string();
                 member.generation = joined.generation;
                 member.assignment = None;
@@ -210,20 +210,20 @@ impl Classics {
                     parts.map(|(at, of)| (of.member_id.clone(), format!("part {at}"))).collect();
                 let parts: Vec<(&Name, &str)> = parts.iter().map(|(id, part)| (id, part.as_str())).collect();
                 let id = Name::from(member.id.as_str());
-                let token = world.start(Request::SyncGroup(sync("g", member.generation, &id, &parts)));
+                let token = world.start(GroupRequest::SyncGroup(sync("g", member.generation, &id, &parts)));
                 self.members[at].waits = Some((token, false));
             }
-            Reply::JoinGroup(joined) if joined.error == ErrorCode::MemberIdRequired => {
+            GroupReply::JoinGroup(joined) if joined.error == ErrorCode::MemberIdRequired => {
                 member.id = joined.member_id.to_string();
             }
-            Reply::JoinGroup(_) => *member = Member::default(),
-            Reply::SyncGroup(synced) if synced.error.is_none() => {
+            GroupReply::JoinGroup(_) => *member = Member::default(),
+            GroupReply::SyncGroup(synced) if synced.error.is_none() => {
                 let (generation, part) = (member.generation, synced.assignment);
                 member.assignment = Some((generation, part.clone()));
                 let owner = self.parts.entry((generation, part)).or_insert_with(|| member.id.clone());
                 assert_eq!(*owner, member.id, "a part of generation {generation} has two owners");
             }
-            Reply::SyncGroup(_) => member.generation = 0,
+            GroupReply::SyncGroup(_) => member.generation = 0,
             other => panic!("{other:?}"),
         }
     }
@@ -235,7 +235,7 @@ impl Classics {
         match turn {
             Turn::Go(at) if self.members[*at].waits.is_none() && self.members[*at].assignment.is_none() => {
                 let id = self.members[*at].id.clone();
-                let token = world.start(Request::JoinGroup(join("g", &id, fresh)));
+                let token = world.start(GroupRequest::JoinGroup(join("g", &id, fresh)));
                 self.members[*at].waits = Some((token, true));
             }
             Turn::Beat(at) if self.members[*at].assignment.is_some() => {
@@ -246,9 +246,9 @@ impl Classics {
                     member_id: member.id.as_str().into(),
                     instance_id: None,
                 };
-                match world.ask(Request::Heartbeat(request)) {
-                    Reply::Heartbeat(ErrorCode::None) => {}
-                    Reply::Heartbeat(ErrorCode::RebalanceInProgress) => member.assignment = None,
+                match world.ask(GroupRequest::Heartbeat(request)) {
+                    GroupReply::Heartbeat(ErrorCode::None) => {}
+                    GroupReply::Heartbeat(ErrorCode::RebalanceInProgress) => member.assignment = None,
                     _ => *member = Member::default(),
                 }
             }
@@ -257,7 +257,9 @@ impl Classics {
                 let Some((generation, _)) = member.assignment else { return };
                 let next = self.committed + 1;
                 let request = commit("g", generation, &member.id, next);
-                let Reply::OffsetCommit(errors) = world.ask(Request::OffsetCommit(request)) else { panic!() };
+                let GroupReply::OffsetCommit(errors) = world.ask(GroupRequest::OffsetCommit(request)) else {
+                    panic!()
+                };
                 if errors == [ErrorCode::None] {
                     self.committed = next;
                 }
@@ -266,7 +268,7 @@ impl Classics {
             Turn::Leave(at) if self.members[*at].waits.is_none() => {
                 let id = self.members[*at].id.as_str().into();
                 let members = vec![LeavingMember { member_id: id, instance_id: None, reason: None }];
-                world.ask(Request::LeaveGroup(LeaveGroup { group_id: "g".into(), members }));
+                world.ask(GroupRequest::LeaveGroup(LeaveGroup { group_id: "g".into(), members }));
                 self.members[*at] = Member::default();
             }
             Turn::Pass(ms) => world.pass(*ms),
@@ -298,7 +300,8 @@ impl Classics {
     }
 
     fn check(&self, world: &mut World) {
-        let Reply::OffsetFetch(Ok(fetched)) = world.ask(Request::OffsetFetch(fetch_all("g"))) else {
+        let GroupReply::OffsetFetch(Ok(fetched)) = world.ask(GroupRequest::OffsetFetch(fetch_all("g")))
+        else {
             panic!()
         };
         assert_eq!(fetched.first().map_or(0, |of| of.offset.0), self.committed, "a committed offset is kept");

@@ -9,7 +9,7 @@ use super::alter_partition_reassignments::reassign;
 use super::assignment::Replicas;
 use super::{Change, Context, Decision};
 use crate::cluster::leadership::Rulebook;
-use crate::cluster::{ClusterState, Options, Partition, Topic};
+use crate::cluster::{ClusterOptions, ClusterState, Partition, Topic};
 
 const REPLICAS: usize = 3;
 
@@ -25,7 +25,7 @@ pub struct GrowInternalTopics;
 
 impl GrowInternalTopics {
     /// Whether asking would change something.
-    pub fn is_due(state: &ClusterState, options: &Options) -> bool {
+    pub fn is_due(state: &ClusterState, options: &ClusterOptions) -> bool {
         growing(state, options).next().is_some()
     }
 }
@@ -41,7 +41,7 @@ pub(super) fn decide(context: &Context<'_>, _: GrowInternalTopics) -> Decision<C
 /// The partitions that can have more replicas, and those that they are to have.
 fn growing<'a>(
     state: &'a ClusterState,
-    options: &'a Options,
+    options: &'a ClusterOptions,
 ) -> impl Iterator<Item = (&'a Topic, (PartitionIndex, &'a Partition), Replicas)> {
     let unset = TOPICS.into_iter().filter(|(_, key)| !options.file.contains_key(*key));
     unset.filter_map(|(name, _)| state.topic_named(name)).flat_map(move |topic| {

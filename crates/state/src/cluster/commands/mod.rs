@@ -124,7 +124,7 @@ fn repeated<K: Ord>(keys: impl IntoIterator<Item = K>) -> BTreeSet<K> {
     repeated
 }
 
-/// A command that knows the type of its answer, so that a caller need not match on [`Reply`].
+/// A command that knows the type of its answer, so that a caller need not match on [`CommandReply`].
 pub trait Ask: Into<Command> {
     /// What the controller answers.
     type Answer;
@@ -133,7 +133,7 @@ pub trait Ask: Into<Command> {
     ///
     /// # Panics
     /// If the reply is another command's.
-    fn answer(reply: Reply) -> Self::Answer;
+    fn answer(reply: CommandReply) -> Self::Answer;
 }
 
 macro_rules! commands {
@@ -146,7 +146,7 @@ macro_rules! commands {
 
         /// The answer to the command of the same name.
         #[derive(Clone, Debug, PartialEq)]
-        pub enum Reply {
+        pub enum CommandReply {
             $($(#[$doc])* $name($answer),)*
         }
 
@@ -160,20 +160,20 @@ macro_rules! commands {
             impl Ask for $name {
                 type Answer = $answer;
 
-                fn answer(reply: Reply) -> $answer {
+                fn answer(reply: CommandReply) -> $answer {
                     match reply {
-                        Reply::$name(answer) => answer,
+                        CommandReply::$name(answer) => answer,
                         other => panic!("{other:?} does not answer {}", stringify!($name)),
                     }
                 }
             }
         )*
 
-        pub(super) fn decide(context: &Context<'_>, command: Command) -> Decision<Change, Reply> {
+        pub(super) fn decide(context: &Context<'_>, command: Command) -> Decision<Change, CommandReply> {
             match command {
                 $(Command::$name(command) => {
                     let Decision { changes, reply } = $module::decide(context, command);
-                    Decision { changes, reply: Reply::$name(reply) }
+                    Decision { changes, reply: CommandReply::$name(reply) }
                 })*
             }
         }
