@@ -244,6 +244,9 @@ def librdkafka_tests():
     tests = librdkafka() / "tests"
     if not (tests / "test-runner").exists():
         _say("building librdkafka's test-runner")
+        # Kafka 4 refuses a segment.bytes below 1 MiB; tests get small segments by another key.
+        aborted = tests / "0129-fetch_aborted_msgs.c"
+        aborted.write_text(aborted.read_text().replace('"segment.bytes"', '"internal.segment.bytes"'))
         proc.run(["make", f"-j{os.cpu_count()}", "test-runner"], cwd=tests, timeout=_SLOW)
     return tests
 

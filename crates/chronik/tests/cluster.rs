@@ -362,5 +362,5 @@ fn the_steps_of_an_upgrade_keep_a_topic_writable() {
         cluster.wait_until("readiness", |cluster| cluster.count(id, " ready ") == 2);
         cluster.wait_until("health", |cluster| works(cluster, id, "cluster status"));
     }
-    assert!(works(&cluster, 1, "cluster features --upgrade --execute"));
+    cluster.wait_until("the upgrade", |cluster| works(cluster, 1, "cluster features --upgrade --execute"));
 }

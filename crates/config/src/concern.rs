@@ -129,6 +129,6 @@ mod tests {
 
     #[test]
     fn a_limit_of_one_listener_is_no_limit_of_the_node() {
-        assert!(matches!(of("listener.name.outside.max.connections", "5"), Some(Concern::NotYet(_))));
+        assert!(matches!(of("listener.name.outside.max.connections.per.ip", "5"), Some(Concern::NotYet(_))));
     }
 }

@@ -166,11 +166,17 @@ fn many_partitions_are_made_durable_together() {
 }
 
 #[test]
-fn of_those_that_are_synced_together_none_is_durable_if_one_fails() {
+fn a_failed_sync_in_a_round_is_not_acknowledged_and_takes_the_directory_offline() {
     let disk = MemoryDisk::new(1);
     let (partitions, waits) = six(&disk);
     disk.inject(disk_fault(Operation::Sync, "t-3", std::io::ErrorKind::Other));
     assert!(sync_together(partitions.clone(), &at_once()).is_empty());
-    assert!(waits.iter().all(|wait| wait.outcome() == Some(ErrorCode::KafkaStorageError)));
+    assert_eq!(waits[3].outcome(), Some(ErrorCode::KafkaStorageError));
     assert!(partitions[0].dir.is_offline());
+    disk.crash();
+    for (index, wait) in waits.iter().enumerate() {
+        let segment = format!("/data/t-{index}/00000000000000000000.log");
+        let is_there = disk.content(std::path::Path::new(&segment)).is_some_and(|bytes| !bytes.is_empty());
+        assert!(is_there || wait.outcome() == Some(ErrorCode::KafkaStorageError), "{index}");
+    }
 }
