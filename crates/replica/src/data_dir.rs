@@ -37,7 +37,7 @@ pub struct DataDir {
     pub bounds: Arc<LogBounds>,
     offline: AtomicBool,
     full: AtomicBool,
-    /// The last write found no file descriptor or no memory.
+    /// A write since the last checkpoint found no file descriptor or no memory.
     is_short: AtomicBool,
     /// Completed when a write finds no room.
     pub filled: Changes,
@@ -99,6 +99,7 @@ impl DataDir {
     /// The recovery points are about to be written.
     pub fn note_checkpoint(&self) {
         self.synced_bytes.store(0, Ordering::Relaxed);
+        self.is_short.store(false, Ordering::Release);
     }
 
     /// Whether it has failed.
@@ -111,8 +112,8 @@ impl DataDir {
         self.full.load(Ordering::Acquire)
     }
 
-    /// Takes note of a fault: a full disk is reported once until there is room again, as is a process without file descriptors or
-    /// memory; anything else takes the directory offline.
+    /// Takes note of a fault: a full disk is reported once until there is room again, a lack of file descriptors or memory once per
+    /// checkpoint; anything else takes the directory offline.
     pub fn failed(&self, error: &LogError) {
         if let LogError::Exhausted { .. } = error {
             if !self.is_short.swap(true, Ordering::AcqRel) {
@@ -144,9 +145,6 @@ impl DataDir {
     /// A write went through: the disk is not full (any more), unless it just fitted into what a file had left of its last
     /// block.
     pub fn note_room(&self) {
-        if self.is_short.load(Ordering::Relaxed) {
-            self.is_short.store(false, Ordering::Release);
-        }
         if !self.full.load(Ordering::Relaxed) {
             return;
         }

@@ -18,6 +18,7 @@ use std::time::Duration;
 use anyhow::Context;
 use chronik_broker::{Node, Peer};
 use chronik_config::{BrokerConfig, Endpoint, ListenerLimits, NetworkConfig};
+use chronik_log::disk::is_exhausted;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_wire::Listener;
 use parking_lot::Mutex;
@@ -158,6 +159,8 @@ impl Overrides {
 
 /// Before a host is looked up again that was not found.
 const LOOK_UP_AGAIN: Duration = Duration::from_secs(30);
+/// Between two warnings that a listener cannot accept.
+const TELL_AGAIN: Duration = Duration::from_secs(10);
 /// A higher rate of new connections than this is no limit.
 const RATE_MAX: u32 = 1_000_000;
 
@@ -208,6 +211,7 @@ impl Gate {
         while !self.node.may_open(&bound.endpoint.listener) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
+        let mut told: Option<Instant> = None;
         let own_next = Mutex::new(Instant::now());
         loop {
             self.wait_for_room(&bound, waits).await;
@@ -219,8 +223,12 @@ impl Gate {
             match bound.listener.accept().await {
                 Ok((stream, address)) => self.admit(&bound, stream, address.ip().to_canonical()),
                 Err(error) => {
-                    // Out of file descriptors, most likely: those that are open go on, and the rest waits.
-                    tracing::warn!(listener = %bound.endpoint.listener, %error, "a connection cannot be accepted");
+                    // Out of file descriptors, most likely, though connections keep to their share: logs need those of the silent ones.
+                    while is_exhausted(&error) && self.newcomers.close_oldest(Instant::now()) {}
+                    if told.is_none_or(|at| at.elapsed() >= TELL_AGAIN) {
+                        tracing::warn!(listener = %bound.endpoint.listener, %error, "a connection cannot be accepted");
+                        told = Some(Instant::now());
+                    }
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             }
@@ -274,7 +282,10 @@ impl Gate {
     async fn wait_for_room(&self, bound: &Bound, with_others: bool) {
         loop {
             let left = self.left.notified();
-            let is_full = with_others && self.counts.lock().all >= self.node.config().network.connections_max;
+            let all = self.counts.lock().all;
+            // Those that were closed for others end in a moment: the next client waits for that, and is not refused.
+            let is_full = all as usize >= self.descriptors + LEAVING_MAX
+                || with_others && all >= self.node.config().network.connections_max;
             let open = bound.open.load(Ordering::Relaxed);
             if !is_full && self.limits_of(bound).connections_max.is_none_or(|max| open < max) {
                 return;

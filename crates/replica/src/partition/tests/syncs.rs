@@ -176,7 +176,7 @@ fn a_failed_sync_in_a_round_is_not_acknowledged_and_takes_the_directory_offline(
     disk.crash();
     for (index, wait) in waits.iter().enumerate() {
         let segment = format!("/data/t-{index}/00000000000000000000.log");
-        let is_there = disk.content(std::path::Path::new(&segment)).is_some_and(|bytes| !bytes.is_empty());
+        let is_there = disk.content(std::path::Path::new(&segment)).is_ok_and(|bytes| !bytes.is_empty());
         assert!(is_there || wait.outcome() == Some(ErrorCode::KafkaStorageError), "{index}");
     }
 }
