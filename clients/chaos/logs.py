@@ -38,7 +38,7 @@ EXPECTED = [
     (r"the metadata log's indexes were not written error=disk full", FULL),
     # Damage is told of by file and offset, and by what becomes of it.
     (r"(is|was|are) damaged|damaged and is repaired|does not vote until it has fetched|recovery truncated the (metadata )?log"
-     r"|the topic of a log is unknown to the cluster|records cannot be read|sent records that are damaged|no longer needed is damaged", {"FlippedBit"}),
+     r"|the topic of a log is unknown to the cluster|records cannot be read|log cannot be compacted|sent records that are damaged|no longer needed is damaged", {"FlippedBit"}),
     (r"a broker is lost, without a controlled shutdown|the node does not serve yet", {"FlippedBit"}),
     (r"(open files|descriptors|EMFILE|os error 24)", {"NoDescriptors"}),
 ]

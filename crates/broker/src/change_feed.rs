@@ -144,6 +144,7 @@ fn append(
 
 /// The metadata offset of the feed's last record; `None` if it is empty.
 fn last_key(partition: &Partition) -> Result<Option<Offset>, Stuck> {
+    let epoch = partition.leader_epoch();
     let read = partition.with_log(|log, _| {
         let end = log.end_offset();
         if end <= log.start_offset() {
@@ -153,7 +154,7 @@ fn last_key(partition: &Partition) -> Result<Option<Offset>, Stuck> {
     });
     let Some(read) = read.ok_or(Stuck::Partition(ErrorCode::KafkaStorageError))? else { return Ok(None) };
     let slice = read.map_err(|error| Stuck::Foreign(error.to_string()))?;
-    let bytes = slice.load().map_err(|error| Stuck::Foreign(error.to_string()))?;
+    let bytes = partition.load(epoch, &slice).map_err(Stuck::Partition)?;
     let mut last = None;
     for batch in BatchIter::new(&bytes) {
         let batch = batch.map_err(|error| Stuck::Foreign(error.to_string()))?;

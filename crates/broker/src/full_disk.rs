@@ -54,6 +54,7 @@ async fn watch_one(weak: Weak<Replicas>, at: usize) {
                 || blocking::run(&*replicas.cluster.env, move || has_room(&here, at)).await
             {
                 replicas.dirs[at].data.note_room();
+                replicas.cluster.begin_catching_up();
                 replicas.give_up_dir(at, false);
                 break;
             }

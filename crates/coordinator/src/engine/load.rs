@@ -1,6 +1,7 @@
 //! Loading a shard: its partition's log is replayed in pieces, each a job of its own in the background, so that neither
 //! other shards nor the network wait for it.
 
+use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,7 +10,7 @@ use chronik_log::batch::{Batch, BatchError, BatchIter, ControlType, Records, dec
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
-use chronik_types::{ErrorCode, Offset};
+use chronik_types::{ErrorCode, LeaderEpoch, Offset};
 
 use super::{Broker, Coordinator, Shard};
 use crate::ledger::Producer;
@@ -21,9 +22,6 @@ const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 /// Why a partition's log cannot be loaded.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LoadError {
-    /// Its files cannot be read.
-    #[error("read the log: {0}")]
-    Io(#[from] std::io::Error),
     /// It cannot be read at this place.
     #[error(transparent)]
     Read(#[from] ReadError),
@@ -35,7 +33,7 @@ pub(super) enum LoadError {
         /// How.
         source: BatchError,
     },
-    /// It is not open, or not led.
+    /// It is not open, not led, or left to a replica that can be read.
     #[error("the partition answers {0}")]
     Partition(ErrorCode),
 }
@@ -43,6 +41,7 @@ pub(super) enum LoadError {
 /// The replay, as far as it is.
 struct Loader<C: Coordinator> {
     partition: Arc<Partition>,
+    epoch: LeaderEpoch,
     machine: Machine<C::State>,
     next: Offset,
     end: Offset,
@@ -57,8 +56,13 @@ pub(super) async fn load<C: Coordinator, B: Broker>(
     let env = broker.env();
     let offsets = partition.offsets_in(shard.epoch()).map_err(LoadError::Partition)?;
     let since = env.elapsed();
-    let mut loader =
-        Loader::<C> { partition, machine: Machine::default(), next: offsets.log_start, end: offsets.log_end };
+    let mut loader = Loader::<C> {
+        partition,
+        epoch: shard.epoch(),
+        machine: Machine::default(),
+        next: offsets.log_start,
+        end: offsets.log_end,
+    };
     #[cfg(feature = "planted")]
     if env.planted_fault() == Some(chronik_runtime::PlantedFault::LoadCommitted) {
         loader.end = offsets.high_watermark;
@@ -84,15 +88,20 @@ impl<C: Coordinator> Loader<C> {
         let slice =
             self.partition.with_log(|log, _| log.read(next.max(log.start_offset()), bytes_max, end, true));
         let slice = slice.ok_or(LoadError::Partition(ErrorCode::NotLeaderOrFollower))??;
-        let bytes = slice.load()?;
+        let bytes = match self.partition.load(self.epoch, &slice) {
+            Ok(bytes) => bytes,
+            Err(code) => return self.skip_damage(slice.from(), code),
+        };
         let damaged = |offset| move |source| LoadError::Batch { offset, source };
         let mut reached = next;
         for batch in BatchIter::new(&bytes) {
             let batch = batch.map_err(damaged(reached))?;
             if let Err(error) = batch.verify_crc() {
-                self.is_damaged(batch.header().base_offset(), error)?;
-                reached = batch.header().next_offset();
-                continue;
+                let (at, error) = (
+                    reached.max(batch.header().base_offset()),
+                    io::Error::new(io::ErrorKind::InvalidData, error),
+                );
+                return self.skip_damage(at, self.partition.read_failed(self.epoch, at, error));
             }
             self.batch(batch).map_err(damaged(batch.header().base_offset()))?;
             reached = batch.header().next_offset();
@@ -102,19 +111,14 @@ impl<C: Coordinator> Loader<C> {
         Ok(())
     }
 
-    /// A batch is not what it was. Another replica has it: this one is given up. If there is none, the rest
-    /// is more valuable.
-    fn is_damaged(&self, offset: Offset, source: BatchError) -> Result<(), LoadError> {
-        let file = self.partition.with_log(|log, _| log.file_of(offset)).unwrap_or_default();
-        tracing::error!(
-            partition = %self.partition.name, path = %file.display(), %offset, error = %source,
-            "what {} have written is damaged", C::WHAT
-        );
-        if self.partition.is_only_replica() {
-            return Ok(());
+    /// The partition has reported why it cannot be read at this offset. If another replica has the batch, that one takes over.
+    /// If there is none, the rest of the log is more valuable.
+    fn skip_damage(&mut self, at: Offset, code: ErrorCode) -> Result<(), LoadError> {
+        if code != ErrorCode::CorruptMessage {
+            return Err(LoadError::Partition(code));
         }
-        self.partition.dir.note_damage(self.partition.topic_id, self.partition.name.partition, offset);
-        Err(LoadError::Batch { offset, source })
+        self.next = at.plus(1);
+        Ok(())
     }
 
     fn batch(&mut self, batch: Batch<'_>) -> Result<(), BatchError> {

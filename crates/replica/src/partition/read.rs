@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_log::{AbortedTxn, EpochEnd, Log, ReadError, ReadSlice};
-use chronik_types::{BrokerEpoch, ErrorCode, NodeId, Offset};
+use chronik_log::{AbortedTxn, EpochEnd, Log, LogError, ReadError, ReadSlice};
+use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset};
 
 use super::leader::Replica;
 use super::{Offsets, Partition, Role, State};
@@ -137,6 +137,21 @@ impl Partition {
     /// Notifies `watch`, in this partition's slot there, of all changes from now on.
     pub fn watch(&self, watch: &Arc<Watch>, slot: u32) {
         self.state.lock().watches.push((Arc::clone(watch), slot));
+    }
+
+    /// Reads what was planned in `epoch`. Blocks.
+    ///
+    /// Errors: those of [`Partition::unreadable`], which has a damaged log replaced.
+    pub fn load(&self, epoch: LeaderEpoch, slice: &ReadSlice) -> Result<Vec<u8>, ErrorCode> {
+        let mut bytes = Vec::new();
+        slice.load_into(&mut bytes).map_err(|error| self.read_failed(epoch, slice.from(), error))?;
+        Ok(bytes)
+    }
+
+    /// As [`Partition::unreadable`], for an error that does not name its file.
+    pub fn read_failed(&self, epoch: LeaderEpoch, at: Offset, error: std::io::Error) -> ErrorCode {
+        let file = self.with_log(|log, _| log.file_of(at)).unwrap_or_default();
+        self.unreadable(epoch, at, &LogError::io("read", &file, error))
     }
 
     /// Stops notifying it.

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_log::ReadSlice;
 use chronik_log::batch::Header;
-use chronik_log::{LogError, ReadSlice};
 use chronik_replica::fetch_sessions::{FetchContext, PartitionKey, ReportedState, SessionTopic};
 use chronik_replica::partition::{Partition, Reader, ReaderKind};
 use chronik_replica::watch::PartitionFetch;
@@ -117,6 +117,13 @@ impl Pass {
             // The log may have grown under another leader: a consumer that gets this error would skip or
             // repeat records.
             ErrorCode::OffsetOutOfRange if replicas.cluster.may_be_fenced() => ErrorCode::NotLeaderOrFollower,
+            ErrorCode::OffsetOutOfRange
+                if matches!(limits.who, ReaderKind::Consumer(_))
+                    && replicas.cluster.may_be_behind()
+                    && !partition.is_only_replica() =>
+            {
+                ErrorCode::NotLeaderOrFollower
+            }
             code => code,
         })?;
         if readable.may_expand {
@@ -271,21 +278,12 @@ struct Read {
 
 impl Found {
     fn read(self, unread: &Unread) -> Read {
-        let mut bytes = Vec::new();
-        let records = match self.slice.load_into(&mut bytes) {
-            Ok(_) => {
-                if self.for_consumer {
-                    self.partition.traffic.bytes_consumed.inc_by(bytes.len() as u64);
-                }
-                Ok(unread.hold(bytes))
+        let records = self.partition.load(self.epoch, &self.slice).map(|bytes| {
+            if self.for_consumer {
+                self.partition.traffic.bytes_consumed.inc_by(bytes.len() as u64);
             }
-            Err(error) => {
-                let at = self.slice.from();
-                let file = self.partition.with_log(|log, _| log.file_of(at)).unwrap_or_default();
-                let error = LogError::io("read", &file, error);
-                Err(self.partition.unreadable(self.epoch, at, &error))
-            }
-        };
+            unread.hold(bytes)
+        });
         Read { at: self.at, throttled: self.throttled, records }
     }
 }
