@@ -4,6 +4,7 @@ of service, reading from the nearest replica, and brokers that come back with ol
 Four nodes, three of them controllers too; node 4 is a broker alone, so it may be taken away at will. Topics hold data, and
 after each story every replica must hold the same records.
 """
+import contextlib
 import json
 import re
 import shutil
@@ -12,6 +13,7 @@ import time
 
 from harness import proc
 from harness.checks import contains, equal
+from harness.client import create_topic, is_whole
 from harness.cluster import Cluster, Member
 from harness.proc import wait_until
 from harness.tools import Tools
@@ -31,6 +33,8 @@ def run(ctx):
     nearest(world)
     came_back(world)
     registered_twice(world)
+    if ctx.kind == "chronik":
+        damaged_coordinator(ctx)
     if not ctx.quick:
         additional_move(world)
         dead_in_the_middle(world)
@@ -360,3 +364,46 @@ def watch(w, topic):
         proc.kill_group(child)
         child.wait()
     return "".join(out)
+
+
+def damaged_coordinator(ctx):
+    from confluent_kafka import Consumer, KafkaException, TopicPartition
+
+    def answer(ask, *arguments, **named):
+        def attempt():
+            with contextlib.suppress(KafkaException):
+                return ask(*arguments, **named)
+        return wait_until("the coordinator answers", attempt, timeout=60)
+
+    # Not handed to the context: the damage is an ERROR in the logs.
+    for ids in ([1, 2, 3], [1]):
+        cluster = Cluster("chronik", ids, ids, properties={
+            "offsets.topic.num.partitions": "1", "offsets.topic.replication.factor": str(len(ids)), "log.index.interval.bytes": "1"})
+        options = {"bootstrap.servers": cluster.bootstrap, "group.id": "g", "log_level": 0}
+        try:
+            with ctx.check(f"a bit flips in the coordinator's log, one of {len(ids)} replicas: the group still has its offset"):
+                create_topic(cluster.start().bootstrap, "t")
+                consumer = Consumer(options)
+                for offset in range(1, 21):
+                    answer(consumer.commit, offsets=[TopicPartition("t", 0, offset)], asynchronous=False)
+                wait_until("all are in sync", lambda: is_whole(cluster))
+                found = consumer.list_topics("__consumer_offsets", timeout=30).topics["__consumer_offsets"].partitions[0]
+                consumer.close()
+                # The next to lead: it reads nothing of its log before then.
+                victim = cluster.nodes[next((id_ for id_ in found.replicas if id_ != found.leader), found.leader)]
+                victim.stop()
+                segment = victim.data / "__consumer_offsets-0/00000000000000000000.log"
+                content = bytearray(segment.read_bytes())
+                content[70] ^= 1
+                segment.write_bytes(content)
+                victim.launch()
+                victim.wait()
+                if len(ids) > 1:
+                    wait_until("all are in sync", lambda: is_whole(cluster))
+                    cluster.nodes[found.leader].stop()
+                consumer = Consumer(options)
+                equal(answer(consumer.committed, [TopicPartition("t", 0)], timeout=10)[0].offset, 20, "offset")
+                consumer.close()
+                ctx.check.note(next(iter(victim.complaints()), "the damaged replica did not lead")[28:200])
+        finally:
+            cluster.close(ctx.keep)

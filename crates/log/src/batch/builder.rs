@@ -77,6 +77,19 @@ impl BatchBuilder {
         Bytes::copy_from_slice(&fields.write(Codec::None, &[]))
     }
 
+    /// A batch with nothing of `header` but its offsets, epoch and time: it belongs to no producer or transaction.
+    pub(crate) fn placeholder(header: Header<'_>) -> Bytes {
+        let Fields { base_offset, leader_epoch, last_offset_delta, max_timestamp, .. } = Fields::of(header);
+        let fields = Fields {
+            base_offset,
+            leader_epoch,
+            last_offset_delta,
+            max_timestamp,
+            ..BatchBuilder::new(Compression::None).fields
+        };
+        Bytes::copy_from_slice(&fields.write(Codec::None, &[]))
+    }
+
     fn with(fields: Fields, compression: Compression, keeps_last_offset: bool) -> BatchBuilder {
         BatchBuilder {
             fields,

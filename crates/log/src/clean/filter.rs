@@ -3,9 +3,12 @@
 //! Offsets never move: a batch that loses records keeps its base offset, its last offset and with that its last sequence
 //! number. A batch without records is kept where it is the last of its producer or the last of the cleaned range.
 //! Tombstones and markers get a delete horizon when they are first seen and go when it has passed (KIP-534).
+//!
+//! Unlike in Kafka, an empty batch also stays where a leader epoch begins. Recovery and followers learn the epochs from the batches: if
+//! an epoch seemed to begin later, a former leader would keep what it wrote there and was never committed.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use chronik_types::{Millis, Offset, ProducerId};
@@ -26,6 +29,8 @@ pub(crate) struct Rules {
     /// The last offset of data of each producer in the part whose keys were mapped. Later batches of a
     /// producer may still be lost or truncated: then this is what is known of it.
     pub(crate) last_mapped: BTreeMap<ProducerId, Offset>,
+    /// Where the leader epochs after the very first begin.
+    pub(crate) epoch_starts: BTreeSet<Offset>,
     /// Where the cleaning ends.
     pub(crate) upper: Offset,
     pub(crate) now: Millis,
@@ -56,10 +61,8 @@ impl Rules {
         let is_over = if is_control { transactions.on_control(batch)? } else { transactions.on_data(header) };
         let horizon_passed = header.delete_horizon().is_some_and(|horizon| horizon <= self.now);
         let drops_records = is_over && (!is_control || horizon_passed);
-        let keeps_empty =
-            self.is_last_of_producer(header, map.latest()) || header.next_offset() == self.upper;
         if drops_records {
-            return Ok(emptied_or_nothing(header, keeps_empty));
+            return Ok(self.without_records(header, map.latest()));
         }
         let body = decompress(batch, DECOMPRESSED_MAX)?;
         let mut tombstones = false;
@@ -72,7 +75,7 @@ impl Rules {
             }
         }
         if kept.is_empty() {
-            return Ok(emptied_or_nothing(header, keeps_empty));
+            return Ok(self.without_records(header, map.latest()));
         }
         let is_whole = kept.len() == usize::try_from(header.record_count()).unwrap_or(0);
         let wants_horizon = (tombstones || (is_over && is_control)) && header.delete_horizon().is_none();
@@ -87,6 +90,22 @@ impl Rules {
             builder.push_kept(record);
         }
         Ok(Kept::Rewritten(builder.build()))
+    }
+
+    /// What is left of a batch none of whose records is wanted.
+    fn without_records(&self, header: Header<'_>, latest: Offset) -> Kept {
+        let is_empty = header.record_count() == 0;
+        if self.is_last_of_producer(header, latest) || header.next_offset() == self.upper {
+            return if is_empty { Kept::AsItIs } else { Kept::Rewritten(BatchBuilder::emptied(header)) };
+        }
+        let next_start = self.epoch_starts.range(header.base_offset()..).next();
+        if next_start.is_none_or(|start| *start > header.last_offset()) {
+            Kept::Nothing
+        } else if is_empty && !header.has_producer() {
+            Kept::AsItIs
+        } else {
+            Kept::Rewritten(BatchBuilder::placeholder(header))
+        }
     }
 
     /// Whether a record of a key is still wanted (`Cleaner.shouldRetainRecord`).
@@ -114,16 +133,6 @@ impl Rules {
             Some(_) => self.last_mapped.get(&id).is_none_or(|&last| header.last_offset() == last),
             None => header.is_control() && header.producer_epoch() == last.epoch,
         })
-    }
-}
-
-fn emptied_or_nothing(header: Header<'_>, keeps_empty: bool) -> Kept {
-    if !keeps_empty {
-        Kept::Nothing
-    } else if header.record_count() == 0 {
-        Kept::AsItIs
-    } else {
-        Kept::Rewritten(BatchBuilder::emptied(header))
     }
 }
 

@@ -329,3 +329,23 @@ fn opening_finishes_what_has_got_as_far_as_swap() {
         assert!(!names(&disk).iter().any(leftover), "{:?}", names(&disk));
     }
 }
+
+#[test]
+fn the_batches_still_show_where_an_epoch_began() {
+    let disk = MemoryDisk::new(1);
+    let mut log = open(&disk, options());
+    put(&mut log, 1, &[("a", Some("x"))]);
+    for _ in 0..2 {
+        for _ in 0..3 {
+            let mut batch = BatchBuilder::new(Compression::None);
+            batch.push(NewRecord { timestamp: Millis(1), key: Some(b"b"), value: Some(b"y"), headers: &[] });
+            log.append(&mut batch.build_validated(), LeaderEpoch(1), Origin::Client, Millis(1)).unwrap();
+        }
+        seal(&mut log, 2);
+        clean(&mut log, 3, 10);
+    }
+    assert_eq!(kept(&log), [0, 6]);
+    drop(log);
+    let recovered = open(&disk, options());
+    assert_eq!(recovered.end_offset_for_epoch(LeaderEpoch(0)).unwrap().end_offset, Offset(1));
+}

@@ -125,6 +125,13 @@ impl Log {
             rules: Rules {
                 last_records: self.producers.last_records(),
                 last_mapped: BTreeMap::new(),
+                epoch_starts: self
+                    .epochs
+                    .entries()
+                    .iter()
+                    .filter(|(epoch, _)| epoch.0 > 0)
+                    .map(|&(_, start)| start)
+                    .collect(),
                 upper,
                 now,
                 delete_retention_ms: self.options.delete_retention_ms,
