@@ -49,8 +49,6 @@ pub(crate) struct Registration {
     epoch: AtomicI64,
     /// Up to when, in ms of [`Env::elapsed`], the controller cannot have fenced this broker for its silence.
     unfenced_until: AtomicU64,
-    /// Up to when, in the same ms, it may not have read yet that others took its partitions from a full disk.
-    behind_until: AtomicU64,
     /// The image has had this run's registration, as broker or as controller, and so all that was committed before the start.
     is_in_image: AtomicBool,
 }
@@ -60,7 +58,6 @@ impl Default for Registration {
         Registration {
             epoch: AtomicI64::new(-1),
             unfenced_until: AtomicU64::new(0),
-            behind_until: AtomicU64::new(0),
             is_in_image: AtomicBool::new(false),
         }
     }
@@ -172,17 +169,6 @@ impl Cluster {
     pub(crate) fn heard_at(&self, sent: Duration) {
         let until = (sent.as_millis() as u64).saturating_add(self.options.session_timeout_ms);
         self.registration.unfenced_until.fetch_max(until, Ordering::AcqRel);
-    }
-
-    /// A full disk has room again. The metadata that did not fit gets a session's time to arrive.
-    pub(crate) fn begin_catching_up(&self) {
-        let until = (self.env.elapsed().as_millis() as u64).saturating_add(self.options.session_timeout_ms);
-        self.registration.behind_until.store(until, Ordering::Release);
-    }
-
-    /// Whether that time is still running.
-    pub(crate) fn may_be_behind(&self) -> bool {
-        (self.env.elapsed().as_millis() as u64) < self.registration.behind_until.load(Ordering::Acquire)
     }
 
     /// Whether others may lead this broker's partitions by now, unknown to it: it was paused or disconnected

@@ -54,8 +54,14 @@ async fn watch_one(weak: Weak<Replicas>, at: usize) {
                 || blocking::run(&*replicas.cluster.env, move || has_room(&here, at)).await
             {
                 replicas.dirs[at].data.note_room();
-                replicas.cluster.begin_catching_up();
                 replicas.give_up_dir(at, false);
+                // The metadata that did not fit gets a session's time to arrive.
+                let arrived = env.sleep(Duration::from_millis(replicas.cluster.options.session_timeout_ms));
+                let dir = Arc::clone(&replicas.dirs[at].data);
+                env.spawn(Box::pin(async move {
+                    arrived.await;
+                    dir.end_handover();
+                }));
                 break;
             }
         }

@@ -44,6 +44,8 @@ pub struct DataDir {
     /// The controller knows that the disk is full: others lead, and this broker's replicas do not count
     /// (`full_disk.rs`).
     given_up: AtomicBool,
+    /// How often it was given up without this broker having surely read who leads since.
+    handovers: AtomicU64,
     /// Kept free for the quorum, in bytes.
     reserve_bytes: u64,
     /// Logs that could not be read, since what they hold is damaged: each with the offset concerned.
@@ -77,6 +79,7 @@ impl DataDir {
             is_short: AtomicBool::new(false),
             filled: Changes::default(),
             given_up: AtomicBool::new(false),
+            handovers: AtomicU64::new(0),
             reserve_bytes,
             damaged: Mutex::default(),
             found_damage: Changes::default(),
@@ -160,7 +163,18 @@ impl DataDir {
     }
 
     pub fn give_up(&self, given_up: bool) {
+        self.handovers.fetch_add(given_up.into(), Ordering::AcqRel);
         self.given_up.store(given_up, Ordering::Release);
+    }
+
+    /// Whether other brokers may lead its partitions, unknown to this one: from when it is given up until [`DataDir::end_handover`].
+    pub fn is_handing_over(&self) -> bool {
+        self.handovers.load(Ordering::Acquire) > 0
+    }
+
+    /// To be called once for each time that it was given up, when the metadata has caught up.
+    pub fn end_handover(&self) {
+        self.handovers.fetch_sub(1, Ordering::AcqRel);
     }
 
     /// Whether a partition may try to append: what little room there is on a full disk is the quorum's.

@@ -252,11 +252,6 @@ impl Partition {
         Ok(AppendOutcome { appended, committed, wants_sync: state.wants_sync(until) })
     }
 
-    /// Whether this broker leads, and has the only replica.
-    pub fn is_only_replica(&self) -> bool {
-        matches!(&self.state.lock().role, Role::Leader(leading) if leading.others.is_empty())
-    }
-
     /// Whether an append with acks=all would be taken in this epoch.
     ///
     /// Errors: `KAFKA_STORAGE_ERROR`, `NOT_ENOUGH_REPLICAS`, and those of [`Partition::check_leads`].

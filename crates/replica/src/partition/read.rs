@@ -107,7 +107,8 @@ impl Partition {
             // Others may have more: a consumer that is told "out of range" would begin somewhere else. A leader on a full
             // disk has asked to be replaced, and may have no room for the record that says it was.
             ReadError::OffsetOutOfRange { offset, end, .. }
-                if offset > end && (matches!(state.role, Role::Follower(_)) || self.dir.is_given_up()) =>
+                if offset > end
+                    && (matches!(state.role, Role::Follower(_)) || self.dir.is_handing_over()) =>
             {
                 ErrorCode::OffsetNotAvailable
             }

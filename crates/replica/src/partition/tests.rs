@@ -429,15 +429,6 @@ fn consumers_read_from_a_follower_what_it_knows_as_committed() {
 }
 
 #[test]
-fn a_leader_on_a_full_disk_does_not_reset_a_consumer_of_its_successor() {
-    let leader = fresh();
-    lead(&leader, 0, 0, &[1, 2, 3]);
-    assert_eq!(consume(&leader, 0, 3, false), Err(ErrorCode::OffsetOutOfRange));
-    leader.dir.give_up(true);
-    assert_eq!(consume(&leader, 0, 3, false), Err(ErrorCode::OffsetNotAvailable));
-}
-
-#[test]
 fn the_nearest_replica_is_in_sync_and_holds_the_offset() {
     let own = chronik_types::NodeId(1);
     let leader = fresh();

@@ -117,13 +117,6 @@ impl Pass {
             // The log may have grown under another leader: a consumer that gets this error would skip or
             // repeat records.
             ErrorCode::OffsetOutOfRange if replicas.cluster.may_be_fenced() => ErrorCode::NotLeaderOrFollower,
-            ErrorCode::OffsetOutOfRange
-                if matches!(limits.who, ReaderKind::Consumer(_))
-                    && replicas.cluster.may_be_behind()
-                    && !partition.is_only_replica() =>
-            {
-                ErrorCode::NotLeaderOrFollower
-            }
             code => code,
         })?;
         if readable.may_expand {

@@ -180,3 +180,20 @@ fn a_failed_sync_in_a_round_is_not_acknowledged_and_takes_the_directory_offline(
         assert!(is_there || wait.outcome() == Some(ErrorCode::KafkaStorageError), "{index}");
     }
 }
+
+#[test]
+fn a_leader_on_a_full_disk_does_not_reset_a_consumer_of_its_successor() {
+    let leader = fresh();
+    lead(&leader, 0, 0, &[1, 2, 3]);
+    assert_eq!(consume(&leader, 0, 3, false), Err(ErrorCode::OffsetOutOfRange));
+    leader.dir.give_up(true);
+    assert_eq!(consume(&leader, 0, 3, false), Err(ErrorCode::OffsetNotAvailable));
+    leader.dir.give_up(false);
+    assert_eq!(
+        consume(&leader, 0, 3, false),
+        Err(ErrorCode::OffsetNotAvailable),
+        "it has room, and no news yet"
+    );
+    leader.dir.end_handover();
+    assert_eq!(consume(&leader, 0, 3, false), Err(ErrorCode::OffsetOutOfRange));
+}
