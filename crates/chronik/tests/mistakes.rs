@@ -63,3 +63,21 @@ fn an_acl_that_would_not_work_is_not_reported_as_access() {
     node.run(&["acl", "add", "bob", "all", "topic:p*", "--deny"], "");
     says(&node.try_run(&["acl", "add", "bob", "read", "topic:pay"], ""), true, "another ACL wins");
 }
+
+#[test]
+fn a_setting_that_would_keep_a_listener_closed_is_refused() {
+    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    for (setting, words) in [
+        ("listener.name.plaintext.max.connections=0", "must be at least 1"),
+        ("listener.name.controller.max.connection.creation.rate=0", "must be at least 1"),
+    ] {
+        let (_dir, file) = data_dir();
+        let node = "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093";
+        let listeners =
+            "listeners=PLAINTEXT://:9092,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER";
+        std::fs::write(&file, [node, listeners, authorizer, setting].join("\n")).unwrap();
+        let checked = chronik(&["config", "check", file.to_str().unwrap()], "");
+        let said = String::from_utf8([checked.stdout, checked.stderr].concat()).unwrap();
+        assert!(!checked.status.success() && said.contains(words), "{setting}: {said}");
+    }
+}

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::security::of_listener;
 use super::synonyms::effective;
 use super::{
     CoordinatorConfig, Layers, NoOverrides, Scope, SecurityConfig, TopicConfig, TransactionConfig, Value,
@@ -209,14 +210,12 @@ impl BrokerConfig {
 fn network(layers: &Layers<'_>, security: &SecurityConfig) -> NetworkConfig {
     let read = Reader(layers);
     // 0 is refused; if it was stored before, it would shut out the user who could correct it.
-    let at_least_one = |key| match read.size(key) as u32 {
+    let at_least_one = |limit: u64| match limit as u32 {
         0 => u32::MAX,
         limit => limit,
     };
     let listeners = security.listeners().map(|(name, _)| {
-        let own = |key| {
-            layers.set(&format!("listener.name.{}.{key}", name.to_lowercase()))?.to_string().parse().ok()
-        };
+        let own = |key| Some(at_least_one(layers.set(&of_listener(name, key))?.to_string().parse().ok()?));
         let limits = ListenerLimits {
             connections_max: own("max.connections"),
             connection_rate_max: own("max.connection.creation.rate"),
@@ -225,7 +224,7 @@ fn network(layers: &Layers<'_>, security: &SecurityConfig) -> NetworkConfig {
     });
     NetworkConfig {
         listeners: listeners.collect(),
-        connections_max: at_least_one("max.connections"),
+        connections_max: at_least_one(read.size("max.connections")),
         connections_per_ip_max: read.size("max.connections.per.ip") as u32,
         connections_per_ip_overrides: read
             .text("max.connections.per.ip.overrides")
@@ -233,7 +232,7 @@ fn network(layers: &Layers<'_>, security: &SecurityConfig) -> NetworkConfig {
             .filter_map(|entry| entry.trim().rsplit_once(':'))
             .filter_map(|(host, limit)| Some((host.trim().into(), limit.trim().parse().ok()?)))
             .collect(),
-        connection_rate_max: at_least_one("max.connection.creation.rate"),
+        connection_rate_max: at_least_one(read.size("max.connection.creation.rate")),
         idle_ms_max: read.limit("connections.max.idle.ms"),
         receive_buffer_bytes: read.limit("socket.receive.buffer.bytes").map(|bytes| bytes as u32),
         send_buffer_bytes: read.limit("socket.send.buffer.bytes").map(|bytes| bytes as u32),

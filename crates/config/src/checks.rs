@@ -4,6 +4,7 @@
 //! `AbstractKafkaConfig.groupCoordinatorRebalanceProtocols`. Where Kafka names a key that means the same in another
 //! unit, the message here names the one that was set. Assignors are known by name only: Chronik loads no Java classes.
 
+use super::security::{SecurityConfig, of_listener};
 use super::synonyms::{behind, effective};
 use super::{ConfigError, Layers, NoOverrides, Scope};
 
@@ -99,10 +100,14 @@ fn check_network(layers: &Layers<'_>) -> Result<(), ConfigError> {
     if queued > 0 && queued < of(layers, "socket.request.max.bytes") {
         return refuse("queued.max.request.bytes must be larger or equal to socket.request.max.bytes");
     }
+    let security = SecurityConfig::resolve(layers);
     // Then no client could connect to undo it.
     for key in ["max.connections", "max.connection.creation.rate"] {
-        if of(layers, key) == 0 {
-            return refuse(format!("Invalid {key} 0: it must be at least 1"));
+        let mut names =
+            security.listeners().map(|(listener, _)| of_listener(listener, key)).chain([key.to_owned()]);
+        if let Some(name) = names.find(|name| layers.set(name).is_some_and(|value| value.to_string() == "0"))
+        {
+            return refuse(format!("Invalid {name} 0: it must be at least 1"));
         }
     }
     let overrides = layers.set(OVERRIDES).map(|value| value.to_string()).unwrap_or_default();

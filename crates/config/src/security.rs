@@ -221,6 +221,11 @@ impl SecurityConfig {
     }
 }
 
+/// The name under which a listener has its own value of a key.
+pub(super) fn of_listener(listener: &str, key: &str) -> String {
+    format!("listener.name.{}.{key}", listener.to_lowercase())
+}
+
 /// Reads keys as one listener has them.
 struct Reader<'a> {
     layers: &'a Layers<'a>,
@@ -354,7 +359,7 @@ impl ListenerSecurity {
         protocol: SecurityProtocol,
         is_controllers: bool,
     ) -> ListenerSecurity {
-        let reader = Reader { layers, prefix: format!("listener.name.{}.", listener.to_lowercase()) };
+        let reader = Reader { layers, prefix: of_listener(listener, "") };
         let key = if is_controllers {
             "sasl.mechanism.controller.protocol"
         } else {

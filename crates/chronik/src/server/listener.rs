@@ -370,7 +370,7 @@ async fn wait_for_turn(next: &Mutex<Instant>, rate: u32) {
     let turn = {
         let mut next = next.lock();
         let turn = Instant::now().max(*next);
-        *next = turn + Duration::from_secs(1) / rate.max(1);
+        *next = turn + Duration::from_secs(1) / rate;
         turn
     };
     tokio::time::sleep_until(turn).await;
