@@ -13,6 +13,7 @@ use chronik_runtime::clocks::Clocks;
 use chronik_runtime::env::Env;
 use chronik_runtime::peers::{CallError, Channel, Peers, Purpose};
 use chronik_runtime::suspects::SuspectedBrokers;
+use chronik_runtime::wait::Changes;
 use chronik_state::cluster::Ask;
 use chronik_state::image::MetadataImage;
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId};
@@ -51,6 +52,7 @@ pub(crate) struct Registration {
     unfenced_until: AtomicU64,
     /// The image has had this run's registration, as broker or as controller, and so all that was committed before the start.
     is_in_image: AtomicBool,
+    arrived: Changes,
 }
 
 impl Default for Registration {
@@ -59,6 +61,7 @@ impl Default for Registration {
             epoch: AtomicI64::new(-1),
             unfenced_until: AtomicU64::new(0),
             is_in_image: AtomicBool::new(false),
+            arrived: Changes::default(),
         }
     }
 }
@@ -93,6 +96,15 @@ impl Cluster {
     /// The image has this run's registration.
     pub(crate) fn set_caught_up(&self) {
         self.registration.is_in_image.store(true, Ordering::Release);
+        self.registration.arrived.notify();
+    }
+
+    /// Waits for [`Cluster::has_caught_up`].
+    pub(crate) async fn caught_up(&self) {
+        let arrived = self.registration.arrived.next();
+        if !self.has_caught_up() {
+            arrived.over().await;
+        }
     }
 
     /// Asks the controller, if it is this node.

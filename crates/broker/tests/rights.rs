@@ -127,14 +127,12 @@ fn a_controller_that_does_not_know_the_acls_yet_serves_only_super_users() {
             ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
             ("allow.everyone.if.no.acl.found", "true"),
             ("super.users", super_users),
-            ("early.start.listeners", "CONTROLLER"),
             ("cluster.id", "AAAAAAAAQACAAAAAAAAAAQ"),
             ("controller.quorum.bootstrap.servers", ""),
             ("controller.quorum.voters", "1@localhost:9093,2@away:9093,3@gone:9093"),
         ];
         let env = Arc::new(TestEnv::default());
         let node = Node::boot(Arc::<TestEnv>::clone(&env), options(&MemoryDisk::new(1), &set)).unwrap();
-        assert!(node.may_open("CONTROLLER") && !node.may_open("ADMIN"));
         let request = DescribeClusterRequest::default().with_endpoint_type(2);
         assert_eq!(Client::new(&node, Listener::Controller).call(1, &request).error_code, code.code());
         env.end_spawned();

@@ -70,6 +70,7 @@ fn a_setting_that_would_keep_a_listener_closed_is_refused() {
     for (setting, words) in [
         ("listener.name.plaintext.max.connections=0", "must be at least 1"),
         ("listener.name.controller.max.connection.creation.rate=0", "must be at least 1"),
+        ("early.start.listeners=CONTROLER", "no listener CONTROLER"),
     ] {
         let (_dir, file) = data_dir();
         let node = "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093";

@@ -312,3 +312,32 @@ fn a_listener_has_limits_of_its_own() {
     drop(first);
     assert!(is_served(&mut second, PATIENCE));
 }
+
+#[test]
+fn a_listener_that_is_not_to_start_early_waits_for_the_quorum() {
+    let dir = tempfile::tempdir().unwrap();
+    let ports = free_ports(4);
+    let start = |id: usize| {
+        Process::start(&[
+            "process.roles=controller".to_owned(),
+            format!("node.id={id}"),
+            "cluster.id=AAAAAAAAQACAAAAAAAAAAQ".to_owned(),
+            format!("log.dirs={}/{id}", dir.path().display()),
+            format!("controller.quorum.voters=0@localhost:{},1@localhost:{}", ports[0], ports[1]),
+            format!("listeners=EARLY://localhost:{},LATE://localhost:{}", ports[id], ports[id + 2]),
+            "controller.listener.names=EARLY,LATE".to_owned(),
+            "listener.security.protocol.map=EARLY:PLAINTEXT,LATE:PLAINTEXT".to_owned(),
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned(),
+            "super.users=User:ANONYMOUS".to_owned(),
+            "early.start.listeners=EARLY".to_owned(),
+            "chronik.http.listener=localhost:0".to_owned(),
+        ])
+    };
+    let first = start(0);
+    first.says("not in early.start.listeners");
+    let [mut late, mut early] = [2, 0].map(|at| TcpStream::connect(("localhost", ports[at])).unwrap());
+    assert!(is_served(&mut early, PATIENCE));
+    assert!(!is_served(&mut late, Duration::from_millis(50)));
+    let _second = start(1);
+    assert!(is_served(&mut late, PATIENCE));
+}

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::layers::FileReader;
-use super::{ConfigError, Lookup};
+use super::{ConfigError, ListenerConfig, Lookup};
 
 /// The one authorizer that there is, by the name that Kafka's files give it.
 pub(super) const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -16,14 +16,15 @@ pub struct AuthorizerConfig {
     pub super_users: Vec<Arc<str>>,
     /// `allow.everyone.if.no.acl.found`.
     pub allow_if_no_acl: bool,
-    /// `early.start.listeners`: those of the controller that accept connections before the node knows the ACLs; `None` is all of them.
-    pub early_listeners: Option<Vec<Arc<str>>>,
+    /// `early.start.listeners`: those of the controller that accept connections before the node knows the ACLs; all if empty.
+    pub early_listeners: Vec<Arc<str>>,
 }
 
 impl AuthorizerConfig {
     /// What the file says; `None` without `authorizer.class.name`.
     pub(super) fn resolve(file: &dyn Lookup) -> Result<Option<AuthorizerConfig>, ConfigError> {
         const SUPER_USERS: &str = "super.users";
+        const EARLY: &str = "early.start.listeners";
         let read = FileReader(file);
         let Some(class) = read.some_text("authorizer.class.name")? else { return Ok(None) };
         if &*class != STANDARD_AUTHORIZER {
@@ -46,15 +47,27 @@ impl AuthorizerConfig {
             });
         }
         let allow_if_no_acl = read.flag("allow.everyone.if.no.acl.found")?;
-        let early_listeners = Some(read.list("early.start.listeners")?).filter(|names| !names.is_empty());
+        let early_listeners = read.list(EARLY)?;
+        for name in &early_listeners {
+            let known = ListenerConfig::of_file(file)?;
+            let mut names =
+                known.broker.iter().map(|endpoint| &endpoint.listener).chain(&known.controller_names);
+            if !names.any(|known| known.eq_ignore_ascii_case(name)) {
+                let reason = format!("there is no listener {name} in listeners or controller.listener.names");
+                return Err(ConfigError::Invalid {
+                    name: EARLY.to_owned(),
+                    value: early_listeners.join(","),
+                    reason,
+                });
+            }
+        }
         Ok(Some(AuthorizerConfig { super_users, allow_if_no_acl, early_listeners }))
     }
 
     /// Whether this listener of a controller accepts connections before the node knows the ACLs.
     pub fn starts_early(&self, listener: &str) -> bool {
-        self.early_listeners
-            .as_ref()
-            .is_none_or(|names| names.iter().any(|name| name.eq_ignore_ascii_case(listener)))
+        self.early_listeners.is_empty()
+            || self.early_listeners.iter().any(|name| name.eq_ignore_ascii_case(listener))
     }
 }
 

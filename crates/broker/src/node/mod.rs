@@ -305,11 +305,9 @@ impl Node {
         self.services.connection_from(address)
     }
 
-    /// Whether a listener of the controller is to accept connections yet (`early.start.listeners`).
-    pub fn may_open(&self, listener: &str) -> bool {
-        let cluster = &self.services.cluster;
-        cluster.has_caught_up()
-            || cluster.options.authorizer.as_ref().is_none_or(|rules| rules.starts_early(listener))
+    /// Waits until the node has the metadata, and so the ACLs, that were committed before its start.
+    pub async fn caught_up(&self) {
+        self.services.cluster.caught_up().await;
     }
 
     /// The node's id.

@@ -3,7 +3,7 @@
 //! `max.connections`, `max.connections.per.ip` (with overrides) and `max.connection.creation.rate` are kept here. At a
 //! limit of the node new connections wait in the backlog; above its address's limit a connection is closed at once, as
 //! Kafka does. Clients cannot shut out other nodes: the controller's listeners count by themselves, and one that brokers
-//! have to themselves does not wait. A listener's own limits (`listener.name.NAME.` before the first or the last key) always apply.
+//! have to themselves does not wait. A listener's own limits, such as `listener.name.NAME.max.connections`, always apply.
 //!
 //! Where the process's file descriptors for connections are used up, one that has never sent a request is
 //! closed for it ([`NewConnections`]); if there is none, the new one is closed at once.
@@ -208,9 +208,6 @@ impl Gate {
     /// Accepts connections until the runtime ends; from `waits` on at the node's limits.
     pub async fn serve(self: Arc<Gate>, bound: Bound, waits: bool) {
         let bound = Arc::new(bound);
-        while !self.node.may_open(&bound.endpoint.listener) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
         let mut told: Option<Instant> = None;
         let own_next = Mutex::new(Instant::now());
         loop {
@@ -223,7 +220,7 @@ impl Gate {
             match bound.listener.accept().await {
                 Ok((stream, address)) => self.admit(&bound, stream, address.ip().to_canonical()),
                 Err(error) => {
-                    // Out of file descriptors, most likely, though connections keep to their share: logs need those of the silent ones.
+                    // Without file descriptors logs cannot begin segments: silent connections give theirs up.
                     while is_exhausted(&error) && self.newcomers.close_oldest(Instant::now()) {}
                     if told.is_none_or(|at| at.elapsed() >= TELL_AGAIN) {
                         tracing::warn!(listener = %bound.endpoint.listener, %error, "a connection cannot be accepted");

@@ -195,8 +195,22 @@ async fn start(
     // Other nodes need this one for a quorum before it can be a broker of their cluster.
     let gate = Gate::new(Arc::clone(&node), descriptors.quorum);
     for bound in of_quorum {
-        tracing::info!(listener = %bound.endpoint(), "listening");
-        tokio::spawn(Arc::clone(&gate).serve(bound, true).in_current_span());
+        let rules = node.options().authorizer.as_ref();
+        let is_early = rules.is_none_or(|rules| rules.starts_early(&bound.endpoint().listener));
+        let what = if is_early {
+            "listening"
+        } else {
+            "not in early.start.listeners: served once the ACLs are known"
+        };
+        tracing::info!(listener = %bound.endpoint(), "{what}");
+        let (gate, node) = (Arc::clone(&gate), Arc::clone(&node));
+        let serving = async move {
+            if !is_early {
+                node.caught_up().await;
+            }
+            gate.serve(bound, true).await;
+        };
+        tokio::spawn(serving.in_current_span());
     }
     node.join().await?;
     let gate = Gate::new(Arc::clone(&node), descriptors.clients);

@@ -131,6 +131,6 @@ fn rules(client: &mut Client) -> AuthorizerConfig {
             .map(Into::into)
             .collect(),
         allow_if_no_acl: value("allow.everyone.if.no.acl.found").as_deref() == Some("true"),
-        early_listeners: None,
+        early_listeners: Vec::new(),
     }
 }
