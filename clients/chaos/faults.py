@@ -173,7 +173,6 @@ class NoDescriptors(Fault):
     """The process may open only a few more files and connections than it has, and clients come."""
 
     hold = (5.0, 20.0)
-    because = "a replica that has to begin a segment waits for a descriptor: a second where silent connections hold one, else until one is free"
 
     def begin(self, world, victim, rng):
         node = world.nodes[victim]

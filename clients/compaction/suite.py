@@ -29,7 +29,12 @@ def run(ctx):
     create_topic(broker.bootstrap, topic, 1, **CONFIG)
     with ctx.check("a record without a key is refused as INVALID_RECORD"):
         equal(refusal(broker.bootstrap, topic), "INVALID_RECORD", "error")
-    last = load(ctx, broker.bootstrap, topic, 20_000 if ctx.quick else 100_000)
+    # In a later leader epoch than the first, so that an empty batch stays where it begins.
+    broker.kill()
+    broker.start()
+    # The next load begins with the same keys, which leaves nothing of the first batch.
+    last = load(ctx, broker.bootstrap, topic, 2 * len(CODECS))
+    last.update(load(ctx, broker.bootstrap, topic, 20_000 if ctx.quick else 100_000))
     found = None
     with ctx.check("the broker compacts all but the active segment; no key is left twice there"):
         found = compacted(broker, topic)
@@ -38,6 +43,10 @@ def run(ctx):
         return
     with ctx.check("from the beginning one reads the last value of every key, at its own offset"):
         judge(found, last)
+    if broker.kind == "chronik":
+        with ctx.check("the epoch's first batch is there, without records"):
+            head = (broker.data / f"{topic}-0/{0:020}.log").read_bytes()[:61]
+            equal((head[:8], head[57:]), (bytes(8), bytes(4)), "base offset and count")
     broker.stop()
     with ctx.check("kafka-dump-log reads every file without a complaint; the checkpoint is Kafka's"):
         dump(broker, topic)

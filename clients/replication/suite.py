@@ -404,6 +404,6 @@ def damaged_coordinator(ctx):
                 consumer = Consumer(options)
                 equal(answer(consumer.committed, [TopicPartition("t", 0)], timeout=10)[0].offset, 20, "offset")
                 consumer.close()
-                ctx.check.note(next(iter(victim.complaints()), "the damaged replica did not lead")[28:200])
+                wait_until("the damage is reported", lambda: any("records cannot be read" in line for line in victim.complaints()))
         finally:
             cluster.close(ctx.keep)

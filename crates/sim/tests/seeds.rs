@@ -155,7 +155,7 @@ fn transactions_are_there_as_a_whole_or_not_at_all() {
 #[test]
 fn a_transaction_that_not_all_partitions_hear_the_end_of_is_found() {
     // Mostly it never ends there, and a client waits for it; rarely the next marker ends it wrongly.
-    find_in(scenarios::transactions::run, PlantedFault::TellOnce, "");
+    find_in(scenarios::transactions::run, PlantedFault::TellOnce, "no rest");
 }
 
 #[test]
