@@ -17,7 +17,7 @@ use crate::partition::{LogCheckpoint, Partition};
 use crate::partitions::Partitions;
 use crate::sync_rounds::FEW;
 
-/// So many logs share a sync of their indexes. More would delay the producers whose sync has to write them too.
+/// So many logs share a sync of their indexes. A node that stops waits for one such group.
 const TOGETHER: usize = 64;
 
 /// The logs in this node's directories that are not partitions with an open log.
