@@ -6,13 +6,14 @@ the end: each acked record is there exactly once, at its offset, in order; nothi
 history of eight transactional producers and their readers has no anomaly (`harness/history.py`); the
 replicas are byte for byte equal; every WARN and ERROR of the nodes is one that the current fault explains.
 
-An hour, or 90 s in the quick form (CHRONIK_CHAOS_SECONDS). CHRONIK_CHAOS_FAULTS=Kill,Mute keeps to some faults;
-with PowerOfAll alone it is the test of power failures.
+An hour, or 90 s in the quick form (CHRONIK_CHAOS_SECONDS). CHRONIK_CHAOS_FAULTS=Kill,Mute keeps to some faults.
 """
 import collections
+import math
 import os
 import pathlib
 import random
+import re
 import tempfile
 import time
 
@@ -36,6 +37,7 @@ GAP_MAX = 1.0
 PROPERTIES = {
     "min.insync.replicas": "2", "log.segment.bytes": "4194304", "log.index.interval.bytes": "1024",
     "replica.lag.time.max.ms": "6000", "default.replication.factor": "3", "offsets.topic.replication.factor": "3",
+    "log.retention.check.interval.ms": "300000",
     "transaction.state.log.replication.factor": "3", "transaction.state.log.min.isr": "2", "transaction.state.log.num.partitions": "6",
 }
 
@@ -151,7 +153,7 @@ class Clients:
             client.close()
 
 
-def run(ctx):
+def run(ctx, only=None, rounds=None):
     worlds.needs()
     seconds = float(os.environ.get("CHRONIK_CHAOS_SECONDS", 90 if ctx.quick else 3600))
     rate = float(os.environ.get("CHRONIK_CHAOS_RATE", 2000))
@@ -166,8 +168,9 @@ def run(ctx):
         if clients is None:
             return
         watch = logs.Watch(world.nodes)
-        with ctx.check(f"{seconds:.0f} s of mixed faults, {rate:.0f} records/s, seed {ctx.seed}: all heals"):
-            storm(ctx, world, clients, watch, seconds)
+        extent = f"{rounds} rounds" if rounds else f"{seconds:.0f} s of mixed faults"
+        with ctx.check(f"{extent}, {rate:.0f} records/s, seed {ctx.seed}: all heals"):
+            storm(ctx, world, clients, watch, (only or chosen_faults(), math.inf if rounds else seconds, rounds or math.inf))
         judge(ctx, world, clients, watch)
     finally:
         if clients:
@@ -175,14 +178,18 @@ def run(ctx):
         world.close(ctx.keep or bool(clients and (clients.ledger.violations or ctx.check.failed)))
 
 
-def storm(ctx, world, clients, watch, seconds):
-    rng = random.Random(ctx.seed)
+def chosen_faults():
     only = os.environ.get("CHRONIK_CHAOS_FAULTS")
-    kinds = [kind for kind in faults.ALL if not only or kind.__name__ in only.split(",")]
+    return [kind for kind in faults.ALL if not only or kind.__name__ in only.split(",")]
+
+
+def storm(ctx, world, clients, watch, plan):
+    kinds, seconds, rounds_max = plan
+    rng = random.Random(ctx.seed)
     deck, gaps, rounds = [], {}, 0
     end = time.monotonic() + seconds
     try:
-        while time.monotonic() < end and not clients.ledger.violations:
+        while time.monotonic() < end and rounds < rounds_max and not clients.ledger.violations:
             if not deck:
                 deck = rng.sample(kinds, len(kinds))
             one_round(ctx, world, clients, watch, deck, gaps, rng)
@@ -197,6 +204,9 @@ def storm(ctx, world, clients, watch, seconds):
                 "which nothing explains but a busy machine" if found[-1] > GAP_MAX else "")
             ctx.check.note(f"{name}: {len(found)} rounds, longest time without an acknowledgement of a partition: median "
                            f"{found[len(found) // 2]:.2f} s, worst {found[-1]:.2f} s{' (' + reason + ')' if reason else ''}")
+        replayed = [int(found) for node in world.nodes.values()
+                    for found in re.findall(r"replayed the journal.* bytes=(\d+)", node.log.read_text(errors="replace"))]
+        ctx.check.note(f"{len(replayed)} journals replayed, with {sum(replayed):,} bytes")
         ctx.check.note(f"{rounds} rounds, {clients.reader.read:,} records read at the end, {clients.rereader.read:,} again")
 
 

@@ -4,6 +4,8 @@ Same `server.properties`, same ports, same data directory; the content, offsets,
 cluster id must be the same on both sides at every change. In full, the change also happens after kill -9, and
 starts from a directory that the broker under test made.
 """
+import os
+import signal
 import struct
 import zlib
 
@@ -21,6 +23,8 @@ def run(ctx):
     if ctx.kind == "remote":
         raise Skip("this suite starts and stops its own brokers")
     turns(ctx, "kafka", ctx.kind, "stop")
+    if ctx.kind == "chronik":
+        after_a_crash(ctx)
     if not ctx.quick:
         turns(ctx, "kafka", ctx.kind, "kill")
         turns(ctx, ctx.kind, "kafka", "stop")
@@ -47,8 +51,50 @@ def turns(ctx, first, second, how):
         if turn == 0 and (first, second) == ("kafka", "chronik"):
             while_kafka_runs(ctx, broker)
         broker.stop() if how == "stop" else broker.kill()
+        if (broker.kind, how) == ("chronik", "kill"):
+            replay(broker)
     if (second, how) == ("chronik", "stop"):
         not_adopted(ctx, origin)
+
+
+def replay(chronik, **how):
+    return proc.run([install.chronik_binary(), "log", "replay", "--config", chronik.write_properties()], **how)
+
+
+def after_a_crash(ctx):
+    """The last record is in the journal only, as after a power failure."""
+    from confluent_kafka import Producer
+
+    chronik = ctx.broker_of("chronik", properties={"log.retention.check.interval.ms": "300000"}).start()
+    kafka = ctx.broker_of("kafka", directory=chronik.directory, ports=(chronik.port, chronik.controller_port))
+    topic, values = ctx.topic("crashed"), []
+    segment = chronik.data / f"{topic}-0/{0:020}.log"
+    create_topic(chronik.bootstrap, topic)
+    producer = Producer({"bootstrap.servers": chronik.bootstrap, "log_level": 0})
+
+    def journal_has_one_more():
+        values.append(b"record %d." % len(values))
+        producer.produce(topic, values[-1])
+        equal(producer.flush(60), 0, "left in the queue")
+        chronik.process.send_signal(signal.SIGSTOP)
+        for path in chronik.data.glob("chronik-journal/*.journal"):
+            content = path.read_bytes()
+            # The first block is of the header's generation: the file has not been emptied since.
+            if values[-1] in content and content[4:12] == content[1028:1036]:
+                return True
+        chronik.process.send_signal(signal.SIGCONT)
+        return False
+
+    with ctx.check("after a crash Kafka refuses the directory; after `chronik log replay` it serves what only the journal had"):
+        contains(replay(chronik, expect="failure"), "in use by another process")
+        wait_until("a record goes through the journal", journal_has_one_more)
+        chronik.kill()
+        os.truncate(segment, segment.stat().st_size - 20)
+        contains(proc.run([install.kafka_home() / "bin/kafka-server-start.sh", kafka.write_properties()], expect="failure", timeout=240),
+                 "'chronik-journal' is not in the form of topic-partition")
+        contains(replay(chronik), "no journal is left")
+        equal([record.value() for record in read_topic(kafka.start().bootstrap, topic)[0]], values, "records")
+    kafka.kill()
 
 
 def not_adopted(ctx, kafka):

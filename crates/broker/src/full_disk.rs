@@ -7,6 +7,7 @@ use std::future::poll_fn;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use chronik_log::Journal;
 use chronik_log::disk::Mode;
 use chronik_runtime::blocking;
 
@@ -71,6 +72,8 @@ async fn watch_one(weak: Weak<Replicas>, at: usize) {
 /// Whether a file of some size can be made: a disk may have blocks and no inodes. Blocks.
 fn has_room(replicas: &Replicas, at: usize) -> bool {
     let dir = &replicas.dirs[at];
+    // A replay would need room.
+    dir.data.with_journal(Journal::flush);
     let (disk, path) = (dir.log_dir.files().disk(), dir.data.path.join("room.tmp"));
     let made = disk.open(&path, Mode::Truncate).and_then(|file| file.allocate(ROOM_BYTES));
     let removed = disk.remove_file(&path);

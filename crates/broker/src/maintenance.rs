@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chronik_log::RetentionBlock;
+use chronik_log::{Journal, RetentionBlock};
 use chronik_replica::partition::sync_together;
 use chronik_replica::removal::remove_later;
 use chronik_runtime::env::Urgency;
@@ -21,6 +21,9 @@ use crate::replicas::Replicas;
 
 /// How often it is looked whether there is room for logs that could not be opened.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Journals are emptied at least this often.
+const JOURNAL_INTERVAL_MS: u64 = 10_000;
 
 /// How often it is looked for transactions that stay open.
 const TRANSACTIONS_INTERVAL_MS: u64 = 1_000;
@@ -62,6 +65,7 @@ pub(crate) fn start(lifecycle: &Arc<Lifecycle>) {
         },
     );
     every(replicas, |_| TRANSACTIONS_INTERVAL_MS, measure_transactions);
+    every(replicas, |_| JOURNAL_INTERVAL_MS, flush_journals);
     replicas.cleaner.start();
     reopen(replicas);
     watch_dirs(lifecycle);
@@ -96,7 +100,13 @@ fn reopen(replicas: &Arc<Replicas>) {
     }));
 }
 
+fn flush_journals(replicas: &Arc<Replicas>) {
+    replicas.dirs.iter().for_each(|dir| dir.data.with_journal(Journal::flush));
+}
+
 fn retention(replicas: &Arc<Replicas>) {
+    // Or a log would do it under its partition's lock.
+    flush_journals(replicas);
     let mut blocked = BlockedRetention::new();
     for partition in replicas.partitions.all() {
         if partition.dir.is_offline() {
@@ -137,6 +147,9 @@ fn flush(replicas: &Arc<Replicas>) {
     let mut due = replicas.partitions.all();
     due.retain(|partition| !partition.dir.is_offline() && (is_crowded || partition.flush_is_due(now)));
     sync_together(due, &replicas.cluster.env);
+    if is_crowded {
+        flush_journals(replicas);
+    }
     if replicas.dirs.iter().any(|dir| dir.data.is_far_ahead()) {
         replicas.checkpoints.take();
     }

@@ -46,6 +46,8 @@ pub struct NodeConfig {
     pub console_hosts: Vec<Arc<str>>,
     /// `chronik.change.feed.enable`.
     pub feeds_changes: bool,
+    /// `chronik.journal.bytes`.
+    pub journal_bytes: usize,
     /// `broker.heartbeat.interval.ms`.
     pub heartbeat_interval_ms: u64,
     /// `broker.session.timeout.ms`.
@@ -98,6 +100,7 @@ impl NodeConfig {
             console_hosts: read.list("chronik.console.hosts")?,
             authorizer: AuthorizerConfig::resolve(file)?,
             feeds_changes: read.flag("chronik.change.feed.enable")?,
+            journal_bytes: read.size("chronik.journal.bytes")? as usize,
             heartbeat_interval_ms: read.size("broker.heartbeat.interval.ms")?,
             session_timeout_ms: read.size("broker.session.timeout.ms")?,
             registration_timeout_ms: read.size("initial.broker.registration.timeout.ms")?,

@@ -24,6 +24,7 @@ fn open(dir: &tempfile::TempDir) -> Log {
         on_damage: chronik_log::OnDamage::Refuse,
         clean: false,
         rewrite: true,
+        journal: None,
         now: NOW,
     };
     Log::open(&files, open).expect("an empty directory").0

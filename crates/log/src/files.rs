@@ -42,6 +42,8 @@ pub struct Files {
 struct Held {
     file: Arc<dyn File>,
     count: Arc<AtomicUsize>,
+    /// A sync has failed. The kernel says so once, and both the log and the journal must learn it.
+    has_failed: Mutex<bool>,
 }
 
 impl Drop for Held {
@@ -64,7 +66,11 @@ impl File for Held {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
+        let mut has_failed = self.has_failed.lock();
+        if *has_failed {
+            return Err(io::Error::other("an earlier sync of the file failed"));
+        }
+        self.file.sync_data().inspect_err(|_| *has_failed = true)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -139,6 +145,11 @@ impl Files {
         self.held.load(Ordering::Relaxed) >= self.held_max / 2
     }
 
+    /// Whether one more file may be held for seconds, as the journal does.
+    pub(crate) fn may_hold_more(&self) -> bool {
+        self.held.load(Ordering::Relaxed) < self.held_max / 4 * 3
+    }
+
     /// Tries to stay clear of the bound by closing idle files. Returns whether a log may keep its files open until its next sync.
     pub(crate) fn keep_room(&self) -> bool {
         let has_room = || self.held.load(Ordering::Relaxed) < self.held_max - self.held_max / 8;
@@ -167,7 +178,7 @@ impl Files {
         }
         let file = self.disk.open(path, mode)?;
         self.held.fetch_add(1, Ordering::Relaxed);
-        Ok(Arc::new(Held { file, count: Arc::clone(&self.held) }))
+        Ok(Arc::new(Held { file, count: Arc::clone(&self.held), has_failed: Mutex::default() }))
     }
 
     /// The file behind a handle, opened at `path` (which must exist) if it is not open.

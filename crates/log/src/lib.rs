@@ -5,7 +5,7 @@
 //!
 //! A [`Log`] is used under a lock of the caller's; what blocks is taken out of it as a job: [`SyncJob`] (make durable),
 //! [`ReadSlice`] (read), [`Lookup`] (find by time), [`RemovalJob`] (delete files), [`CheckpointJob`], [`Cleaning`] (compact).
-//! A [`LogDir`] is the directory that holds the logs of one disk, with its checkpoints and its lock.
+//! A [`LogDir`] is the directory that holds the logs of one disk, with its checkpoints, its [`Journal`] and its lock.
 
 pub mod batch;
 mod checkpoint;
@@ -16,6 +16,7 @@ mod epochs;
 mod error;
 mod files;
 mod index;
+mod journal;
 mod log;
 mod options;
 mod producers;
@@ -28,6 +29,7 @@ pub use epochs::EpochEnd;
 pub use error::{AppendError, LogError, ReadError};
 pub use files::Files;
 pub use index::AbortedTxn;
+pub use journal::{Journal, Replayed};
 pub use log::{
     Appended, CheckpointJob, Checkpointed, Located, Log, LogToClean, Lookup, OnDamage, Open, ReadSlice,
     Recovery, RemovalJob, Repairs, RetentionBlock, SyncJob, Synced, TimestampQuery, TruncatedFile,

@@ -27,6 +27,8 @@ pub struct LogOptions {
     pub max_compaction_lag_ms: i64,
     /// `delete.retention.ms`: how long tombstones and markers stay once compaction has seen them.
     pub delete_retention_ms: i64,
+    /// `flush.messages=1`: a sync follows every append, so small ones are copied for the journal.
+    pub durable_first: bool,
     /// What is kept about producers.
     pub producers: ProducerOptions,
 }
@@ -39,7 +41,7 @@ pub struct ProducerOptions {
 }
 
 impl Default for LogOptions {
-    /// Kafka's defaults.
+    /// Kafka's defaults, but for durability.
     fn default() -> Self {
         LogOptions {
             segment_bytes: 1 << 30,
@@ -54,6 +56,7 @@ impl Default for LogOptions {
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,
             delete_retention_ms: 24 * 3_600_000,
+            durable_first: true,
             producers: ProducerOptions { expiration_ms: 86_400_000 },
         }
     }

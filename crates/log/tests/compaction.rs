@@ -19,6 +19,7 @@ fn op() -> impl Strategy<Value = Op> {
         3 => (0..3u8, 0..6u8).prop_map(|(producer, key)| Op::Begin { producer, key }),
         3 => (0..3u8, any::<bool>()).prop_map(|(producer, commit)| Op::End { producer, commit }),
         3 => Just(Op::Sync),
+        1 => Just(Op::RotateJournal),
         1 => Just(Op::Checkpoint),
         2 => Just(Op::Roll),
         6 => (1..60u8, any::<bool>()).prop_map(|(keys, whole)| Op::Clean { keys, whole }),

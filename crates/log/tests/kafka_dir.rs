@@ -55,6 +55,7 @@ fn open(files: &Arc<Files>, found: &FoundLog, clean: bool) -> (Log, Recovery) {
         on_damage: chronik_log::OnDamage::Refuse,
         clean,
         rewrite: true,
+        journal: None,
         now: Millis(1_700_000_000_000),
     };
     Log::open(files, open).unwrap()

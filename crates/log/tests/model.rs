@@ -20,6 +20,7 @@ fn op() -> impl Strategy<Value = Op> {
         1 => (0..3u8, 0..5u8).prop_map(|(producer, back)| Op::Retry { producer, back }),
         1 => any::<bool>().prop_map(|commit| Op::Transaction { commit }),
         5 => Just(Op::Sync),
+        1 => Just(Op::RotateJournal),
         2 => Just(Op::BeginSync),
         2 => Just(Op::FinishSync),
         2 => Just(Op::Checkpoint),
@@ -31,6 +32,7 @@ fn op() -> impl Strategy<Value = Op> {
         1 => Just(Op::StartOver),
         2 => Just(Op::CloseAndOpen),
         1 => Just(Op::Crash),
+        1 => Just(Op::Kill),
     ]
 }
 

@@ -143,6 +143,7 @@ fn open(boot: &Boot, promised: Offset) -> Open {
         promised,
         on_damage: OnDamage::Repair,
         rewrite: !boot.clean,
+        journal: None,
         now: boot.now,
     }
 }

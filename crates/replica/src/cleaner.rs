@@ -225,6 +225,7 @@ fn pick(cleaner: &Cleaner) -> Option<Job> {
     }
     cleaner.metrics.max_dirty_percent.set((ratio_max * 100.0) as i64);
     let (partition, dirt) = dirtiest?;
+    partition.leave_journal(dirt.first_uncleanable);
     let bytes = config.dedupe_buffer_bytes / u64::from(config.threads.max(1));
     let map = OffsetMap::new(usize::try_from(bytes).unwrap_or(usize::MAX), config.load_factor);
     let cleaning = partition.with_log(|log, _| log.begin_cleaning(&dirt, map, now)).flatten()?;

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use chronik_log::Journal;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Env;
 use chronik_types::BrokerEpoch;
@@ -34,6 +35,7 @@ pub async fn close_logs(env: &Arc<dyn Env>, checkpoints: &Arc<Checkpoints>) {
 pub fn stop(checkpoints: &Checkpoints, metadata_is_clean: bool, broker_epoch: BrokerEpoch) {
     checkpoints.begin_closing();
     checkpoints.partitions().all().iter().for_each(|partition| close(checkpoints, partition));
+    checkpoints.dirs().iter().for_each(|dir| dir.data.with_journal(Journal::close));
     // Some may have come meanwhile.
     let partitions = checkpoints.partitions().all();
     for (at, dir) in checkpoints.dirs().iter().enumerate().filter(|(_, dir)| !dir.data.is_offline()) {

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use chronik_log::disk::{Disk, FileSystem};
-use chronik_log::{LogBounds, LogError};
+use chronik_log::{Journal, LogBounds, LogDir, LogError};
+use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::wait::{Changes, Wait};
 use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
 use parking_lot::Mutex;
@@ -31,8 +32,11 @@ pub struct DataDir {
     /// The same for checkpoints. The kernel reports a failed write once per handle: with a shared one, a checkpoint could take
     /// the report that a sync of batches must get.
     pub whole_for_checkpoints: Option<Arc<dyn FileSystem>>,
-    /// What is to be synced together with others.
-    pub rounds: SyncRounds<Unsynced>,
+    pub journal: Option<Arc<Journal>>,
+    /// Logs that wait for a sync of their files, together with others.
+    pub file_rounds: SyncRounds<Unsynced>,
+    /// Logs that wait for a sync of the journal: a small append does not wait for large ones.
+    pub journal_rounds: SyncRounds<Unsynced>,
     /// What the directory's logs are known to hold.
     pub bounds: Arc<LogBounds>,
     offline: AtomicBool,
@@ -59,18 +63,15 @@ pub struct DataDir {
 
 impl DataDir {
     /// A directory in good order.
-    pub fn new(
-        path: PathBuf,
-        id: Uuid,
-        disk: &Arc<dyn Disk>,
-        bounds: &Arc<LogBounds>,
-        reserve_bytes: u64,
-    ) -> Arc<DataDir> {
+    pub fn new(dir: &LogDir, id: Uuid, reserve_bytes: u64) -> Arc<DataDir> {
+        let (path, disk, bounds) = (dir.path().to_owned(), dir.files().disk(), dir.bounds());
         Arc::new(DataDir {
             whole: disk.whole(&path),
             whole_for_checkpoints: disk.whole(&path),
             path,
-            rounds: SyncRounds::default(),
+            journal: dir.journal().cloned(),
+            file_rounds: SyncRounds::default(),
+            journal_rounds: SyncRounds::default(),
             id,
             disk: Arc::clone(disk),
             bounds: Arc::clone(bounds),
@@ -86,6 +87,21 @@ impl DataDir {
             synced_bytes: AtomicU64::new(0),
             on_failure: Mutex::default(),
         })
+    }
+
+    /// Does something with the journal, if there is one. If that fails, so does the directory.
+    pub fn with_journal(&self, work: impl FnOnce(&Journal) -> Result<(), LogError>) {
+        if let Some(Err(error)) = self.journal.as_deref().filter(|_| !self.is_offline()).map(work) {
+            self.failed(&error);
+        }
+    }
+
+    /// Syncs have begun: has room made in the journal, if it needs some.
+    pub(crate) fn keep_journal_ready(self: &Arc<Self>, env: &dyn Env) {
+        if self.journal.as_deref().is_some_and(Journal::claim_making_room) {
+            let this = Arc::clone(self);
+            env.block(Urgency::Maintenance, Box::new(move || this.with_journal(Journal::make_room)));
+        }
     }
 
     /// So many bytes of batches are being synced.

@@ -63,6 +63,7 @@ impl Settings {
 
 fn log_options(topic: &TopicConfig, producer_id_expiration_ms: u64) -> LogOptions {
     LogOptions {
+        durable_first: topic.flush_messages <= 1,
         segment_bytes: topic.segment_bytes,
         segment_ms: signed(topic.segment_ms),
         segment_jitter_ms: signed(topic.segment_jitter_ms),

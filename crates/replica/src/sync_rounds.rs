@@ -1,6 +1,6 @@
 //! The syncs of a log directory that many wait for, in rounds: one covers all that has come while the one before it ran.
 //!
-//! Each sync costs a commit of the file system's journal, and two at once take as long as one after the
+//! Each sync costs a flush of the disk's cache, and two at once take as long as one after the
 //! other. So no further sync starts while one is running: the price of durability hardly grows with the
 //! number of partitions and connections.
 

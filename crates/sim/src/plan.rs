@@ -182,6 +182,7 @@ fn common() -> BTreeMap<String, String> {
         ("broker.session.timeout.ms", "3000"),
         // Small segments: rolls, index files and producer snapshots all the time.
         ("log.segment.bytes", "4096"),
+        ("chronik.journal.bytes", "32768"),
         ("log.index.interval.bytes", "256"),
         ("log.retention.check.interval.ms", "500"),
         ("log.flush.offset.checkpoint.interval.ms", "300"),

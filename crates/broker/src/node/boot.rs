@@ -1,11 +1,12 @@
 //! What a node finds on its disks when it starts, and what it passes on to its quorum.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
 use chronik_config::{BrokerConfig, Layers, NoOverrides, NodeConfig};
-use chronik_log::{Files, LogOptions};
+use chronik_log::{Files, LogOptions, Replayed};
 use chronik_quorum::reserve::Reserve;
 use chronik_quorum::{Boot, ControllerOptions};
 use chronik_raft::RaftOptions;
@@ -51,6 +52,9 @@ pub(super) fn scan(
     let mut epochs = Vec::new();
     for (at, opened) in storage.dirs.into_iter().enumerate() {
         let found = opened.log_dir.scan()?;
+        if let Some(replayed) = &found.replayed {
+            log_replay(opened.log_dir.path(), replayed);
+        }
         let mut unrecovered = 0;
         let killed_in = opened.log_dir.bounds().epoch().filter(|_| is_durable && !found.clean);
         epochs.push(found.broker_epoch.or(killed_in));
@@ -74,13 +78,7 @@ pub(super) fn scan(
         for deleted in found.deleted {
             opened.log_dir.remove(&deleted)?;
         }
-        let data = DataDir::new(
-            opened.log_dir.path().to_owned(),
-            opened.directory_id,
-            opened.log_dir.files().disk(),
-            opened.log_dir.bounds(),
-            reserve_bytes,
-        );
+        let data = DataDir::new(&opened.log_dir, opened.directory_id, reserve_bytes);
         dirs.push(Dir {
             log_dir: opened.log_dir,
             data,
@@ -93,6 +91,17 @@ pub(super) fn scan(
     epochs.truncate(broker_dirs);
     metadata.broker_epoch = last_epoch(&epochs);
     Ok((dirs, unclaimed, metadata))
+}
+
+fn log_replay(dir: &Path, replayed: &Replayed) {
+    tracing::info!(dir = %dir.display(), logs = replayed.logs, bytes = replayed.bytes, "replayed the journal");
+    for reason in &replayed.damage {
+        tracing::error!(
+            reason,
+            "the journal is damaged: check the disk. After a power failure, the last records of some logs may be missing here; \
+             other replicas lead until this broker has caught up"
+        );
+    }
 }
 
 /// The epoch of the last run if all directories agree that it ended without a loss, by which the controller knows that nothing was

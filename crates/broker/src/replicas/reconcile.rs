@@ -333,6 +333,7 @@ impl Reconcile {
             cleaned_to: found.and_then(|found| found.cleaned_to),
             clean: dir.clean,
             rewrite: settings.durable_first(),
+            journal: dir.log_dir.journal().cloned(),
             now: self.env.now(),
         }
     }
@@ -354,6 +355,7 @@ impl Reconcile {
     /// controller may have lost its disk): then the log is set aside, in case it is needed (`LogManager.isStrayReplica`).
     fn give_up(&mut self, name: &TopicPartition, id: TopicId, at: usize) {
         self.dirs[at].recovered();
+        self.dirs[at].data.bounds.forget(id, name.partition);
         let is_known = self.image.as_ref().is_some_and(|image| image.state.topic(id).is_some());
         if is_known || self.deleted.contains(&id) {
             tracing::info!(partition = %name, topic_id = %id, "removing the log of a partition that is no longer on this broker");

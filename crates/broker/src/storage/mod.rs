@@ -55,7 +55,7 @@ pub fn open(
 ) -> Result<Storage, StorageError> {
     let mut held = Vec::new();
     for path in directories(config) {
-        let log_dir = lock(files, &path)?;
+        let log_dir = lock(files, &path)?.with_journal(config.journal_bytes, random() as u64);
         let meta = log_dir.meta()?;
         if let Some(meta) = &meta {
             check(&path, meta, config)?;
@@ -101,7 +101,11 @@ fn metadata_dir(config: &NodeConfig) -> usize {
     config.log_dirs.iter().position(|dir| *dir == config.metadata_log_dir).unwrap_or(config.log_dirs.len())
 }
 
-fn lock(files: &Arc<Files>, path: &Path) -> Result<LogDir, StorageError> {
+/// Locks a directory, which is created if it is not there.
+///
+/// # Errors
+/// It is in use, or the disk fails.
+pub fn lock(files: &Arc<Files>, path: &Path) -> Result<LogDir, StorageError> {
     LogDir::open(files, path).map_err(|error| match error {
         LogError::Io { ref source, .. } if source.kind() == std::io::ErrorKind::WouldBlock => {
             StorageError::InUse { path: path.to_owned() }

@@ -43,6 +43,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("health", "chronik health localhost:9092 --wait 30s"),
     ("doctor", "chronik doctor --config server.properties"),
     ("metadata dump", "chronik metadata dump --dir /var/lib/chronik"),
+    ("log replay", "chronik log replay --config server.properties"),
     ("log dump", "chronik log dump --records chronik-data/orders-0/00000000000000000000.log"),
     ("recover", "chronik recover /var/lib/chronik --topic orders --print"),
     ("user add", "chronik user add alice --password-file alice.txt"),

@@ -91,7 +91,7 @@ enum Command {
     Doctor(doctor::Arguments),
     /// Inspect the cluster's metadata log
     Metadata(metadata::Arguments),
-    /// Inspect the files of a data directory, without a broker
+    /// Inspect the files of a data directory or replay its journal, without a broker
     Log(log::Arguments),
     /// Show records that were truncated because the leader did not have them; print them, write them to a
     /// topic, or delete them

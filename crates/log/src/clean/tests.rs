@@ -29,6 +29,7 @@ fn open(disk: &MemoryDisk, options: LogOptions) -> Log {
         on_damage: crate::OnDamage::Refuse,
         clean: false,
         rewrite: false,
+        journal: None,
         now: Millis(0),
     };
     Log::open(&files, open).unwrap().0

@@ -127,6 +127,12 @@ impl LogBounds {
         self.keep(OF_DIR.0, OF_DIR.1, Bounds { start: Offset(0), end: Offset(epoch.0) })
     }
 
+    /// Logs may have lost what is not known here: the broker must not claim that it has all of its last epoch.
+    pub(crate) fn forget_epoch(&self) -> Result<(), LogError> {
+        self.forget(OF_DIR.0, OF_DIR.1);
+        self.sync()
+    }
+
     /// The epoch that was begun last.
     pub fn epoch(&self) -> Option<BrokerEpoch> {
         self.get(OF_DIR.0, OF_DIR.1).map(|of_dir| BrokerEpoch(of_dir.end.0))

@@ -1,6 +1,6 @@
 //! The directory that holds the logs of one disk (an entry of `log.dirs`): its lock, its checkpoints, its logs.
 //!
-//! All files are Kafka's own. A checkpoint is replaced as a whole and durably, or not at all.
+//! All files but the bounds and the journal are Kafka's own. A checkpoint is replaced as a whole and durably, or not at all.
 
 mod bounds;
 mod name;
@@ -17,6 +17,7 @@ use crate::checkpoint::{MetaProperties, UNLISTED, clean_shutdown, offsets, parti
 use crate::disk::{Lock, Space, read_file, replace_file};
 use crate::error::{Context, LogError};
 use crate::files::Files;
+use crate::journal::{self, Journal, Replayed};
 
 pub use bounds::{Bounds, LogBounds};
 pub use name::{DirKind, DirName};
@@ -35,6 +36,7 @@ pub struct LogDir {
     files: Arc<Files>,
     path: PathBuf,
     bounds: Arc<LogBounds>,
+    journal: Option<Arc<Journal>>,
     _lock: Box<dyn Lock>,
 }
 
@@ -51,6 +53,8 @@ pub struct Found {
     pub broker_epoch: Option<BrokerEpoch>,
     /// Checkpoints that could not be parsed and count as empty, each with its reason: worth a warning.
     pub damaged: Vec<String>,
+    /// What a crash had left in the journal.
+    pub replayed: Option<Replayed>,
 }
 
 /// A log in the directory, and what the checkpoints say about it.
@@ -96,7 +100,25 @@ impl LogDir {
         let lock_path = path.join(LOCK);
         let lock = disk.lock(&lock_path).context("lock", &lock_path)?;
         let bounds = LogBounds::open(disk, path);
-        Ok(LogDir { files: files.clone(), path: path.to_owned(), bounds, _lock: lock })
+        Ok(LogDir { files: files.clone(), path: path.to_owned(), bounds, journal: None, _lock: lock })
+    }
+
+    /// The same with a journal of at most `bytes_max` (0: none); `random` is any unpredictable number.
+    pub fn with_journal(self, bytes_max: usize, random: u64) -> LogDir {
+        let journal = (bytes_max > 0).then(|| Journal::new(&self.files, &self.path, bytes_max, random));
+        LogDir { journal, ..self }
+    }
+
+    /// For [`crate::Open::journal`].
+    pub fn journal(&self) -> Option<&Arc<Journal>> {
+        self.journal.as_ref()
+    }
+
+    /// Moves what a crash has left in the journal into the logs, none of which may be open. `None`: there is no journal.
+    ///
+    /// Errors: `Io`, `DiskFull`; `Corrupt` if it has an unknown format. The journal stays, and nothing is lost.
+    pub fn replay_journal(&self) -> Result<Option<Replayed>, LogError> {
+        journal::replay(&**self.files.disk(), &self.path, &self.bounds)
     }
 
     /// Where it is.
@@ -119,9 +141,9 @@ impl LogDir {
         self.path.join(topic_partition.to_string())
     }
 
-    /// Scans the directory. A clean-shutdown marker is read and removed: from now on a crash is a crash.
+    /// Replays the journal and scans the directory. A clean-shutdown marker is read and removed: from now on a crash is a crash.
     pub fn scan(&self) -> Result<Found, LogError> {
-        let mut found = Found::default();
+        let mut found = Found { replayed: self.replay_journal()?, ..Found::default() };
         if let Some(text) = self.read_text(clean_shutdown::NAME)? {
             found.clean = true;
             found.broker_epoch = clean_shutdown::parse(&text);
@@ -242,7 +264,7 @@ impl LogDir {
         }
     }
 
-    /// Leaves the marker of a clean shutdown (`.kafka_cleanshutdown`). Only after every log has been closed, and the
+    /// Leaves the marker of a clean shutdown (`.kafka_cleanshutdown`). Only after every log and the journal have been closed, and the
     /// recovery points have been written.
     pub fn write_clean_shutdown(&self, broker_epoch: BrokerEpoch) -> Result<(), LogError> {
         self.replace(clean_shutdown::NAME, &clean_shutdown::format(broker_epoch))
@@ -292,6 +314,9 @@ impl LogDir {
         kind: DirKind,
         unique: Uuid,
     ) -> Result<Option<PathBuf>, LogError> {
+        if let Some(journal) = &self.journal {
+            journal.release(&topic_partition.to_string(), Offset(i64::MAX))?;
+        }
         let from = self.log_path(topic_partition);
         let to = self.path.join(DirName::with_suffix(topic_partition, kind, unique));
         match self.files.disk().rename(&from, &to) {

@@ -141,7 +141,7 @@ pub(crate) fn sync_all<J, E>(
     failed_for_all: impl Fn(io::Error) -> E,
 ) -> Vec<Result<(), E>> {
     let each = || jobs.iter().map(&sync).collect();
-    let Some(whole) = whole else { return each() };
+    let Some(whole) = whole.filter(|_| jobs.len() > 1) else { return each() };
     let mut singly = None;
     let together = whole.sync(jobs.len(), &mut || singly = Some(each()));
     let copy = |error: &io::Error| failed_for_all(io::Error::new(error.kind(), error.to_string()));

@@ -177,6 +177,7 @@ impl Log {
         let segment = self.active();
         let position = u64::from(segment.size);
         let shared = segment.files.clone();
+        self.sync.copy(parts, self.journal.is_some() && self.options.durable_first);
         let written = shared.log(&files).and_then(|file| match file.write_all_at(parts, position) {
             Ok(()) => Ok(file),
             Err(error) => {
@@ -187,6 +188,7 @@ impl Log {
                 Err(error)
             }
         });
+        self.sync.needs_files |= written.is_err();
         let file = match written {
             Ok(file) => file,
             Err(error) => return Err(LogError::io("append to", &shared.path(Kind::Log), error)),

@@ -149,6 +149,7 @@ impl Log {
     pub fn swap_in(&mut self, cleaned: Cleaned) -> Result<Result<RemovalJob, Cleaned>, LogError> {
         self.refuse_if_poisoned()?;
         let Some(at) = self.place_of_originals(&cleaned) else { return Ok(Err(cleaned)) };
+        self.leave_journal_below(self.segments[at + cleaned.originals.len()].base())?;
         // Readers of the originals continue with their files, whatever gets their names.
         for (files, _) in &cleaned.originals {
             files.retire(&self.files).context("open", &files.path(Kind::Log))?;

@@ -254,6 +254,7 @@ mod tests {
             on_damage,
             clean: false,
             rewrite: true,
+            journal: None,
             now: Millis(0),
         };
         Log::open(&Files::new(Arc::new(disk.clone()), 8), open)

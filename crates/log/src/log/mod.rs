@@ -31,6 +31,7 @@ use crate::epochs::{EpochEnd, Epochs};
 use crate::error::{Context, LogError};
 use crate::files::Files;
 use crate::index::AbortedTxn;
+use crate::journal::Journal;
 use crate::options::LogOptions;
 use crate::producers::{ProducerSummary, Producers};
 use crate::segment::Segment;
@@ -59,6 +60,8 @@ mod tests;
 pub struct Log {
     files: Arc<Files>,
     dir: Arc<Path>,
+    /// The directory's journal, and the log's name in it.
+    journal: Option<(Arc<Journal>, Arc<str>)>,
     topic_id: TopicId,
     /// `partition.metadata` is still to be written: there was no room when the log was opened.
     unmarked: bool,

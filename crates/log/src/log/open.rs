@@ -20,6 +20,7 @@ use crate::disk::{Mode, read_file};
 use crate::epochs::Epochs;
 use crate::error::LogError;
 use crate::files::Files;
+use crate::journal::Journal;
 use crate::options::LogOptions;
 use crate::producers::Producers;
 use crate::segment::{HeaderScan, Kind, ScanError, Segment};
@@ -50,9 +51,11 @@ pub struct Open {
     pub on_damage: OnDamage,
     /// Whether the directory was shut down cleanly ([`crate::LogDir`] knows): then nothing is scanned.
     pub clean: bool,
-    /// After any other stop: whether what lies past the recovery point is written once more, since a sync may have failed
+    /// After any other stop: whether what lies past `promised` is written once more, since a sync may have failed
     /// and its pages only seem to be on disk. For logs whose appends count once they are durable.
     pub rewrite: bool,
+    /// Of the directory above `dir` ([`crate::LogDir::journal`]); `None`: the log always syncs its own files.
+    pub journal: Option<Arc<Journal>>,
     /// For the expiry of producers.
     pub now: Millis,
 }
@@ -78,6 +81,10 @@ impl Log {
         let mut log = Log {
             files: files.clone(),
             dir: open.dir.as_path().into(),
+            journal: open
+                .journal
+                .clone()
+                .zip(open.dir.file_name().and_then(|name| name.to_str()).map(Arc::from)),
             topic_id: open.topic_id,
             unmarked: false,
             unlisted: false,
@@ -95,6 +102,8 @@ impl Log {
         };
         let mut recovery = Recovery::default();
         if files.disk().exists(&log.dir).context("look at", &log.dir)? {
+            // It may have been open before, and recovery may cut it.
+            log.leave_journal()?;
             log.check_topic_id()?;
             let listing = log.tidy()?;
             log.load_epochs()?;
@@ -141,6 +150,7 @@ impl Log {
                 .parent()
                 .map_or(Ok(()), |parent| self.files.disk().sync_dir(parent).context("sync", parent))?;
         }
+        self.leave_journal()?;
         // An index in memory has no entry for the largest timestamp yet, whatever has been checkpointed.
         let unsealed = self.segments.iter().any(|segment| segment.gauge.is_some());
         let behind = self.checkpoint.recovery_point < self.end;
@@ -336,7 +346,8 @@ impl Log {
             if clean {
                 trusted = trusted.min(self.segments.last().map_or(Offset::ZERO, Segment::base));
             }
-            let never_synced = self.segments.first().is_none_or(|first| recovery_point <= first.base());
+            let never_synced =
+                self.segments.first().is_none_or(|first| recovery_point.max(open.promised) <= first.base());
             if open.rewrite && never_synced {
                 self.rewrite_topic_id()?;
             }

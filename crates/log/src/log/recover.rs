@@ -7,7 +7,7 @@
 //!
 //! What the scan reads may be in the page cache only, and not because it is still to be written: if a sync failed in the
 //! last run, the kernel took the pages for clean, shows them to readers until they are evicted, and never writes them. Another
-//! sync would do nothing and succeed. So what was scanned is written once more before it is synced ([`Open::rewrite`]).
+//! sync would do nothing and succeed. So what is not known to be on disk is written once more before it is synced ([`Open::rewrite`]).
 
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
@@ -83,8 +83,8 @@ impl Log {
             }
             let scanned_from = self.scan_segment(at, open, recovery)?;
             self.check_next(at, open, recovery)?;
-            if open.rewrite {
-                self.rewrite_segment(at, scanned_from)?;
+            if open.rewrite && self.end > open.promised {
+                self.rewrite_segment(at, scanned_from, open.promised)?;
             }
         }
         if self.end < recovery_point && from > self.segments[0].base() {
@@ -99,6 +99,12 @@ impl Log {
         self.checkpoint.recovery_point = recovery_point.min(self.end);
         self.checkpoint.changed = true;
         self.epochs_unwritten = true;
+        let is_untouched = recovery.cuts.is_empty() && recovery.mended.is_empty();
+        if is_untouched && self.end == open.promised && self.active().size > 0 {
+            // Every batch is known to be on disk. Whatever else the last run did to the files can wait for the next sync.
+            self.sync.defer();
+            return Ok(());
+        }
         self.sync_segments(first)
     }
 
@@ -266,10 +272,11 @@ impl Log {
         }
     }
 
-    /// Writes what segment `at` has from position `from` on over itself, so that the next sync has it to write.
-    fn rewrite_segment(&self, at: usize, from: u32) -> Result<(), LogError> {
+    /// Writes what segment `at` has from position `from` and offset `durable` on over itself, so that the next sync has it to write.
+    fn rewrite_segment(&self, at: usize, from: u32, durable: Offset) -> Result<(), LogError> {
         let segment = &self.segments[at];
         let path = segment.files.path(Kind::Log);
+        let from = from.max(segment.floor(&self.files, durable).context("read the index of", &path)?);
         let log = segment.files.log(&self.files).context("open", &path)?;
         let (mut position, end) = (u64::from(from), u64::from(segment.size));
         let mut buffer = Vec::new();

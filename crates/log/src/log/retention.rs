@@ -113,6 +113,7 @@ impl Log {
         if count == self.segments.len() {
             self.roll(now)?;
         }
+        self.leave_journal_below(self.segments[count - 1].base().next())?;
         let mut job = RemovalJob::new(self.files.disk(), &self.dir);
         let renamed = (0..count).try_for_each(|_| self.set_first_aside(&mut job));
         let first = self.segments.first().map_or(self.end, |segment| segment.base());

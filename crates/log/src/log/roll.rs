@@ -74,13 +74,17 @@ impl Log {
     pub(super) fn begin_first(&mut self, now: Millis) -> Result<(), LogError> {
         let dir = self.dir.clone();
         let disk = self.files.disk().clone();
+        let needed_files = self.sync.needs_files;
         disk.create_dir_all(&dir).context("make", &dir)?;
         self.sync.new_directory();
         if self.topic_id != TopicId::ZERO {
             self.write_topic_id()?;
         }
         self.set_unlisted()?;
-        self.begin_segment(self.end, now)
+        self.begin_segment(self.end, now)?;
+        // The journal can repeat all of this.
+        self.sync.needs_files = needed_files;
+        Ok(())
     }
 
     /// Has a crash forget what the checkpoints say of this log; durable with the directory.
@@ -109,7 +113,7 @@ impl Log {
     pub(super) fn roll_at(&mut self, base: Offset, now: Millis) -> Result<(), LogError> {
         self.write_indexes(true)?;
         self.write_snapshot(base)?;
-        self.sync_if_compacted()?;
+        self.sync_before_roll()?;
         let old = self.segments.len() - 1;
         self.begin_segment(base, now)?;
         let old = &mut self.segments[old];
@@ -120,15 +124,17 @@ impl Log {
     }
 
     /// A compacted log's segment is on disk before the next one begins: a gap left by a crash could not be
-    /// distinguished from one left by compaction.
-    fn sync_if_compacted(&mut self) -> Result<(), LogError> {
-        if !self.options.compact {
-            return Ok(());
-        }
+    /// distinguished from one left by compaction. Any other is synced together with the next one, also if the journal covers it.
+    fn sync_before_roll(&mut self) -> Result<(), LogError> {
         let files = self.files.clone();
         let segment = self.active();
         let path = segment.files.path(Kind::Log);
-        let synced = segment.files.log(&files).context("open", &path)?.sync_data();
+        let file = segment.files.log(&files).context("open", &path)?;
+        if !self.options.compact {
+            self.sync.written(file);
+            return Ok(());
+        }
+        let synced = file.sync_data();
         self.sync.poisoned |= synced.is_err();
         synced.context("sync", &path)
     }

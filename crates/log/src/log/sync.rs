@@ -3,9 +3,11 @@
 //! A job covers everything appended before it began. Several may be in progress; the durable offset advances over those
 //! that are done without a gap. A sync that fails is never retried, since the kernel drops the dirty pages it could not
 //! write: the log is poisoned.
+//!
+//! A job goes through the journal if all that happened since the last one is small appends to one segment, or to a new log.
 
 use std::collections::VecDeque;
-use std::io;
+use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -13,8 +15,10 @@ use chronik_types::Offset;
 use smallvec::SmallVec;
 
 use super::Log;
+use crate::dir::Bounds;
 use crate::disk::{Disk, File, FileSystem, sync_all};
 use crate::error::LogError;
+use crate::journal::{ENTRY_BYTES_MAX, Entry, PendingEntry};
 
 /// What has been written and not synced, and the syncs in progress.
 #[derive(Debug, Default)]
@@ -29,6 +33,12 @@ pub(super) struct SyncState {
     dir_is_dirty: bool,
     /// The log's directory is itself new.
     dir_is_new: bool,
+    /// The next job that syncs files syncs both directories too, though no job is needed for that alone.
+    dirs_are_deferred: bool,
+    /// A copy of what was appended since the last job began, unless `needs_files`.
+    appended: Vec<u8>,
+    /// Something has happened that the journal cannot repeat.
+    pub(super) needs_files: bool,
     next_id: u64,
     under_way: VecDeque<UnderWay>,
 }
@@ -41,6 +51,23 @@ struct UnderWay {
 }
 
 impl SyncState {
+    /// These bytes are about to be appended.
+    pub(super) fn copy(&mut self, parts: &[IoSlice<'_>], is_journaled: bool) {
+        let len: usize = parts.iter().map(|part| part.len()).sum();
+        self.needs_files |= !is_journaled || self.appended.len() + len > ENTRY_BYTES_MAX;
+        if !self.needs_files {
+            self.appended.reserve(len);
+            for part in parts {
+                self.appended.extend_from_slice(part);
+            }
+        }
+    }
+
+    /// Has the next job sync the active segment and the directories.
+    pub(super) fn defer(&mut self) {
+        (self.needs_files, self.dirs_are_deferred) = (true, true);
+    }
+
     /// The active segment's file has been written to.
     pub(super) fn written(&mut self, file: Arc<dyn File>) {
         if !self.active_is_dirty {
@@ -54,12 +81,14 @@ impl SyncState {
         self.dirty.push(file);
         self.active_is_dirty = true;
         self.dir_is_dirty = true;
+        self.needs_files = true;
     }
 
     /// `partition.metadata` has been written.
     pub(super) fn new_metadata(&mut self, file: Arc<dyn File>) {
         // Before the active segment's file, which is the last one if it is dirty.
         self.dirty.insert(0, file);
+        self.needs_files = true;
         self.dir_is_dirty = true;
     }
 
@@ -76,6 +105,7 @@ impl SyncState {
             under_way.end = under_way.end.min(end);
         }
         self.active_is_dirty = false;
+        self.needs_files = true;
     }
 
     /// Whether a sync would have something to do.
@@ -104,6 +134,8 @@ pub struct SyncJob {
     files: SmallVec<[Arc<dyn File>; 1]>,
     /// Directories with new entries: synced after the files, innermost first.
     dirs: SmallVec<[Arc<Path>; 2]>,
+    /// In place of files and directories.
+    entry: Option<PendingEntry>,
 }
 
 /// A sync that has ended, well or badly.
@@ -120,6 +152,11 @@ impl SyncJob {
         self.end
     }
 
+    /// Whether it goes through the journal: the first such job that runs covers all that have begun.
+    pub fn is_journaled(&self) -> bool {
+        self.entry.is_some()
+    }
+
     /// Syncs. Blocks; needs no lock.
     pub fn run(self) -> Synced {
         Synced { id: self.id, result: self.sync() }
@@ -127,11 +164,13 @@ impl SyncJob {
 
     /// As [`SyncJob::run`] for each, in this order, with one sync of their file system where that is cheaper.
     pub fn run_together(jobs: Vec<SyncJob>, whole: Option<&dyn FileSystem>) -> Vec<Synced> {
+        let whole = whole.filter(|_| !jobs.iter().any(SyncJob::is_journaled));
         let results = sync_all(whole, &jobs, SyncJob::sync, |error| error);
         jobs.into_iter().zip(results).map(|(job, result)| Synced { id: job.id, result }).collect()
     }
 
     fn sync(&self) -> io::Result<()> {
+        self.entry.iter().try_for_each(PendingEntry::commit)?;
         self.files.iter().try_for_each(|file| file.sync_data())?;
         self.dirs.iter().try_for_each(|dir| self.disk.sync_dir(dir))
     }
@@ -141,23 +180,57 @@ impl Log {
     /// Starts making everything below the end durable. `None` if nothing has been written since the last sync
     /// started (it may still be running). Cheap: no I/O.
     pub fn begin_sync(&mut self) -> Option<SyncJob> {
-        let sync = &mut self.sync;
-        if !sync.is_dirty() || sync.poisoned {
+        if !self.sync.is_dirty() || self.sync.poisoned {
             return None;
         }
+        let entry = self.add_to_journal();
+        let sync = &mut self.sync;
         let id = sync.next_id;
         sync.next_id += 1;
         sync.under_way.push_back(UnderWay { id, end: self.end, done: false });
         sync.active_is_dirty = false;
-        let mut dirs = SmallVec::new();
-        if std::mem::take(&mut sync.dir_is_dirty) {
+        let (mut files, mut dirs) = (std::mem::take(&mut sync.dirty), SmallVec::new());
+        let dir_is_dirty = std::mem::take(&mut sync.dir_is_dirty);
+        sync.dirs_are_deferred |= std::mem::take(&mut sync.dir_is_new);
+        if entry.is_some() {
+            files.clear();
+        } else if std::mem::take(&mut sync.dirs_are_deferred) {
+            dirs.extend(self.dir.ancestors().take(2).map(Arc::from));
+        } else if dir_is_dirty {
             dirs.push(self.dir.clone());
         }
-        if std::mem::take(&mut sync.dir_is_new) {
-            dirs.extend(self.dir.parent().map(Arc::from));
+        Some(SyncJob { id, end: self.end, disk: self.files.disk().clone(), files, dirs, entry })
+    }
+
+    fn add_to_journal(&mut self) -> Option<PendingEntry> {
+        let batches = std::mem::take(&mut self.sync.appended);
+        // An entry says that everything before it is durable too.
+        if std::mem::take(&mut self.sync.needs_files) || batches.is_empty() || !self.sync.under_way.is_empty()
+        {
+            return None;
         }
-        let files = std::mem::take(&mut sync.dirty);
-        Some(SyncJob { id, end: self.end, disk: self.files.disk().clone(), files, dirs })
+        let ((journal, name), active) = (self.journal.as_ref()?, self.segments.last()?);
+        let entry = Entry {
+            log: Arc::clone(name),
+            topic_id: self.topic_id,
+            is_first: self.sync.dir_is_new,
+            segment: active.base(),
+            position: active.size - batches.len() as u32,
+            bounds: Bounds { start: self.start, end: self.end },
+            batches: batches.into(),
+        };
+        journal.add(&entry, &self.sync.dirty)
+    }
+
+    /// To be called before any segment is changed other than by an append. May block.
+    pub(super) fn leave_journal(&mut self) -> Result<(), LogError> {
+        self.leave_journal_below(Offset(i64::MAX))
+    }
+
+    /// The same for the segments that begin below the offset.
+    pub(super) fn leave_journal_below(&mut self, below: Offset) -> Result<(), LogError> {
+        let Some((journal, name)) = &self.journal else { return Ok(()) };
+        journal.release(name, below).inspect_err(|_| self.sync.poisoned = true)
     }
 
     /// Notes the end of a sync and returns the durable offset.
@@ -176,6 +249,7 @@ impl Log {
     pub(super) fn release_files(&mut self) -> Result<(), LogError> {
         self.sync.active_is_dirty = false;
         self.sync.dir_is_dirty = true;
+        self.sync.needs_files = true;
         let files = std::mem::take(&mut self.sync.dirty);
         files.iter().try_for_each(|file| file.sync_data()).map_err(|error| self.poison(error))
     }

@@ -39,6 +39,7 @@ fn try_open(
         on_damage: crate::OnDamage::Refuse,
         clean,
         rewrite: true,
+        journal: None,
         now: Millis(0),
     };
     Log::open(&files, open)
@@ -121,6 +122,7 @@ fn a_log_of_another_topic_is_refused() {
         on_damage: crate::OnDamage::Refuse,
         clean: false,
         rewrite: true,
+        journal: None,
         now: Millis(0),
     };
     assert!(matches!(Log::open(&files, open), Err(LogError::Corrupt { .. })));
@@ -181,13 +183,12 @@ fn a_failed_sync_takes_the_log_offline_for_good() {
     log.sync().unwrap();
     append(&mut log, 1, 5);
     let failure = Failure::Error(std::io::ErrorKind::Other);
+    let earlier = log.begin_sync().unwrap().run();
     disk.inject(Fault { operation: Some(Operation::Sync), path: ".log".into(), after: 0, times: 1, failure });
-    let job = log.begin_sync().unwrap();
     append(&mut log, 1, 5);
     let later = log.begin_sync().unwrap().run();
     assert!(matches!(log.finish_sync(later), Err(LogError::Io { .. })));
     assert!(log.is_poisoned());
-    let earlier = job.run();
     assert!(
         matches!(log.finish_sync(earlier), Err(LogError::Poisoned { .. })),
         "a success proves nothing now"

@@ -90,7 +90,7 @@ impl Log {
     ) -> Result<(), LogError> {
         let patient = self.files.patient();
         let files = std::mem::replace(&mut self.files, patient);
-        let result = action(self);
+        let result = self.leave_journal().and_then(|()| action(self));
         self.files = files;
         self.sync.poisoned |= result.is_err();
         result

@@ -37,6 +37,7 @@ pub(crate) enum Op {
         commit: bool,
     },
     Sync,
+    RotateJournal,
     Checkpoint,
     Roll,
     /// With room for so many keys; not `whole`: the log changes in the middle of it.
@@ -70,6 +71,9 @@ struct Written {
     /// The start of the batch with this offset: batches are truncated as a whole.
     batch: i64,
 }
+
+/// Small enough to fill up.
+const JOURNAL_BYTES: usize = 8 << 10;
 
 pub(crate) struct World {
     pub(crate) disk: MemoryDisk,
@@ -138,7 +142,7 @@ impl World {
 
     fn try_open(&mut self) -> Result<(), chronik_log::LogError> {
         let files = Files::new(Arc::new(self.disk.clone()), 3);
-        let dir = LogDir::open(&files, Path::new("/data"))?;
+        let dir = LogDir::open(&files, Path::new("/data"))?.with_journal(JOURNAL_BYTES, 1);
         let found = dir.scan()?;
         let log = found.logs.into_iter().next();
         let of = |get: fn(&chronik_log::FoundLog) -> Offset| log.as_ref().map_or(Offset::ZERO, get);
@@ -153,8 +157,10 @@ impl World {
             on_damage: chronik_log::OnDamage::Refuse,
             clean: found.clean,
             rewrite: true,
+            journal: dir.journal().cloned(),
             now: Millis(self.clock),
         };
+        dir.journal().expect("it has one").make_room()?;
         self.dir = Some(dir);
         let (log, recovery) = Log::open(&files, open)?;
         assert!(!found.clean || recovery.cuts.is_empty(), "{recovery:?}");
@@ -180,6 +186,9 @@ impl World {
             }
             Op::End { producer, commit } => self.end_transaction(100 + i64::from(producer), commit),
             Op::Sync => drop(self.log().sync()),
+            Op::RotateJournal => {
+                drop(self.dir.as_ref().and_then(LogDir::journal).map(|journal| journal.make_room()));
+            }
             Op::Checkpoint => self.checkpoint(),
             Op::Roll => {
                 let now = Millis(self.clock);
@@ -368,6 +377,7 @@ impl World {
             let written = dir
                 .write_start_offsets([(name(), start)])
                 .and_then(|()| dir.write_recovery_points([(name(), end)]))
+                .and_then(|()| dir.journal().expect("it has one").close())
                 .and_then(|()| dir.write_cleaned(cleaned.map(|to| (name(), to))))
                 .and_then(|()| dir.write_clean_shutdown(BrokerEpoch(1)));
             if written.is_ok() {

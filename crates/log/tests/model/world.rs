@@ -21,6 +21,7 @@ pub(crate) enum Op {
     Retry { producer: u8, back: u8 },
     Transaction { commit: bool },
     Sync,
+    RotateJournal,
     BeginSync,
     FinishSync,
     Checkpoint,
@@ -32,10 +33,14 @@ pub(crate) enum Op {
     StartOver,
     CloseAndOpen,
     Crash,
+    Kill,
 }
 
 /// The producer of transactions.
 const TRANSACTIONAL: i64 = 100;
+
+/// Small enough to fill up.
+const JOURNAL_BYTES: usize = 8 << 10;
 
 pub(crate) struct World {
     pub(crate) disk: MemoryDisk,
@@ -112,7 +117,7 @@ impl World {
 
     fn try_open(&mut self) -> Result<(), chronik_log::LogError> {
         let files = Files::new(Arc::new(self.disk.clone()), 3);
-        let dir = LogDir::open(&files, Path::new("/data"))?;
+        let dir = LogDir::open(&files, Path::new("/data"))?.with_journal(JOURNAL_BYTES, 1);
         let found = dir.scan()?;
         assert!(found.damaged.is_empty(), "{found:?}");
         let log = found.logs.into_iter().next();
@@ -123,12 +128,14 @@ impl World {
             start_offset: log.as_ref().map_or(Offset::ZERO, |log| log.start_offset),
             recovery_point: log.as_ref().map_or(Offset::ZERO, |log| log.recovery_point),
             cleaned_to: None,
-            promised: Offset::ZERO,
+            promised: self.durable,
             on_damage: chronik_log::OnDamage::Refuse,
             clean: found.clean,
             rewrite: true,
+            journal: dir.journal().cloned(),
             now: Millis(self.clock),
         };
+        dir.journal().expect("it has one").make_room()?;
         self.dir = Some(dir);
         let (log, recovery) = Log::open(&files, open)?;
         if found.clean {
@@ -143,6 +150,10 @@ impl World {
             return;
         }
         self.clock += 100;
+        if self.log().segment_count() == 0 {
+            // It has no records, and no file whose name says where it begins: a broker keeps that in `log-bounds`.
+            self.durable = Offset::ZERO;
+        }
         match op {
             Op::Append { producer, records } => self.append_next(i64::from(producer), records),
             Op::AppendPlain { records } => self.append(builder(None), records, Origin::Client),
@@ -158,6 +169,9 @@ impl World {
                 self.jobs.extend(job);
             }
             Op::FinishSync => self.finish_sync(),
+            Op::RotateJournal => {
+                drop(self.dir.as_ref().and_then(LogDir::journal).map(|journal| journal.make_room()));
+            }
             Op::Checkpoint => self.checkpoint(),
             Op::Roll => drop(self.now(Log::roll)),
             Op::NewEpoch => {
@@ -171,6 +185,7 @@ impl World {
             Op::StartOver => self.start_over(),
             Op::CloseAndOpen => self.close_and_open(),
             Op::Crash => self.crash(),
+            Op::Kill => self.restart(MemoryDisk::kill),
         }
         if self.disk.is_off() {
             return;
@@ -389,6 +404,7 @@ impl World {
                 .write_start_offsets([(name(), start)])
                 .and_then(|()| dir.write_recovery_points([(name(), end)]))
                 .and_then(|()| dir.set_listed(&name()))
+                .and_then(|()| dir.journal().expect("it has one").close())
                 .and_then(|()| dir.write_clean_shutdown(BrokerEpoch(1)));
             self.start_written = self.start_written.max(start);
             if written.is_ok() {
@@ -406,10 +422,17 @@ impl World {
 
     /// A power failure; what is found afterwards is compared with what was promised, and becomes the model.
     pub(crate) fn crash(&mut self) {
+        self.restart(MemoryDisk::crash);
+    }
+
+    fn restart(&mut self, end: fn(&MemoryDisk)) {
         self.log = None;
         self.dir = None;
-        self.disk.crash();
+        end(&self.disk);
         self.open();
+        if self.disk.is_off() {
+            return;
+        }
         let (start, end) = (self.log().start_offset(), self.end());
         assert!(end >= self.durable, "{end} was found, {} was durable", self.durable);
         assert!(

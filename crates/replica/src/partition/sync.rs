@@ -96,22 +96,27 @@ impl Partition {
             Urgency::Background
         });
         drop(state);
-        if self.dir.rounds.is_crowded() {
+        if job.0.is_journaled() || self.dir.file_rounds.is_crowded() {
             sync_in_rounds(&self.dir, vec![(Arc::<Self>::clone(self), job.0)], urgency, env);
             return false;
         }
-        let this = Arc::clone(self);
-        env.block(urgency, Box::new(move || this.run_syncs(job.0, urgency)));
+        let (this, after) = (Arc::clone(self), Arc::clone(env));
+        env.block(urgency, Box::new(move || this.run_syncs(job.0, urgency, &after)));
         false
     }
 
     /// Runs a sync, and in the background further ones as long as requests wait for more.
-    fn run_syncs(&self, job: SyncJob, urgency: Urgency) {
+    fn run_syncs(self: Arc<Self>, job: SyncJob, urgency: Urgency, env: &Arc<dyn Env>) {
         let mut next = Some(job);
         while let Some(job) = next {
-            let _turn = self.syncing.lock();
-            let synced = self.dir.rounds.alone(|| job.run());
-            next = self.synced(synced, urgency);
+            if job.is_journaled() {
+                return sync_in_rounds(&Arc::clone(&self.dir), vec![(self, job)], Urgency::Background, env);
+            }
+            let turn = self.syncing.lock();
+            let synced = self.dir.file_rounds.alone(|| job.run());
+            next = Partition::synced(&self, synced, urgency);
+            drop(turn);
+            self.dir.keep_journal_ready(&**env);
         }
     }
 
@@ -151,6 +156,12 @@ impl Partition {
         };
         self.dir.syncs(bytes);
         SyncOutcome::Job { job, bytes, is_awaited: !state.acks.is_empty() || !state.durable.is_empty() }
+    }
+
+    /// Segments that begin below the offset are about to be changed. The log would wait for the journal then, under the lock: this
+    /// does it before. Blocks.
+    pub(crate) fn leave_journal(&self, below: Offset) {
+        self.dir.with_journal(|journal| journal.release(&self.name.to_string(), below));
     }
 
     /// Whether appended data has waited for `flush.ms`.

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use chronik_config::{Layers, NoOverrides, TopicConfig};
 use chronik_log::batch::{BatchBuilder, Compression, NewRecord, Origin, ValidateOptions, validate, verify};
-use chronik_log::disk::Disk;
 use chronik_log::disk::memory::{Failure, Fault, MemoryDisk, Operation};
 use chronik_log::{EpochEnd, Files, Log, LogOptions, Open};
 use chronik_runtime::env::{Blocking, Connecting, ConnectionError, Destination, Env, Task, Urgency};
@@ -68,9 +67,8 @@ fn partition_with(disk: &MemoryDisk, settings: Arc<Settings>, options: LogOption
 }
 
 fn data_dir(disk: &MemoryDisk) -> Arc<DataDir> {
-    let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    let bounds = chronik_log::LogBounds::open(&disk, std::path::Path::new("/data"));
-    DataDir::new("/data".into(), Uuid::from_u128(1), &disk, &bounds, 0)
+    let dir = chronik_log::LogDir::open(&Files::new(Arc::new(disk.clone()), 10), "/data".as_ref()).unwrap();
+    DataDir::new(&dir.with_journal(1 << 20, 1), Uuid::from_u128(1), 0)
 }
 
 /// One of several in a directory.
@@ -95,6 +93,7 @@ fn partition_in(
         on_damage: chronik_log::OnDamage::Refuse,
         clean: false,
         rewrite: true,
+        journal: dir.journal.clone(),
         now: Millis(0),
     };
     let (log, _) = Log::open(&files, open).unwrap();

@@ -1,8 +1,8 @@
 //! Syncs of many partitions at once.
 //!
-//! Each file that is synced alone costs a commit of the file system's journal; `syncfs` makes do with one for all of them. Where that
-//! pays, the partitions that wait for a log directory are synced so, in rounds ([`crate::sync_rounds`]): the price of durability
-//! hardly grows with their number ([`chronik_log::disk::FileSystem`] measures which way is cheaper).
+//! They are done in rounds ([`crate::sync_rounds`]), of which a log directory has two kinds. Small appends share one sync of the
+//! journal. Large ones sync their own files: a few each by itself, many with one `syncfs` where that pays
+//! ([`chronik_log::disk::FileSystem`] measures which way is cheaper).
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use chronik_runtime::wait::Wait;
 use super::Partition;
 use super::sync::{INLINE_SYNC_BYTES, SyncOutcome};
 use crate::data_dir::DataDir;
-use crate::sync_rounds::{FEW, Owner, Unsynced};
+use crate::sync_rounds::{FEW, Owner, SyncRounds, Unsynced};
 
 /// Those of one directory that are synced together.
 struct Group {
@@ -25,7 +25,7 @@ struct Group {
 
 /// As [`Partition::sync`] for each. Returns those for which the caller should call again when it is next woken.
 pub fn sync_together(partitions: Vec<Arc<Partition>>, env: &Arc<dyn Env>) -> Vec<Arc<Partition>> {
-    if partitions.len() <= FEW {
+    if are_better_alone(&partitions) {
         return partitions.into_iter().filter(|partition| partition.sync(env)).collect();
     }
     let now = env.now();
@@ -62,7 +62,7 @@ pub fn sync_together(partitions: Vec<Arc<Partition>>, env: &Arc<dyn Env>) -> Vec
 
 /// As [`Partition::make_durable`] for each: what is to be waited for.
 pub fn make_durable_together(partitions: Vec<Arc<Partition>>, env: &Arc<dyn Env>) -> Vec<Arc<Wait>> {
-    if partitions.len() <= FEW {
+    if are_better_alone(&partitions) {
         let inline = partitions.len() == 1;
         return partitions.iter().filter_map(|partition| partition.make_durable(env, inline)).collect();
     }
@@ -72,26 +72,38 @@ pub fn make_durable_together(partitions: Vec<Arc<Partition>>, env: &Arc<dyn Env>
     waits
 }
 
-/// Has the logs synced in the directory's next round. With [`Urgency::Inline`] that is over on return if no round was running.
+fn are_better_alone(partitions: &[Arc<Partition>]) -> bool {
+    let is_large = |partition: &Arc<Partition>| partition.state.lock().dirty_bytes > INLINE_SYNC_BYTES;
+    partitions.len() == 1 || partitions.len() <= FEW && partitions.iter().any(is_large)
+}
+
+fn rounds(dir: &DataDir, is_journaled: bool) -> &SyncRounds<Unsynced> {
+    if is_journaled { &dir.journal_rounds } else { &dir.file_rounds }
+}
+
+/// Has each log synced in the directory's next round of its kind. With [`Urgency::Inline`] that is over on return if no round was running.
 pub(super) fn sync_in_rounds(dir: &Arc<DataDir>, logs: Vec<Unsynced>, urgency: Urgency, env: &Arc<dyn Env>) {
-    if dir.rounds.join(logs) {
-        let (dir, after) = (Arc::clone(dir), Arc::clone(env));
-        env.block(urgency, Box::new(move || run(&dir, urgency, &after)));
+    let (journaled, others): (Vec<_>, Vec<_>) = logs.into_iter().partition(|(_, job)| job.is_journaled());
+    for (is_journaled, logs) in [(true, journaled), (false, others)] {
+        if !logs.is_empty() && rounds(dir, is_journaled).join(logs) {
+            start(dir, is_journaled, urgency, env);
+        }
     }
 }
 
-/// Runs the rounds of a directory until nobody waits. Who has other things to do runs one, and leaves the rest to another thread.
-fn run(dir: &Arc<DataDir>, urgency: Urgency, env: &Arc<dyn Env>) {
-    while let Some(logs) = dir.rounds.next() {
-        let more = run_round(dir, logs);
-        // The caller is the one who runs them.
-        let _ = dir.rounds.join(more);
-        if urgency == Urgency::Inline && dir.rounds.is_awaited() {
-            let (dir, after) = (Arc::clone(dir), Arc::clone(env));
-            let rest = move || run(&dir, Urgency::Background, &after);
-            return env.block(Urgency::Background, Box::new(rest));
+/// Runs rounds until nobody waits. Who has other things to do runs one, and leaves the rest to another thread.
+fn start(dir: &Arc<DataDir>, is_journaled: bool, urgency: Urgency, env: &Arc<dyn Env>) {
+    let (dir, after) = (Arc::clone(dir), Arc::clone(env));
+    let run = move || {
+        while let Some(logs) = rounds(&dir, is_journaled).next() {
+            sync_in_rounds(&dir, run_round(&dir, logs), Urgency::Background, &after);
+            dir.keep_journal_ready(&*after);
+            if urgency == Urgency::Inline && rounds(&dir, is_journaled).is_awaited() {
+                return start(&dir, is_journaled, Urgency::Background, &after);
+            }
         }
-    }
+    };
+    env.block(urgency, Box::new(run));
 }
 
 /// Syncs the logs. Returns what has been appended to them meanwhile.
@@ -99,6 +111,7 @@ fn run_round(dir: &DataDir, logs: Vec<Unsynced>) -> Vec<Unsynced> {
     let (owners, jobs): (Vec<Arc<dyn Owner>>, Vec<SyncJob>) = logs.into_iter().unzip();
     // Closing a log reports a failed write.
     let _turns: Vec<_> = owners.iter().map(|owner| owner.turn()).collect();
-    let ended = owners.iter().zip(SyncJob::run_together(jobs, dir.whole.as_deref()));
+    let whole = dir.whole.as_deref().filter(|_| jobs.len() > FEW);
+    let ended = owners.iter().zip(SyncJob::run_together(jobs, whole));
     ended.filter_map(|(owner, synced)| Some((Arc::clone(owner), owner.synced(synced)?))).collect()
 }

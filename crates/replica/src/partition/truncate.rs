@@ -56,6 +56,7 @@ impl Partition {
         if going.from >= going.end {
             return Ok(true);
         }
+        self.leave_journal(going.end);
         match self.keep(cutting, &going, now) {
             Err(error) if error.is_disk_full() => Ok(false),
             kept => kept.map(|()| true),

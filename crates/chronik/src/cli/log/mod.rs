@@ -1,10 +1,11 @@
-//! `chronik log`: looks into the files of a data directory, without a broker.
+//! `chronik log`: works on the files of a data directory, without a broker.
 
 mod dump;
 mod index;
 mod kind;
 mod metadata;
 mod producers;
+mod replay;
 mod report;
 mod segment;
 mod small;
@@ -26,10 +27,13 @@ pub struct Arguments {
 enum Command {
     /// Print and check the content of segments, indexes, snapshots and checkpoints
     Dump(dump::Arguments),
+    /// Move the journal of a crashed node into its logs, so that Apache Kafka can start on its directories
+    Replay(crate::config::Arguments),
 }
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     match &arguments.command {
         Command::Dump(arguments) => dump::run(arguments, printer),
+        Command::Replay(configuration) => replay::run(configuration, printer),
     }
 }

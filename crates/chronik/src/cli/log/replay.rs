@@ -1,0 +1,41 @@
+//! `chronik log replay`: makes the directories of a crashed node Kafka's again.
+//!
+//! A start does the same. Incomplete batches at the ends of the logs stay: either broker recovers from those.
+
+use anyhow::{Result, ensure};
+use chronik_broker::storage;
+use chronik_log::Files;
+use chronik_log::disk::real::RealDisk;
+use indicatif::HumanBytes;
+use serde_json::json;
+
+use crate::cli::Printer;
+use crate::cli::print::counted;
+use crate::config;
+
+pub fn run(configuration: &config::Arguments, printer: &mut Printer) -> Result<()> {
+    let files = Files::new(RealDisk::shared(), 16);
+    let (mut documents, mut damage) = (Vec::new(), Vec::new());
+    for path in storage::directories(&config::load(configuration)?.node) {
+        let dir = path.display();
+        let is_formatted = path.join("meta.properties").try_exists()?;
+        ensure!(is_formatted, "{dir} is not a log directory: name the node's configuration with --config");
+        let replayed = storage::lock(&files, &path)?.replay_journal()?.unwrap_or_default();
+        if !printer.is_json() {
+            let (bytes, logs) = (HumanBytes(replayed.bytes), counted(replayed.logs, "log"));
+            printer.line(format!("{dir}: {bytes} replayed into {logs}; no journal is left"))?;
+        }
+        documents.push(json!({ "directory": path, "logs": replayed.logs, "bytes": replayed.bytes, "damage": replayed.damage }));
+        damage.extend(replayed.damage);
+    }
+    if printer.is_json() {
+        printer.document(&json!(documents))?;
+    }
+    ensure!(
+        damage.is_empty(),
+        "{}. The rest was replayed. After a power failure, the last records of some logs may be missing: start the other \
+         replicas first, and check the disk",
+        damage.join("; ")
+    );
+    Ok(())
+}

@@ -1,0 +1,153 @@
+//! One use of a journal file, from empty until the segments that it covers are synced.
+//!
+//! Entries are gathered in memory. The first caller of [`Generation::commit`] writes and syncs all that are there; those who
+//! waited meanwhile find that done, or do the same for the next ones.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use chronik_types::Offset;
+use parking_lot::Mutex;
+use smallvec::SmallVec;
+
+use super::file::JournalFile;
+use super::format::{Entry, FIRST_BLOCK, FRAME_LEN, SECTOR, seal};
+use crate::disk::{Disk, File, FileSystem, is_full, sync_all};
+
+/// Syncs the logs of a directory.
+#[derive(Debug)]
+pub(super) struct SegmentSyncer {
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) path: Arc<Path>,
+    /// Not shared with others: the kernel reports a failed write once per handle.
+    pub(super) whole: Option<Arc<dyn FileSystem>>,
+    /// How the last sync ended. One that failed is not tried again.
+    pub(super) synced: Result<(), Arc<io::Error>>,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Generation {
+    pub(super) file: JournalFile,
+    gathered: Mutex<Gathered>,
+    /// Up to which position entries are durable. Held while the file is written. `Err`: that failed, and is not tried again.
+    durable: Mutex<Result<usize, Arc<io::Error>>>,
+}
+
+#[derive(Debug)]
+struct Gathered {
+    /// The next block, and its position.
+    block: Vec<u8>,
+    at: usize,
+    logs: BTreeMap<Arc<str>, UnsyncedLog>,
+    is_closed: bool,
+}
+
+/// A log that has entries.
+#[derive(Clone, Debug)]
+struct UnsyncedLog {
+    first_segment: Offset,
+    is_new: bool,
+    /// Held open: closing them could lose the error that their sync would report.
+    files: SmallVec<[Arc<dyn File>; 2]>,
+}
+
+impl Generation {
+    pub(super) fn new(file: JournalFile) -> Arc<Generation> {
+        let gathered =
+            Gathered { block: Vec::new(), at: FIRST_BLOCK, logs: BTreeMap::new(), is_closed: false };
+        Arc::new(Generation { file, gathered: Mutex::new(gathered), durable: Mutex::new(Ok(FIRST_BLOCK)) })
+    }
+
+    /// Takes an entry, and the files that it stands for. Returns the position behind it; `None`: it does not fit.
+    pub(super) fn add(&self, entry: &Entry, files: &[Arc<dyn File>]) -> Option<usize> {
+        let gathered = &mut *self.gathered.lock();
+        let before = gathered.block.len();
+        gathered.block.reserve(entry.batches.len() + FIRST_BLOCK);
+        gathered.block.resize(before.max(FRAME_LEN), 0);
+        entry.write(&mut gathered.block);
+        let end = gathered.at + gathered.block.len();
+        if gathered.is_closed || end > self.file.len {
+            gathered.block.truncate(before);
+            return None;
+        }
+        let first =
+            UnsyncedLog { first_segment: entry.segment, is_new: entry.is_first, files: SmallVec::new() };
+        let log = gathered.logs.entry(Arc::clone(&entry.log)).or_insert(first);
+        for file in files {
+            if log.files.last().is_none_or(|last| !Arc::ptr_eq(last, file)) {
+                log.files.push(Arc::clone(file));
+            }
+        }
+        Some(end)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.gathered.lock().logs.is_empty()
+    }
+
+    /// Whether there are entries for a segment of this log that begins below the offset.
+    pub(super) fn covers(&self, log: &str, below: Offset) -> bool {
+        self.gathered.lock().logs.get(log).is_some_and(|log| log.first_segment < below)
+    }
+
+    /// Makes the entries up to `end` durable. Blocks.
+    pub(super) fn commit(&self, end: usize, syncer: &Mutex<SegmentSyncer>) -> Result<(), Arc<io::Error>> {
+        let mut durable = self.durable.lock();
+        if durable.clone()? >= end {
+            return Ok(());
+        }
+        let (mut block, at) = self.take_block();
+        seal(&mut block, self.file.generation);
+        *durable = match self.file.write_durably(&block, at) {
+            Ok(()) => Ok(at + block.len()),
+            // A file system that copies on write needs room for this too. The segments have theirs.
+            Err(error) if is_full(&error) => self.sync_logs(syncer).map(|()| usize::MAX),
+            Err(error) => Err(Arc::new(error)),
+        };
+        durable.clone().map(drop)
+    }
+
+    fn take_block(&self) -> (Vec<u8>, usize) {
+        let mut gathered = self.gathered.lock();
+        let (block, at) = (std::mem::take(&mut gathered.block), gathered.at);
+        gathered.at += block.len().next_multiple_of(SECTOR);
+        (block, at)
+    }
+
+    /// Syncs the segments. After that the file is neither needed nor written to. Blocks.
+    pub(super) fn finish(&self, syncer: &Mutex<SegmentSyncer>) -> Result<(), Arc<io::Error>> {
+        self.sync_logs(syncer)?;
+        let mut durable = self.durable.lock();
+        durable.clone()?;
+        *durable = Ok(usize::MAX);
+        Ok(())
+    }
+
+    fn sync_logs(&self, syncer: &Mutex<SegmentSyncer>) -> Result<(), Arc<io::Error>> {
+        let logs: Vec<_> = {
+            let mut gathered = self.gathered.lock();
+            gathered.is_closed = true;
+            gathered.logs.clone().into_iter().collect()
+        };
+        let has_new = logs.iter().any(|(_, log)| log.is_new);
+        syncer.lock().sync(&logs, has_new)
+    }
+}
+
+impl SegmentSyncer {
+    fn sync(&mut self, logs: &[(Arc<str>, UnsyncedLog)], has_new: bool) -> Result<(), Arc<io::Error>> {
+        self.synced.clone()?;
+        let sync = |(name, log): &(Arc<str>, UnsyncedLog)| {
+            log.files.iter().try_for_each(|file| file.sync_data())?;
+            if log.is_new { self.disk.sync_dir(&self.path.join(&**name)) } else { Ok(()) }
+        };
+        let files: io::Result<()> =
+            sync_all(self.whole.as_deref(), logs, sync, |error| error).into_iter().collect();
+        let names = files.and_then(|()| if has_new { self.disk.sync_dir(&self.path) } else { Ok(()) });
+        self.synced = names.map_err(Arc::new);
+        self.synced.clone()
+    }
+}

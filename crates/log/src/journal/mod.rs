@@ -1,0 +1,279 @@
+//! The journal of a log directory: small appends to any number of logs become durable with one sync of one file.
+//!
+//! Batches go to their segment (the page cache) as always, and a copy goes here. After a crash the copies are written over
+//! the segments again ([`replay`]). Two files take turns: one is filled while the segments that the other covers are synced.
+//!
+//! - The journal never makes an append wait or fail. If it has no file, no room or no descriptors, the log syncs its own files.
+//! - Replay only repeats what a segment still holds: before bytes that it covers are cut, replaced, renamed or removed, the
+//!   journal is emptied ([`Journal::release`]).
+//! - After a failure nothing is emptied any more: the journal may have the only good copy.
+
+mod file;
+mod format;
+mod generation;
+mod replay;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use chronik_types::Offset;
+use parking_lot::Mutex;
+
+use crate::disk::{File, is_full};
+use crate::error::LogError;
+use crate::files::Files;
+use file::JournalFile;
+use format::{FIRST_BLOCK, SECTOR};
+use generation::{Generation, SegmentSyncer};
+
+pub(crate) use format::Entry;
+pub use replay::Replayed;
+pub(crate) use replay::replay;
+
+/// A folder, because Kafka refuses to start next to one that is not a log's. It would ignore a file, and the records in it.
+const FOLDER: &str = "chronik-journal";
+const FILES: [&str; 2] = ["0.journal", "1.journal"];
+
+/// A log with more bytes than this to sync syncs its own file: writing them twice would cost more than it saves
+/// (docs/operate/durability.md has the measurement).
+pub(crate) const ENTRY_BYTES_MAX: usize = 16 << 10;
+/// A file that fills up grows by this factor; it reaches its limit in two steps.
+const GROWTH: usize = 8;
+/// A file is only made or kept while the disk has this many times its size free.
+const ROOM_FACTOR: u64 = 8;
+
+/// See the module.
+#[derive(Debug)]
+pub struct Journal {
+    files: Arc<Files>,
+    folder: PathBuf,
+    syncer: Mutex<SegmentSyncer>,
+    /// Never held while the disk is waited for.
+    state: Mutex<State>,
+    /// Held while the files change their roles.
+    rotation: Mutex<Rotation>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Takes entries.
+    current: Option<Arc<Generation>>,
+    /// Its segments are being synced.
+    previous: Option<Arc<Generation>>,
+    wants_room: bool,
+    /// [`Journal::make_room`] is about to run, or has found the disk too full since the last flush.
+    is_room_claimed: bool,
+}
+
+#[derive(Debug)]
+struct Rotation {
+    spare: Option<JournalFile>,
+    generation: u64,
+    /// How long the files are to be, and may become, in bytes.
+    len: usize,
+    len_max: usize,
+    is_closed: bool,
+    failure: Option<LogError>,
+}
+
+/// An entry that the journal has taken.
+#[derive(Debug)]
+pub(crate) struct PendingEntry {
+    journal: Arc<Journal>,
+    generation: Arc<Generation>,
+    end: usize,
+}
+
+impl PendingEntry {
+    /// Makes it durable, with all others that wait. Blocks.
+    pub(crate) fn commit(&self) -> io::Result<()> {
+        let committed = self.generation.commit(self.end, &self.journal.syncer);
+        committed
+            .map_err(|error| io::Error::other(format!("{}: {error}", self.generation.file.path.display())))
+    }
+}
+
+impl Journal {
+    /// A journal of at most `bytes_max` in the log directory `dir`, without files until it is used. `random` numbers the
+    /// generations, so that no producer can send bytes that look like a block of a later one.
+    pub fn new(files: &Arc<Files>, dir: &Path, bytes_max: usize, random: u64) -> Arc<Journal> {
+        let disk = Arc::clone(files.disk());
+        let syncer = SegmentSyncer { whole: disk.whole(dir), disk, path: dir.into(), synced: Ok(()) };
+        let len_max = bytes_max / FILES.len() / SECTOR * SECTOR;
+        let len = (len_max / GROWTH / GROWTH).next_multiple_of(8 * SECTOR).min(len_max);
+        let is_closed = len <= FIRST_BLOCK;
+        Arc::new(Journal {
+            files: Arc::clone(files),
+            folder: dir.join(FOLDER),
+            syncer: Mutex::new(syncer),
+            state: Mutex::default(),
+            rotation: Mutex::new(Rotation {
+                spare: None,
+                generation: random / 2,
+                len,
+                len_max,
+                is_closed,
+                failure: None,
+            }),
+        })
+    }
+
+    /// Takes the entry in place of a sync of `files`. No I/O. `None`: not now.
+    pub(crate) fn add(self: &Arc<Self>, entry: &Entry, files: &[Arc<dyn File>]) -> Option<PendingEntry> {
+        let mut state = self.state.lock();
+        let Some(generation) = state.current.clone() else {
+            state.wants_room = true;
+            return None;
+        };
+        if !self.files.may_hold_more() && !generation.covers(&entry.log, Offset(i64::MAX)) {
+            return None;
+        }
+        let end = generation.add(entry, files);
+        state.wants_room |= end.is_none_or(|end| end > generation.file.len / 8 * 7);
+        Some(PendingEntry { journal: Arc::clone(self), generation, end: end? })
+    }
+
+    /// Whether the caller is the one to run [`Journal::make_room`], in the background. To be asked after syncs have begun.
+    #[must_use]
+    pub fn claim_making_room(&self) -> bool {
+        let mut state = self.state.lock();
+        state.wants_room && !std::mem::replace(&mut state.is_room_claimed, true)
+    }
+
+    /// Continues in an empty file, and prepares the one after it. Blocks.
+    ///
+    /// Errors: `Io`; the directory should go offline. A full disk is none.
+    pub fn make_room(&self) -> Result<(), LogError> {
+        self.rotating(|rotation| {
+            if self.state.lock().current.is_some() {
+                let grown = (rotation.len * GROWTH).min(rotation.len_max);
+                rotation.len = if self.has_room_for(2 * grown) { grown } else { rotation.len };
+            } else {
+                self.prepare_spare(rotation)?;
+            }
+            self.rotate(rotation)?;
+            self.prepare_spare(rotation)?;
+            let mut state = self.state.lock();
+            state.is_room_claimed = state.current.is_none();
+            Ok(())
+        })
+    }
+
+    /// Syncs all segments that it covers, and is empty then. To be called every few seconds, so that idle logs can close
+    /// their files and a disk that fills up gets its room back. Blocks.
+    ///
+    /// Errors: as [`Journal::make_room`].
+    pub fn flush(&self) -> Result<(), LogError> {
+        self.rotating(|rotation| {
+            let mut state = self.state.lock();
+            state.is_room_claimed &= state.current.is_some();
+            let has_entries = state.current.as_ref().is_some_and(|current| !current.is_empty());
+            drop(state);
+            if has_entries {
+                self.rotate(rotation)?;
+            }
+            // The disk is too full to keep that file, and so for the other one.
+            if has_entries && rotation.spare.is_none() { self.rotate(rotation) } else { Ok(()) }
+        })
+    }
+
+    /// Makes sure that no replay writes into the log's segments that begin below the offset. The log must not begin a sync of
+    /// them meanwhile. Blocks, if there are such entries.
+    ///
+    /// Errors: as [`Journal::make_room`].
+    pub fn release(&self, log: &str, below: Offset) -> Result<(), LogError> {
+        let is_covered = || {
+            let state = self.state.lock();
+            state.current.iter().chain(&state.previous).any(|generation| generation.covers(log, below))
+        };
+        if !is_covered() {
+            return Ok(());
+        }
+        // The rotation that is waited for may do it.
+        self.rotating(|rotation| if is_covered() { self.rotate(rotation) } else { Ok(()) })
+    }
+
+    /// Syncs all segments that it covers, removes its folder, and takes no more entries. Blocks.
+    ///
+    /// Errors: `Io`.
+    pub fn close(&self) -> Result<(), LogError> {
+        self.rotating(|rotation| {
+            (rotation.is_closed, rotation.spare) = (true, None);
+            self.rotate(rotation)?;
+            Ok(replay::remove_folder(&**self.files.patient().disk(), &self.folder)?)
+        })
+    }
+
+    fn rotating(
+        &self,
+        work: impl FnOnce(&mut Rotation) -> Result<(), Arc<io::Error>>,
+    ) -> Result<(), LogError> {
+        let mut rotation = self.rotation.lock();
+        if rotation.failure.is_none()
+            && let Err(source) = work(&mut rotation)
+        {
+            rotation.failure = Some(LogError::Io { what: "flush", path: self.folder.clone(), source });
+        }
+        rotation.failure.clone().map_or(Ok(()), Err)
+    }
+
+    /// Has the spare file take the entries, if there is one, and frees the current one.
+    fn rotate(&self, rotation: &mut Rotation) -> Result<(), Arc<io::Error>> {
+        let previous = {
+            let mut state = self.state.lock();
+            state.wants_room = false;
+            state.previous =
+                std::mem::replace(&mut state.current, rotation.spare.take().map(Generation::new));
+            state.previous.clone()
+        };
+        let Some(previous) = previous else { return Ok(()) };
+        previous.finish(&self.syncer)?;
+        let mut file = previous.file.clone();
+        rotation.generation += 1;
+        let is_kept = !rotation.is_closed && self.has_room_for(file.len);
+        if is_kept && unless_full(file.reset(rotation.generation))?.is_some() {
+            rotation.spare = Some(file);
+        } else {
+            self.files.disk().remove_file(&file.path)?;
+            self.files.disk().sync_dir(&self.folder)?;
+        }
+        self.state.lock().previous = None;
+        Ok(())
+    }
+
+    /// Creates or grows the spare file, as far as there is room.
+    fn prepare_spare(&self, rotation: &mut Rotation) -> io::Result<()> {
+        if rotation.is_closed || !self.has_room_for(rotation.len) {
+            return Ok(());
+        }
+        if rotation.spare.is_none() {
+            rotation.generation += 1;
+            rotation.spare = unless_full(self.create_file(rotation.generation))?;
+        }
+        let len = rotation.len;
+        rotation.spare.as_mut().map_or(Ok(()), |spare| unless_full(spare.grow(len)).map(drop))
+    }
+
+    fn create_file(&self, generation: u64) -> io::Result<JournalFile> {
+        let disk = self.files.disk();
+        let is_first_used =
+            self.state.lock().current.as_ref().is_some_and(|current| current.file.path.ends_with(FILES[0]));
+        disk.create_dir_all(&self.folder)?;
+        let file =
+            JournalFile::create(&**disk, self.folder.join(FILES[usize::from(is_first_used)]), generation)?;
+        self.folder.ancestors().take(2).try_for_each(|dir| disk.sync_dir(dir))?;
+        Ok(file)
+    }
+
+    fn has_room_for(&self, len: usize) -> bool {
+        let space = self.folder.parent().and_then(|dir| self.files.disk().space(dir).ok());
+        space.is_some_and(|space| space.available_bytes / ROOM_FACTOR >= len as u64)
+    }
+}
+
+fn unless_full<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    result.map(Some).or_else(|error| if is_full(&error) { Ok(None) } else { Err(error) })
+}

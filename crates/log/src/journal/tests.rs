@@ -1,0 +1,223 @@
+//! Several logs with one journal. Power failures and errors at every step of one log are in `tests/model.rs`.
+
+use std::io::ErrorKind;
+
+use chronik_types::{BrokerEpoch, LeaderEpoch, Millis, PartitionIndex, TopicId, TopicPartition};
+use uuid::Uuid;
+
+use super::*;
+use crate::batch::{BatchBuilder, Compression, NewRecord, Origin};
+use crate::disk::memory::{Failure, Fault, MemoryDisk, Operation};
+use crate::disk::{Disk, Mode};
+use crate::{Found, Log, LogDir, OnDamage, Open};
+
+const TOPIC: TopicId = TopicId(Uuid::from_u128(7));
+const BYTES_MAX: usize = 1 << 20;
+const FIRST_FILE: &str = "/d/chronik-journal/0.journal";
+const SEGMENT: &str = "/d/t-0/00000000000000000000.log";
+
+fn start(disk: &MemoryDisk) -> (LogDir, Found) {
+    let dir = LogDir::open(&Files::new(Arc::new(disk.clone()), 100), Path::new("/d")).unwrap();
+    let dir = dir.with_journal(BYTES_MAX, 1);
+    let found = dir.scan().unwrap();
+    journal(&dir).make_room().unwrap();
+    (dir, found)
+}
+
+fn journal(dir: &LogDir) -> &Journal {
+    dir.journal().unwrap()
+}
+
+fn open(dir: &LogDir, index: i32) -> Result<Log, LogError> {
+    let open = Open {
+        dir: dir.log_path(&TopicPartition::new("t", index)),
+        topic_id: TOPIC,
+        options: Arc::default(),
+        start_offset: Offset::ZERO,
+        recovery_point: Offset::ZERO,
+        cleaned_to: None,
+        promised: dir.bounds().get(TOPIC, PartitionIndex(index)).unwrap_or_default().end,
+        on_damage: OnDamage::Refuse,
+        clean: false,
+        rewrite: true,
+        journal: dir.journal().cloned(),
+        now: Millis(0),
+    };
+    Ok(Log::open(dir.files(), open)?.0)
+}
+
+fn append(log: &mut Log, bytes: usize) {
+    let mut batch = BatchBuilder::new(Compression::None);
+    batch.push(NewRecord { value: Some(&vec![7; bytes]), ..NewRecord::default() });
+    log.append(&mut batch.build_validated(), LeaderEpoch(1), Origin::Client, Millis(0)).unwrap();
+}
+
+/// Makes one more record durable. Returns whether the journal did.
+fn write(log: &mut Log, bytes: usize) -> bool {
+    append(log, bytes);
+    let job = log.begin_sync().unwrap();
+    let is_journaled = job.is_journaled();
+    log.finish_sync(job.run()).unwrap();
+    is_journaled
+}
+
+/// For several seeds: a log with three records that are durable only in the journal, then `work`, then a power failure. The
+/// log must end at `end` after it.
+fn survives(end: i64, work: impl Fn(&MemoryDisk, &LogDir, Log)) {
+    for seed in 0..16 {
+        let disk = MemoryDisk::new(seed);
+        let (dir, log) = three_records(&disk);
+        work(&disk, &dir, log);
+        disk.crash();
+        let (dir, found) = start(&disk);
+        assert_eq!(found.replayed.unwrap_or_default().damage, [""; 0]);
+        assert_eq!(open(&dir, 0).unwrap().end_offset(), Offset(end), "seed {seed}");
+    }
+}
+
+fn three_records(disk: &MemoryDisk) -> (LogDir, Log) {
+    let (dir, _) = start(disk);
+    let mut log = open(&dir, 0).unwrap();
+    (0..3).for_each(|_| assert!(write(&mut log, 10)));
+    (dir, log)
+}
+
+fn fail(disk: &MemoryDisk, operation: Operation, path: &str, kind: ErrorKind) {
+    let (operation, failure) = (Some(operation), Failure::Error(kind));
+    disk.inject(Fault { operation, path: path.into(), after: 0, times: 1, failure });
+}
+
+#[test]
+fn thirty_new_logs_cost_one_write_and_one_sync() {
+    let disk = MemoryDisk::new(1);
+    let (dir, _) = start(&disk);
+    let mut logs: Vec<Log> = (0..30).map(|index| open(&dir, index).unwrap()).collect();
+    for log in &mut logs {
+        append(log, 10);
+    }
+    let before = disk.operations();
+    let jobs: Vec<_> = logs.iter_mut().map(|log| log.begin_sync().unwrap()).collect();
+    for (log, job) in logs.iter_mut().zip(jobs) {
+        assert_eq!(log.finish_sync(job.run()).unwrap(), Offset(1));
+    }
+    assert_eq!(disk.operations() - before, 2);
+    disk.crash();
+    let (dir, found) = start(&disk);
+    assert_eq!(found.logs.iter().filter(|log| log.topic_id == Some(TOPIC)).count(), 30);
+    (0..30).for_each(|index| assert_eq!(open(&dir, index).unwrap().end_offset(), Offset(1)));
+}
+
+#[test]
+fn a_large_append_syncs_its_own_file_and_the_names_that_only_the_journal_had() {
+    survives(5, |_, _, mut log| assert!(!write(&mut log, ENTRY_BYTES_MAX) && write(&mut log, 10)));
+}
+
+#[test]
+fn what_was_truncated_or_deleted_does_not_come_back() {
+    survives(1, |_, _, mut log| {
+        append(&mut log, 10);
+        let late = log.begin_sync().unwrap();
+        log.truncate_to(Offset(1), Millis(0)).unwrap();
+        log.finish_sync(late.run()).unwrap();
+    });
+    survives(0, |_, dir, _| drop(dir.mark_deleted(&TopicPartition::new("t", 0), Uuid::nil()).unwrap()));
+}
+
+#[test]
+fn its_files_are_recycled_and_stay_within_the_limit() {
+    survives(303, |disk, dir, mut log| {
+        let mut journaled = 0;
+        for _ in 0..300 {
+            journaled += usize::from(write(&mut log, 6000));
+            if journal(dir).claim_making_room() {
+                journal(dir).make_room().unwrap();
+            }
+        }
+        let files = disk.list(Path::new("/d/chronik-journal")).unwrap();
+        assert_eq!(files.iter().map(|file| file.len).sum::<u64>(), BYTES_MAX as u64);
+        assert!(journaled > 295, "{journaled}");
+    });
+}
+
+#[test]
+fn it_gives_its_room_back_before_the_disk_is_full() {
+    survives(5, |disk, dir, mut log| {
+        disk.set_capacity(disk.used_bytes() + 1000);
+        journal(dir).flush().unwrap();
+        assert_eq!(disk.list(Path::new("/d/chronik-journal")).unwrap(), []);
+        assert!(!write(&mut log, 10));
+        disk.set_capacity(u64::MAX);
+        assert!(journal(dir).claim_making_room());
+        journal(dir).make_room().unwrap();
+        assert!(write(&mut log, 10));
+    });
+}
+
+#[test]
+fn a_block_that_finds_no_room_costs_no_append() {
+    survives(5, |disk, _, mut log| {
+        fail(disk, Operation::Write, FOLDER, ErrorKind::StorageFull);
+        assert!(write(&mut log, 10) && !write(&mut log, 10));
+    });
+}
+
+#[test]
+fn it_is_kept_when_a_segment_could_not_be_synced() {
+    survives(3, |disk, dir, mut log| {
+        fail(disk, Operation::Sync, SEGMENT, ErrorKind::Other);
+        log.roll(Millis(0)).unwrap();
+        log.sync().unwrap_err();
+        journal(dir).flush().unwrap_err();
+        journal(dir).close().unwrap_err();
+    });
+}
+
+#[test]
+fn nothing_is_left_after_it_is_closed() {
+    survives(3, |disk, dir, _| {
+        journal(dir).close().unwrap();
+        journal(dir).make_room().unwrap();
+        assert!(!disk.exists(Path::new("/d/chronik-journal")).unwrap());
+    });
+}
+
+#[test]
+fn a_replay_may_be_interrupted_anywhere_and_needs_no_free_room() {
+    for at in 0..24 {
+        survives(3, |disk, _, _| {
+            disk.crash();
+            disk.set_capacity(disk.used_bytes());
+            disk.power_off_after(at);
+            let dir = LogDir::open(&Files::new(Arc::new(disk.clone()), 8), Path::new("/d"));
+            assert!(dir.and_then(|dir| dir.replay_journal()).is_ok() || disk.is_off());
+        });
+    }
+}
+
+#[test]
+fn one_damaged_header_costs_nothing() {
+    for at in format::HEADERS {
+        survives(3, |disk, _, _| disk.flip(Path::new(FIRST_FILE), at + 5, 0));
+    }
+}
+
+#[test]
+fn a_damaged_block_is_named_and_its_log_is_not_cut() {
+    for byte in 0..100 {
+        let disk = MemoryDisk::new(1);
+        three_records(&disk).0.bounds().begin(BrokerEpoch(4)).unwrap();
+        disk.kill();
+        disk.open(Path::new(SEGMENT), Mode::Truncate).unwrap();
+        disk.flip(Path::new(FIRST_FILE), FIRST_BLOCK + SECTOR + byte, 3);
+        let (dir, found) = start(&disk);
+        assert_eq!(
+            found.replayed.unwrap().damage,
+            [format!("{FIRST_FILE} is damaged from position 1536 to 2048")]
+        );
+        assert!(matches!(
+            open(&dir, 0),
+            Err(LogError::Damaged { offset: Offset(1), promised: Offset(3), .. })
+        ));
+        assert_eq!(dir.bounds().epoch(), None, "the broker does not claim to have everything");
+    }
+}
