@@ -3,7 +3,9 @@ latencies of a client above its quota and of another client. Compared with Apach
 
 The figures are notes, not verdicts; a check fails when something does not work at all.
 """
+import collections
 import os
+import statistics
 import threading
 import time
 
@@ -18,6 +20,9 @@ RECORDS = 2_000_000
 RECORD_BYTES = 1024
 READ_TIMES = 10
 SEGMENT_BYTES = 64 << 20
+TURNS = 3
+# Kafka's segments are deleted before they reach the disk; so are Chronik's with Kafka's setting.
+PEERS = {"chronik": ("chronik", {}), "chronik-page": ("chronik", {"log.flush.interval.messages": str(2**63 - 1)}), "kafka": ("kafka", {})}
 
 
 def run(ctx):
@@ -26,11 +31,28 @@ def run(ctx):
     if ctx.kind == "remote":
         raise Skip("this suite measures a broker of its own")
     ctx.check.note(f"load of this machine before: {os.getloadavg()[0]:.1f} on {os.cpu_count()} processors")
-    for kind in ("chronik", "kafka") if ctx.kind == "chronik" else (ctx.kind,):
-        measure(ctx, kind)
+    peers = {name: start(ctx, *how) for name, how in PEERS.items() if ctx.kind in ("chronik", how[0])}
+    figures = collections.defaultdict(list)
+    # A JVM is slow at first: the first turn does not count.
+    for turn in range(TURNS + 1):
+        for name, (broker, secure) in peers.items():
+            with ctx.check(f"{name}, turn {turn} with TLS: {RECORDS} records written and read"):
+                figures[name].append(move(ctx, broker, secure, {"security.protocol": "SSL", "ssl.ca.location": STORES / "ca.pem"}))
+    for name, (broker, _) in peers.items():
+        with ctx.check(f"{name} without TLS"):
+            move(ctx, broker, broker.bootstrap, {})
+        if not PEERS[name][1]:
+            with ctx.check(f"{name}: a client above its quota, and another client"):
+                throttle(ctx, broker)
+        broker.stop()
+    medians = {name: [statistics.median(column) for column in zip(*turns[1:])] for name, turns in figures.items()}
+    for name, own in medians.items():
+        ratios = (f"{what} {ours:.0f} ({ours / theirs:.1f}x)" for what, ours, theirs in zip(("written", "read", "both"), own, medians["kafka"]))
+        ctx.check.note(f"{name} with TLS, median MB for each CPU second: {', '.join(ratios)}")
 
 
-def measure(ctx, kind):
+def start(ctx, kind, properties):
+    """The broker, and the address of its listener with TLS."""
     ports = proc.free_ports(3)
     listeners = f"PLAINTEXT://127.0.0.1:{ports[0]},SECURE://127.0.0.1:{ports[2]}"
     broker = ctx.broker_of(kind, ports=ports[:2], properties={
@@ -39,16 +61,9 @@ def measure(ctx, kind):
         "inter.broker.listener.name": "PLAINTEXT",
         "ssl.keystore.location": STORES / "openssl.p12", "ssl.keystore.password": "secret",
         "log.retention.check.interval.ms": "500", "log.segment.delete.delay.ms": "0",
+        **properties,
     }).start()
-    # A JVM is slow at first: what counts is the second time.
-    for turn in ("first", "then"):
-        for way, port, options in (("without TLS", ports[0], {}),
-                                   ("with TLS", ports[2], {"security.protocol": "SSL", "ssl.ca.location": STORES / "ca.pem"})):
-            with ctx.check(f"{kind}, {turn} {way}: {RECORDS} records written and read"):
-                move(ctx, broker, f"127.0.0.1:{port}", options)
-    with ctx.check(f"{kind}: a client above its quota, and another client"):
-        throttle(ctx, broker)
-    broker.stop()
+    return broker, f"127.0.0.1:{ports[2]}"
 
 
 def move(ctx, broker, bootstrap, options):
@@ -57,14 +72,15 @@ def move(ctx, broker, bootstrap, options):
     options = [word for key, value in options.items() for word in ("-X", f"{key}={value}")]
     topic = ctx.topic("cost")
     create_topic(broker.bootstrap, topic, **{"segment.bytes": str(SEGMENT_BYTES), "retention.bytes": str(SEGMENT_BYTES)})
-    with Figure(ctx, broker, "written", RECORDS):
+    with Figure(ctx, broker, "written", RECORDS) as written:
         performance(bootstrap, topic, "-P", "-s", RECORD_BYTES, "-a", "-1", "-c", RECORDS, "-X", "linger.ms=20", *options)
     few = ctx.topic("cost")
     create_topic(broker.bootstrap, few)
     performance(broker.bootstrap, few, "-P", "-s", RECORD_BYTES, "-a", "-1", "-c", RECORDS // READ_TIMES)
-    with Figure(ctx, broker, "read", RECORDS):
+    with Figure(ctx, broker, "read", RECORDS) as read:
         for _ in range(READ_TIMES):
             performance(bootstrap, few, "-C", "-o", "beginning", "-c", RECORDS // READ_TIMES, "-X", "fetch.queue.backoff.ms=1", *options)
+    return written.per_cpu_second, read.per_cpu_second, statistics.harmonic_mean((written.per_cpu_second, read.per_cpu_second))
 
 
 def performance(bootstrap, topic, *arguments):
@@ -80,10 +96,12 @@ class Figure:
 
     def __enter__(self):
         self._began, self._before = time.monotonic(), proc.cpu_seconds(self._pid)
+        return self
 
     def __exit__(self, failed, *_):
         if failed is None:
             spent, took = proc.cpu_seconds(self._pid) - self._before, time.monotonic() - self._began
+            self.per_cpu_second = self._megabytes / spent
             self._ctx.check.note(f"{self._what}: {self._megabytes / took:.0f} MB/s, {self._megabytes / spent:.0f} MB for each CPU second")
 
 

@@ -55,7 +55,9 @@ impl Splitter {
         let (enough, wanted) = match self.size(buffer) {
             Ok(Some(size)) => {
                 let missing = (4 + size).saturating_sub(buffer.len());
-                (missing.min(READ_AHEAD), missing.min(buffer.len().max(STEP)).max(READ_AHEAD))
+                // What has come is moved when room is made: the earlier, the less that is.
+                let enough = if size <= STEP { missing } else { missing.min(READ_AHEAD) };
+                (enough, missing.min(buffer.len().max(STEP)).max(READ_AHEAD))
             }
             // Small requests share one buffer until a quarter is left: a read per request should not mean a
             // buffer per request.

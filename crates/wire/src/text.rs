@@ -14,6 +14,11 @@ use bytes::Bytes;
 pub struct StrBytes(Bytes);
 
 impl StrBytes {
+    /// A copy that does not keep the request's frame alive, so that its buffer can take the next request.
+    pub fn detached(&self) -> Self {
+        StrBytes(Bytes::copy_from_slice(&self.0))
+    }
+
     /// Takes bytes that are text.
     ///
     /// # Errors

@@ -103,8 +103,10 @@ struct Socket<T> {
 
 /// A large request that has not come whole yet.
 struct Arriving {
-    /// Bytes since the timer was set.
+    /// Bytes read since the timer was set.
     bytes: usize,
+    /// Bytes that waited in the socket then, below its low-water mark.
+    unread: usize,
     timer: Pin<Box<Sleep>>,
 }
 
@@ -248,13 +250,14 @@ impl<T: Transport> Socket<T> {
             return false;
         }
         let arriving = self.arriving.get_or_insert_with(|| {
-            Box::new(Arriving { bytes: 0, timer: Box::pin(tokio::time::sleep(STALL_INTERVAL)) })
+            Box::new(Arriving { bytes: 0, unread: 0, timer: Box::pin(tokio::time::sleep(STALL_INTERVAL)) })
         });
         while arriving.timer.as_mut().poll(cx).is_ready() {
-            if arriving.bytes < STALL_BYTES && self.connection.is_in_the_way() {
+            let unread = rustix::io::ioctl_fionread(self.transport.socket()).unwrap_or(0) as usize;
+            if arriving.bytes + unread < arriving.unread + STALL_BYTES && self.connection.is_in_the_way() {
                 return true;
             }
-            arriving.bytes = 0;
+            (arriving.bytes, arriving.unread) = (0, unread);
             arriving.timer.as_mut().reset(Instant::now() + STALL_INTERVAL);
         }
         false

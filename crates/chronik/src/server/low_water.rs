@@ -6,9 +6,9 @@
 use std::ffi::c_int;
 use std::os::fd::AsRawFd;
 
-/// Bytes of a large request that are awaited at once. Less than [`super::connection`] requires within its
-/// interval for progress.
-const PORTION: usize = 48 << 10;
+/// The least and the most of a large request that is awaited at once, in bytes. The kernel limits it to half the socket's buffer.
+const PORTION_MIN: usize = 32 << 10;
+const PORTION_MAX: usize = 512 << 10;
 
 /// A record of TLS, part of which may have been read without having been opened.
 const RECORD_BYTES_MAX: usize = 17 << 10;
@@ -16,17 +16,18 @@ const RECORD_BYTES_MAX: usize = 17 << 10;
 /// The setting of a socket.
 #[derive(Debug, Default)]
 pub struct LowWater {
-    is_raised: bool,
+    /// 0: not raised.
+    bytes: usize,
 }
 
 impl LowWater {
     /// So many bytes of a request are still to come. The socket must have been read until it would block.
     pub fn wait_for(&mut self, missing: usize, socket: &impl AsRawFd) {
-        let is_raised = missing >= PORTION + RECORD_BYTES_MAX;
-        if is_raised != self.is_raised {
-            let bytes = if is_raised { PORTION } else { 1 };
-            // Where it can't be set, the reader is woken more often.
-            self.is_raised = set(socket.as_raw_fd(), bytes as c_int) && is_raised;
+        let certain = missing.saturating_sub(RECORD_BYTES_MAX).min(PORTION_MAX);
+        let bytes = if certain < PORTION_MIN { 0 } else { certain };
+        // Where it can't be set, the reader is woken more often.
+        if bytes != self.bytes && set(socket.as_raw_fd(), bytes.max(1) as c_int) {
+            self.bytes = bytes;
         }
     }
 }

@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use super::outbox::Outbox;
 
 /// Ciphertext that is read at a time.
-const READ_BYTES: usize = 64 << 10;
+const READ_BYTES: usize = 128 << 10;
 /// Ciphertext that waits for the socket before more is encrypted.
 const SEALED_BYTES_MAX: usize = 256 << 10;
 
@@ -169,24 +169,31 @@ impl Tls {
 
 impl Transport for Tls {
     fn poll_read(&mut self, into: &mut BytesMut, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let before = into.len();
         loop {
             let mut reader = self.session.reader();
             match reader.fill_buf() {
                 // Closed with a word of farewell.
-                Ok([]) => return Poll::Ready(Ok(0)),
+                Ok([]) => return Poll::Ready(Ok(into.len() - before)),
                 Ok(opened) => {
                     let room = (into.capacity() - into.len()).max(1);
                     let count = opened.len().min(room);
                     into.extend_from_slice(&opened[..count]);
                     reader.consume(count);
-                    return Poll::Ready(Ok(count));
+                    if into.len() == into.capacity() {
+                        return Poll::Ready(Ok(into.len() - before));
+                    }
+                    continue;
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 Err(error) => return Poll::Ready(Err(error)),
             }
+            if self.sealed.is_empty() && into.len() > before {
+                return Poll::Ready(Ok(into.len() - before));
+            }
             if ready!(self.poll_open(cx))? == 0 {
                 // Without one. Frames have sizes, so a truncated one is detected.
-                return Poll::Ready(Ok(0));
+                return Poll::Ready(Ok(into.len() - before));
             }
         }
     }

@@ -16,7 +16,7 @@ mod verify;
 use std::sync::Arc;
 
 use chronik_config::{ClientAuth, TlsConfig};
-use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::crypto::{CryptoProvider, aws_lc_rs, ring};
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 
 pub use certificate::Certificate;
@@ -116,6 +116,15 @@ fn versions(config: &TlsConfig) -> Result<Vec<&'static SupportedProtocolVersion>
 /// The algorithms, without the cipher suites that are not wanted.
 fn provider(config: &TlsConfig) -> Result<Arc<CryptoProvider>, TlsError> {
     let mut provider = aws_lc_rs::default_provider();
+    if ring_encrypts_faster() {
+        for suite in &mut provider.cipher_suites {
+            // Those of TLS 1.2 also decide about signatures, of which `ring` knows fewer.
+            let same = ring::ALL_CIPHER_SUITES
+                .iter()
+                .find(|of_ring| of_ring.tls13().is_some() && of_ring.suite() == suite.suite());
+            *suite = same.copied().unwrap_or(*suite);
+        }
+    }
     if !config.cipher_suites.is_empty() {
         // `TLS_AES_128_GCM_SHA256` is `TLS13_AES_128_GCM_SHA256` in the library.
         let wanted = |name: String| {
@@ -129,6 +138,15 @@ fn provider(config: &TlsConfig) -> Result<Arc<CryptoProvider>, TlsError> {
         }
     }
     Ok(Arc::new(provider))
+}
+
+/// AWS-LC uses the vector AES instructions only with AVX-512, `ring` with AVX2: AMD's Zen 3 and Intel's desktop processors
+/// have just that.
+fn ring_encrypts_faster() -> bool {
+    #[cfg(target_arch = "x86_64")]
+    return is_x86_feature_detected!("vaes") && !is_x86_feature_detected!("avx512f");
+    #[cfg(not(target_arch = "x86_64"))]
+    false
 }
 
 #[cfg(test)]
