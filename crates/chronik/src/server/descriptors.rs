@@ -12,6 +12,8 @@ const OWN: u64 = 128;
 const FILES_SHARE: u64 = 4;
 /// Share of other nodes, of what is left for connections.
 const QUORUM_SHARE: usize = 8;
+/// The kernel makes room for so many at start.
+const TABLE_AT_START: u64 = 1 << 14;
 /// More are of no use to anybody.
 const LIMIT_MAX: u64 = 1 << 24;
 
@@ -35,6 +37,9 @@ impl Descriptors {
             tracing::warn!(%error, "the limit of open files cannot be raised");
         }
         let limit = getrlimit(Resource::Nofile).current.unwrap_or(LIMIT_MAX).min(LIMIT_MAX);
+        // Each time the kernel doubles the process's table, all threads that open something wait for milliseconds.
+        let highest = (limit.min(TABLE_AT_START) - 1) as i32;
+        std::thread::spawn(move || drop(rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), highest)));
         Descriptors::share(limit / nodes.max(1) as u64)
     }
 

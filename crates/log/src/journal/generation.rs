@@ -16,6 +16,9 @@ use super::file::JournalFile;
 use super::format::{Entry, FIRST_BLOCK, FRAME_LEN, SECTOR, seal};
 use crate::disk::{Disk, File, FileSystem, is_full, sync_all};
 
+/// More logs than this take too long one by one.
+const ONE_BY_ONE_MAX: usize = 2048;
+
 /// Syncs the logs of a directory.
 #[derive(Debug)]
 pub(super) struct SegmentSyncer {
@@ -50,6 +53,8 @@ struct Gathered {
 struct UnsyncedLog {
     first_segment: Offset,
     is_new: bool,
+    /// Since it has synced its own file.
+    bytes: usize,
     /// Held open: closing them could lose the error that their sync would report.
     files: SmallVec<[Arc<dyn File>; 2]>,
 }
@@ -73,9 +78,14 @@ impl Generation {
             gathered.block.truncate(before);
             return None;
         }
-        let first =
-            UnsyncedLog { first_segment: entry.segment, is_new: entry.is_first, files: SmallVec::new() };
+        let first = UnsyncedLog {
+            first_segment: entry.segment,
+            is_new: entry.is_first,
+            bytes: 0,
+            files: SmallVec::new(),
+        };
         let log = gathered.logs.entry(Arc::clone(&entry.log)).or_insert(first);
+        log.bytes += entry.batches.len();
         for file in files {
             if log.files.last().is_none_or(|last| !Arc::ptr_eq(last, file)) {
                 log.files.push(Arc::clone(file));
@@ -84,8 +94,18 @@ impl Generation {
         Some(end)
     }
 
+    /// Whether the log has at least so many bytes here. If so, they are counted from zero again.
+    pub(super) fn take_bytes(&self, log: &str, bytes: usize) -> bool {
+        let mut gathered = self.gathered.lock();
+        gathered.logs.get_mut(log).filter(|log| log.bytes >= bytes).map(|log| log.bytes = 0).is_some()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.gathered.lock().logs.is_empty()
+    }
+
+    pub(super) fn is_half_full(&self) -> bool {
+        self.gathered.lock().at > self.file.len / 2
     }
 
     /// Whether there are entries for a segment of this log that begins below the offset.
@@ -104,7 +124,7 @@ impl Generation {
         *durable = match self.file.write_durably(&block, at) {
             Ok(()) => Ok(at + block.len()),
             // A file system that copies on write needs room for this too. The segments have theirs.
-            Err(error) if is_full(&error) => self.sync_logs(syncer).map(|()| usize::MAX),
+            Err(error) if is_full(&error) => self.sync_logs(syncer, &|| true).map(|()| usize::MAX),
             Err(error) => Err(Arc::new(error)),
         };
         durable.clone().map(drop)
@@ -118,34 +138,52 @@ impl Generation {
     }
 
     /// Syncs the segments. After that the file is neither needed nor written to. Blocks.
-    pub(super) fn finish(&self, syncer: &Mutex<SegmentSyncer>) -> Result<(), Arc<io::Error>> {
-        self.sync_logs(syncer)?;
+    pub(super) fn finish(
+        &self,
+        syncer: &Mutex<SegmentSyncer>,
+        is_urgent: &dyn Fn() -> bool,
+    ) -> Result<(), Arc<io::Error>> {
+        self.sync_logs(syncer, is_urgent)?;
         let mut durable = self.durable.lock();
         durable.clone()?;
         *durable = Ok(usize::MAX);
         Ok(())
     }
 
-    fn sync_logs(&self, syncer: &Mutex<SegmentSyncer>) -> Result<(), Arc<io::Error>> {
+    fn sync_logs(
+        &self,
+        syncer: &Mutex<SegmentSyncer>,
+        is_urgent: &dyn Fn() -> bool,
+    ) -> Result<(), Arc<io::Error>> {
         let logs: Vec<_> = {
             let mut gathered = self.gathered.lock();
             gathered.is_closed = true;
             gathered.logs.clone().into_iter().collect()
         };
-        let has_new = logs.iter().any(|(_, log)| log.is_new);
-        syncer.lock().sync(&logs, has_new)
+        syncer.lock().sync(&logs, is_urgent)
     }
 }
 
 impl SegmentSyncer {
-    fn sync(&mut self, logs: &[(Arc<str>, UnsyncedLog)], has_new: bool) -> Result<(), Arc<io::Error>> {
+    /// One by one, which leaves the disk free for the syncs that clients wait for; once it is urgent, the rest together.
+    fn sync(
+        &mut self,
+        logs: &[(Arc<str>, UnsyncedLog)],
+        is_urgent: &dyn Fn() -> bool,
+    ) -> Result<(), Arc<io::Error>> {
         self.synced.clone()?;
         let sync = |(name, log): &(Arc<str>, UnsyncedLog)| {
             log.files.iter().try_for_each(|file| file.sync_data())?;
             if log.is_new { self.disk.sync_dir(&self.path.join(&**name)) } else { Ok(()) }
         };
-        let files: io::Result<()> =
-            sync_all(self.whole.as_deref(), logs, sync, |error| error).into_iter().collect();
+        let (mut files, mut rest) = (Ok(()), logs);
+        while files.is_ok() && !rest.is_empty() {
+            let (now, later) =
+                rest.split_at(if rest.len() > ONE_BY_ONE_MAX || is_urgent() { rest.len() } else { 1 });
+            files = sync_all(self.whole.as_deref(), now, sync, |error| error).into_iter().collect();
+            rest = later;
+        }
+        let has_new = logs.iter().any(|(_, log)| log.is_new);
         let names = files.and_then(|()| if has_new { self.disk.sync_dir(&self.path) } else { Ok(()) });
         self.synced = names.map_err(Arc::new);
         self.synced.clone()

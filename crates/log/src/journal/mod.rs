@@ -40,6 +40,8 @@ const FILES: [&str; 2] = ["0.journal", "1.journal"];
 /// A log with more bytes than this to sync syncs its own file: writing them twice would cost more than it saves
 /// (docs/operate/durability.md has the measurement).
 pub(crate) const ENTRY_BYTES_MAX: usize = 16 << 10;
+/// After so many bytes in one journal file a log syncs its own file once: writing megabytes at a time would hold up the disk.
+const UNSYNCED_BYTES_MAX: usize = 512 << 10;
 /// A file that fills up grows by this factor; it reaches its limit in two steps.
 const GROWTH: usize = 8;
 /// A file is only made or kept while the disk has this many times its size free.
@@ -63,6 +65,8 @@ struct State {
     current: Option<Arc<Generation>>,
     /// Its segments are being synced.
     previous: Option<Arc<Generation>>,
+    /// How many callers wait for that.
+    waiting: usize,
     wants_room: bool,
     /// [`Journal::make_room`] is about to run, or has found the disk too full since the last flush.
     is_room_claimed: bool,
@@ -103,7 +107,7 @@ impl Journal {
         let disk = Arc::clone(files.disk());
         let syncer = SegmentSyncer { whole: disk.whole(dir), disk, path: dir.into(), synced: Ok(()) };
         let len_max = bytes_max / FILES.len() / SECTOR * SECTOR;
-        let len = (len_max / GROWTH / GROWTH).next_multiple_of(8 * SECTOR).min(len_max);
+        let len = first_len(len_max);
         let is_closed = len <= FIRST_BLOCK;
         Arc::new(Journal {
             files: Arc::clone(files),
@@ -129,6 +133,9 @@ impl Journal {
             return None;
         };
         if !self.files.may_hold_more() && !generation.covers(&entry.log, Offset(i64::MAX)) {
+            return None;
+        }
+        if generation.take_bytes(&entry.log, UNSYNCED_BYTES_MAX) {
             return None;
         }
         let end = generation.add(entry, files);
@@ -167,16 +174,21 @@ impl Journal {
     ///
     /// Errors: as [`Journal::make_room`].
     pub fn flush(&self) -> Result<(), LogError> {
+        if self.rotation.is_locked() {
+            // Another thread is at it, perhaps for seconds.
+            return Ok(());
+        }
         self.rotating(|rotation| {
-            let mut state = self.state.lock();
-            state.is_room_claimed &= state.current.is_some();
-            let has_entries = state.current.as_ref().is_some_and(|current| !current.is_empty());
-            drop(state);
-            if has_entries {
+            let current = self.state.lock().current.clone();
+            if !self.has_room_for(rotation.len) {
+                FILES.iter().try_for_each(|_| self.rotate(rotation))?;
+                rotation.len = first_len(rotation.len_max);
+            } else if current.is_some_and(|current| !current.is_empty()) {
                 self.rotate(rotation)?;
             }
-            // The disk is too full to keep that file, and so for the other one.
-            if has_entries && rotation.spare.is_none() { self.rotate(rotation) } else { Ok(()) }
+            let mut state = self.state.lock();
+            state.is_room_claimed &= state.current.is_some();
+            Ok(())
         })
     }
 
@@ -193,18 +205,28 @@ impl Journal {
             return Ok(());
         }
         // The rotation that is waited for may do it.
-        self.rotating(|rotation| if is_covered() { self.rotate(rotation) } else { Ok(()) })
+        self.urgently(|rotation| if is_covered() { self.rotate(rotation) } else { Ok(()) })
     }
 
     /// Syncs all segments that it covers, removes its folder, and takes no more entries. Blocks.
     ///
     /// Errors: `Io`.
     pub fn close(&self) -> Result<(), LogError> {
-        self.rotating(|rotation| {
+        self.urgently(|rotation| {
             (rotation.is_closed, rotation.spare) = (true, None);
             self.rotate(rotation)?;
             Ok(replay::remove_folder(&**self.files.patient().disk(), &self.folder)?)
         })
+    }
+
+    fn urgently(
+        &self,
+        work: impl FnOnce(&mut Rotation) -> Result<(), Arc<io::Error>>,
+    ) -> Result<(), LogError> {
+        self.state.lock().waiting += 1;
+        let done = self.rotating(work);
+        self.state.lock().waiting -= 1;
+        done
     }
 
     fn rotating(
@@ -230,10 +252,15 @@ impl Journal {
             state.previous.clone()
         };
         let Some(previous) = previous else { return Ok(()) };
-        previous.finish(&self.syncer)?;
+        previous.finish(&self.syncer, &|| {
+            let state = self.state.lock();
+            state.waiting > 0
+                || self.files.is_crowded()
+                || state.current.as_deref().is_none_or(Generation::is_half_full)
+        })?;
         let mut file = previous.file.clone();
         rotation.generation += 1;
-        let is_kept = !rotation.is_closed && self.has_room_for(file.len);
+        let is_kept = !rotation.is_closed && self.has_room_for(rotation.len);
         if is_kept && unless_full(file.reset(rotation.generation))?.is_some() {
             rotation.spare = Some(file);
         } else {
@@ -272,6 +299,10 @@ impl Journal {
         let space = self.folder.parent().and_then(|dir| self.files.disk().space(dir).ok());
         space.is_some_and(|space| space.available_bytes / ROOM_FACTOR >= len as u64)
     }
+}
+
+fn first_len(len_max: usize) -> usize {
+    (len_max / GROWTH / GROWTH).next_multiple_of(8 * SECTOR).min(len_max)
 }
 
 fn unless_full<T>(result: io::Result<T>) -> io::Result<Option<T>> {

@@ -142,6 +142,7 @@ fn its_files_are_recycled_and_stay_within_the_limit() {
 #[test]
 fn it_gives_its_room_back_before_the_disk_is_full() {
     survives(5, |disk, dir, mut log| {
+        journal(dir).flush().unwrap();
         disk.set_capacity(disk.used_bytes() + 1000);
         journal(dir).flush().unwrap();
         assert_eq!(disk.list(Path::new("/d/chronik-journal")).unwrap(), []);

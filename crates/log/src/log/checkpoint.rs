@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -18,7 +19,9 @@ use crate::segment::Kind;
 /// The epochs' file.
 pub(super) const EPOCHS: &str = "leader-epoch-checkpoint";
 /// Bytes of batches after which a checkpoint writes a snapshot of the producers too, in the middle of a segment.
-const SNAPSHOT_INTERVAL: u32 = 32 << 20;
+/// The more producers, the longer.
+const SNAPSHOT_INTERVAL: RangeInclusive<usize> = 256 << 10..=32 << 20;
+const SNAPSHOT_INTERVAL_PER_PRODUCER: usize = 4 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct CheckpointState {
@@ -31,6 +34,8 @@ pub(super) struct CheckpointState {
     pub(super) unsynced: BTreeSet<Offset>,
     /// The last snapshot in the middle of a segment: its offset, and the position there.
     snapshot: Option<(Offset, u32)>,
+    /// The one before it, which recovery needs until the recovery point has reached the last.
+    previous_snapshot: Option<Offset>,
 }
 
 /// Metadata files to be synced. Run it on any thread, then give the result to [`Log::finish_checkpoint`].
@@ -139,12 +144,14 @@ impl Log {
         let Some(segment) = self.segments.last() else { return Ok(()) };
         let (base, size) = (segment.base(), segment.size);
         let last = self.checkpoint.snapshot.filter(|&(offset, _)| offset > base);
-        if size - last.map_or(0, |(_, position)| position.min(size)) < SNAPSHOT_INTERVAL {
+        let interval = self.producers.iter().count() * SNAPSHOT_INTERVAL_PER_PRODUCER;
+        let interval = interval.clamp(*SNAPSHOT_INTERVAL.start(), *SNAPSHOT_INTERVAL.end()) as u32;
+        if size - last.map_or(0, |(_, position)| position.min(size)) < interval {
             return Ok(());
         }
         self.write_snapshot(self.end)?;
-        let before = self.checkpoint.snapshot.replace((self.end, size));
-        if let Some((offset, _)) = before
+        let before = self.checkpoint.snapshot.replace((self.end, size)).map(|(offset, _)| offset);
+        if let Some(offset) = std::mem::replace(&mut self.checkpoint.previous_snapshot, before)
             && self.segments.iter().all(|segment| segment.base() != offset)
         {
             let path = self.dir.join(Kind::Snapshot.name(offset));

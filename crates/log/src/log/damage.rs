@@ -130,7 +130,7 @@ impl Log {
             let is_last = next.is_none();
             if is_last { log.set_len(u64::from(position) + whole.len() as u64) } else { Ok(()) }
         });
-        written.context("write", &path)?;
+        written.and_then(|()| log.sync_data()).context("write", &path)?;
         recovery.mended.push(mended);
         Ok(true)
     }

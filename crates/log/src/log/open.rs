@@ -141,8 +141,8 @@ impl Log {
     /// recovery point then. Blocks.
     pub fn close(mut self) -> Result<Offset, LogError> {
         self.refuse_if_poisoned()?;
-        if self.sync()? < self.end {
-            // A sync was begun and its result never came: whatever it was to cover is synced again.
+        if self.sync()? < self.end || self.sync.needs_files && !self.segments.is_empty() {
+            // A sync was begun and its result never came, or recovery has left one for later.
             let durable = self.sync.durable;
             let from = self.segments.partition_point(|segment| segment.base() <= durable).saturating_sub(1);
             self.sync_segments(from)?;

@@ -2,7 +2,7 @@
 //! log is cut.
 //!
 //! What is below the recovery point is trusted, indexes included: they were synced before it was written. The scan starts
-//! at the last index entry below it. Where a log has not been compacted a segment must begin where the one before it ends: a
+//! there, or at the last index entry below it if the headers in between do not fit. Where a log has not been compacted a segment must begin where the one before it ends: a
 //! hole means that a synced segment follows one whose tail was lost.
 //!
 //! What the scan reads may be in the page cache only, and not because it is still to be written: if a sync failed in the
@@ -10,6 +10,7 @@
 //! sync would do nothing and succeed. So what is not known to be on disk is written once more before it is synced ([`Open::rewrite`]).
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::PathBuf;
 
 use chronik_types::{LeaderEpoch, Millis, Offset};
@@ -100,7 +101,7 @@ impl Log {
         self.checkpoint.changed = true;
         self.epochs_unwritten = true;
         let is_untouched = recovery.cuts.is_empty() && recovery.mended.is_empty();
-        if is_untouched && self.end == open.promised && self.active().size > 0 {
+        if is_untouched && first == last && self.end == open.promised && self.active().size > 0 {
             // Every batch is known to be on disk. Whatever else the last run did to the files can wait for the next sync.
             self.sync.defer();
             return Ok(());
@@ -176,6 +177,13 @@ impl Log {
         }
         segment.gauge = Some(Box::new(gauge));
         segment.size = segment.restart_index(size);
+        let log = segment.files.log(&files).context("open", &path)?;
+        let trusted = (start > base).then(|| headers_up_to(&*log, segment.size..size, start..recovery_point));
+        for (position, bytes) in trusted.flatten().unwrap_or_default() {
+            let header = Header::parse(&bytes).expect("it was parsed before");
+            segment.note(header, position, self.options.index_interval_bytes);
+            start = header.next_offset();
+        }
         segment.forget_aborted_from(&files, start).context("cut the transaction index of", &path)?;
         self.checkpoint.unsynced.insert(base);
         Ok(start)
@@ -437,6 +445,26 @@ impl Log {
         }
         self.files.disk().sync_dir(&self.dir).context("sync", &self.dir)
     }
+}
+
+/// The headers of the batches with these offsets, which begin at these positions. They are trusted, and may be large. `None`: they
+/// do not follow each other without a gap up to a next batch or the file's end, and are to be checked.
+fn headers_up_to(
+    log: &dyn File,
+    positions: Range<u32>,
+    offsets: Range<Offset>,
+) -> Option<Vec<(u32, [u8; HEADER_LEN])>> {
+    let (mut headers, mut next) = (Vec::new(), offsets.start);
+    for found in HeaderScan::new(log, positions.start, positions.end) {
+        let (position, bytes) = found.ok()?;
+        let header = Header::parse(&bytes).ok().filter(|header| header.base_offset() == next)?;
+        if next >= offsets.end {
+            break;
+        }
+        next = header.next_offset();
+        headers.push((position, bytes));
+    }
+    (next == offsets.end).then_some(headers)
 }
 
 /// What must hold of a batch at this place, apart from its being whole.

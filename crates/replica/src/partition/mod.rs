@@ -193,7 +193,8 @@ impl Partition {
 
     /// Takes note of what the log holds on disk, for the next start to miss if it is not there.
     fn note_bounds(&self, state: &State) {
-        let Some(log) = &state.log else { return };
+        // They have been lowered for the truncation, and a sync that ends meanwhile must not raise them.
+        let Some(log) = state.log.as_ref().filter(|_| !state.is_being_cut) else { return };
         let bounds = Bounds { start: log.start_offset(), end: log.durable_offset() };
         if bounds != Bounds::default() {
             self.dir.bounds.note(self.topic_id, self.name.partition, bounds);

@@ -107,17 +107,18 @@ impl Partition {
 
     /// Runs a sync, and in the background further ones as long as requests wait for more.
     fn run_syncs(self: Arc<Self>, job: SyncJob, urgency: Urgency, env: &Arc<dyn Env>) {
-        let mut next = Some(job);
-        while let Some(job) = next {
-            if job.is_journaled() {
-                return sync_in_rounds(&Arc::clone(&self.dir), vec![(self, job)], Urgency::Background, env);
-            }
-            let turn = self.syncing.lock();
-            let synced = self.dir.file_rounds.alone(|| job.run());
-            next = Partition::synced(&self, synced, urgency);
-            drop(turn);
-            self.dir.keep_journal_ready(&**env);
+        let turn = self.syncing.lock();
+        let synced = self.dir.file_rounds.alone(|| job.run());
+        let next = Partition::synced(&self, synced, urgency);
+        drop(turn);
+        self.dir.keep_journal_ready(&**env);
+        let Some(job) = next else { return };
+        if job.is_journaled() {
+            return sync_in_rounds(&Arc::clone(&self.dir), vec![(self, job)], Urgency::Background, env);
         }
+        // Behind the others: a partition that is written all the time must not keep a thread to itself.
+        let after = Arc::clone(env);
+        env.block(Urgency::Background, Box::new(move || self.run_syncs(job, Urgency::Background, &after)));
     }
 
     /// A sync has ended: wakes all that waited for it. Returns the next one, if it is to follow at once.

@@ -15,6 +15,9 @@ use super::sync::{INLINE_SYNC_BYTES, SyncOutcome};
 use crate::data_dir::DataDir;
 use crate::sync_rounds::{FEW, Owner, SyncRounds, Unsynced};
 
+/// They are short, and changing the thread costs a part of one.
+const JOURNAL_ROUNDS_IN_A_ROW: u32 = 16;
+
 /// Those of one directory that are synced together.
 struct Group {
     dir: Arc<DataDir>,
@@ -91,14 +94,16 @@ pub(super) fn sync_in_rounds(dir: &Arc<DataDir>, logs: Vec<Unsynced>, urgency: U
     }
 }
 
-/// Runs rounds until nobody waits. Who has other things to do runs one, and leaves the rest to another thread.
+/// Runs rounds until nobody waits. A thread that has run its share queues the rest behind other work.
 fn start(dir: &Arc<DataDir>, is_journaled: bool, urgency: Urgency, env: &Arc<dyn Env>) {
     let (dir, after) = (Arc::clone(dir), Arc::clone(env));
     let run = move || {
-        while let Some(logs) = rounds(&dir, is_journaled).next() {
+        let in_a_row = if is_journaled && urgency != Urgency::Inline { JOURNAL_ROUNDS_IN_A_ROW } else { 1 };
+        for done in 1.. {
+            let Some(logs) = rounds(&dir, is_journaled).next() else { return };
             sync_in_rounds(&dir, run_round(&dir, logs), Urgency::Background, &after);
             dir.keep_journal_ready(&*after);
-            if urgency == Urgency::Inline && rounds(&dir, is_journaled).is_awaited() {
+            if done >= in_a_row && rounds(&dir, is_journaled).is_awaited() {
                 return start(&dir, is_journaled, Urgency::Background, &after);
             }
         }

@@ -118,6 +118,7 @@ fn commands(loaded: &Loaded, file: &Path, report: &mut Report) {
     ];
     report.back = vec![
         "kill PID  # of Chronik, or Ctrl-C; wait until the process has ended".to_owned(),
+        format!("chronik log replay --config {file}  # needed only if Chronik did not stop cleanly"),
         format!("kafka-server-start.sh {file}"),
         status.to_owned(),
     ];

@@ -4,14 +4,17 @@ use super::*;
 
 /// What blocks is kept, to be done later.
 #[derive(Default)]
-struct Later(parking_lot::Mutex<Vec<Blocking>>);
+struct Later(parking_lot::Mutex<std::collections::VecDeque<Blocking>>);
 
 impl Later {
     fn work(&self) {
-        let kept = std::mem::take(&mut *self.0.lock());
-        for work in kept {
-            work();
-        }
+        while self.step() {}
+    }
+
+    /// Runs the oldest job. Returns whether there was one.
+    fn step(&self) -> bool {
+        let next = self.0.lock().pop_front();
+        next.map(|work| work()).is_some()
     }
 }
 
@@ -35,7 +38,7 @@ impl Env for Later {
         Now.connect(host, port, to)
     }
     fn block(&self, _urgency: Urgency, work: Blocking) {
-        self.0.lock().push(work);
+        self.0.lock().push_back(work);
     }
     fn halt(&self, reason: &str) {
         Now.halt(reason);
@@ -196,4 +199,29 @@ fn a_leader_on_a_full_disk_does_not_reset_a_consumer_of_its_successor() {
     );
     leader.dir.end_handover();
     assert_eq!(consume(&leader, 0, 3, false), Err(ErrorCode::OffsetOutOfRange));
+}
+
+#[test]
+fn a_partition_that_is_written_all_the_time_gives_its_thread_up() {
+    let (leader, env) = (fresh(), Arc::new(Later::default()));
+    let later: Arc<dyn Env> = Arc::<Later>::clone(&env);
+    lead(&leader, 1, 1, &[1]);
+    append(&leader, &["a"], false).unwrap();
+    leader.sync(&later);
+    append(&leader, &["b"], false).unwrap();
+    env.step();
+    assert_eq!(durable(&leader), 1);
+    env.work();
+    assert_eq!(durable(&leader), 2);
+}
+
+#[test]
+fn a_failed_sync_of_the_journal_acknowledges_nothing() {
+    let disk = MemoryDisk::new(1);
+    let (partitions, waits) = six(&disk);
+    partitions[0].dir.with_journal(chronik_log::Journal::make_room);
+    disk.inject(disk_fault(Operation::Sync, "chronik-journal", std::io::ErrorKind::Other));
+    assert!(sync_together(partitions.clone(), &at_once()).is_empty());
+    assert!(waits.iter().all(|wait| wait.outcome() == Some(ErrorCode::KafkaStorageError)));
+    assert!(partitions[0].dir.is_offline());
 }
