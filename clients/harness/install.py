@@ -238,6 +238,16 @@ def rdkafka_performance():
     return librdkafka() / "examples/rdkafka_performance"
 
 
+def paced():
+    """The bench's producer with a fixed rate."""
+    source, library = CLIENTS / "librdkafka/paced.c", librdkafka() / "src"
+
+    def build(folder):
+        proc.run(["cc", "-O2", source, f"-I{library}", f"-L{library}", f"-Wl,-rpath,{library}", "-lrdkafka", "-o", folder / "paced"])
+
+    return _once("paced", _stamp(source), build) / "paced"
+
+
 @functools.cache
 def librdkafka_tests():
     """librdkafka's own test runner; it must be started in its folder."""
@@ -298,6 +308,7 @@ def kafkajs():
 
 STEPS = {
     "chronik": chronik_binary, "kafka": kafka_home, "python": python, "browser": browser, "kcat": kcat,
-    "rdkafka_performance": rdkafka_performance, "librdkafka-tests": librdkafka_tests,
+    "rdkafka_performance": rdkafka_performance,
+    "paced": paced, "librdkafka-tests": librdkafka_tests,
     "franz-go": franz_go, "franz-go-tests": franz_go_tests, "kafkajs": kafkajs,
 }

@@ -86,7 +86,10 @@ const fn latency(name: &'static str, rate: u64, acks: i8, partitions: i32) -> Ro
     Row { name, work: Work::Latency { size: 1024, rate, acks, partitions } }
 }
 
-pub static ROWS: [Row; 18] = [
+/// Only run when it is asked for, for the start after `kill -9` that ends every turn.
+pub const FILL: &str = "fill 10 GB into a thousand logs";
+
+pub static ROWS: [Row; 19] = [
     produce("produce 100 B acks=1", 100, 1, 1, &[]),
     produce("produce 1 KiB acks=all", 1024, -1, 1, &[]),
     Row { name: "consume 1 KiB", work: Work::Consume { size: 1024 } },
@@ -105,6 +108,10 @@ pub static ROWS: [Row; 18] = [
     Row { name: "produce to consume 1 KiB, 1000/s", work: Work::EndToEnd { size: 1024, rate: 1000 } },
     Row { name: "commit an offset, 1000 groups", work: Work::Commit { groups: 1000 } },
     Row { name: "first write to 300 partitions at once", work: Work::FirstWrites { partitions: 300 } },
+    Row {
+        name: FILL,
+        work: Work::Produce { size: 1024, count: 10_000_000, acks: -1, partitions: 1000, options: &[] },
+    },
 ];
 
 /// One run of one row on one peer. Latencies are microseconds.
@@ -283,18 +290,16 @@ impl Loader<'_> {
         let topic = self.topic(broker, partitions)?;
         let count = rate * self.scale.seconds;
         let file = self.folder.join("latency.txt");
-        let out = self.client(
-            broker,
-            &rated((&topic, partitions), size, rate, count, acks, Some(&file))
-                .iter()
-                .map(String::as_str)
-                .collect::<Vec<_>>(),
-        )?;
-        let mut report = delivered(&out)?;
-        check_delivered(broker, &topic, partitions, count, report.records)?;
+        let mut command = Command::new(&self.tools.paced);
+        command.args([&broker.bootstrap(), &topic]).args([size, rate, count].map(|n| n.to_string()));
+        command.arg(acks.to_string()).stdout(File::create(&file)?);
+        let begin = Instant::now();
+        wait(&mut command.spawn().context("start paced")?, RUN_MAX)?;
+        let milliseconds = begin.elapsed().as_secs_f64() * 1e3;
+        check_delivered(broker, &topic, partitions, count, latencies(&file, 0)?.len() as u64)?;
         // The first half second holds the connection, the client's metadata, and each partition's first records.
-        report.latencies = latencies(&file, ((rate / 2) as usize).max(3 * partitions as usize))?;
-        Ok(report)
+        let latencies = latencies(&file, ((rate / 2) as usize).max(3 * partitions as usize))?;
+        Ok(Report { records: count, milliseconds, latencies })
     }
 
     fn end_to_end(&mut self, broker: &Running, size: u64, rate: u64) -> Result<Report> {
@@ -318,10 +323,9 @@ impl Loader<'_> {
             "fetch.wait.max.ms=500",
         ];
         let mut consumer = self.spawn(broker, &args, "consumer")?;
-        let out = self.client(
-            broker,
-            &rated((&topic, 1), size, rate, count, -1, None).iter().map(String::as_str).collect::<Vec<_>>(),
-        );
+        let producer =
+            format!("-P -l -q -X linger.ms=0 -a -1 -p 0 -t {topic} -s {size} -r {rate} -c {count}");
+        let out = self.client(broker, &producer.split(' ').collect::<Vec<_>>());
         // The consumer ends itself only at an interrupt, which also makes it write its figures.
         Command::new("kill").args(["-INT", &consumer.id().to_string()]).status()?;
         wait(&mut consumer, Duration::from_secs(20)).context("the consumer")?;
@@ -398,29 +402,6 @@ impl Loader<'_> {
 fn check_groups(broker: &Running) -> Result<()> {
     ensure!(broker.client()?.announces(FIND_COORDINATOR)?, NoGroups);
     Ok(())
-}
-
-fn rated(
-    (topic, partitions): (&str, i32),
-    size: u64,
-    rate: u64,
-    count: u64,
-    acks: i8,
-    file: Option<&Path>,
-) -> Vec<String> {
-    // One after the other at random, and not many in a row.
-    let place: &[&str] =
-        if partitions == 1 { &["-p", "0"] } else { &["-X", "sticky.partitioning.linger.ms=0"] };
-    let plain = ["-P", "-l", "-t", topic, "-q", "-X", "linger.ms=0"];
-    let mut args: Vec<String> = plain.iter().chain(place).map(|arg| (*arg).to_owned()).collect();
-    for (flag, value) in [("-s", size), ("-r", rate), ("-c", count)] {
-        args.extend([flag.to_owned(), value.to_string()]);
-    }
-    args.extend(["-a".to_owned(), acks.to_string()]);
-    if let Some(file) = file {
-        args.extend(["-A".to_owned(), file.to_string_lossy().into_owned()]);
-    }
-    args
 }
 
 /// A client that counts its deliveries proves nothing: the broker must hold them.

@@ -149,7 +149,10 @@ fn one_turn(
     loader.run(&broker, &ROWS[1], repetition).context("warm up")?;
     loader.scale = scale;
     let parts = &options.rows;
-    let named = |row: &Row| parts.is_empty() || parts.iter().any(|part| row.name.contains(part.as_str()));
+    let named = |row: &Row| {
+        parts.is_empty() && row.name != load::FILL
+            || parts.iter().any(|part| row.name.contains(part.as_str()))
+    };
     let wanted = |row: &&Row| named(row) && (!options.cluster || row.is_for_clusters());
     for row in ROWS.iter().filter(wanted) {
         match quiet_run(options, &mut loader, &broker, row, repetition) {

@@ -11,13 +11,15 @@ pub struct Tools {
     pub kafka: PathBuf,
     /// librdkafka's `rdkafka_performance`, the client that makes the load.
     pub performance: PathBuf,
+    /// `clients/librdkafka/paced.c`, which makes the load of the rows with a rate.
+    pub paced: PathBuf,
     /// This program in release mode, for its `floor` subcommand; nothing where no floor takes part.
     pub floor: PathBuf,
 }
 
 /// Builds Chronik (and the floor, if it takes part) in release mode, and fetches Kafka and librdkafka into the clients' cache.
 pub fn tools(root: &Path, with_floor: bool) -> Result<Tools> {
-    let names = ["chronik", "kafka", "rdkafka_performance"];
+    let names = ["chronik", "kafka", "rdkafka_performance", "paced"];
     let out =
         Command::new(root.join("clients/run")).arg("--prepare").args(names).stderr(Stdio::inherit()).output();
     let out = out.context("run clients/run (needs python3)")?;
@@ -32,6 +34,7 @@ pub fn tools(root: &Path, with_floor: bool) -> Result<Tools> {
         chronik: path("chronik")?,
         kafka: path("kafka")?,
         performance: path("rdkafka_performance")?,
+        paced: path("paced")?,
         floor: if with_floor { floor(root)? } else { PathBuf::new() },
     })
 }
