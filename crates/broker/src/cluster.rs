@@ -17,7 +17,7 @@ use chronik_runtime::wait::Changes;
 use chronik_state::cluster::Ask;
 use chronik_state::image::MetadataImage;
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId};
-use chronik_wire::messages::Request;
+use chronik_wire::messages::RequestMessage;
 use uuid::Uuid;
 
 /// How long a client waits for brokers that have not yet learned of its change: one of them may have just
@@ -67,7 +67,7 @@ impl Default for Registration {
 }
 
 /// A request of this node to the controller: asked over the wire, or decided here.
-pub(crate) trait ControllerRequest: Request + Clone {
+pub(crate) trait ControllerRequest: RequestMessage + Clone {
     /// Answers it on the node that controls.
     fn decide(self, cluster: Arc<Cluster>) -> impl Future<Output = Self::Response> + Send;
 }

@@ -245,7 +245,10 @@ impl Connection {
             let message = SaslAuthenticateRequest::default().with_auth_bytes(frame);
             return Ok((header, Request::SaslAuthenticate(message)));
         }
-        let (header, body) = RequestHeader::parse(frame)?;
+        let (mut header, body) = RequestHeader::parse(frame)?;
+        if header.api == ApiKey::Produce {
+            header.client_id = header.client_id.detached();
+        }
         if let Some(login) = login {
             login.check(header.api, self.services.cluster.env.elapsed()).map_err(CloseReason::Closed)?;
         }

@@ -49,7 +49,7 @@ impl World {
     }
 
     /// Asks at every version of the API.
-    fn ask<R: Request>(&mut self, api: ApiKey, request: impl Fn(i16) -> R) {
+    fn ask<R: RequestMessage>(&mut self, api: ApiKey, request: impl Fn(i16) -> R) {
         let info = api.info();
         for version in info.min..=info.max {
             let answer = self.client.raw(encode(version, &request(version)));

@@ -8,7 +8,7 @@ use chronik_log::disk::memory::MemoryDisk;
 use chronik_types::ErrorCode;
 use chronik_wire::Listener;
 use chronik_wire::client::decode_response;
-use chronik_wire::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest, Request};
+use chronik_wire::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest, RequestMessage};
 use support::records::{
     batch, create, create_request, delete_records, fetch, fetch_request, list_offsets_request, produce,
     produce_request,
@@ -17,7 +17,7 @@ use support::{Client, NOW, encode, node, node_and_tasks};
 
 const LATEST: i64 = -1;
 
-fn decoded<R: Request>(version: i16, answer: &Bytes) -> R::Response {
+fn decoded<R: RequestMessage>(version: i16, answer: &Bytes) -> R::Response {
     decode_response::<R>(version, answer.clone()).expect("the answer can be read").1
 }
 

@@ -78,7 +78,7 @@ impl World {
     }
 
     /// The answer to the last of these requests, which come at once and wait for others.
-    fn wait_for<R: Request>(&mut self, version: i16, frames: [Bytes; 2]) -> R::Response {
+    fn wait_for<R: RequestMessage>(&mut self, version: i16, frames: [Bytes; 2]) -> R::Response {
         let mut answers = self.client.together(frames);
         for _ in 0..10 {
             self.tasks.wake_all();

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use chronik_types::ErrorCode;
 use chronik_wire::client::{decode_response, encode_request, versions};
-use chronik_wire::messages::{ApiVersionsRequest, Request};
+use chronik_wire::messages::{ApiVersionsRequest, RequestMessage};
 use chronik_wire::{DecodeError, EncodeError, StrBytes};
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
@@ -243,7 +243,7 @@ impl Channel {
     ) -> impl Future<Output = Result<R::Response, CallError>> + Send + use<R, F>
     where
         F: FnOnce(i16) -> R + Send + 'static,
-        R: Request,
+        R: RequestMessage,
     {
         let client_id = Arc::clone(&self.client_id);
         let answer = self.call(timeout, move |peer, correlation_id| {

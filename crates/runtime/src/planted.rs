@@ -29,6 +29,8 @@ faults! {
     SkipPersist,
     /// A log that lost what was on disk is cut, and its node votes and leads as before.
     TrustDamagedLog,
+    /// The journal is removed at start instead of being replayed.
+    SkipJournalReplay,
     /// A broker with a full disk stays an in-sync replica and a leader.
     KeepFullReplicas,
     /// Every node proposes partition metadata when it sees any leader, and continues with its own state when

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use chronik_runtime::env::Link;
 use chronik_wire::client::{decode_response, encode_request};
-use chronik_wire::messages::Request;
+use chronik_wire::messages::RequestMessage;
 
 use crate::network::{Host, Network};
 use crate::world::{CLIENTS, World};
@@ -51,7 +51,7 @@ impl Session {
     }
 
     /// Sends a request, without waiting for its answer.
-    pub fn send<R: Request>(&mut self, version: i16, request: &R) -> Result<(), Lost> {
+    pub fn send<R: RequestMessage>(&mut self, version: i16, request: &R) -> Result<(), Lost> {
         self.correlation += 1;
         let frame = encode_request(version, self.correlation, "sim", request).map_err(|_| Lost)?;
         self.link.send(frame);
@@ -59,7 +59,7 @@ impl Session {
     }
 
     /// The next answer.
-    pub async fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response, Lost> {
+    pub async fn receive<R: RequestMessage>(&mut self, version: i16) -> Result<R::Response, Lost> {
         let mut patience = self.world.sleep(CLIENTS, PATIENCE);
         let frame = poll_fn(|cx| match self.link.poll_receive(cx) {
             Poll::Ready(frame) => Poll::Ready(frame.map_err(|_| Lost)),
@@ -70,7 +70,7 @@ impl Session {
     }
 
     /// Sends a request and waits for its answer.
-    pub async fn call<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response, Lost> {
+    pub async fn call<R: RequestMessage>(&mut self, version: i16, request: &R) -> Result<R::Response, Lost> {
         self.send(version, request)?;
         self.receive::<R>(version).await
     }

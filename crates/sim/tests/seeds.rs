@@ -197,3 +197,8 @@ fn a_damaged_log_that_goes_on_as_before_is_found() {
 fn a_full_broker_that_stays_in_sync_is_found() {
     find_in(scenarios::long_full_disk::run, PlantedFault::KeepFullReplicas, "took nothing");
 }
+
+#[test]
+fn a_journal_that_is_not_replayed_is_found() {
+    find_in(scenarios::single_node::run, PlantedFault::SkipJournalReplay, "was committed");
+}

@@ -49,7 +49,7 @@ pub(crate) fn messages(apis: &[Api]) -> String {
             put!(out, "}}");
         }
         let name = &api.name;
-        put!(out, "impl Request for {name}Request {{ type Response = {name}Response; }}");
+        put!(out, "impl RequestMessage for {name}Request {{ type Response = {name}Response; }}");
     }
     out
 }

@@ -1,5 +1,6 @@
 //! The one table of APIs: key, versions, listeners, whether the controller decides, in parentheses what the client must be
-//! allowed to do to the cluster (where there is nothing, the handler asks about each resource), request and response types.
+//! allowed to do to the cluster (where there is nothing, the handler asks about each resource), in braces the quota that it draws
+//! on besides the node's time, request and response types.
 //!
 //! From it come the dispatch enums ([`ApiKey`], [`Request`], [`Response`]), the check of every request's version,
 //! and what ApiVersions answers. To add an API: one line here, one handler file in the broker; its messages are described
@@ -30,6 +31,21 @@ pub enum Listener {
     Controller,
 }
 
+/// Which of a client's quotas a request draws on. The handler knows how much.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Quota {
+    /// None: only nodes ask.
+    Exempt,
+    /// `request_percentage` alone (KIP-124). The following ones count besides it.
+    Time,
+    /// `producer_byte_rate` (KIP-13).
+    Produce,
+    /// `consumer_byte_rate` (KIP-13).
+    Fetch,
+    /// `controller_mutation_rate` (KIP-599), with the first version that may be refused for it.
+    Mutation(i16),
+}
+
 /// One line of the table.
 #[derive(Debug)]
 pub struct Api {
@@ -49,6 +65,8 @@ pub struct Api {
     pub is_forwarded: bool,
     /// What a client must be allowed to do to the cluster; `None`: the handler asks about each resource, if there is one.
     pub right: Option<Operation>,
+    /// What it draws on.
+    pub quota: Quota,
 }
 
 impl Api {
@@ -78,18 +96,9 @@ pub trait Serve<R> {
     fn serve(self, request: R) -> Self::Outcome;
 }
 
-macro_rules! right {
-    () => {
-        None
-    };
-    ($right:ident) => {
-        Some(Operation::$right)
-    };
-}
-
 macro_rules! apis {
-    ($($name:ident = $key:literal, $min:literal..=$max:literal, [$($listener:ident),+] $($forwarded:ident)? $(($right:ident))?,
-        $request:ty => $response:ty;)*) => {
+    ($($name:ident = $key:literal, $min:literal..=$max:literal, [$($listener:ident),+] $($forwarded:ident)? $(($right:ident))?
+        $({$($quota:tt)+})?, $request:ty => $response:ty;)*) => {
         /// The APIs that we serve; the number is the key on the wire.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
@@ -113,7 +122,8 @@ macro_rules! apis {
                             flexible: <$request as RequestBody>::FLEXIBLE,
                             listeners: &[$(Listener::$listener),+],
                             is_forwarded: stringify!($($forwarded)?).len() > 0,
-                            right: right!($($right)?),
+                            right: [$(Some(Operation::$right),)? None][0],
+                            quota: [$(Quota::$($quota)+,)? Quota::Time][0],
                         };
                         &API
                     })*
@@ -208,9 +218,9 @@ macro_rules! apis {
 }
 
 apis! {
-    Produce = 0, 3..=13, [Broker],
+    Produce = 0, 3..=13, [Broker] {Produce},
         produce::ProduceRequest => messages::ProduceResponse;
-    Fetch = 1, 4..=18, [Broker, Controller],
+    Fetch = 1, 4..=18, [Broker, Controller] {Fetch},
         fetch::FetchRequest => fetch::FetchResponse;
     ListOffsets = 2, 1..=11, [Broker],
         messages::ListOffsetsRequest => messages::ListOffsetsResponse;
@@ -238,9 +248,9 @@ apis! {
         messages::SaslHandshakeRequest => messages::SaslHandshakeResponse;
     ApiVersions = 18, 0..=4, [Broker, Controller],
         messages::ApiVersionsRequest => messages::ApiVersionsResponse;
-    CreateTopics = 19, 2..=7, [Broker, Controller] forwarded,
+    CreateTopics = 19, 2..=7, [Broker, Controller] forwarded {Mutation(6)},
         messages::CreateTopicsRequest => messages::CreateTopicsResponse;
-    DeleteTopics = 20, 1..=6, [Broker, Controller] forwarded,
+    DeleteTopics = 20, 1..=6, [Broker, Controller] forwarded {Mutation(5)},
         messages::DeleteTopicsRequest => messages::DeleteTopicsResponse;
     DeleteRecords = 21, 0..=2, [Broker],
         messages::DeleteRecordsRequest => messages::DeleteRecordsResponse;
@@ -272,7 +282,7 @@ apis! {
         messages::DescribeLogDirsRequest => messages::DescribeLogDirsResponse;
     SaslAuthenticate = 36, 0..=2, [Broker, Controller],
         messages::SaslAuthenticateRequest => messages::SaslAuthenticateResponse;
-    CreatePartitions = 37, 0..=3, [Broker, Controller] forwarded,
+    CreatePartitions = 37, 0..=3, [Broker, Controller] forwarded {Mutation(3)},
         messages::CreatePartitionsRequest => messages::CreatePartitionsResponse;
     CreateDelegationToken = 38, 1..=3, [Broker, Controller] forwarded,
         messages::CreateDelegationTokenRequest => messages::CreateDelegationTokenResponse;
@@ -302,29 +312,29 @@ apis! {
         messages::DescribeUserScramCredentialsRequest => messages::DescribeUserScramCredentialsResponse;
     AlterUserScramCredentials = 51, 0..=0, [Broker, Controller] forwarded,
         messages::AlterUserScramCredentialsRequest => messages::AlterUserScramCredentialsResponse;
-    Vote = 52, 0..=2, [Controller] (ClusterAction),
+    Vote = 52, 0..=2, [Controller] (ClusterAction) {Exempt},
         messages::VoteRequest => messages::VoteResponse;
-    BeginQuorumEpoch = 53, 0..=1, [Controller] (ClusterAction),
+    BeginQuorumEpoch = 53, 0..=1, [Controller] (ClusterAction) {Exempt},
         messages::BeginQuorumEpochRequest => messages::BeginQuorumEpochResponse;
-    EndQuorumEpoch = 54, 0..=1, [Controller] (ClusterAction),
+    EndQuorumEpoch = 54, 0..=1, [Controller] (ClusterAction) {Exempt},
         messages::EndQuorumEpochRequest => messages::EndQuorumEpochResponse;
     DescribeQuorum = 55, 0..=2, [Broker, Controller] forwarded (Describe),
         messages::DescribeQuorumRequest => messages::DescribeQuorumResponse;
-    AlterPartition = 56, 2..=3, [Controller] (ClusterAction),
+    AlterPartition = 56, 2..=3, [Controller] (ClusterAction) {Exempt},
         messages::AlterPartitionRequest => messages::AlterPartitionResponse;
     UpdateFeatures = 57, 0..=2, [Broker, Controller] forwarded (Alter),
         messages::UpdateFeaturesRequest => messages::UpdateFeaturesResponse;
-    Envelope = 58, 0..=0, [Controller] (ClusterAction),
+    Envelope = 58, 0..=0, [Controller] (ClusterAction) {Exempt},
         messages::EnvelopeRequest => messages::EnvelopeResponse;
-    FetchSnapshot = 59, 0..=1, [Controller] (ClusterAction),
+    FetchSnapshot = 59, 0..=1, [Controller] (ClusterAction) {Exempt},
         messages::FetchSnapshotRequest => messages::FetchSnapshotResponse;
     DescribeCluster = 60, 0..=2, [Broker, Controller],
         messages::DescribeClusterRequest => messages::DescribeClusterResponse;
     DescribeProducers = 61, 0..=0, [Broker],
         messages::DescribeProducersRequest => messages::DescribeProducersResponse;
-    BrokerRegistration = 62, 0..=4, [Controller] (ClusterAction),
+    BrokerRegistration = 62, 0..=4, [Controller] (ClusterAction) {Exempt},
         messages::BrokerRegistrationRequest => messages::BrokerRegistrationResponse;
-    BrokerHeartbeat = 63, 0..=2, [Controller] (ClusterAction),
+    BrokerHeartbeat = 63, 0..=2, [Controller] (ClusterAction) {Exempt},
         messages::BrokerHeartbeatRequest => messages::BrokerHeartbeatResponse;
     UnregisterBroker = 64, 0..=0, [Broker, Controller] forwarded (Alter),
         messages::UnregisterBrokerRequest => messages::UnregisterBrokerResponse;
@@ -332,15 +342,15 @@ apis! {
         messages::DescribeTransactionsRequest => messages::DescribeTransactionsResponse;
     ListTransactions = 66, 0..=2, [Broker],
         messages::ListTransactionsRequest => messages::ListTransactionsResponse;
-    AllocateProducerIds = 67, 0..=0, [Controller] (ClusterAction),
+    AllocateProducerIds = 67, 0..=0, [Controller] (ClusterAction) {Exempt},
         messages::AllocateProducerIdsRequest => messages::AllocateProducerIdsResponse;
     ConsumerGroupHeartbeat = 68, 0..=1, [Broker],
         messages::ConsumerGroupHeartbeatRequest => messages::ConsumerGroupHeartbeatResponse;
     ConsumerGroupDescribe = 69, 0..=1, [Broker],
         messages::ConsumerGroupDescribeRequest => messages::ConsumerGroupDescribeResponse;
-    ControllerRegistration = 70, 0..=0, [Controller] (ClusterAction),
+    ControllerRegistration = 70, 0..=0, [Controller] (ClusterAction) {Exempt},
         messages::ControllerRegistrationRequest => messages::ControllerRegistrationResponse;
-    AssignReplicasToDirs = 73, 0..=0, [Controller] (ClusterAction),
+    AssignReplicasToDirs = 73, 0..=0, [Controller] (ClusterAction) {Exempt},
         messages::AssignReplicasToDirsRequest => messages::AssignReplicasToDirsResponse;
     ListConfigResources = 74, 0..=1, [Broker] (DescribeConfigs),
         messages::ListConfigResourcesRequest => messages::ListConfigResourcesResponse;
@@ -350,7 +360,7 @@ apis! {
         messages::AddRaftVoterRequest => messages::AddRaftVoterResponse;
     RemoveRaftVoter = 81, 0..=0, [Broker, Controller] forwarded (Alter),
         messages::RemoveRaftVoterRequest => messages::RemoveRaftVoterResponse;
-    UpdateRaftVoter = 82, 0..=0, [Controller] (ClusterAction),
+    UpdateRaftVoter = 82, 0..=0, [Controller] (ClusterAction) {Exempt},
         messages::UpdateRaftVoterRequest => messages::UpdateRaftVoterResponse;
 }
 

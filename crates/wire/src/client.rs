@@ -4,12 +4,12 @@
 use bytes::Bytes;
 
 use crate::error::{DecodeError, EncodeError};
-use crate::messages::{Message, Request};
+use crate::messages::{Message, RequestMessage};
 use crate::read::Reader;
 use crate::write::Writer;
 
 /// The versions of a request that can be asked of a server, oldest and newest.
-pub fn versions<R: Request>() -> (i16, i16) {
+pub fn versions<R: RequestMessage>() -> (i16, i16) {
     (R::VERSIONS.min, R::VERSIONS.max)
 }
 
@@ -17,7 +17,7 @@ pub fn versions<R: Request>() -> (i16, i16) {
 ///
 /// # Errors
 /// A field is set that the version cannot carry.
-pub fn encode_request<R: Request>(
+pub fn encode_request<R: RequestMessage>(
     version: i16,
     correlation_id: i32,
     client_id: &str,
@@ -39,7 +39,10 @@ pub fn encode_request<R: Request>(
 ///
 /// # Errors
 /// The bytes are not such a response: the connection is of no further use.
-pub fn decode_response<R: Request>(version: i16, frame: Bytes) -> Result<(i32, R::Response), DecodeError> {
+pub fn decode_response<R: RequestMessage>(
+    version: i16,
+    frame: Bytes,
+) -> Result<(i32, R::Response), DecodeError> {
     // The answer to ApiVersions can be read before anything is known (KIP-511).
     let has_tags = version >= R::FLEXIBLE && R::KEY != crate::ApiKey::ApiVersions.key();
     let mut header = Reader::new(frame, has_tags);

@@ -54,7 +54,7 @@ fn check(
     let image = context.image();
     let known = image.state.topic_named(&topic.name).map_or(0, |topic| topic.partitions.len());
     let more = usize::try_from(topic.count).unwrap_or(0).saturating_sub(known);
-    if validate_only { Ok(()) } else { context.charge_mutations(more, context.header.version >= 3) }
+    if validate_only { Ok(()) } else { context.charge_mutations(more) }
 }
 
 fn more(topic: CreatePartitionsTopic) -> MorePartitions {

@@ -55,7 +55,7 @@ fn refuse(context: &RequestContext, request: &mut CreateTopicsRequest) -> Vec<Cr
         }
         let partitions =
             usize::try_from(topic.num_partitions).unwrap_or(0).max(topic.assignments.len()).max(1);
-        context.charge_mutations(partitions, version >= 6)
+        context.charge_mutations(partitions)
     };
     let mut refused = BTreeMap::new();
     request.topics.retain(|topic| match check(topic) {

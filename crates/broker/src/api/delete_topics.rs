@@ -68,7 +68,7 @@ fn refusal(context: &RequestContext, topic: &TopicRef) -> Option<DeletedTopic> {
         });
     }
     let partitions = image.state.topic_named(&name).map_or(0, |topic| topic.partitions.len());
-    let why = context.charge_mutations(partitions, context.header.version >= 5).err()?;
+    let why = context.charge_mutations(partitions).err()?;
     Some(DeletedTopic { name: Some(name), id, result: Err(why) })
 }
 

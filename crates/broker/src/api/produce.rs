@@ -22,7 +22,6 @@ use chronik_replica::partition::{AppendOptions, AppendOutcome, Partition, Refusa
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
-use chronik_state::cluster::quota::QuotaKey;
 use chronik_state::cluster::{Topic, is_internal_topic};
 use chronik_state::image::MetadataImage;
 use chronik_types::acl::{Operation, ResourceType};
@@ -31,7 +30,7 @@ use chronik_wire::TopicKey;
 use chronik_wire::messages::produce_response::{
     BatchIndexAndErrorMessage, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
 };
-use chronik_wire::messages::{BrokerId, ProduceResponse};
+use chronik_wire::messages::{BrokerId, ProduceResponse, TopicName};
 use chronik_wire::produce::{ProducePartition, ProduceRequest, ProduceTopic};
 use smallvec::SmallVec;
 
@@ -76,7 +75,7 @@ fn start(context: &RequestContext, request: ProduceRequest) -> Started {
     };
     let records = request.topics.iter().flat_map(|topic| &topic.partitions);
     let bytes: usize = records.filter_map(|partition| Some(partition.records.as_ref()?.len())).sum();
-    context.charge(QuotaKey::Produce, bytes as f64);
+    context.charge_bytes(bytes);
     let mut checked = check.all(request.topics);
     if !checked.iter().flat_map(|topic| &topic.partitions).any(|(_, stage)| stage.is_long()) {
         return join_transaction(context, wish, transaction, checked);
@@ -320,7 +319,8 @@ fn append_all(
             answers.push(answer);
         }
         let (name, id) = name_and_id(&topic.topic);
-        let response = TopicProduceResponse::default().with_name(name).with_topic_id(id);
+        let response =
+            TopicProduceResponse::default().with_name(TopicName(name.0.detached())).with_topic_id(id);
         responses.push(response.with_partition_responses(answers));
     }
     let response = ProduceResponse::default().with_responses(responses);

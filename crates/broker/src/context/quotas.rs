@@ -16,7 +16,7 @@ use chronik_config::QuotaWindows;
 use chronik_state::cluster::CommandError;
 use chronik_state::cluster::quota::{QuotaKey, QuotaScope};
 use chronik_types::ErrorCode;
-use chronik_types::acl::Operation;
+use chronik_wire::api::Quota;
 use parking_lot::Mutex;
 
 use super::RequestContext;
@@ -114,8 +114,17 @@ impl Services {
 }
 
 impl RequestContext {
+    /// The request has moved so many bytes of records.
+    pub(crate) fn charge_bytes(&self, bytes: usize) {
+        match self.header.api.info().quota {
+            Quota::Produce => self.charge(QuotaKey::Produce, bytes as f64),
+            Quota::Fetch => self.charge(QuotaKey::Fetch, bytes as f64),
+            Quota::Exempt | Quota::Time | Quota::Mutation(_) => {}
+        }
+    }
+
     /// The client draws so much on a quota. It is too late to refuse it: the client is throttled afterwards.
-    pub(crate) fn charge(&self, key: QuotaKey, amount: f64) {
+    fn charge(&self, key: QuotaKey, amount: f64) {
         let image = self.image();
         if image.state.quotas().len() == 0 {
             return;
@@ -136,17 +145,17 @@ impl RequestContext {
 
     /// The client's request has kept the node busy for so long.
     pub(crate) fn charge_time(&self, busy: Duration) {
-        let is_of_node = self.header.api.info().right == Some(Operation::ClusterAction);
-        if !is_of_node && !self.throttle.is_exempt() {
+        if self.header.api.info().quota != Quota::Exempt && !self.throttle.is_exempt() {
             self.charge(QuotaKey::Request, busy.as_secs_f64() * 100.0);
         }
     }
 
-    /// The client creates or deletes so many partitions. With a version that knows the error (`is_strict`)
+    /// The client creates or deletes so many partitions. With a version that knows the error
     /// the client is refused if it is above its quota already; with older ones it is throttled.
     ///
     /// Errors: `THROTTLING_QUOTA_EXCEEDED`.
-    pub(crate) fn charge_mutations(&self, partitions: usize, is_strict: bool) -> Result<(), CommandError> {
+    pub(crate) fn charge_mutations(&self, partitions: usize) -> Result<(), CommandError> {
+        let Quota::Mutation(refused_from) = self.header.api.info().quota else { return Ok(()) };
         let image = self.image();
         let (user, client_id) = (&self.principal.name, &self.header.client_id);
         let Some((rate, sharers)) = image.state.client_quota(QuotaKey::Mutation, user, client_id) else {
@@ -160,7 +169,7 @@ impl RequestContext {
         tokens.refill(rate, windows, now);
         let owed = tokens.debt_duration(rate);
         let result = match owed {
-            Some(_) if is_strict => Err(CommandError::new(
+            Some(_) if self.header.version >= refused_from => Err(CommandError::new(
                 ErrorCode::ThrottlingQuotaExceeded,
                 "The throttling quota has been exceeded.",
             )),

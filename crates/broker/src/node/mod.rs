@@ -121,6 +121,12 @@ impl Node {
     pub fn boot(env: Arc<dyn Env>, options: NodeOptions) -> Result<Arc<Node>, StartError> {
         let files = Files::new(Arc::clone(&options.disk), options.open_files_max);
         let storage = storage::open(&files, &options.config, env.now(), &mut || env.random())?;
+        #[cfg(feature = "planted")]
+        if env.planted_fault() == Some(chronik_runtime::PlantedFault::SkipJournalReplay) {
+            for dir in &options.config.log_dirs {
+                let _ = options.disk.remove_dir_all(&dir.join("chronik-journal"));
+            }
+        }
         let file = Arc::new(options.file.clone());
         let layers = Layers { broker: &NoOverrides, cluster: &NoOverrides, file: &*file };
         let config = Arc::clone(&options.in_force);

@@ -24,7 +24,7 @@ use chronik_runtime::env::{Blocking, Connecting, ConnectionError, Destination, E
 use chronik_types::Millis;
 use chronik_wire::Listener;
 use chronik_wire::client::{decode_response, encode_request};
-use chronik_wire::messages::Request;
+use chronik_wire::messages::RequestMessage;
 
 /// The wall clock is always this.
 pub const NOW: Millis = Millis(1_700_000_000_000);
@@ -275,7 +275,7 @@ impl Client {
     }
 
     /// Asks at a version, and reads the answer.
-    pub fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
+    pub fn call<R: RequestMessage>(&mut self, version: i16, request: &R) -> R::Response {
         let frame = encode(version, request);
         let answer = self.raw(frame).unwrap().expect("an answer");
         let (correlation, response) = decode_response::<R>(version, answer).unwrap();
@@ -285,7 +285,7 @@ impl Client {
 }
 
 /// A request's bytes, without the size.
-pub fn encode<R: Request>(version: i16, request: &R) -> Bytes {
+pub fn encode<R: RequestMessage>(version: i16, request: &R) -> Bytes {
     let mut frame = encode_request(version, 7, "test", request).unwrap();
     frame.advance(4);
     frame

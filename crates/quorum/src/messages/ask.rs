@@ -8,7 +8,7 @@ use chronik_raft::{Ack, ApiVersionsResponse, RaftRequest, RaftResponse};
 use chronik_runtime::peers::{CallError, Channel, Encoded};
 use chronik_types::ErrorCode;
 use chronik_wire::client::{encode_request, versions};
-use chronik_wire::messages::Request as WireRequest;
+use chronik_wire::messages::RequestMessage;
 use chronik_wire::messages::{
     AddRaftVoterRequest, ApiVersionsRequest, BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest,
     FetchSnapshotRequest, RemoveRaftVoterRequest, UpdateRaftVoterRequest, VoteRequest,
@@ -65,7 +65,7 @@ pub(crate) async fn ask(
 
 /// The key of a request's API, and the versions that can carry it.
 pub(super) fn api(request: &RaftRequest) -> (i16, (i16, i16)) {
-    fn of<R: WireRequest>(least: i16) -> (i16, (i16, i16)) {
+    fn of<R: RequestMessage>(least: i16) -> (i16, (i16, i16)) {
         let (min, max) = versions::<R>();
         (R::KEY, (min.max(least), max))
     }
@@ -90,7 +90,7 @@ pub(super) fn encode(
     correlation_id: i32,
     from: (&str, &StrBytes),
 ) -> Result<Bytes, EncodeError> {
-    fn frame<R: WireRequest>(at: (i16, i32, &str), request: &R) -> Result<Bytes, EncodeError> {
+    fn frame<R: RequestMessage>(at: (i16, i32, &str), request: &R) -> Result<Bytes, EncodeError> {
         encode_request(at.0, at.1, at.2, request)
     }
     let (client_id, cluster_id) = from;

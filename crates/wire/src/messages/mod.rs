@@ -75,7 +75,7 @@ pub trait Message: Value + Default + Clone + Debug + PartialEq + Send + Sync + '
 }
 
 /// A request, with the message that answers it.
-pub trait Request: Message {
+pub trait RequestMessage: Message {
     /// What answers it.
     type Response: Message;
 }
@@ -98,6 +98,6 @@ pub use self::described::*;
 
 #[allow(clippy::all, clippy::pedantic, unused_imports, unused_variables, reason = "written by build/")]
 mod described {
-    use super::{Request, prelude};
+    use super::{RequestMessage, prelude};
     include!(concat!(env!("OUT_DIR"), "/messages.rs"));
 }

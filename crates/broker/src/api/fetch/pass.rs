@@ -11,7 +11,6 @@ use chronik_replica::watch::PartitionFetch;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::wait::Wait;
-use chronik_state::cluster::quota::QuotaKey;
 use chronik_state::image::MetadataImage;
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId};
 use chronik_wire::fetch::{AbortedTransaction, FetchResponse, FetchedPartition, FetchedTopic, Records};
@@ -214,7 +213,7 @@ impl Pass {
     pub(super) fn answer(self, limits: &Limits, context: &FetchContext) -> FetchResponse {
         let requester = &limits.requester;
         if let ReaderKind::Consumer(_) = limits.who {
-            requester.charge(QuotaKey::Fetch, self.bytes as f64);
+            requester.charge_bytes(self.bytes);
             requester.services.metrics.bytes_consumed.inc_by(self.bytes as u64);
             let mut pace = requester.client.pace.lock();
             if self.is_full {

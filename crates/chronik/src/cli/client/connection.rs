@@ -15,7 +15,7 @@ use bytes::Bytes;
 use chronik_types::ErrorCode;
 use chronik_wire::StrBytes;
 use chronik_wire::client::{decode_response, encode_request};
-use chronik_wire::messages::{ApiVersionsRequest, Request};
+use chronik_wire::messages::{ApiVersionsRequest, RequestMessage};
 
 use super::security::CLIENT_ID;
 use super::{Address, Error, Security};
@@ -112,7 +112,7 @@ impl Connection {
 
     /// Sends a request and waits for its answer. `build` gets the newest version that both sides and the
     /// caller (`version_max`) speak.
-    pub fn call<R: Request>(
+    pub fn call<R: RequestMessage>(
         &mut self,
         version_max: i16,
         timeout: Duration,
@@ -126,7 +126,11 @@ impl Connection {
     }
 
     /// Sends a request that has no answer.
-    pub fn post<R: Request>(&mut self, version_max: i16, build: impl FnOnce(i16) -> R) -> Result<(), Error> {
+    pub fn post<R: RequestMessage>(
+        &mut self,
+        version_max: i16,
+        build: impl FnOnce(i16) -> R,
+    ) -> Result<(), Error> {
         self.renew_login()?;
         let version = self.version::<R>(version_max)?;
         self.send(&build(version), version).map(|_| ())
@@ -136,7 +140,7 @@ impl Connection {
         if self.renew.is_some_and(|renew| renew <= Instant::now()) { self.log_in() } else { Ok(()) }
     }
 
-    fn version<R: Request>(&self, version_max: i16) -> Result<i16, Error> {
+    fn version<R: RequestMessage>(&self, version_max: i16) -> Result<i16, Error> {
         let (oldest, newest) = (R::VERSIONS.min, R::VERSIONS.max.min(version_max));
         if let Some(&(first, last)) = self.offered.get(&R::KEY) {
             let version = newest.min(last);
@@ -171,7 +175,7 @@ impl Connection {
         Ok(offered.collect())
     }
 
-    fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<i32, Error> {
+    fn send<R: RequestMessage>(&mut self, request: &R, version: i16) -> Result<i32, Error> {
         let id = self.next_correlation_id;
         self.next_correlation_id = id.wrapping_add(1);
         let frame = encode_request(version, id, CLIENT_ID, request)
@@ -199,7 +203,7 @@ impl Connection {
         })
     }
 
-    fn decode<R: Request>(&self, id: i32, version: i16, frame: Bytes) -> Result<R::Response, Error> {
+    fn decode<R: RequestMessage>(&self, id: i32, version: i16, frame: Bytes) -> Result<R::Response, Error> {
         let (answered, response) =
             decode_response::<R>(version, frame).map_err(|error| self.malformed(error))?;
         if answered != id {

@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronik_types::NodeId;
-use chronik_wire::messages::Request;
+use chronik_wire::messages::RequestMessage;
 
 use crate::stream::Stream;
 
@@ -101,7 +101,7 @@ impl Client {
     }
 
     /// Sends a request to any broker. `build` gets the version that both sides speak, at most `version_max`.
-    pub fn call_any<R: Request>(
+    pub fn call_any<R: RequestMessage>(
         &mut self,
         version_max: i16,
         build: impl FnOnce(i16) -> R,
@@ -116,7 +116,7 @@ impl Client {
     }
 
     /// Sends a request to one broker of the cluster.
-    pub fn call_node<R: Request>(
+    pub fn call_node<R: RequestMessage>(
         &mut self,
         node: NodeId,
         version_max: i16,
@@ -131,7 +131,7 @@ impl Client {
     }
 
     /// Sends a request that the broker does not answer (Produce with acks=0).
-    pub fn post_node<R: Request>(
+    pub fn post_node<R: RequestMessage>(
         &mut self,
         node: NodeId,
         version_max: i16,
