@@ -16,7 +16,8 @@ from harness.proc import wait_until
 
 NEEDS = ("kafka", "python")
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
-PROPERTIES = {"log.segment.bytes": "1048576", "log.index.interval.bytes": "1024", "num.partitions": "2"}
+PROPERTIES = {"log.segment.bytes": "1048576", "log.index.interval.bytes": "1024", "num.partitions": "2",
+              "log.flush.start.offset.checkpoint.interval.ms": "200"}
 
 
 def run(ctx):
@@ -50,6 +51,10 @@ def turns(ctx, first, second, how):
             world.change(broker, turn)
         if turn == 0 and (first, second) == ("kafka", "chronik"):
             while_kafka_runs(ctx, broker)
+        if (broker.kind, how) == ("kafka", "kill"):
+            # Kafka answers DeleteRecords before it has written that down.
+            line = f"{world.topics[1]} 0 {world.starts[world.topics[1], 0]}\n"
+            wait_until("Kafka's checkpoint of start offsets", lambda: line in (broker.data / "log-start-offset-checkpoint").read_text())
         broker.stop() if how == "stop" else broker.kill()
         if (broker.kind, how) == ("chronik", "kill"):
             replay(broker)

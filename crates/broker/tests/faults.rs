@@ -34,17 +34,19 @@ fn fault(operation: Operation, path: &str, kind: ErrorKind) -> Fault {
 
 #[test]
 fn a_failed_sync_is_no_acknowledgement_and_takes_the_directory_offline() {
-    let disk = MemoryDisk::new(1);
-    let node = node(&disk, &[]);
-    let mut client = Client::new(&node, Listener::Broker);
-    create(&mut client, "orders", &[]);
-    assert_eq!(produce(&mut client, "orders", batch(&["a"])), Ok(0));
-    disk.inject(fault(Operation::Sync, "orders-0", ErrorKind::Other));
-    assert_eq!(produce(&mut client, "orders", batch(&["b"])), Err(ErrorCode::KafkaStorageError));
-    // The fault is over, but a sync is never tried again.
-    assert_eq!(produce(&mut client, "orders", batch(&["c"])), Err(ErrorCode::KafkaStorageError));
-    assert_eq!(fetch(&mut client, "orders", 0), Err(ErrorCode::KafkaStorageError));
-    assert!(!node.is_healthy());
+    for (journal_bytes, synced) in [("0", "orders-0"), ("100000", "chronik-journal")] {
+        let disk = MemoryDisk::new(1);
+        let node = node(&disk, &[("chronik.journal.bytes", journal_bytes)]);
+        let mut client = Client::new(&node, Listener::Broker);
+        create(&mut client, "orders", &[]);
+        assert_eq!(produce(&mut client, "orders", batch(&["a"])), Ok(0));
+        disk.inject(fault(Operation::Sync, synced, ErrorKind::Other));
+        assert_eq!(produce(&mut client, "orders", batch(&["b"])), Err(ErrorCode::KafkaStorageError));
+        // The fault is over, but a sync is never tried again.
+        assert_eq!(produce(&mut client, "orders", batch(&["c"])), Err(ErrorCode::KafkaStorageError));
+        assert_eq!(fetch(&mut client, "orders", 0), Err(ErrorCode::KafkaStorageError));
+        assert!(!node.is_healthy());
+    }
 }
 
 #[test]
@@ -123,16 +125,30 @@ fn a_full_disk_refuses_metadata_and_takes_it_when_there_is_room() {
 }
 
 #[test]
-fn a_log_that_has_no_room_to_be_opened_is_opened_when_there_is() {
+fn a_killed_node_with_a_journal_serves_reads_from_a_disk_that_takes_no_write() {
     let disk = MemoryDisk::new(1);
     let first = node(&disk, &[]);
+    let mut client = Client::new(&first, Listener::Broker);
+    create(&mut client, "orders", &[]);
+    assert_eq!(produce(&mut client, "orders", batch(&["a"])), Ok(0));
+    disk.kill();
+    disk.inject(Fault { times: u64::MAX, ..fault(Operation::Write, "orders-0/", ErrorKind::StorageFull) });
+    let node = node(&disk, &[]);
+    assert_eq!(fetch(&mut Client::new(&node, Listener::Broker), "orders", 0), Ok(vec!["a".to_owned()]));
+}
+
+#[test]
+fn a_log_that_has_no_room_to_be_opened_is_opened_when_there_is() {
+    let disk = MemoryDisk::new(1);
+    let first = node(&disk, &[("chronik.journal.bytes", "0")]);
     let mut client = Client::new(&first, Listener::Broker);
     create(&mut client, "orders", &[]);
     assert_eq!(produce(&mut client, "orders", batch(&["a"])), Ok(0));
     drop((client, first));
     disk.crash();
 
-    // It did not end cleanly: what is last in the log is written once more.
+    // It did not end cleanly: what is not known to be on disk is written once more.
+    chronik_log::disk::Disk::remove_file(&disk, "/data/log-bounds".as_ref()).unwrap();
     disk.inject(Fault { times: 2, ..fault(Operation::Write, "orders-0/", ErrorKind::StorageFull) });
     let (node, env) = node_and_tasks(&disk, &[]);
     let mut client = Client::new(&node, Listener::Broker);

@@ -15,6 +15,7 @@ const OTHERS: &[&str] = &[
     "allow.everyone.if.no.acl.found",
     "chronik.audit.log",
     "chronik.change.feed.enable",
+    "chronik.journal.bytes",
     "chronik.console.hosts",
     "chronik.http.listener",
     "chronik.metrics.kafka.names",

@@ -8,9 +8,11 @@
 //! A [`LogDir`] is the directory that holds the logs of one disk, with its checkpoints, its [`Journal`] and its lock.
 
 pub mod batch;
+mod bounds;
 mod checkpoint;
 mod clean;
 mod dir;
+mod dir_name;
 pub mod disk;
 mod epochs;
 mod error;
@@ -22,9 +24,11 @@ mod options;
 mod producers;
 mod segment;
 
+pub use bounds::{Bounds, LogBounds};
 pub use checkpoint::MetaProperties;
 pub use clean::{Cleaned, Cleaning, OffsetMap, Step};
-pub use dir::{Bounds, DirKind, DirName, Found, FoundLog, LogBounds, LogDir};
+pub use dir::{Found, FoundLog, LogDir};
+pub use dir_name::{DirKind, DirName};
 pub use epochs::EpochEnd;
 pub use error::{AppendError, LogError, ReadError};
 pub use files::Files;

@@ -14,7 +14,7 @@ keys! { OWN, Broker;
     "chronik.audit.log", String = null, Any, Medium, ReadOnly, public, Acts,
         "A file that gets a line of JSON for each login, each refusal, and each permitted change.";
     "chronik.journal.bytes", Int = "67108864", Min(0), Low, ReadOnly, public, Acts,
-        "The most that the journal of each log directory takes, which makes small appends durable together; 0 turns it off.";
+        "Largest size of a log directory's journal, which makes small appends durable together; 0 turns it off.";
     "chronik.change.feed.enable", Boolean = "true", Any, Low, ReadOnly, public, Acts,
         "Whether a new cluster gets the topic __meta, and this broker writes every change of the cluster's metadata to it.";
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use chronik_types::codec::{CodecError, Reader, Wire};
 use chronik_types::{Offset, TopicId};
 
-use crate::dir::Bounds;
+use crate::bounds::Bounds;
 
 /// In bytes.
 pub(super) const SECTOR: usize = 512;

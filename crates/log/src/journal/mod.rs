@@ -40,7 +40,7 @@ const FILES: [&str; 2] = ["0.journal", "1.journal"];
 /// A log with more bytes than this to sync syncs its own file: writing them twice would cost more than it saves
 /// (docs/operate/durability.md has the measurement).
 pub(crate) const ENTRY_BYTES_MAX: usize = 16 << 10;
-/// After so many bytes in one journal file a log syncs its own file once: writing megabytes at a time would hold up the disk.
+/// After so many bytes in one journal file a log syncs its own file once: writing megabytes at a time would delay other syncs.
 const UNSYNCED_BYTES_MAX: usize = 512 << 10;
 /// A file that fills up grows by this factor; it reaches its limit in two steps.
 const GROWTH: usize = 8;

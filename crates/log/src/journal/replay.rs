@@ -14,9 +14,10 @@ use chronik_types::codec::Reader;
 
 use super::format::{Entry, FIRST_BLOCK, FRAME_LEN, HEADERS, MAGIC, SECTOR, content_at, generation_at};
 use super::{FILES, FOLDER};
+use crate::bounds::{Bounds, LogBounds};
 use crate::checkpoint::{UNLISTED, clean_shutdown, partition_metadata};
-use crate::dir::{Bounds, DirName, LogBounds};
-use crate::disk::{Disk, Mode, read_file, sync_all};
+use crate::dir_name::DirName;
+use crate::disk::{Disk, File, Mode, is_full, read_file, sync_all};
 use crate::error::{Context, LogError};
 use crate::segment::Kind;
 
@@ -63,7 +64,8 @@ pub(crate) fn replay(disk: &dyn Disk, dir: &Path, bounds: &LogBounds) -> Result<
     for (name, entries) in &mut logs {
         entries.sort_by_key(|entry| (entry.segment, entry.position));
         let log = dir.join(&**name);
-        rewritten.push(rewrite(disk, &log, entries).context("replay the journal into", &log)?);
+        rewritten
+            .push(rewrite(disk, &log, entries).context("replay the journal (do not delete it) into", &log)?);
     }
     let sync = |log: &Rewritten| {
         log.files.iter().try_for_each(|path| disk.open(path, Mode::Write)?.sync_data())?;
@@ -144,7 +146,7 @@ fn rewrite(disk: &dyn Disk, dir: &Path, entries: &[Entry]) -> io::Result<Rewritt
             disk.create_dir_all(dir)?;
             let (metadata, text) =
                 (dir.join(partition_metadata::NAME), partition_metadata::format(first.topic_id));
-            disk.open(&metadata, Mode::Create)?.write_all_at(&mut [IoSlice::new(text.as_bytes())], 0)?;
+            write_again(&*disk.open(&metadata, Mode::Create)?, &[text.as_bytes()], 0)?;
             if !exists {
                 disk.open(&dir.join(UNLISTED), Mode::Create)?;
             }
@@ -156,12 +158,24 @@ fn rewrite(disk: &dyn Disk, dir: &Path, entries: &[Entry]) -> io::Result<Rewritt
         }
         let file = disk.open(&path, Mode::Create)?;
         for run in of_segment.chunk_by(|a, b| a.position as usize + a.batches.len() == b.position as usize) {
-            let mut parts: Vec<_> = run.iter().map(|entry| IoSlice::new(&entry.batches)).collect();
-            file.write_all_at(&mut parts, u64::from(run[0].position))?;
+            let parts: Vec<_> = run.iter().map(|entry| &entry.batches[..]).collect();
+            write_again(&*file, &parts, u64::from(run[0].position))?;
         }
         rewritten.files.push(path);
     }
     Ok(rewritten)
+}
+
+/// A full disk may refuse to write over what is there. The node is to start all the same, if nothing is missing.
+fn write_again(file: &dyn File, parts: &[&[u8]], at: u64) -> io::Result<()> {
+    match file.write_all_at(&mut parts.iter().map(|part| IoSlice::new(part)).collect::<Vec<_>>(), at) {
+        Err(error) if is_full(&error) => {
+            let (wanted, mut found) = (parts.concat(), Vec::new());
+            file.read_append(&mut found, at, wanted.len())?;
+            if found == wanted { Ok(()) } else { Err(error) }
+        }
+        other => other,
+    }
 }
 
 fn raise(bounds: &LogBounds, last: &Entry) {

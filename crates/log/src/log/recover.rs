@@ -130,7 +130,7 @@ impl Log {
                 let (position, bytes) = found.map_err(ScanError::into_io).context("read", &path)?;
                 let header =
                     Header::parse(&bytes).map_err(|error| LogError::corrupt(&path, error.to_string()))?;
-                segment.note(header, position, interval);
+                segment.note_unchecked(header, position, interval);
             }
             seal_if_room(segment, &files).context("write the indexes of", &path)?;
             self.checkpoint.unsynced.insert(segment.base());
@@ -181,7 +181,7 @@ impl Log {
         let trusted = (start > base).then(|| headers_up_to(&*log, segment.size..size, start..recovery_point));
         for (position, bytes) in trusted.flatten().unwrap_or_default() {
             let header = Header::parse(&bytes).expect("it was parsed before");
-            segment.note(header, position, self.options.index_interval_bytes);
+            segment.note_unchecked(header, position, self.options.index_interval_bytes);
             start = header.next_offset();
         }
         segment.forget_aborted_from(&files, start).context("cut the transaction index of", &path)?;

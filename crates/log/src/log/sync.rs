@@ -15,7 +15,7 @@ use chronik_types::Offset;
 use smallvec::SmallVec;
 
 use super::Log;
-use crate::dir::Bounds;
+use crate::bounds::Bounds;
 use crate::disk::{Disk, File, FileSystem, sync_all};
 use crate::error::LogError;
 use crate::journal::{ENTRY_BYTES_MAX, Entry, PendingEntry};

@@ -574,3 +574,22 @@ fn only_whole_batches_before_damage_are_returned() {
     assert_eq!(read_with_flipped_bit(7, 1, 2), Ok(vec![2, 3]));
     assert_eq!(read_with_flipped_bit(7, 1, 0), Err(InvalidData));
 }
+
+#[test]
+fn a_damaged_batch_that_recovery_or_a_truncation_has_not_checked_is_not_served() {
+    for is_truncated in [false, true] {
+        let disk = MemoryDisk::new(1);
+        let options = LogOptions { index_interval_bytes: 400, ..LogOptions::default() };
+        let (mut log, _) = open_with(&disk, options.clone(), 0, 0, false);
+        (0..5).for_each(|_| assert!(!append(&mut log, 1, 5).rolled));
+        let in_fourth = log.size_bytes() as usize / 5 * 4 - 10;
+        log.close().unwrap();
+        disk.flip(&Path::new(DIR).join("00000000000000000000.log"), in_fourth, 0);
+        let (mut log, recovery) = open_with(&disk, options, 0, 5, is_truncated);
+        assert_eq!(recovery.scanned_bytes, 0);
+        if is_truncated {
+            log.truncate_to(Offset(4), Millis(5)).unwrap();
+        }
+        log.read(Offset(3), 1000, Offset(4), true).unwrap().load().unwrap_err();
+    }
+}

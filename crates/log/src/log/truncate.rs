@@ -179,7 +179,7 @@ impl Log {
             let (position, bytes) = found.map_err(ScanError::into_io).context("read", &path)?;
             let header =
                 Header::parse(&bytes).map_err(|error| LogError::corrupt(&path, error.to_string()))?;
-            segment.note(header, position, interval);
+            segment.note_unchecked(header, position, interval);
         }
         Ok(())
     }

@@ -35,6 +35,11 @@ pub(crate) struct Gauge {
 }
 
 impl Gauge {
+    /// See [`super::Segment::note_unchecked`].
+    pub(crate) fn forget_recent(&mut self) {
+        self.recent.clear();
+    }
+
     /// The entries of the files, as far as they rise and are at most at `last` (relative to the base).
     pub(crate) fn load(files: &Files, segment: &SegmentFiles, last: u32) -> io::Result<Gauge> {
         let mut offsets: Vec<OffsetEntry> = read(files, segment, Kind::OffsetIndex)?;

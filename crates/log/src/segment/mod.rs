@@ -270,6 +270,14 @@ impl Segment {
         self.size = position + size;
     }
 
+    /// The same for a batch of which only the header was read: unlike a recent one, it is compared with its checksum when it is read.
+    pub(crate) fn note_unchecked(&mut self, header: Header<'_>, position: u32, interval: u32) {
+        self.note(header, position, interval);
+        if let Some(gauge) = &mut self.gauge {
+            gauge.forget_recent();
+        }
+    }
+
     /// The position of an indexed batch at or before the one that holds `offset`.
     pub(crate) fn floor(&self, files: &Files, offset: Offset) -> io::Result<u32> {
         match &self.gauge {

@@ -20,7 +20,11 @@ pub fn run(configuration: &config::Arguments, printer: &mut Printer) -> Result<(
         let dir = path.display();
         let is_formatted = path.join("meta.properties").try_exists()?;
         ensure!(is_formatted, "{dir} is not a log directory: name the node's configuration with --config");
-        let replayed = storage::lock(&files, &path)?.replay_journal()?.unwrap_or_default();
+        let locked = storage::lock(&files, &path)?;
+        let replayed = locked.replay_journal()?.unwrap_or_default();
+        if replayed.damage.is_empty() {
+            locked.bounds().forget_all()?;
+        }
         if !printer.is_json() {
             let (bytes, logs) = (HumanBytes(replayed.bytes), counted(replayed.logs, "log"));
             printer.line(format!("{dir}: {bytes} replayed into {logs}; no journal is left"))?;

@@ -95,7 +95,8 @@ impl LogBounds {
         }
     }
 
-    fn forget_all(&self) -> Result<(), LogError> {
+    /// Nothing is known any more: another program may change the logs without leaving a sign of it.
+    pub fn forget_all(&self) -> Result<(), LogError> {
         *self.slots.lock() = Slots::default();
         match self.disk.remove_file(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -145,7 +146,7 @@ impl LogBounds {
 
     /// The directory was found with a marker of a clean shutdown, of this epoch, or without. If that differs
     /// from what was left, another process has used the directory since, and nothing is known.
-    pub(super) fn check(&self, is_clean: bool, epoch: Option<BrokerEpoch>) {
+    pub(crate) fn check(&self, is_clean: bool, epoch: Option<BrokerEpoch>) {
         let of_dir = self.get(OF_DIR.0, OF_DIR.1);
         let is_closed = of_dir.is_some_and(|of_dir| of_dir.start == Offset(1));
         let is_ours =

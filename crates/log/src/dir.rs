@@ -2,9 +2,6 @@
 //!
 //! All files but the bounds and the journal are Kafka's own. A checkpoint is replaced as a whole and durably, or not at all.
 
-mod bounds;
-mod name;
-
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,14 +10,13 @@ use std::sync::Arc;
 use chronik_types::{BrokerEpoch, Offset, TopicId, TopicPartition};
 use uuid::Uuid;
 
+use crate::bounds::LogBounds;
 use crate::checkpoint::{MetaProperties, UNLISTED, clean_shutdown, offsets, partition_metadata, properties};
+use crate::dir_name::{DirKind, DirName};
 use crate::disk::{Lock, Space, read_file, replace_file};
 use crate::error::{Context, LogError};
 use crate::files::Files;
 use crate::journal::{self, Journal, Replayed};
-
-pub use bounds::{Bounds, LogBounds};
-pub use name::{DirKind, DirName};
 
 const LOCK: &str = ".lock";
 const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
