@@ -165,11 +165,12 @@ impl Partition {
         self.dir.with_journal(|journal| journal.release(&self.name.to_string(), below));
     }
 
-    /// Whether appended data has waited for `flush.ms`.
+    /// Whether appended data has waited for `flush.ms`, or its segment is full (`UnifiedLog.roll` flushes too).
     pub fn flush_is_due(&self, now: Millis) -> bool {
         let state = self.state.lock();
         let flush_ms = i64::try_from(state.settings.topic.flush_ms).unwrap_or(i64::MAX);
         state.dirty_bytes > 0 && now.0.saturating_sub(state.last_sync.0) >= flush_ms
+            || state.log.as_ref().is_some_and(chronik_log::Log::has_unsynced_roll)
     }
 }
 

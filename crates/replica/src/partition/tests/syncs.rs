@@ -225,3 +225,16 @@ fn a_failed_sync_of_the_journal_acknowledges_nothing() {
     assert!(waits.iter().all(|wait| wait.outcome() == Some(ErrorCode::KafkaStorageError)));
     assert!(partitions[0].dir.is_offline());
 }
+
+#[test]
+fn a_full_segment_is_synced_whatever_the_flush_settings_say() {
+    let options = LogOptions { segment_bytes: 100, ..LogOptions::default() };
+    let leader = partition_with(&MemoryDisk::new(1), settings(1, 1000), options);
+    lead(&leader, 1, 1, &[1]);
+    assert!(!append(&leader, &["a"], false).unwrap().wants_sync);
+    assert!(!leader.flush_is_due(Millis(0)));
+    append(&leader, &["b"], false).unwrap();
+    assert!(leader.flush_is_due(Millis(0)));
+    leader.sync(&at_once());
+    assert!(!leader.flush_is_due(Millis(0)));
+}
