@@ -21,8 +21,6 @@ RECORD_BYTES = 1024
 READ_TIMES = 10
 SEGMENT_BYTES = 64 << 20
 TURNS = 3
-# Kafka's segments are deleted before they reach the disk; so are Chronik's with Kafka's setting.
-PEERS = {"chronik": ("chronik", {}), "chronik-page": ("chronik", {"log.flush.interval.messages": str(2**63 - 1)}), "kafka": ("kafka", {})}
 
 
 def run(ctx):
@@ -31,7 +29,7 @@ def run(ctx):
     if ctx.kind == "remote":
         raise Skip("this suite measures a broker of its own")
     ctx.check.note(f"load of this machine before: {os.getloadavg()[0]:.1f} on {os.cpu_count()} processors")
-    peers = {name: start(ctx, *how) for name, how in PEERS.items() if ctx.kind in ("chronik", how[0])}
+    peers = {kind: start(ctx, kind) for kind in dict.fromkeys((ctx.kind, "kafka"))}
     figures = collections.defaultdict(list)
     # A JVM is slow at first: the first turn does not count.
     for turn in range(TURNS + 1):
@@ -41,17 +39,16 @@ def run(ctx):
     for name, (broker, _) in peers.items():
         with ctx.check(f"{name} without TLS"):
             move(ctx, broker, broker.bootstrap, {})
-        if not PEERS[name][1]:
-            with ctx.check(f"{name}: a client above its quota, and another client"):
-                throttle(ctx, broker)
+        with ctx.check(f"{name}: a client above its quota, and another client"):
+            throttle(ctx, broker)
         broker.stop()
     medians = {name: [statistics.median(column) for column in zip(*turns[1:])] for name, turns in figures.items()}
     for name, own in medians.items():
-        ratios = (f"{what} {ours:.0f} ({ours / theirs:.1f}x)" for what, ours, theirs in zip(("written", "read", "both"), own, medians["kafka"]))
+        ratios = (f"{what} {ours:.0f} ({ours / theirs:.2f}x)" for what, ours, theirs in zip(("written", "read", "both"), own, medians["kafka"]))
         ctx.check.note(f"{name} with TLS, median MB for each CPU second: {', '.join(ratios)}")
 
 
-def start(ctx, kind, properties):
+def start(ctx, kind):
     """The broker, and the address of its listener with TLS."""
     ports = proc.free_ports(3)
     listeners = f"PLAINTEXT://127.0.0.1:{ports[0]},SECURE://127.0.0.1:{ports[2]}"
@@ -61,7 +58,6 @@ def start(ctx, kind, properties):
         "inter.broker.listener.name": "PLAINTEXT",
         "ssl.keystore.location": STORES / "openssl.p12", "ssl.keystore.password": "secret",
         "log.retention.check.interval.ms": "500", "log.segment.delete.delay.ms": "0",
-        **properties,
     }).start()
     return broker, f"127.0.0.1:{ports[2]}"
 

@@ -3,7 +3,7 @@
 //! Connections are compiled for each kind, so that those without TLS pay nothing for it.
 
 use std::future::poll_fn;
-use std::io::{self, BufRead, ErrorKind, IoSlice, Write};
+use std::io::{self, BufRead, ErrorKind, IoSlice, Read, Write};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
@@ -18,6 +18,8 @@ use super::outbox::Outbox;
 const READ_BYTES: usize = 128 << 10;
 /// Ciphertext that waits for the socket before more is encrypted.
 const SEALED_BYTES_MAX: usize = 256 << 10;
+/// Copied at a time. For more, glibc may use `rep movsb`, which is slow on AMD processors at the odd addresses of records.
+const COPY_BYTES: usize = 2 << 10;
 
 /// See the module.
 pub trait Transport {
@@ -156,7 +158,7 @@ impl Tls {
                 }
             };
         }
-        let count = self.session.read_tls(&mut &self.sealed[..])?;
+        let count = self.session.read_tls(&mut Ciphertext(&self.sealed))?;
         self.sealed.advance(count);
         if let Err(error) = self.session.process_new_packets() {
             // The peer gets an alert with the reason, if it can be sent at once.
@@ -178,7 +180,7 @@ impl Transport for Tls {
                 Ok(opened) => {
                     let room = (into.capacity() - into.len()).max(1);
                     let count = opened.len().min(room);
-                    into.extend_from_slice(&opened[..count]);
+                    opened[..count].chunks(COPY_BYTES).for_each(|piece| into.extend_from_slice(piece));
                     reader.consume(count);
                     if into.len() == into.capacity() {
                         return Poll::Ready(Ok(into.len() - before));
@@ -215,6 +217,15 @@ impl Transport for Tls {
 
     fn holds_back(&self) -> bool {
         self.session.wants_write()
+    }
+}
+
+/// What has arrived, as the session reads it.
+struct Ciphertext<'a>(&'a [u8]);
+
+impl Read for Ciphertext<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        into.chunks_mut(COPY_BYTES).map(|piece| self.0.read(piece)).sum()
     }
 }
 
