@@ -110,9 +110,9 @@ class JavaLoad:
         self._rest = data[whole:]
         now = time.monotonic()
         for p, sequence, offset in told:
-            # What was refused before it has no entry.
-            self.offsets[p].extend([UNACKED] * (sequence - len(self.offsets[p])))
-            self.offsets[p].append(offset)
+            # What was refused before it has no entry, and a batch that was sent again may be acknowledged after later ones.
+            self.offsets[p].extend([UNACKED] * (sequence + 1 - len(self.offsets[p])))
+            self.offsets[p][sequence] = offset
             self.heard_of[p] = now
         return told
 
