@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use chronik_log::disk::ONE_BY_ONE_MAX;
 use chronik_log::{CheckpointJob, LogError};
 use chronik_types::{Offset, TopicPartition};
 use parking_lot::Mutex;
@@ -79,7 +80,12 @@ impl Checkpoints {
         for Dir { data, .. } in self.dirs.iter() {
             let mut partitions = self.partitions.all();
             partitions.retain(|partition| Arc::ptr_eq(&partition.dir, data));
-            for some in partitions.chunks(TOGETHER).take_while(|_| !data.is_offline()) {
+            let mut rest = &partitions[..];
+            while !rest.is_empty() && !data.is_offline() {
+                // A sync of the whole file system also writes all that the journal covers, and producers would wait behind it.
+                let is_urgent = rest.len() > ONE_BY_ONE_MAX || data.is_outrunning_checkpoint();
+                let (some, later) = rest.split_at(if is_urgent { TOGETHER.min(rest.len()) } else { 1 });
+                rest = later;
                 if self.is_closing.load(Ordering::Acquire) {
                     return;
                 }

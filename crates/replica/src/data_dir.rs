@@ -115,6 +115,11 @@ impl DataDir {
         self.synced_bytes.load(Ordering::Relaxed) > RECOVERED_BYTES_MAX
     }
 
+    /// Whether so much has been synced since a checkpoint began that it has to hurry.
+    pub(crate) fn is_outrunning_checkpoint(&self) -> bool {
+        self.synced_bytes.load(Ordering::Relaxed) > RECOVERED_BYTES_MAX / 4
+    }
+
     /// The recovery points are about to be written.
     pub fn note_checkpoint(&self) {
         self.synced_bytes.store(0, Ordering::Relaxed);

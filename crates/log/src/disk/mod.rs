@@ -132,6 +132,9 @@ pub trait FileSystem: Send + Sync + Debug {
     fn sync(&self, count: usize, each: &mut dyn FnMut()) -> io::Result<()>;
 }
 
+/// Background work syncs its logs one by one, which leaves the disk free in between. For more logs than this it would take too long.
+pub const ONE_BY_ONE_MAX: usize = 2048;
+
 /// Makes the files of all jobs durable, and returns a result for each. What fails for one job says nothing of the others: its log
 /// may just have been deleted.
 pub(crate) fn sync_all<J, E>(

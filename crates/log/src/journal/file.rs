@@ -1,32 +1,38 @@
-//! One of a journal's two files. All of its blocks are written once before it is used: a sync then has neither a length nor
-//! an allocation to make durable, and needs no room.
+//! One of a journal's two files. It grows by zeros, a step ahead of its blocks, and keeps its length: nearly all syncs then have neither
+//! a length nor an allocation to make durable, and need no room.
 
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::format::{FIRST_BLOCK, FRAME_LEN, HEADERS, MAGIC, seal};
+use super::format::{FRAME_LEN, HEADERS, MAGIC, seal};
 use crate::disk::{Disk, File, Mode};
 
-/// Zeros that are written and synced at a time, in bytes: a sync of the other file waits for no more.
-const GROWTH_STEP: usize = 256 << 10;
+/// Zeros that are written at a time, in bytes: they delay one sync, by about its own duration.
+const GROWTH_STEP: usize = 128 << 10;
 
 /// See the module.
 #[derive(Clone, Debug)]
 pub(super) struct JournalFile {
     pub(super) path: PathBuf,
-    pub(super) file: Arc<dyn File>,
+    file: Arc<dyn File>,
     /// In bytes, whole sectors.
     pub(super) len: usize,
     pub(super) generation: u64,
 }
 
 impl JournalFile {
-    /// A file without room for blocks. It gets its name when it has its headers; the caller syncs the directory.
-    pub(super) fn create(disk: &dyn Disk, path: PathBuf, generation: u64) -> io::Result<JournalFile> {
+    /// A file of `len` bytes. It gets its name when it has its headers; the caller syncs the directory.
+    pub(super) fn create(
+        disk: &dyn Disk,
+        path: PathBuf,
+        len: usize,
+        generation: u64,
+    ) -> io::Result<JournalFile> {
         let temporary = path.with_extension("tmp");
         let file = disk.open(&temporary, Mode::Truncate)?;
-        let mut created = JournalFile { path, file, len: FIRST_BLOCK, generation };
+        file.write_all_at(&mut [IoSlice::new(&vec![0; len])], 0)?;
+        let mut created = JournalFile { path, file, len, generation };
         created.reset(generation)?;
         disk.rename(&temporary, &created.path)?;
         Ok(created)
@@ -40,18 +46,18 @@ impl JournalFile {
         HEADERS.into_iter().try_for_each(|at| self.write_durably(&header, at))
     }
 
-    /// Makes it at least `len` bytes long.
-    pub(super) fn grow(&mut self, len: usize) -> io::Result<()> {
-        let zeros = vec![0; GROWTH_STEP.min(len.saturating_sub(self.len))];
-        while self.len < len {
-            let step = zeros.len().min(len - self.len);
-            self.write_durably(&zeros[..step], self.len)?;
-            self.len += step;
+    /// Writes a sealed block, durably. If that makes the file longer, zeros follow it, but not beyond `len_max`.
+    pub(super) fn write_block(&mut self, mut block: Vec<u8>, at: usize, len_max: usize) -> io::Result<()> {
+        if at + block.len() > self.len {
+            block.resize((at + block.len()).next_multiple_of(GROWTH_STEP).min(len_max) - at, 0);
         }
+        // A part of the zeros must not keep the last room of the disk.
+        self.write_durably(&block, at).inspect_err(|_| drop(self.file.set_len(self.len as u64)))?;
+        self.len = self.len.max(at + block.len());
         Ok(())
     }
 
-    pub(super) fn write_durably(&self, bytes: &[u8], at: usize) -> io::Result<()> {
+    fn write_durably(&self, bytes: &[u8], at: usize) -> io::Result<()> {
         self.file.write_all_at(&mut [IoSlice::new(bytes)], at as u64)?;
         self.file.sync_data()
     }

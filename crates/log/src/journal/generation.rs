@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chronik_types::Offset;
@@ -14,10 +14,7 @@ use smallvec::SmallVec;
 
 use super::file::JournalFile;
 use super::format::{Entry, FIRST_BLOCK, FRAME_LEN, SECTOR, seal};
-use crate::disk::{Disk, File, FileSystem, is_full, sync_all};
-
-/// More logs than this take too long one by one.
-const ONE_BY_ONE_MAX: usize = 2048;
+use crate::disk::{Disk, File, FileSystem, ONE_BY_ONE_MAX, is_full, sync_all};
 
 /// Syncs the logs of a directory.
 #[derive(Debug)]
@@ -33,10 +30,19 @@ pub(super) struct SegmentSyncer {
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Generation {
-    pub(super) file: JournalFile,
+    pub(super) path: PathBuf,
+    /// How long the file may become, in bytes: whole sectors.
+    pub(super) len_max: usize,
     gathered: Mutex<Gathered>,
-    /// Up to which position entries are durable. Held while the file is written. `Err`: that failed, and is not tried again.
-    durable: Mutex<Result<usize, Arc<io::Error>>>,
+    /// Held while the file is written.
+    written: Mutex<Written>,
+}
+
+#[derive(Debug)]
+struct Written {
+    file: JournalFile,
+    /// Up to which position entries are durable. `Err`: that failed, and is not tried again.
+    durable: Result<usize, Arc<io::Error>>,
 }
 
 #[derive(Debug)]
@@ -60,10 +66,15 @@ struct UnsyncedLog {
 }
 
 impl Generation {
-    pub(super) fn new(file: JournalFile) -> Arc<Generation> {
+    pub(super) fn new(file: JournalFile, len_max: usize) -> Arc<Generation> {
         let gathered =
             Gathered { block: Vec::new(), at: FIRST_BLOCK, logs: BTreeMap::new(), is_closed: false };
-        Arc::new(Generation { file, gathered: Mutex::new(gathered), durable: Mutex::new(Ok(FIRST_BLOCK)) })
+        Arc::new(Generation {
+            path: file.path.clone(),
+            len_max: len_max.max(file.len),
+            gathered: Mutex::new(gathered),
+            written: Mutex::new(Written { file, durable: Ok(FIRST_BLOCK) }),
+        })
     }
 
     /// Takes an entry, and the files that it stands for. Returns the position behind it; `None`: it does not fit.
@@ -74,7 +85,7 @@ impl Generation {
         gathered.block.resize(before.max(FRAME_LEN), 0);
         entry.write(&mut gathered.block);
         let end = gathered.at + gathered.block.len();
-        if gathered.is_closed || end > self.file.len {
+        if gathered.is_closed || end > self.len_max {
             gathered.block.truncate(before);
             return None;
         }
@@ -104,8 +115,8 @@ impl Generation {
         self.gathered.lock().logs.is_empty()
     }
 
-    pub(super) fn is_half_full(&self) -> bool {
-        self.gathered.lock().at > self.file.len / 2
+    pub(super) fn is_mostly_full(&self) -> bool {
+        self.gathered.lock().at > self.len_max / 4 * 3
     }
 
     /// Whether there are entries for a segment of this log that begins below the offset.
@@ -115,15 +126,16 @@ impl Generation {
 
     /// Makes the entries up to `end` durable. Blocks.
     pub(super) fn commit(&self, end: usize, syncer: &Mutex<SegmentSyncer>) -> Result<(), Arc<io::Error>> {
-        let mut durable = self.durable.lock();
+        let Written { file, durable } = &mut *self.written.lock();
         if durable.clone()? >= end {
             return Ok(());
         }
         let (mut block, at) = self.take_block();
-        seal(&mut block, self.file.generation);
-        *durable = match self.file.write_durably(&block, at) {
-            Ok(()) => Ok(at + block.len()),
-            // A file system that copies on write needs room for this too. The segments have theirs.
+        seal(&mut block, file.generation);
+        let next = at + block.len();
+        *durable = match file.write_block(block, at, self.len_max) {
+            Ok(()) => Ok(next),
+            // The segments have their room.
             Err(error) if is_full(&error) => self.sync_logs(syncer, &|| true).map(|()| usize::MAX),
             Err(error) => Err(Arc::new(error)),
         };
@@ -137,17 +149,17 @@ impl Generation {
         (block, at)
     }
 
-    /// Syncs the segments. After that the file is neither needed nor written to. Blocks.
+    /// Syncs the segments. Returns the file, which is neither needed nor written to after that. Blocks.
     pub(super) fn finish(
         &self,
         syncer: &Mutex<SegmentSyncer>,
         is_urgent: &dyn Fn() -> bool,
-    ) -> Result<(), Arc<io::Error>> {
+    ) -> Result<JournalFile, Arc<io::Error>> {
         self.sync_logs(syncer, is_urgent)?;
-        let mut durable = self.durable.lock();
+        let Written { file, durable } = &mut *self.written.lock();
         durable.clone()?;
         *durable = Ok(usize::MAX);
-        Ok(())
+        Ok(file.clone())
     }
 
     fn sync_logs(

@@ -42,9 +42,9 @@ const FILES: [&str; 2] = ["0.journal", "1.journal"];
 pub(crate) const ENTRY_BYTES_MAX: usize = 16 << 10;
 /// After so many bytes in one journal file a log syncs its own file once: writing megabytes at a time would delay other syncs.
 const UNSYNCED_BYTES_MAX: usize = 512 << 10;
-/// A file that fills up grows by this factor; it reaches its limit in two steps.
-const GROWTH: usize = 8;
-/// A file is only made or kept while the disk has this many times its size free.
+/// A new file has one part in so many of its limit.
+const FIRST_PART: usize = 64;
+/// A file is only made, grown or kept while the disk has this many times its size free.
 const ROOM_FACTOR: u64 = 8;
 
 /// See the module.
@@ -76,7 +76,7 @@ struct State {
 struct Rotation {
     spare: Option<JournalFile>,
     generation: u64,
-    /// How long the files are to be, and may become, in bytes.
+    /// How long a file has been at most when it was freed, and may become, in bytes.
     len: usize,
     len_max: usize,
     is_closed: bool,
@@ -95,8 +95,7 @@ impl PendingEntry {
     /// Makes it durable, with all others that wait. Blocks.
     pub(crate) fn commit(&self) -> io::Result<()> {
         let committed = self.generation.commit(self.end, &self.journal.syncer);
-        committed
-            .map_err(|error| io::Error::other(format!("{}: {error}", self.generation.file.path.display())))
+        committed.map_err(|error| io::Error::other(format!("{}: {error}", self.generation.path.display())))
     }
 }
 
@@ -139,7 +138,7 @@ impl Journal {
             return None;
         }
         let end = generation.add(entry, files);
-        state.wants_room |= end.is_none_or(|end| end > generation.file.len / 8 * 7);
+        state.wants_room |= end.is_none_or(|end| end > generation.len_max / 8 * 7);
         Some(PendingEntry { journal: Arc::clone(self), generation, end: end? })
     }
 
@@ -155,12 +154,7 @@ impl Journal {
     /// Errors: `Io`; the directory should go offline. A full disk is none.
     pub fn make_room(&self) -> Result<(), LogError> {
         self.rotating(|rotation| {
-            if self.state.lock().current.is_some() {
-                let grown = (rotation.len * GROWTH).min(rotation.len_max);
-                rotation.len = if self.has_room_for(2 * grown) { grown } else { rotation.len };
-            } else {
-                self.prepare_spare(rotation)?;
-            }
+            self.prepare_spare(rotation)?;
             self.rotate(rotation)?;
             self.prepare_spare(rotation)?;
             let mut state = self.state.lock();
@@ -180,7 +174,7 @@ impl Journal {
         }
         self.rotating(|rotation| {
             let current = self.state.lock().current.clone();
-            if !self.has_room_for(rotation.len) {
+            if self.room() < rotation.len {
                 FILES.iter().try_for_each(|_| self.rotate(rotation))?;
                 rotation.len = first_len(rotation.len_max);
             } else if current.is_some_and(|current| !current.is_empty()) {
@@ -244,23 +238,25 @@ impl Journal {
 
     /// Has the spare file take the entries, if there is one, and frees the current one.
     fn rotate(&self, rotation: &mut Rotation) -> Result<(), Arc<io::Error>> {
+        // Half, so that growing does not bring it near the point at which it is removed.
+        let len_max = rotation.len_max.min(self.room() / 2 / SECTOR * SECTOR);
+        let next = rotation.spare.take().map(|file| Generation::new(file, len_max));
         let previous = {
             let mut state = self.state.lock();
             state.wants_room = false;
-            state.previous =
-                std::mem::replace(&mut state.current, rotation.spare.take().map(Generation::new));
+            state.previous = std::mem::replace(&mut state.current, next);
             state.previous.clone()
         };
         let Some(previous) = previous else { return Ok(()) };
-        previous.finish(&self.syncer, &|| {
+        let mut file = previous.finish(&self.syncer, &|| {
             let state = self.state.lock();
             state.waiting > 0
                 || self.files.is_crowded()
-                || state.current.as_deref().is_none_or(Generation::is_half_full)
+                || state.current.as_deref().is_none_or(Generation::is_mostly_full)
         })?;
-        let mut file = previous.file.clone();
+        rotation.len = rotation.len.max(file.len);
         rotation.generation += 1;
-        let is_kept = !rotation.is_closed && self.has_room_for(rotation.len);
+        let is_kept = !rotation.is_closed && self.room() >= rotation.len;
         if is_kept && unless_full(file.reset(rotation.generation))?.is_some() {
             rotation.spare = Some(file);
         } else {
@@ -271,38 +267,39 @@ impl Journal {
         Ok(())
     }
 
-    /// Creates or grows the spare file, as far as there is room.
+    /// Creates the spare file, if it is missing and there is room.
     fn prepare_spare(&self, rotation: &mut Rotation) -> io::Result<()> {
-        if rotation.is_closed || !self.has_room_for(rotation.len) {
-            return Ok(());
-        }
-        if rotation.spare.is_none() {
+        if rotation.spare.is_none() && !rotation.is_closed && self.room() >= rotation.len {
             rotation.generation += 1;
-            rotation.spare = unless_full(self.create_file(rotation.generation))?;
+            rotation.spare = unless_full(self.create_file(first_len(rotation.len_max), rotation.generation))?;
         }
-        let len = rotation.len;
-        rotation.spare.as_mut().map_or(Ok(()), |spare| unless_full(spare.grow(len)).map(drop))
+        Ok(())
     }
 
-    fn create_file(&self, generation: u64) -> io::Result<JournalFile> {
+    fn create_file(&self, len: usize, generation: u64) -> io::Result<JournalFile> {
         let disk = self.files.disk();
         let is_first_used =
-            self.state.lock().current.as_ref().is_some_and(|current| current.file.path.ends_with(FILES[0]));
+            self.state.lock().current.as_ref().is_some_and(|current| current.path.ends_with(FILES[0]));
         disk.create_dir_all(&self.folder)?;
-        let file =
-            JournalFile::create(&**disk, self.folder.join(FILES[usize::from(is_first_used)]), generation)?;
+        let file = JournalFile::create(
+            &**disk,
+            self.folder.join(FILES[usize::from(is_first_used)]),
+            len,
+            generation,
+        )?;
         self.folder.ancestors().take(2).try_for_each(|dir| disk.sync_dir(dir))?;
         Ok(file)
     }
 
-    fn has_room_for(&self, len: usize) -> bool {
+    /// How long a file may be with the disk as full as it is, in bytes.
+    fn room(&self) -> usize {
         let space = self.folder.parent().and_then(|dir| self.files.disk().space(dir).ok());
-        space.is_some_and(|space| space.available_bytes / ROOM_FACTOR >= len as u64)
+        space.map_or(0, |space| usize::try_from(space.available_bytes / ROOM_FACTOR).unwrap_or(usize::MAX))
     }
 }
 
 fn first_len(len_max: usize) -> usize {
-    (len_max / GROWTH / GROWTH).next_multiple_of(8 * SECTOR).min(len_max)
+    (len_max / FIRST_PART).next_multiple_of(8 * SECTOR).min(len_max)
 }
 
 fn unless_full<T>(result: io::Result<T>) -> io::Result<Option<T>> {

@@ -140,6 +140,18 @@ fn its_files_are_recycled_and_stay_within_the_limit() {
 }
 
 #[test]
+fn a_file_grows_in_place_while_the_disk_has_room() {
+    survives(63, |_, dir, mut log| {
+        (0..60).for_each(|_| assert!(write(&mut log, 6000)));
+        assert!(!journal(dir).claim_making_room());
+    });
+    survives(6, |disk, _, mut log| {
+        disk.set_capacity(disk.used_bytes() + 20_000);
+        assert_eq!([4000; 3].map(|bytes| write(&mut log, bytes)), [true, true, false]);
+    });
+}
+
+#[test]
 fn it_gives_its_room_back_before_the_disk_is_full() {
     survives(5, |disk, dir, mut log| {
         journal(dir).flush().unwrap();
