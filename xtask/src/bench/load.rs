@@ -180,7 +180,11 @@ struct Report {
     latencies: Vec<f64>,
 }
 
-impl Loader<'_> {
+impl<'a> Loader<'a> {
+    pub fn new(tools: &'a Tools, folder: &'a Path, scale: Scale) -> Self {
+        Loader { tools, folder, scale, last: None, topics: 0, partitions: 0 }
+    }
+
     /// Runs the row once. Errors mean that something was lost or did not end: they are never averaged away.
     pub fn run(&mut self, broker: &Running, row: &Row, repetition: usize) -> Result<Run> {
         let context = || format!("{} on {}", row.name, broker.peer.name());

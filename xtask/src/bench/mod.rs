@@ -8,6 +8,7 @@
 
 #![expect(clippy::print_stdout, reason = "a report on the terminal is what this command is for")]
 
+mod against;
 mod chart;
 mod client;
 mod commits;
@@ -36,7 +37,7 @@ pub struct Options {
     /// Minutes instead of an hour: one repetition, a tenth of the records
     #[arg(long)]
     quick: bool,
-    /// How often each peer takes its turn [default: 5, quick: 1]
+    /// How often each peer takes its turn [default: 5, quick: 1, with --against: 21]
     #[arg(long)]
     repeat: Option<usize>,
     /// The brokers to compare [default: all; in a cluster all but the floors, which do not replicate]
@@ -59,11 +60,26 @@ pub struct Options {
     /// Draw how latency grows with the number of partitions into this SVG file
     #[arg(long)]
     chart: Option<PathBuf>,
+    /// Compare with this other build of Chronik instead of the peers, in pairs of runs
+    #[arg(long, value_name = "BINARY", conflicts_with_all = ["peers", "output", "chart", "foreign_percent_max"])]
+    against: Option<PathBuf>,
 }
 
 impl Options {
     fn nodes(&self) -> usize {
         if self.cluster { 3 } else { 1 }
+    }
+
+    fn scale(&self) -> Scale {
+        if self.quick { Scale { divide: 10, seconds: 3 } } else { Scale { divide: 1, seconds: 10 } }
+    }
+
+    fn rows(&self) -> impl Iterator<Item = &'static Row> {
+        let is_named = |row: &&Row| {
+            self.rows.is_empty() && row.name != load::FILL
+                || self.rows.iter().any(|part| row.name.contains(part.as_str()))
+        };
+        ROWS.iter().filter(is_named).filter(|row| !self.cluster || row.is_for_clusters())
     }
 
     fn peers(&self) -> Vec<Peer> {
@@ -85,13 +101,17 @@ const TOUCH_MIB: usize = 4096;
 pub fn run(options: &Options) -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the workspace's folder")?;
     let peers = options.peers();
-    let tools = prepare::tools(root, peers.iter().any(|peer| peer.is_floor()))?;
+    let tools = prepare::tools(root, options.against.is_none() && peers.iter().any(|peer| peer.is_floor()))?;
     let home = options
         .directory
         .clone()
         .unwrap_or_else(|| std::env::temp_dir().join(format!("chronik-bench-{}", std::process::id())));
     fs::create_dir_all(&home)?;
     touch_memory(if options.quick { TOUCH_MIB / 4 } else { TOUCH_MIB });
+    if let Some(other) = &options.against {
+        println!("{}\n\n{}", machine(), against::compare(options, &tools, other, &home)?);
+        return if options.directory.is_none() { Ok(fs::remove_dir_all(&home)?) } else { Ok(()) };
+    }
     let mut report = Report { machine: machine(), nodes: options.nodes(), ..Report::default() };
     for repetition in 0..options.repeat.unwrap_or(if options.quick { 1 } else { 5 }) {
         let mut turn = peers.clone();
@@ -135,26 +155,12 @@ fn one_turn(
     wait_for_quiet(options);
     let mut broker = peer::start(peer, tools, home, options.nodes())?;
     report.idle.push(idle(&broker, options.quick));
-    let scale =
-        if options.quick { Scale { divide: 10, seconds: 3 } } else { Scale { divide: 1, seconds: 10 } };
-    let mut loader = Loader {
-        tools,
-        folder: home,
-        scale: Scale { divide: 10, ..scale },
-        last: None,
-        topics: 0,
-        partitions: 0,
-    };
+    let scale = options.scale();
+    let mut loader = Loader::new(tools, home, Scale { divide: 10, ..scale });
     // A JIT compiler needs work before it reaches full speed; the first batches are not measured.
     loader.run(&broker, &ROWS[1], repetition).context("warm up")?;
     loader.scale = scale;
-    let parts = &options.rows;
-    let named = |row: &Row| {
-        parts.is_empty() && row.name != load::FILL
-            || parts.iter().any(|part| row.name.contains(part.as_str()))
-    };
-    let wanted = |row: &&Row| named(row) && (!options.cluster || row.is_for_clusters());
-    for row in ROWS.iter().filter(wanted) {
+    for row in options.rows() {
         match quiet_run(options, &mut loader, &broker, row, repetition) {
             Ok(run) => {
                 progress(&format!("  {}: {}", row.name, brief(&run)));

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
+#[derive(Clone)]
 pub struct Tools {
     pub chronik: PathBuf,
     pub kafka: PathBuf,

@@ -175,7 +175,7 @@ impl Report {
     }
 }
 
-fn table(head: &[&str]) -> Table {
+pub fn table(head: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_style(presets::ASCII_MARKDOWN).set_header(head);
     for column in table.column_iter_mut().skip(2) {
