@@ -180,8 +180,10 @@ class Kafka(Broker):
             cluster = proc.run([home / "bin/kafka-storage.sh", "random-uuid"]).strip().splitlines()[-1]
             proc.run([home / "bin/kafka-storage.sh", "format", "--standalone", "-t", cluster, "-c", config])
 
+    java_options = ""
+
     def _environment(self):
-        return {"KAFKA_HEAP_OPTS": self.heap, "KAFKA_JVM_PERFORMANCE_OPTS": _KAFKA_JVM}
+        return {"KAFKA_HEAP_OPTS": self.heap, "KAFKA_JVM_PERFORMANCE_OPTS": f"{_KAFKA_JVM} {self.java_options}"}
 
     def _command(self, config):
         return [install.kafka_home() / "bin/kafka-server-start.sh", config]

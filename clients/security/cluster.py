@@ -3,19 +3,23 @@ certificates are renewed again and again. No record may be refused or lost.
 
 The steps are Kafka's: every node gets the secure listeners in addition to the plain ones; then the nodes use them, one by one; then the
 plain one of the controllers goes.
+
+In another cluster the nodes log in to each other by OAUTHBEARER, with tokens that live for seconds. In full, one of them is Apache Kafka.
 """
 import concurrent.futures
 import re
 import shutil
+import tempfile
 import threading
 import time
 
 from harness import install, proc
-from harness.checks import equal
+from harness.checks import contains, equal
 from harness.client import read_topic, watermarks
+from provider import CLIENT, SCOPE, SECRET, Endpoint, Provider
 from scram import Visitor, make
 
-NEEDS = ("python",)
+NEEDS = ("kafka", "python")
 STORES = install.ROOT / "crates/security/tests/fixtures"
 USER = 'username="node" password="nodes"'
 
@@ -50,6 +54,58 @@ class Load(threading.Thread):
 def run(ctx):
     for dynamic in (False, True):
         go(ctx, dynamic)
+    with tempfile.TemporaryDirectory(prefix="chronik-provider-") as folder, Endpoint(Provider(folder), 4 if ctx.quick else 20) as endpoint:
+        by_tokens(ctx, endpoint)
+
+
+def by_tokens(ctx, endpoint):
+    from confluent_kafka.admin import AdminClient, NewTopic
+
+    package, keys = "org.apache.kafka.common.security.oauthbearer", f"file://{endpoint.provider.keys}"
+    login = {
+        "sasl.jaas.config": f'{package}.OAuthBearerLoginModule required clientId="{CLIENT}" clientSecret="{SECRET}" scope="{SCOPE}";',
+        "sasl.login.callback.handler.class": f"{package}.OAuthBearerLoginCallbackHandler",
+    }
+    of_listener = {**login, "sasl.server.callback.handler.class": f"{package}.OAuthBearerValidatorCallbackHandler"}
+    properties = {
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT,NODES:SASL_PLAINTEXT",
+        "inter.broker.listener.name": "NODES", "min.insync.replicas": "2", "sasl.enabled.mechanisms": "OAUTHBEARER",
+        "sasl.mechanism.inter.broker.protocol": "OAUTHBEARER", "sasl.mechanism.controller.protocol": "OAUTHBEARER",
+        "sasl.oauthbearer.token.endpoint.url": endpoint.url, "sasl.oauthbearer.jwks.endpoint.url": keys,
+        "sasl.oauthbearer.expected.audience": "kafka", "connections.max.reauth.ms": "3600000",
+        **{f"listener.name.{name}.oauthbearer.{key}": value for name in ("controller", "nodes") for key, value in of_listener.items()},
+    }
+    kinds = {1: ctx.kind, 2: ctx.kind, 3: ctx.kind if ctx.quick else "kafka"}
+    cluster = ctx.own_cluster(kinds=kinds, properties=properties, listeners={"NODES": "SASL_PLAINTEXT"})
+    for node in cluster.nodes.values():
+        node.java_options = f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={endpoint.url},{keys}"
+    with ctx.check(f"nodes ({', '.join(kinds.values())}) log in by OAUTHBEARER, and outlive their tokens and an outage of the provider"):
+        admin, topic = AdminClient({"bootstrap.servers": cluster.start().bootstrap}), ctx.topic("tokens")
+        admin.create_topics([NewTopic(topic, 3, 3)])[topic].result(30)
+        proc.wait_until("all replicas are in sync", lambda: in_sync(admin, topic), timeout=60)
+        load = Load(cluster.bootstrap, topic)
+        load.start()
+        try:
+            endpoint.is_down = True
+            proc.wait_until("nodes ask in vain", lambda: endpoint.refused >= 4, timeout=60)
+            endpoint.is_down, before = False, endpoint.given
+            # Each node has a token for each of its two listeners.
+            proc.wait_until("all tokens were replaced twice", lambda: endpoint.given >= before + 2 * 2 * 3, timeout=120)
+        finally:
+            sent = load.stop()
+        proc.wait_until("all replicas are in sync", lambda: in_sync(admin, topic), timeout=60)
+        ctx.check.note(f"{sent} records, {endpoint.given} tokens")
+    with ctx.check("chronik's commands get a token from the provider, or say why not"):
+        def topics(secret, expect):
+            file = cluster.directory / "client.properties"
+            client = {**login, "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER",
+                      "sasl.oauthbearer.token.endpoint.url": endpoint.url, "sasl.oauthbearer.client.credentials.client.secret": secret}
+            file.write_text("".join(f"{key}={value}\n" for key, value in client.items()))
+            return proc.run([install.chronik_binary(), "topic", "list", "--bootstrap-server", cluster.address(3, "NODES"),
+                             "--command-config", file], expect=expect)
+
+        contains(topics(SECRET, 0), topic)
+        contains(topics("wrong", 1), endpoint.url, "401")
 
 
 def go(ctx, dynamic):

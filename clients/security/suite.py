@@ -2,7 +2,6 @@
 
 One node has a listener of each kind. Its stores are those of the Rust tests: one key as keytool and OpenSSL keep it.
 """
-import base64
 import json
 import pathlib
 import re
@@ -15,6 +14,7 @@ from harness.checks import contains, equal
 from harness.client import read_topic
 from harness.tools import Tools
 from harness.tools import run as run_tool
+from provider import Provider
 
 NEEDS = ("kafka", "python", "franz-go", "kafkajs")
 STORES = install.ROOT / "crates/security/tests/fixtures"
@@ -22,33 +22,6 @@ PLAIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required userna
 BEARER = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required"
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"
 MECHANISMS = {"SCRAM-SHA-256": ("alice", "hers"), "SCRAM-SHA-512": ("alice", "other"), "PLAIN": ("bob", "bobs")}
-
-
-class Provider:
-    """An identity provider: a key of openssl's, published in a file."""
-
-    def __init__(self, folder):
-        self.key, self.keys, self.text = f"{folder}/key.pem", f"{folder}/keys.json", f"{folder}/text"
-        proc.run(["openssl", "genrsa", "-out", self.key, "2048"])
-        modulus = proc.run(["openssl", "rsa", "-in", self.key, "-noout", "-modulus"])
-        modulus = bytes.fromhex(re.search(r"Modulus=([0-9A-F]+)", modulus)[1])
-        key = {"kty": "RSA", "kid": "one", "alg": "RS256", "n": packed(modulus), "e": "AQAB"}
-        with open(self.keys, "w") as file:
-            json.dump({"keys": [key]}, file)
-
-    def token(self, **claims):
-        claims = {"sub": "carol", "aud": "kafka", "exp": int(time.time()) + 60, **claims}
-        parts = ({"alg": "RS256", "kid": "one"}, claims)
-        signed = ".".join(packed(json.dumps(part).encode()) for part in parts)
-        with open(self.text, "w") as file:
-            file.write(signed)
-        proc.run(["openssl", "dgst", "-sha256", "-sign", self.key, "-out", f"{self.text}.signature", self.text])
-        with open(f"{self.text}.signature", "rb") as file:
-            return f"{signed}.{packed(file.read())}"
-
-
-def packed(value):
-    return base64.urlsafe_b64encode(value).decode().rstrip("=")
 
 
 def start(ctx, provider):

@@ -4,7 +4,7 @@
 
 use chronik_config::{ListenerSecurity, NoOverrides, SecurityProtocol};
 use chronik_security::Principal;
-use chronik_security::sasl::bearer::{self, KeySet};
+use chronik_security::sasl::bearer::{self, KeySet, Token};
 use chronik_security::sasl::scram::{Credential, Hash};
 use chronik_security::sasl::{Accounts, Client, Identity, JaasEntry, Mechanism, Server, TokenAccount};
 use chronik_security::tls::{Certificate, MappingRules, Passwords, Store};
@@ -37,13 +37,14 @@ impl Accounts for Anybody {
 fuzz_target!(|bytes: &[u8]| {
     let mut messages = bytes.splitn(3, |byte| *byte == b'\n');
     let (first, second) = (messages.next().unwrap_or_default(), messages.next().unwrap_or_default());
+    let token = Token::of_answer(second, Millis(0)).ok();
     for mechanism in Mechanism::ALL {
         let mut server = Server::new(mechanism, 1);
         if server.step(first, &Anybody).is_ok() {
             let _ = server.step(second, &Anybody);
         }
         if let Ok(entry) = JaasEntry::parse("x required username=a password=b;")
-            && let Ok(mut client) = Client::new(mechanism, &entry, 1)
+            && let Ok(mut client) = Client::new(mechanism, &entry, token.as_ref(), 1)
         {
             let _ = client.step(first);
         }

@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use bytes::Bytes;
-use chronik_config::{SaslConfig, Secret};
+use chronik_config::SaslConfig;
 use chronik_security::sasl::{Client, JaasEntry, Mechanism};
 use chronik_types::ErrorCode;
 use chronik_wire::StrBytes;
 use chronik_wire::client::{decode_response, encode_request};
 use chronik_wire::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+
+use crate::own_token::OwnToken;
 
 /// The correlation id of a login's frames: no other request has it.
 pub const CORRELATION_ID: i32 = -1;
@@ -35,19 +37,22 @@ pub enum Next {
 }
 
 impl Login {
-    /// Begins with a first frame.
+    /// Begins with a first frame. OAUTHBEARER needs `token`.
     ///
     /// # Errors
     /// The configuration does not say how to log in.
-    pub fn begin(sasl: &SaslConfig, client_id: &'static str) -> Result<(Login, Bytes)> {
+    pub fn begin(
+        sasl: &SaslConfig,
+        token: Option<&OwnToken>,
+        client_id: &'static str,
+    ) -> Result<(Login, Bytes)> {
         let name = &*sasl.own_mechanism;
         let Some(mechanism) = Mechanism::from_name(name) else {
             let known = Mechanism::ALL.map(Mechanism::name).join(", ");
             bail!("there is no SASL mechanism {name} here; there are {known}");
         };
-        let jaas = sasl.jaas.get(name).map(Secret::reveal);
-        let jaas = jaas.with_context(|| format!("there is no sasl.jaas.config for {name}"))?;
-        let client = Client::new(mechanism, &JaasEntry::parse(jaas)?, rand::random())?;
+        let (entry, token) = (JaasEntry::own(sasl)?, token.map(OwnToken::current).transpose()?);
+        let client = Client::new(mechanism, &entry, token.as_ref(), rand::random())?;
         let request =
             SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism.name()));
         let frame = encode_request(HANDSHAKE, CORRELATION_ID, client_id, &request)?;

@@ -5,16 +5,19 @@
 #![allow(unreachable_pub, reason = "in a binary, `pub` means: for the other modules")]
 
 mod cli;
+mod clock;
 mod config;
 mod console;
 mod logging;
 mod login;
 mod memory;
 mod names;
+mod own_token;
 mod scram;
 mod server;
 mod stores;
 mod stream;
+mod url;
 
 use std::process::ExitCode;
 

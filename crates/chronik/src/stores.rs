@@ -2,10 +2,12 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 use chronik_config::{StoreSource, TlsConfig};
-use chronik_security::tls::{Passwords, Store};
+use chronik_security::tls::{self, Passwords, Store};
+use rustls::ClientConfig;
 
 /// Where systems keep their trusted certificates.
 const OF_THE_SYSTEM: &[&str] = &[
@@ -32,11 +34,16 @@ pub fn trust(config: &TlsConfig) -> Result<Option<Store>> {
     config.truststore.as_ref().map(|source| read(source, None, "ssl.truststore")).transpose()
 }
 
-/// Trusted certificates for outgoing connections: the system's, unless the configuration has its own.
+/// What outgoing connections begin TLS with.
 ///
 /// # Errors
-/// The store cannot be read.
-pub fn trust_of_client(config: &TlsConfig) -> Result<Store> {
+/// A store cannot be read or used.
+pub fn tls_of_client(config: &TlsConfig) -> Result<Arc<ClientConfig>> {
+    Ok(tls::for_client(config, own(config)?.as_ref(), &trust_of_client(config)?)?)
+}
+
+/// The system's trusted certificates, unless the configuration has its own.
+fn trust_of_client(config: &TlsConfig) -> Result<Store> {
     if let Some(store) = trust(config)? {
         return Ok(store);
     }

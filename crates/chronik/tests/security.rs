@@ -146,6 +146,26 @@ fn secrets_are_not_told() {
 }
 
 #[test]
+fn commands_log_in_with_a_token_and_are_told_when_it_is_refused() {
+    let secured = Secured::start(&[
+        "listener.name.login.sasl.enabled.mechanisms=OAUTHBEARER",
+        "listener.name.login.oauthbearer.sasl.jaas.config=x required unsecuredLoginStringClaim_sub=node;",
+        "sasl.oauthbearer.expected.audience=kafka",
+    ]);
+    let list = |options: &str, more: &str| {
+        let lines = format!(
+            "security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\nsasl.jaas.config=x required {options};\n{more}"
+        );
+        secured.run("LOGIN", &secured.client("token", &lines), &["topic", "list"], "")
+    };
+    text(&list("unsecuredLoginStringClaim_sub=carol unsecuredLoginStringClaim_aud=kafka", ""));
+    assert!(error(&list("unsecuredLoginStringClaim_sub=carol", "")).contains("invalid_token"));
+    assert!(error(&list("", "")).contains("needs sasl.oauthbearer.token.endpoint.url"));
+    let missing = list("", "sasl.oauthbearer.token.endpoint.url=file:/no/such");
+    assert!(error(&missing).contains("get a token: read /no/such"));
+}
+
+#[test]
 fn sessions_end_and_are_renewed_on_the_way() {
     let secured = Secured::start(&["connections.max.reauth.ms=1200"]);
     let bob = secured.login("PLAIN", "bob", "bobs");

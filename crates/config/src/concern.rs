@@ -19,12 +19,25 @@ pub enum Concern {
 const WHOSE_LOGIN: &str =
     "credentials are a listener's and a mechanism's, as in listener.name.sasl_ssl.plain.sasl.jaas.config";
 
-/// Kafka's own classes that check tokens: what they do is done here.
-const TOKEN_HANDLERS: &[&str] = &[
-    "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
-    "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
-    "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler",
+/// The package of Kafka's own classes that get and check tokens.
+const TOKEN_PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer.";
+/// Those of them whose work is done here.
+const TOKEN_CLASSES: &[&str] = &[
+    "BrokerJwtValidator",
+    "ClientCredentialsJwtRetriever",
+    "FileJwtRetriever",
+    "OAuthBearerLoginCallbackHandler",
+    "OAuthBearerValidatorCallbackHandler",
+    "internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler",
+    "internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler",
+    "secured.OAuthBearerLoginCallbackHandler",
+    "secured.OAuthBearerValidatorCallbackHandler",
 ];
+
+fn is_built_in(key: &str, class: &str) -> bool {
+    (key.ends_with("callback.handler.class") || key.starts_with("sasl.oauthbearer.jwt."))
+        && class.trim().strip_prefix(TOKEN_PACKAGE).is_some_and(|class| TOKEN_CLASSES.contains(&class))
+}
 
 /// Whether a listener may have its own value.
 fn acts_per_listener(name: &str) -> bool {
@@ -62,11 +75,7 @@ pub fn concern(scope: Scope, name: &str, text: &str) -> Result<Option<Concern>, 
             Some(Concern::Refused("a Java plugin class"))
         }
         Support::Acts => None,
-        Support::Refused(_)
-            if name.ends_with("callback.handler.class") && TOKEN_HANDLERS.contains(&text.trim()) =>
-        {
-            None
-        }
+        Support::Refused(_) if is_built_in(key.name, text) => None,
         Support::NoMeaning(why) => Some(Concern::Ignored(why)),
         Support::NotYet(what) => Some(Concern::NotYet(what)),
         Support::Refused(what) => Some(Concern::Refused(what)),
@@ -110,9 +119,16 @@ mod tests {
     }
 
     #[test]
-    fn kafkas_own_way_to_check_tokens_is_known() {
-        let name = "listener.name.outside.oauthbearer.sasl.server.callback.handler.class";
-        assert_eq!(of(name, TOKEN_HANDLERS[0]), None);
+    fn kafkas_own_ways_to_get_and_check_tokens_are_known() {
+        let of = |key: &str, class: &str| {
+            of(
+                &format!("listener.name.outside.oauthbearer.sasl.{key}.class"),
+                &format!("{TOKEN_PACKAGE}{class}"),
+            )
+        };
+        assert_eq!(of("server.callback.handler", "OAuthBearerValidatorCallbackHandler"), None);
+        assert_eq!(of("login.callback.handler", "OAuthBearerLoginCallbackHandler"), None);
+        assert!(matches!(of("oauthbearer.jwt.validator", "Stricter"), Some(Concern::Refused(_))));
     }
 
     #[test]

@@ -49,8 +49,8 @@ pub use node::NodeConfig;
 pub use quorum::{MetadataLogConfig, QuorumConfig, Voter};
 pub use reference::{reference_page, valid_values};
 pub use security::{
-    BearerConfig, ClientAuth, ListenerSecurity, SaslConfig, Secret, SecurityConfig, StoreSource, TlsConfig,
-    TokenConfig,
+    BearerConfig, ClientAuth, ListenerSecurity, OwnTokenConfig, SaslConfig, Secret, SecurityConfig,
+    StoreSource, TlsConfig, TokenConfig,
 };
 pub use table::{find, keys, nearest};
 pub use topic::{CompressionType, TimestampType, TopicConfig};

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use super::{Layers, ListenerConfig, Lookup, Scope, SecurityProtocol, find};
+use super::{Layers, ListenerConfig, Lookup, Scope, SecurityProtocol, Value, find};
 
 /// What must never be shown.
 #[derive(Clone, PartialEq, Eq)]
@@ -109,6 +109,37 @@ pub struct BearerConfig {
     pub subject_claim: Arc<str>,
 }
 
+/// How a node or a command gets the token that it logs in with by OAUTHBEARER (KIP-768).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwnTokenConfig {
+    /// `sasl.oauthbearer.token.endpoint.url`; `None`: it writes an unsigned token itself.
+    pub url: Option<Arc<str>>,
+    /// `sasl.oauthbearer.client.credentials.client.id`.
+    pub client_id: Option<Arc<str>>,
+    /// `sasl.oauthbearer.client.credentials.client.secret`.
+    pub client_secret: Option<Secret>,
+    /// `sasl.oauthbearer.header.urlencode`, which only clients have: whether id and secret are URL-encoded.
+    pub encodes_credentials: bool,
+    /// `sasl.oauthbearer.scope`.
+    pub scope: Option<Arc<str>>,
+    /// `sasl.login.connect.timeout.ms`.
+    pub connect_timeout_ms: Option<u64>,
+    /// `sasl.login.read.timeout.ms`.
+    pub read_timeout_ms: Option<u64>,
+    /// `sasl.login.retry.backoff.ms`.
+    pub retry_ms: u64,
+    /// `sasl.login.retry.backoff.max.ms`.
+    pub retry_ms_max: u64,
+    /// `sasl.login.refresh.window.factor`, in thousandths.
+    pub window_permille: u64,
+    /// `sasl.login.refresh.window.jitter`, in thousandths.
+    pub jitter_permille: u64,
+    /// `sasl.login.refresh.min.period.seconds`, in milliseconds.
+    pub period_ms_min: u64,
+    /// `sasl.login.refresh.buffer.seconds`, in milliseconds.
+    pub buffer_ms: u64,
+}
+
 /// `sasl.*` of one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SaslConfig {
@@ -126,6 +157,8 @@ pub struct SaslConfig {
     pub message_bytes_max: u32,
     /// What OAUTHBEARER takes.
     pub bearer: BearerConfig,
+    /// Where the own token comes from, if `own_mechanism` is OAUTHBEARER.
+    pub own_token: OwnTokenConfig,
 }
 
 /// `delegation.token.*`.
@@ -189,7 +222,7 @@ impl SecurityConfig {
             let security = ListenerSecurity::resolve(layers, &name, protocol, is_controllers);
             (name, Arc::new(security))
         });
-        let reader = Reader { layers, prefix: String::new() };
+        let reader = Reader { layers, prefixes: Vec::new() };
         let ms = |name: &str| i64::try_from(reader.number(name)).unwrap_or(i64::MAX);
         let tokens = TokenConfig {
             secret: reader.secret("delegation.token.secret.key"),
@@ -229,13 +262,25 @@ pub(super) fn of_listener(listener: &str, key: &str) -> String {
 /// Reads keys as one listener has them.
 struct Reader<'a> {
     layers: &'a Layers<'a>,
-    prefix: String,
+    /// The listener's, then its mechanism's; a later one wins.
+    prefixes: Vec<String>,
 }
 
 impl Reader<'_> {
-    /// The value for this listener, or else for all; `None` is null.
+    /// The same, with the settings of one mechanism on top.
+    fn of_mechanism(&self, mechanism: &str) -> Reader<'_> {
+        let own = self.prefixes.first().map(|listener| format!("{listener}{}.", mechanism.to_lowercase()));
+        Reader { layers: self.layers, prefixes: self.prefixes.iter().cloned().chain(own).collect() }
+    }
+
+    /// The value under the last prefix, and no other.
+    fn own(&self, name: &str) -> Option<Value> {
+        self.layers.set(&format!("{}{name}", self.prefixes.last()?))
+    }
+
+    /// The most specific value; `None` is null.
     fn text(&self, name: &str) -> Option<Arc<str>> {
-        let own = self.layers.set(&format!("{}{name}", self.prefix));
+        let own = self.prefixes.iter().rev().find_map(|prefix| self.layers.set(&format!("{prefix}{name}")));
         let value = own.or_else(|| self.layers.set(name));
         let value = value.or_else(|| find(Scope::Broker, name)?.default_value())?;
         Some(value.to_string().into())
@@ -292,8 +337,8 @@ impl Reader<'_> {
     /// listener.
     fn client_auth(&self, protocol: SecurityProtocol) -> ClientAuth {
         const NAME: &str = "ssl.client.auth";
-        let own = self.layers.set(&format!("{}{NAME}", self.prefix));
-        let value = own.or_else(|| self.layers.set(NAME).filter(|_| protocol == SecurityProtocol::Ssl));
+        let value =
+            self.own(NAME).or_else(|| self.layers.set(NAME).filter(|_| protocol == SecurityProtocol::Ssl));
         match value.map(|value| value.to_string()).as_deref() {
             Some("required") => ClientAuth::Required,
             Some("requested") => ClientAuth::Requested,
@@ -307,17 +352,16 @@ impl Reader<'_> {
         let mut jaas = BTreeMap::new();
         let mut session_ms_max = BTreeMap::new();
         for mechanism in mechanisms.iter().chain([&own_mechanism]) {
-            let of = format!("{}{}.", self.prefix, mechanism.to_lowercase());
-            if let Some(text) = self.layers.set(&format!("{of}sasl.jaas.config")) {
+            let reader = self.of_mechanism(mechanism);
+            if let Some(text) = reader.own("sasl.jaas.config") {
                 jaas.insert(Arc::clone(mechanism), Secret(text.to_string().into()));
             }
-            const SESSION: &str = "connections.max.reauth.ms";
-            let own = self.layers.set(&format!("{of}{SESSION}")).and_then(|value| value.as_integer());
-            let ms = own.map_or_else(|| self.number(SESSION), |ms| u64::try_from(ms).unwrap_or(0));
+            let ms = reader.number("connections.max.reauth.ms");
             if ms > 0 {
                 session_ms_max.insert(Arc::clone(mechanism), ms);
             }
         }
+        let of_tokens = self.of_mechanism("OAUTHBEARER");
         SaslConfig {
             mechanisms,
             jaas,
@@ -325,28 +369,46 @@ impl Reader<'_> {
             session_ms_max,
             failure_delay_ms: self.number("connection.failed.authentication.delay.ms"),
             message_bytes_max: self.number("sasl.server.max.receive.size") as u32,
-            bearer: self.bearer(),
+            bearer: of_tokens.bearer(),
+            own_token: of_tokens.own_token(),
         }
     }
 
     fn bearer(&self) -> BearerConfig {
-        // A mechanism's own setting wins over the listener's.
-        let own = Reader { layers: self.layers, prefix: format!("{}oauthbearer.", self.prefix) };
-        let key = |name: &str| format!("sasl.oauthbearer.{name}");
-        let reader = |name: &str| {
-            let is_own = self.layers.set(&format!("{}{}", own.prefix, key(name))).is_some();
-            if is_own { &own } else { self }
-        };
-        let number = |name: &str| reader(name).number(&key(name));
+        let skew_seconds = self.number("sasl.oauthbearer.clock.skew.seconds");
         BearerConfig {
-            keys_url: reader("jwks.endpoint.url").some(&key("jwks.endpoint.url")),
-            refresh_ms: number("jwks.endpoint.refresh.ms"),
-            retry_ms: number("jwks.endpoint.retry.backoff.ms"),
-            retry_ms_max: number("jwks.endpoint.retry.backoff.max.ms"),
-            issuer: reader("expected.issuer").some(&key("expected.issuer")),
-            audiences: reader("expected.audience").list(&key("expected.audience")),
-            clock_skew_ms: i64::try_from(number("clock.skew.seconds")).unwrap_or(0).saturating_mul(1000),
-            subject_claim: reader("sub.claim.name").text(&key("sub.claim.name")).unwrap_or_default(),
+            keys_url: self.some("sasl.oauthbearer.jwks.endpoint.url"),
+            refresh_ms: self.number("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
+            retry_ms: self.number("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
+            retry_ms_max: self.number("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"),
+            issuer: self.some("sasl.oauthbearer.expected.issuer"),
+            audiences: self.list("sasl.oauthbearer.expected.audience"),
+            clock_skew_ms: i64::try_from(skew_seconds).unwrap_or(0).saturating_mul(1000),
+            subject_claim: self.text("sasl.oauthbearer.sub.claim.name").unwrap_or_default(),
+        }
+    }
+
+    fn own_token(&self) -> OwnTokenConfig {
+        let limit = |name: &str| Some(self.number(name)).filter(|ms| *ms > 0);
+        let thousandfold = |name: &str| {
+            let number: f64 = self.text(name).and_then(|text| text.parse().ok()).unwrap_or(0.0);
+            (number * 1000.0).round() as u64
+        };
+        let encodes = self.layers.file.get("sasl.oauthbearer.header.urlencode");
+        OwnTokenConfig {
+            url: self.some("sasl.oauthbearer.token.endpoint.url"),
+            client_id: self.some("sasl.oauthbearer.client.credentials.client.id"),
+            client_secret: self.secret("sasl.oauthbearer.client.credentials.client.secret"),
+            encodes_credentials: encodes.is_some_and(|text| text.eq_ignore_ascii_case("true")),
+            scope: self.some("sasl.oauthbearer.scope"),
+            connect_timeout_ms: limit("sasl.login.connect.timeout.ms"),
+            read_timeout_ms: limit("sasl.login.read.timeout.ms"),
+            retry_ms: self.number("sasl.login.retry.backoff.ms"),
+            retry_ms_max: self.number("sasl.login.retry.backoff.max.ms"),
+            window_permille: thousandfold("sasl.login.refresh.window.factor"),
+            jitter_permille: thousandfold("sasl.login.refresh.window.jitter"),
+            period_ms_min: thousandfold("sasl.login.refresh.min.period.seconds"),
+            buffer_ms: thousandfold("sasl.login.refresh.buffer.seconds"),
         }
     }
 }
@@ -359,7 +421,7 @@ impl ListenerSecurity {
         protocol: SecurityProtocol,
         is_controllers: bool,
     ) -> ListenerSecurity {
-        let reader = Reader { layers, prefix: of_listener(listener, "") };
+        let reader = Reader { layers, prefixes: vec![of_listener(listener, "")] };
         let key = if is_controllers {
             "sasl.mechanism.controller.protocol"
         } else {
@@ -380,7 +442,7 @@ impl ListenerSecurity {
         mechanism: &str,
     ) -> ListenerSecurity {
         let layers = Layers { file: properties, ..Layers::none() };
-        let reader = Reader { layers: &layers, prefix: String::new() };
+        let reader = Reader { layers: &layers, prefixes: Vec::new() };
         let own_mechanism: Arc<str> = mechanism.to_uppercase().into();
         let mut sasl = reader.sasl(Arc::clone(&own_mechanism));
         sasl.jaas.extend(reader.secret("sasl.jaas.config").map(|jaas| (own_mechanism, jaas)));

@@ -154,7 +154,12 @@ pub fn run(arguments: &Arguments, output: Output, pages: Pages) -> Result<ExitCo
             let (voters, users) = (InitialVoters::Elsewhere, users.clone());
             let cluster_id = cluster_id.as_deref();
             let new = Format { config: &loaded.node, cluster_id, voters, users, ignore_formatted: false };
-            format_directories(&Files::new(RealDisk::shared(), 16), &new, format::now(), &mut rand::random)?;
+            format_directories(
+                &Files::new(RealDisk::shared(), 16),
+                &new,
+                crate::clock::now(),
+                &mut rand::random,
+            )?;
         }
         let span = tracing::info_span!("node", id = at + 1);
         launches.push(Launch { config: loaded.node, file: loaded.file, held, span, console: pages });

@@ -15,14 +15,12 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chronik_broker::Node;
 use chronik_config::{ListenerSecurity, Secret};
 use chronik_security::sasl::Mechanism;
-use chronik_security::tls;
 use maud::html;
 use parking_lot::Mutex;
 
 use super::visit::{Answer, Visit};
 use super::{Entrance, page};
 use crate::cli::client::{Error, Security};
-use crate::stores;
 
 /// A session ends when nothing was asked for so long.
 const IDLE_MAX: Duration = Duration::from_mins(30);
@@ -170,12 +168,7 @@ fn security(
     let jaas = format!("console required username={} password={};", quoted(user), quoted(password));
     listener.sasl.own_mechanism = mechanism.name().into();
     listener.sasl.jaas = [(mechanism.name().into(), Secret::new(jaas))].into();
-    let tls = listener.protocol.has_tls().then(|| {
-        let own = stores::own(&listener.tls)?;
-        anyhow::Ok(tls::for_client(&listener.tls, own.as_ref(), &stores::trust_of_client(&listener.tls)?)?)
-    });
-    let (protocol, tls) = (listener.protocol, tls.transpose()?);
-    Ok(Security { bootstrap: Vec::new(), protocol, listener: Arc::new(listener), tls })
+    Security::of_listener(listener)
 }
 
 /// As a value in `sasl.jaas.config`.

@@ -9,7 +9,7 @@
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use chronik_config::BrokerConfig;
@@ -21,8 +21,7 @@ use tracing::{Instrument, Span};
 
 use super::audit::AuditLog;
 use super::link::Connector;
-use super::url;
-use crate::logging;
+use crate::{clock, logging, url};
 
 /// Threads for background work, and as many for maintenance. They wait for the disk, so there may be more of them than cores.
 const THREADS: usize = 3;
@@ -52,8 +51,7 @@ impl TokioEnv {
         let background = lane("chronik-disk", THREADS, &span)?;
         let maintenance = lane("chronik-maint", THREADS, &span)?;
         let heavy = lane("chronik-heavy", (processors / 2).max(1), &span)?;
-        let connector = Arc::new(Connector::new(in_force));
-        span.in_scope(|| connector.check());
+        let connector = Arc::new(span.in_scope(|| Connector::new(in_force)));
         let started = Instant::now();
         Ok(Arc::new(TokioEnv { runtime, started, background, maintenance, heavy, connector, audit, span }))
     }
@@ -90,8 +88,7 @@ fn careful(work: Blocking) -> Blocking {
 
 impl Env for TokioEnv {
     fn now(&self) -> Millis {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Millis(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
+        clock::now()
     }
 
     fn elapsed(&self) -> Duration {

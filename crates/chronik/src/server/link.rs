@@ -27,6 +27,7 @@ use super::outbox::Outbox;
 use super::transport::{Tls, Transport};
 use crate::login::{self, Login, Next};
 use crate::names;
+use crate::own_token::OwnToken;
 
 /// What one answer may take. A peer's answer is bounded by what was asked of it; this bounds what a liar can cost.
 const FRAME_BYTES_MAX: usize = 256 << 20;
@@ -37,34 +38,44 @@ const CLIENT_ID: &str = "chronik";
 /// Connects to other nodes with what the configuration says of their listeners.
 pub struct Connector {
     in_force: Arc<ArcSwap<BrokerConfig>>,
-    to_brokers: Material<ClientConfig>,
-    to_controllers: Material<ClientConfig>,
+    to_brokers: Credentials,
+    to_controllers: Credentials,
+}
+
+/// What this node shows at one listener of the others, besides what is in the configuration.
+struct Credentials {
+    tls: Material<ClientConfig>,
+    token: Option<Arc<OwnToken>>,
+}
+
+impl Credentials {
+    /// Says if the settings do not let this node log in; `key` names the mechanism.
+    fn new(whose: &str, security: Option<&Arc<ListenerSecurity>>, key: &str) -> Credentials {
+        let token = security.and_then(OwnToken::start);
+        let sasl = security.filter(|security| security.protocol.has_sasl()).map(|security| &security.sasl);
+        if let Some(Err(error)) = sasl.map(|sasl| Login::begin(sasl, token.as_deref(), CLIENT_ID)) {
+            let error = format!("{error:#}");
+            tracing::warn!(
+                error,
+                "this node cannot log in to others ({key} and the listener's sasl.jaas.config)"
+            );
+        }
+        Credentials { tls: Material::new(&whose.into()), token }
+    }
 }
 
 impl Connector {
+    /// Blocks, if tokens must be fetched.
     pub fn new(in_force: Arc<ArcSwap<BrokerConfig>>) -> Connector {
-        let to_brokers = Material::new(&"the brokers'".into());
-        let to_controllers = Material::new(&"the controllers'".into());
+        let security = &in_force.load_full().security;
+        let to_brokers =
+            Credentials::new("the brokers'", security.of_brokers(), "sasl.mechanism.inter.broker.protocol");
+        let to_controllers = Credentials::new(
+            "the controllers'",
+            security.of_controllers(),
+            "sasl.mechanism.controller.protocol",
+        );
         Connector { in_force, to_brokers, to_controllers }
-    }
-
-    /// Says if the settings do not let this node log in where it will have to.
-    pub fn check(&self) {
-        let config = self.in_force.load_full();
-        for (security, key) in [
-            (config.security.of_brokers(), "sasl.mechanism.inter.broker.protocol"),
-            (config.security.of_controllers(), "sasl.mechanism.controller.protocol"),
-        ] {
-            let sasl =
-                security.filter(|security| security.protocol.has_sasl()).map(|security| &security.sasl);
-            if let Some(Err(error)) = sasl.map(|sasl| Login::begin(sasl, CLIENT_ID)) {
-                let error = format!("{error:#}");
-                tracing::warn!(
-                    error,
-                    "this node cannot log in to others ({key} and the listener's sasl.jaas.config)"
-                );
-            }
-        }
     }
 
     /// Connects.
@@ -79,19 +90,19 @@ impl Connector {
     ) -> Result<Box<dyn Link>, ConnectionError> {
         let stream = open(&host, port).await?;
         let config = self.in_force.load_full();
-        let (security, material) = match to {
+        let (security, own) = match to {
             Destination::Port => (None, &self.to_brokers),
             Destination::Broker => (config.security.of_brokers(), &self.to_brokers),
             Destination::Controller => (config.security.of_controllers(), &self.to_controllers),
         };
         let Some(security) = security else { return Ok(Box::new(Socket::new(stream))) };
         if !security.protocol.has_tls() {
-            return log_in(Socket::new(stream), security).await;
+            return log_in(Socket::new(stream), security, own).await;
         }
-        let config = material.current(&security.tls).map_err(|error| unusable(&error))?;
+        let config = own.tls.current(&security.tls).map_err(|error| unusable(&error))?;
         let shaken = Tls::connect(stream, config, &host).await;
         let tls = shaken.map_err(|error| broken(&error, &format!("begin TLS with {host}:{port}")))?;
-        log_in(Socket::new(tls), security).await
+        log_in(Socket::new(tls), security, own).await
     }
 }
 
@@ -110,9 +121,10 @@ async fn open(host: &str, port: u16) -> Result<TcpStream, ConnectionError> {
 async fn log_in<T: Transport + Send + 'static>(
     mut socket: Socket<T>,
     security: &Arc<ListenerSecurity>,
+    own: &Credentials,
 ) -> Result<Box<dyn Link>, ConnectionError> {
     if security.protocol.has_sasl() {
-        let mut session = Session::new(Arc::clone(security));
+        let mut session = Session::new(Arc::clone(security), own.token.clone());
         session.begin(&mut socket.outgoing)?;
         socket.session = Some(Box::new(session));
         poll_fn(|cx| {
@@ -153,6 +165,7 @@ struct Socket<T> {
 /// The credentials for the peer.
 struct Session {
     security: Arc<ListenerSecurity>,
+    token: Option<Arc<OwnToken>>,
     /// The login in progress.
     login: Option<Login>,
     /// When it is time for the next one.
@@ -162,12 +175,12 @@ struct Session {
 }
 
 impl Session {
-    fn new(security: Arc<ListenerSecurity>) -> Session {
-        Session { security, login: None, renew: None, held: Vec::new() }
+    fn new(security: Arc<ListenerSecurity>, token: Option<Arc<OwnToken>>) -> Session {
+        Session { security, token, login: None, renew: None, held: Vec::new() }
     }
 
     fn begin(&mut self, outgoing: &mut Outbox) -> Result<(), ConnectionError> {
-        let begun = Login::begin(&self.security.sasl, CLIENT_ID);
+        let begun = Login::begin(&self.security.sasl, self.token.as_deref(), CLIENT_ID);
         let (login, frame) = begun.map_err(|error| unusable(&format!("log in: {error:#}")))?;
         outgoing.push(frame);
         self.login = Some(login);

@@ -39,9 +39,7 @@ impl Side for ServerConfig {
 
 impl Side for ClientConfig {
     fn make(config: &TlsConfig) -> Result<(Arc<ClientConfig>, Option<Store>)> {
-        let own = stores::own(config)?;
-        let made = tls::for_client(config, own.as_ref(), &stores::trust_of_client(config)?)?;
-        Ok((made, None))
+        Ok((stores::tls_of_client(config)?, None))
     }
 }
 

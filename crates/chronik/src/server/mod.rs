@@ -21,7 +21,6 @@ mod process_metrics;
 mod spare_buffers;
 mod stop;
 mod transport;
-mod url;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -48,52 +48,52 @@ keys! { SECURITY, Broker;
         "Java class of login callbacks.";
     "sasl.login.class", Class = null, Any, Medium, ReadOnly, public, Refused(PLUGIN),
         "Java class that logs in.";
-    "sasl.login.connect.timeout.ms", Int = null, Any, Low, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.login.connect.timeout.ms", Int = null, Any, Low, ReadOnly, public, Acts,
         "How long a connection to the identity provider may take.";
-    "sasl.login.read.timeout.ms", Int = null, Any, Low, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.login.read.timeout.ms", Int = null, Any, Low, ReadOnly, public, Acts,
         "How long an answer of the identity provider may take.";
-    "sasl.login.refresh.buffer.seconds", Short = "300", Any, Medium, PerBroker, public, NotYet(OWN_TOKENS),
+    "sasl.login.refresh.buffer.seconds", Short = "300", Any, Medium, PerBroker, public, Acts,
         "Least life of a credential when it is refreshed.";
-    "sasl.login.refresh.min.period.seconds", Short = "60", Any, Medium, PerBroker, public, NotYet(OWN_TOKENS),
+    "sasl.login.refresh.min.period.seconds", Short = "60", Any, Medium, PerBroker, public, Acts,
         "Least time between two refreshes.";
-    "sasl.login.refresh.window.factor", Double = "0.8", Any, Medium, PerBroker, public, NotYet(OWN_TOKENS),
+    "sasl.login.refresh.window.factor", Double = "0.8", Any, Medium, PerBroker, public, Acts,
         "Part of a credential's life after which it is refreshed.";
-    "sasl.login.refresh.window.jitter", Double = "0.05", Any, Medium, PerBroker, public, NotYet(OWN_TOKENS),
+    "sasl.login.refresh.window.jitter", Double = "0.05", Any, Medium, PerBroker, public, Acts,
         "Random part of the refresh time.";
-    "sasl.login.retry.backoff.max.ms", Long = "10000", Any, Low, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.login.retry.backoff.max.ms", Long = "10000", Any, Low, ReadOnly, public, Acts,
         "Longest pause between two tries to log in.";
-    "sasl.login.retry.backoff.ms", Long = "100", Any, Low, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.login.retry.backoff.ms", Long = "100", Any, Low, ReadOnly, public, Acts,
         "First pause between two tries to log in.";
     "sasl.mechanism.controller.protocol", String = "GSSAPI", Any, High, ReadOnly, public, Acts,
         "SASL mechanism towards controllers.";
     "sasl.mechanism.inter.broker.protocol", String = "GSSAPI", Any, Medium, PerBroker, public, Acts,
         "SASL mechanism among brokers.";
     "sasl.oauthbearer.assertion.algorithm", String = "RS256", OneOfAnyCase(&["ES256", "RS256"]), Medium,
-        ReadOnly, public, NotYet(OWN_TOKENS),
+        ReadOnly, public, NotYet(ASSERTIONS),
         "Algorithm that assertions are signed with.";
-    "sasl.oauthbearer.assertion.claim.aud", String = null, Any, Medium, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.oauthbearer.assertion.claim.aud", String = null, Any, Medium, ReadOnly, public, NotYet(ASSERTIONS),
         "Audience in the assertion.";
-    "sasl.oauthbearer.assertion.claim.exp.seconds", Int = "300", Range(0, 86400), Low, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.oauthbearer.assertion.claim.exp.seconds", Int = "300", Range(0, 86400), Low, ReadOnly, public, NotYet(ASSERTIONS),
         "How long an assertion is valid.";
-    "sasl.oauthbearer.assertion.claim.iss", String = null, Any, Medium, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.oauthbearer.assertion.claim.iss", String = null, Any, Medium, ReadOnly, public, NotYet(ASSERTIONS),
         "Issuer in the assertion.";
-    "sasl.oauthbearer.assertion.claim.jti.include", Boolean = "false", Any, Medium, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.oauthbearer.assertion.claim.jti.include", Boolean = "false", Any, Medium, ReadOnly, public, NotYet(ASSERTIONS),
         "Whether an assertion carries an id.";
-    "sasl.oauthbearer.assertion.claim.nbf.seconds", Int = "60", Range(0, 3600), Low, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.oauthbearer.assertion.claim.nbf.seconds", Int = "60", Range(0, 3600), Low, ReadOnly, public, NotYet(ASSERTIONS),
         "How far back an assertion is already valid.";
-    "sasl.oauthbearer.assertion.claim.sub", String = null, Any, Medium, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.oauthbearer.assertion.claim.sub", String = null, Any, Medium, ReadOnly, public, NotYet(ASSERTIONS),
         "Subject in the assertion.";
-    "sasl.oauthbearer.assertion.file", String = null, Any, Medium, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.oauthbearer.assertion.file", String = null, Any, Medium, ReadOnly, public, NotYet(ASSERTIONS),
         "File with a ready assertion.";
-    "sasl.oauthbearer.assertion.private.key.file", String = null, Any, Medium, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.oauthbearer.assertion.private.key.file", String = null, Any, Medium, ReadOnly, public, NotYet(ASSERTIONS),
         "File with the key that assertions are signed with.";
-    "sasl.oauthbearer.assertion.private.key.passphrase", Password = null, Any, Medium, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.oauthbearer.assertion.private.key.passphrase", Password = null, Any, Medium, ReadOnly, public, NotYet(ASSERTIONS),
         "Passphrase of that key.";
-    "sasl.oauthbearer.assertion.template.file", String = null, Any, Medium, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.oauthbearer.assertion.template.file", String = null, Any, Medium, ReadOnly, public, NotYet(ASSERTIONS),
         "File with a template of the assertion.";
-    "sasl.oauthbearer.client.credentials.client.id", String = null, Any, Medium, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.oauthbearer.client.credentials.client.id", String = null, Any, Medium, ReadOnly, public, Acts,
         "Client id for the credentials grant.";
-    "sasl.oauthbearer.client.credentials.client.secret", Password = null, Any, Medium, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.oauthbearer.client.credentials.client.secret", Password = null, Any, Medium, ReadOnly, public, Acts,
         "Client secret for the credentials grant.";
     "sasl.oauthbearer.clock.skew.seconds", Int = "30", Any, Low, ReadOnly, public, Acts,
         "Tolerated difference of clocks.";
@@ -110,19 +110,19 @@ keys! { SECURITY, Broker;
     "sasl.oauthbearer.jwks.endpoint.url", String = null, Any, Medium, ReadOnly, public, Acts,
         "Where the provider's keys are.";
     "sasl.oauthbearer.jwt.retriever.class",
-        Class = "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever", Any, Medium, ReadOnly, public, NotYet(OWN_TOKENS),
+        Class = "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever", Any, Medium, ReadOnly, public, Refused(PLUGIN),
         "Java class that gets tokens.";
     "sasl.oauthbearer.jwt.validator.class",
-        Class = "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator", Any, Medium, ReadOnly, public, NotYet(OWN_TOKENS),
+        Class = "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator", Any, Medium, ReadOnly, public, Refused(PLUGIN),
         "Java class that checks tokens.";
-    "sasl.oauthbearer.scope", String = null, Any, Medium, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.oauthbearer.scope", String = null, Any, Medium, ReadOnly, public, Acts,
         "Scope that is asked for.";
-    "sasl.oauthbearer.scope.claim.name", String = "scope", Any, Low, ReadOnly, public, NotYet(OWN_TOKENS),
+    "sasl.oauthbearer.scope.claim.name", String = "scope", Any, Low, ReadOnly, public, NoMeaning("ACLs decide by a token's subject, never by its scope"),
         "Claim that holds the scope.";
     "sasl.oauthbearer.sub.claim.name", String = "sub", Any, Low, ReadOnly, public, Acts,
         "Claim that holds the subject.";
-    "sasl.oauthbearer.token.endpoint.url", String = null, Any, Medium, ReadOnly, public, NotYet(OWN_TOKENS),
-        "Where tokens are issued.";
+    "sasl.oauthbearer.token.endpoint.url", String = null, Any, Medium, ReadOnly, public, Acts,
+        "Where this node gets its own token: an identity provider (https:, http:) or a file (file:).";
     "sasl.server.callback.handler.class", Class = null, Any, Medium, ReadOnly, public, Refused(PLUGIN),
         "Java class of server callbacks.";
     "sasl.server.max.receive.size", Int = "524288", Any, Medium, ReadOnly, public, Acts,

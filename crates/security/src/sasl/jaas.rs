@@ -5,6 +5,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use chronik_config::{Lookup, SaslConfig};
+
+use super::ClientError;
+
 /// One entry.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JaasEntry {
@@ -50,6 +54,17 @@ impl JaasEntry {
         }
     }
 
+    /// The entry with which this node or client logs in itself.
+    ///
+    /// # Errors
+    /// There is none, or it has another form.
+    pub fn own(sasl: &SaslConfig) -> Result<JaasEntry, ClientError> {
+        let text = sasl.jaas.get(&sasl.own_mechanism);
+        Ok(JaasEntry::parse(
+            text.ok_or_else(|| ClientError::NoEntry(sasl.own_mechanism.to_string()))?.reveal(),
+        )?)
+    }
+
     /// The names of its options.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.options.keys().map(String::as_str)
@@ -62,7 +77,21 @@ impl JaasEntry {
 
     /// The password of each user of PLAIN (`user_alice="secret"`).
     pub fn users(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.options.iter().filter_map(|(name, value)| Some((name.strip_prefix("user_")?, value.as_str())))
+        self.with_prefix("user_")
+    }
+
+    /// The options whose names begin so, without that beginning.
+    pub fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = (&str, &str)> {
+        self.options
+            .iter()
+            .filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value.as_str())))
+    }
+}
+
+/// The options `ssl.*` of OAUTHBEARER are for the connection to the identity provider.
+impl Lookup for JaasEntry {
+    fn get(&self, name: &str) -> Option<&str> {
+        self.option(name)
     }
 }
 

@@ -19,7 +19,7 @@ use chronik_wire::messages::{ApiVersionsRequest, RequestMessage};
 
 use super::security::CLIENT_ID;
 use super::{Address, Error, Security};
-use crate::login::{Login, Next};
+use crate::login::Next;
 use crate::names;
 use crate::stream::Stream;
 
@@ -95,8 +95,7 @@ impl Connection {
         };
         let address = self.address.clone();
         let refused = |error: anyhow::Error| Error::Login { address, reason: format!("{error:#}") };
-        let (mut login, mut frame) =
-            Login::begin(&security.listener.sasl, CLIENT_ID).map_err(refused.clone())?;
+        let (mut login, mut frame) = security.begin_login().map_err(refused.clone())?;
         loop {
             self.write(&frame)?;
             let answer = self.receive_frame(self.timeout)?;

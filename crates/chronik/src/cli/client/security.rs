@@ -1,21 +1,22 @@
 //! A command's credentials and trusted certificates: `--command-config`, a file of client properties as for
 //! Kafka's tools.
 //!
-//! `security.protocol`, `sasl.mechanism`, `sasl.jaas.config` and `ssl.*` count; other keys are for clients of other kinds.
+//! `security.protocol`, `sasl.mechanism`, `sasl.jaas.config`, `sasl.oauthbearer.*`, `sasl.login.*` and `ssl.*` count; other keys are for clients of other kinds.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, bail};
+use bytes::Bytes;
 use chronik_config::{ListenerSecurity, SecurityProtocol};
 use chronik_security::sasl::JaasEntry;
-use chronik_security::tls;
 use rustls::ClientConfig;
 
 use super::Address;
 use crate::config::properties;
 use crate::login::Login;
+use crate::own_token::OwnToken;
 use crate::stores;
 
 /// The name that connections carry.
@@ -32,6 +33,8 @@ pub struct Security {
     pub listener: Arc<ListenerSecurity>,
     /// What to begin TLS with, where the protocol has it.
     pub tls: Option<Arc<ClientConfig>>,
+    /// What to log in with, where the mechanism is OAUTHBEARER.
+    pub token: Option<Arc<OwnToken>>,
 }
 
 impl Security {
@@ -48,9 +51,8 @@ impl Security {
 
     /// The user that it logs in as, if it does.
     pub fn user(&self) -> Option<String> {
-        let sasl = &self.listener.sasl;
-        let jaas = sasl.jaas.get(&*sasl.own_mechanism).filter(|_| self.protocol.has_sasl())?;
-        JaasEntry::parse(jaas.reveal()).ok()?.option("username").map(str::to_owned)
+        let entry = JaasEntry::own(&self.listener.sasl).ok().filter(|_| self.protocol.has_sasl())?;
+        entry.option("username").map(str::to_owned)
     }
 
     fn of(properties: &BTreeMap<String, String>) -> Result<Security> {
@@ -63,21 +65,28 @@ impl Security {
             bail!("security.protocol={name} must be one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL");
         };
         let listener = ListenerSecurity::of_client(properties, protocol, get("sasl.mechanism", MECHANISM));
+        let security =
+            Security { bootstrap: bootstrap.collect::<Result<_>>()?, ..Security::of_listener(listener)? };
         if protocol.has_sasl() {
             // Errors are reported before anything is connected to.
-            Login::begin(&listener.sasl, CLIENT_ID)?;
+            security.begin_login()?;
         }
-        let tls = protocol.has_tls().then(|| {
-            let own = stores::own(&listener.tls)?;
-            let trust = stores::trust_of_client(&listener.tls)?;
-            anyhow::Ok(tls::for_client(&listener.tls, own.as_ref(), &trust)?)
-        });
-        Ok(Security {
-            bootstrap: bootstrap.collect::<Result<_>>()?,
-            protocol,
-            listener: Arc::new(listener),
-            tls: tls.transpose()?,
-        })
+        Ok(security)
+    }
+
+    /// With these settings. Reads their stores, and fetches a token if they need one.
+    ///
+    /// # Errors
+    /// The stores cannot be read.
+    pub fn of_listener(listener: ListenerSecurity) -> Result<Security> {
+        let (protocol, listener) = (listener.protocol, Arc::new(listener));
+        let tls = protocol.has_tls().then(|| stores::tls_of_client(&listener.tls)).transpose()?;
+        Ok(Security { bootstrap: Vec::new(), protocol, token: OwnToken::start(&listener), listener, tls })
+    }
+
+    /// As [`Login::begin`].
+    pub fn begin_login(&self) -> Result<(Login, Bytes)> {
+        Login::begin(&self.listener.sasl, self.token.as_deref(), CLIENT_ID)
     }
 }
 

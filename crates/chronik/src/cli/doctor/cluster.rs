@@ -1,7 +1,6 @@
 //! What is wrong with a cluster that runs, and what is about to be.
 
 use std::collections::BTreeSet;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use chronik_types::NodeId;
 
@@ -85,8 +84,7 @@ fn quorum(found: &Quorum) -> Vec<Finding> {
 /// The leader says when it heard its followers last: by that its clock is known within their half second.
 fn clock(found: &Quorum) -> Option<Finding> {
     let there = found.voters.iter().chain(&found.observers).map(|member| member.last_caught_up).max()?;
-    let here = SystemTime::now().duration_since(UNIX_EPOCH).ok()?.as_millis() as i64;
-    Some(skew(here - there))
+    Some(skew(crate::clock::now().0 - there))
 }
 
 fn skew(millis: i64) -> Finding {

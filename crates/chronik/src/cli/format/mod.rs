@@ -76,7 +76,7 @@ fn format(arguments: &Arguments) -> Result<FormatOutcome> {
         users: arguments.add_scram.iter().map(|text| users::parse(text)).collect::<Result<_>>()?,
         ignore_formatted: arguments.ignore_formatted,
     };
-    Ok(format_directories(&files, &format, now(), &mut rand::random)?)
+    Ok(format_directories(&files, &format, crate::clock::now(), &mut rand::random)?)
 }
 
 /// Runs `chronik random-uuid`: an id for a cluster or a directory.
@@ -166,12 +166,6 @@ fn report(outcome: &FormatOutcome, printer: &mut Printer) -> Result<()> {
         ))?;
     }
     Ok(())
-}
-
-/// The time that files are stamped with.
-pub fn now() -> Millis {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    Millis(since.map_or(0, |since| since.as_millis() as i64))
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@
 //! end, with a warning on stderr.
 
 use std::collections::BTreeMap;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail};
 use serde_json::json;
@@ -178,8 +177,7 @@ fn timestamp(to: &To) -> Result<Option<i64>> {
     let Some(text) = &to.by_duration else { return Ok(None) };
     let back =
         duration_ms(text).with_context(|| format!("`{text}` is not a duration such as P7D or PT1H30M"))?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).context("read the clock")?;
-    Ok(Some(now.as_millis() as i64 - back))
+    Ok(Some(crate::clock::now().0 - back))
 }
 
 /// `P7D`, `PT1H30M`, `P1DT12H`, `PT30S`.

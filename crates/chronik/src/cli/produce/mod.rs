@@ -6,7 +6,6 @@ mod partitioner;
 mod sender;
 
 use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, anyhow, bail};
 use chronik_log::batch::{Codec, Compression, NewRecord};
@@ -22,6 +21,7 @@ use super::client::Error;
 use super::completions::topics;
 use super::connect::Connect;
 use super::progress::{Progress, size};
+use crate::clock;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -153,7 +153,12 @@ fn produce(
             sender.push(partitioner.partition(key), NewRecord { timestamp, key, value, headers: &headers })
         } else {
             let record = format.record(line).map_err(|reason| anyhow!("line {number}: {reason}"))?;
-            let new = NewRecord { timestamp: now(), key: record.key, value: record.value, headers: &headers };
+            let new = NewRecord {
+                timestamp: clock::now(),
+                key: record.key,
+                value: record.value,
+                headers: &headers,
+            };
             sender.push(partitioner.partition(record.key), new)
         };
         progress.add(1, line.len() as u64 + 1);
@@ -168,11 +173,6 @@ fn produce(
 /// `\t`, `\n` and `\\` as they are written on a command line.
 fn unescape(text: &str) -> String {
     text.replace("\\\\", "\u{0}").replace("\\t", "\t").replace("\\n", "\n").replace('\u{0}', "\\")
-}
-
-fn now() -> Millis {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Millis(i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX))
 }
 
 fn summary(sender: &Sender, progress: &Progress) -> serde_json::Value {

@@ -4,14 +4,16 @@
 //! has failed.
 
 mod keys;
+mod own;
 mod token;
 
 use super::{Accounts, Failed, Step, check_authorization};
 
 pub use keys::KeySet;
+pub use own::Token;
 pub use token::{InvalidToken, check};
 
-const SEPARATOR: char = '\u{1}';
+pub(super) const SEPARATOR: char = '\u{1}';
 /// The answer to every client whose token is refused, whatever is wrong with it.
 const INVALID: &str = r#"{"status":"invalid_token"}"#;
 

@@ -70,14 +70,12 @@ pub fn check(
 }
 
 fn check_claims(claims: &Value, config: &BearerConfig, now: Millis) -> Result<Identity, InvalidToken> {
-    // Seconds, of which some write fractions.
-    let time = |name: &str| claims[name].as_f64().map(|seconds| (seconds * 1000.0) as i64);
     let skew = config.clock_skew_ms;
-    let expires = time("exp").ok_or(InvalidToken::Expired)?;
+    let expires = time(&claims["exp"]).ok_or(InvalidToken::Expired)?;
     if expires.saturating_add(skew) <= now.0 {
         return Err(InvalidToken::Expired);
     }
-    if time("nbf").is_some_and(|begins| begins.saturating_sub(skew) > now.0) {
+    if time(&claims["nbf"]).is_some_and(|begins| begins.saturating_sub(skew) > now.0) {
         return Err(InvalidToken::TooEarly);
     }
     if config.issuer.as_deref().is_some_and(|issuer| claims["iss"] != issuer) {
@@ -94,11 +92,16 @@ fn check_claims(claims: &Value, config: &BearerConfig, now: Millis) -> Result<Id
     Ok(Identity { principal, expires: Some(Millis(expires)) })
 }
 
+/// Milliseconds, from seconds, of which some write fractions.
+pub(super) fn time(seconds: &Value) -> Option<i64> {
+    seconds.as_f64().map(|seconds| (seconds * 1000.0) as i64)
+}
+
 fn decode(text: &str) -> Result<Vec<u8>, InvalidToken> {
     URL_SAFE_NO_PAD.decode(text).map_err(|_| InvalidToken::Malformed)
 }
 
-fn json(text: &str) -> Result<Value, InvalidToken> {
+pub(super) fn json(text: &str) -> Result<Value, InvalidToken> {
     let value: Value = serde_json::from_slice(&decode(text)?).map_err(|_| InvalidToken::Malformed)?;
     if value.is_object() { Ok(value) } else { Err(InvalidToken::Malformed) }
 }

@@ -1,4 +1,4 @@
-//! Reads what a URL names: a file, or a page by HTTP with or without TLS. For the keys of identity providers, which are small.
+//! Reads what a URL names: a file, or a page by HTTP with or without TLS. For the keys and tokens of identity providers, which are small.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -7,22 +7,36 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
-use chronik_config::{ListenerSecurity, NoOverrides, SecurityProtocol};
-use chronik_security::tls;
+use chronik_config::{ListenerSecurity, Lookup, NoOverrides, SecurityProtocol};
 
 use crate::stream::Stream;
 use crate::{names, stores};
 
-const CONNECT_MAX: Duration = Duration::from_secs(10);
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// For connecting, and for each read and write, unless the caller has other limits.
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// A provider has a few keys of some hundred bytes.
 const PAGE_BYTES_MAX: u64 = 1 << 20;
+
+/// How to ask a server.
+pub struct Query<'a> {
+    /// The value of `Authorization`, and a form to post.
+    pub post: Option<(&'a str, &'a str)>,
+    /// `ssl.*`; without any, the system's certificates are trusted.
+    pub tls: &'a dyn Lookup,
+    pub connect_timeout: Option<Duration>,
+    pub read_timeout: Option<Duration>,
+}
 
 /// Reads it. This blocks.
 ///
 /// # Errors
 /// It cannot be had. Pages that lead elsewhere are not followed.
 pub fn read(url: &str) -> Result<Bytes> {
+    ask(url, &Query { post: None, tls: &NoOverrides, connect_timeout: None, read_timeout: None })
+}
+
+/// As [`read`], in this way.
+pub fn ask(url: &str, query: &Query<'_>) -> Result<Bytes> {
     if let Some(path) = url.strip_prefix("file:") {
         let path = Path::new(path.strip_prefix("//").unwrap_or(path));
         return Ok(std::fs::read(path).with_context(|| format!("read {}", path.display()))?.into());
@@ -41,10 +55,19 @@ pub fn read(url: &str) -> Result<Bytes> {
     };
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let slash = if path.starts_with('/') { "" } else { "/" };
-    let request = format!(
-        "GET {slash}{path} HTTP/1.1\r\nHost: {authority}\r\nAccept: application/json\r\nUser-Agent: chronik\r\nConnection: close\r\n\r\n"
+    let head = format!(
+        "{slash}{path} HTTP/1.1\r\nHost: {authority}\r\nAccept: application/json\r\nUser-Agent: chronik\r\nConnection: close\r\n"
     );
-    let mut stream = connect(host, port, is_encrypted).with_context(|| format!("connect to {authority}"))?;
+    let request = match query.post {
+        None => format!("GET {head}\r\n"),
+        Some((authorization, form)) => format!(
+            "POST {head}Authorization: {authorization}\r\nContent-Type: application/x-www-form-urlencoded\r\n\
+             Content-Length: {}\r\n\r\n{form}",
+            form.len()
+        ),
+    };
+    let mut stream =
+        connect(host, port, is_encrypted, query).with_context(|| format!("connect to {authority}"))?;
     let mut answer = Vec::new();
     stream
         .write_all(request.as_bytes())
@@ -60,19 +83,18 @@ pub fn read(url: &str) -> Result<Bytes> {
     page(&answer).with_context(|| url.to_owned())
 }
 
-fn connect(host: &str, port: u16, is_encrypted: bool) -> Result<Stream> {
+fn connect(host: &str, port: u16, is_encrypted: bool, query: &Query<'_>) -> Result<Stream> {
     let addresses = names::look_up(host, port)?;
-    let address = addresses.first().context("the name has no address")?;
-    let socket = TcpStream::connect_timeout(address, CONNECT_MAX)?;
-    socket.set_read_timeout(Some(ANSWER_MAX))?;
-    socket.set_write_timeout(Some(ANSWER_MAX))?;
+    let open = |address| TcpStream::connect_timeout(address, query.connect_timeout.unwrap_or(TIMEOUT));
+    let (first, others) = addresses.split_first().context("the name has no address")?;
+    let socket = others.iter().fold(open(first), |opened, next| opened.or_else(|_| open(next)))?;
+    socket.set_read_timeout(query.read_timeout.or(Some(TIMEOUT)))?;
+    socket.set_write_timeout(query.read_timeout.or(Some(TIMEOUT)))?;
     if !is_encrypted {
         return Ok(Stream::Plain(socket));
     }
-    // The system's trusted certificates.
-    let settings = ListenerSecurity::of_client(&NoOverrides, SecurityProtocol::Ssl, "").tls;
-    let config = tls::for_client(&settings, None, &stores::trust_of_client(&settings)?)?;
-    Ok(Stream::with_tls(socket, config, host)?)
+    let settings = ListenerSecurity::of_client(query.tls, SecurityProtocol::Ssl, "").tls;
+    Ok(Stream::with_tls(socket, stores::tls_of_client(&settings)?, host)?)
 }
 
 /// The page in an answer.
