@@ -61,9 +61,10 @@ def run(ctx):
 def by_tokens(ctx, endpoint):
     from confluent_kafka.admin import AdminClient, NewTopic
 
-    package, keys = "org.apache.kafka.common.security.oauthbearer", f"file://{endpoint.provider.keys}"
+    package, keys = "org.apache.kafka.common.security.oauthbearer", endpoint.keys
     login = {
-        "sasl.jaas.config": f'{package}.OAuthBearerLoginModule required clientId="{CLIENT}" clientSecret="{SECRET}" scope="{SCOPE}";',
+        "sasl.jaas.config": f'{package}.OAuthBearerLoginModule required clientId="{CLIENT}" clientSecret="{SECRET}" scope="{SCOPE}" '
+                            f'ssl.truststore.location="{STORES / "trust.p12"}" ssl.truststore.password="secret" ssl.truststore.type="PKCS12";',
         "sasl.login.callback.handler.class": f"{package}.OAuthBearerLoginCallbackHandler",
     }
     of_listener = {**login, "sasl.server.callback.handler.class": f"{package}.OAuthBearerValidatorCallbackHandler"}
@@ -86,9 +87,9 @@ def by_tokens(ctx, endpoint):
         load = Load(cluster.bootstrap, topic)
         load.start()
         try:
-            endpoint.is_down = True
-            proc.wait_until("nodes ask in vain", lambda: endpoint.refused >= 4, timeout=60)
-            endpoint.is_down, before = False, endpoint.given
+            endpoint.outages = 4
+            proc.wait_until("nodes ask in vain", lambda: endpoint.outages <= 0, timeout=60)
+            before = endpoint.given
             # Each node has a token for each of its two listeners.
             proc.wait_until("all tokens were replaced twice", lambda: endpoint.given >= before + 2 * 2 * 3, timeout=120)
         finally:
@@ -104,8 +105,10 @@ def by_tokens(ctx, endpoint):
             return proc.run([install.chronik_binary(), "topic", "list", "--bootstrap-server", cluster.address(3, "NODES"),
                              "--command-config", file], expect=expect)
 
+        endpoint.outages = 2
         contains(topics(SECRET, 0), topic)
         contains(topics("wrong", 1), endpoint.url, "401")
+    cluster.close(ctx.keep)
 
 
 def go(ctx, dynamic):

@@ -3,12 +3,14 @@ import base64
 import http.server
 import json
 import re
+import ssl
 import subprocess
 import threading
 import time
 
-from harness import proc
+from harness import install, proc
 
+STORES = install.ROOT / "crates/security/tests/fixtures"
 CLIENT, SECRET, SCOPE = "node", "nodes", "kafka"
 
 
@@ -31,12 +33,16 @@ class Provider:
 
 
 class Endpoint(http.server.ThreadingHTTPServer):
-    """Gives tokens that live for `seconds`. `given` and `refused` count requests; while `is_down`, all are refused."""
+    """Serves the keys, and tokens that live for `seconds`, by TLS with a CA of its own. `given` counts the tokens; the next
+    `outages` requests for one fail."""
 
     def __init__(self, provider, seconds):
         super().__init__(("127.0.0.1", 0), Grant)
-        self.provider, self.seconds, self.given, self.refused, self.is_down = provider, seconds, 0, 0, False
-        self.url = f"http://127.0.0.1:{self.server_port}/token"
+        self.provider, self.seconds, self.given, self.outages = provider, seconds, 0, 0
+        self.url, self.keys = (f"https://localhost:{self.server_port}/{page}" for page in ("token", "keys"))
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(STORES / "node.pem")
+        self.socket = tls.wrap_socket(self.socket, server_side=True)
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def __exit__(self, *_):
@@ -48,16 +54,24 @@ class Grant(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
         endpoint, form = self.server, self.rfile.read(int(self.headers["Content-Length"])).decode()
         expected = "Basic " + base64.b64encode(f"{CLIENT}:{SECRET}".encode()).decode(), f"grant_type=client_credentials&scope={SCOPE}"
-        if endpoint.is_down or (self.headers["Authorization"], form) != expected:
-            endpoint.refused += 1
-            return self.send_error(503 if endpoint.is_down else 401)
+        if endpoint.outages > 0:
+            endpoint.outages -= 1
+            return self.send_error(503)
+        if (self.headers["Authorization"], form) != expected:
+            return self.send_error(401)
         now = int(time.time())
-        answer = json.dumps({"access_token": endpoint.provider.token(sub=CLIENT, iat=now, exp=now + endpoint.seconds)}).encode()
         endpoint.given += 1
+        self.answer(json.dumps({"access_token": endpoint.provider.token(sub=CLIENT, iat=now, exp=now + endpoint.seconds)}).encode())
+
+    def do_GET(self):
+        with open(self.server.provider.keys, "rb") as file:
+            self.answer(file.read())
+
+    def answer(self, page):
         self.send_response(200)
-        self.send_header("Content-Length", str(len(answer)))
+        self.send_header("Content-Length", str(len(page)))
         self.end_headers()
-        self.wfile.write(answer)
+        self.wfile.write(page)
 
     def log_message(self, *_):
         pass

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use chronik_config::BearerConfig;
+use chronik_config::{BearerConfig, Secret};
 use chronik_runtime::env::Env;
 use chronik_runtime::wait::{Changes, WaitOrDeadline};
 use chronik_security::sasl::bearer::KeySet;
@@ -55,7 +55,10 @@ async fn follow(env: Arc<dyn Env>, url: Arc<str>, config: BearerConfig, source: 
     let first_pause = Duration::from_millis(config.retry_ms.max(1));
     let mut pause = first_pause;
     loop {
-        let read = env.read_url(&url).await.and_then(|text| KeySet::parse(&text));
+        let read = env
+            .read_url(&url, config.jaas.as_ref().map(Secret::reveal))
+            .await
+            .and_then(|text| KeySet::parse(&text));
         match read {
             Ok(keys) => {
                 tracing::debug!(%url, keys = keys.len(), "the identity provider's keys were read");

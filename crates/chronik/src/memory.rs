@@ -12,15 +12,20 @@ const INTERVAL: Duration = Duration::from_secs(2);
 pub async fn give_back() {
     loop {
         tokio::time::sleep(INTERVAL).await;
-        collect();
+        collect(false);
     }
 }
 
+/// Gives back at once what this thread has freed: no other thread does that for it while it sleeps.
+pub fn give_back_now() {
+    collect(true);
+}
+
 #[expect(unsafe_code, reason = "the allocator's own function, which no crate wraps")]
-fn collect() {
+fn collect(force: bool) {
     unsafe extern "C" {
         fn mi_collect(force: bool);
     }
     // SAFETY: it may be called at any time by any thread, and touches only what is free.
-    unsafe { mi_collect(false) }
+    unsafe { mi_collect(force) }
 }

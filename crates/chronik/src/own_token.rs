@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, Weak};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use base64::Engine;
@@ -26,16 +26,20 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 pub struct OwnToken(Mutex<Result<Token, String>>);
 
 impl OwnToken {
-    /// Fetches the first token, and others for as long as the value lives. `None`: logins at this listener need none. Blocks.
-    pub fn start(listener: &Arc<ListenerSecurity>) -> Option<Arc<OwnToken>> {
-        let mechanism = Mechanism::from_name(&listener.sasl.own_mechanism);
-        if !listener.protocol.has_sasl() || mechanism != Some(Mechanism::OauthBearer) {
+    /// Fetches the first token, and others for as long as the value lives, each by the settings that `listener` returns then.
+    /// `None`: logins at this listener need none. Blocks.
+    pub fn start(
+        listener: impl Fn() -> Option<Arc<ListenerSecurity>> + Send + 'static,
+    ) -> Option<Arc<OwnToken>> {
+        let first = listener().filter(|first| first.protocol.has_sasl())?;
+        if Mechanism::from_name(&first.sasl.own_mechanism) != Some(Mechanism::OauthBearer) {
             return None;
         }
-        let own = Arc::new(OwnToken(Mutex::new(fetch(listener).map_err(|error| format!("{error:#}")))));
-        let (weak, listener, span) = (Arc::downgrade(&own), Arc::clone(listener), tracing::Span::current());
+        let own =
+            Arc::new(OwnToken(Mutex::new(fetch_patiently(&first).map_err(|error| format!("{error:#}")))));
+        let (weak, span) = (Arc::downgrade(&own), tracing::Span::current());
         let thread = thread::Builder::new().name("chronik-token".to_owned());
-        if let Err(error) = thread.spawn(move || span.in_scope(|| refresh(&weak, &listener))) {
+        if let Err(error) = thread.spawn(move || span.in_scope(|| refresh(&weak, listener))) {
             *own.0.lock() = Err(format!("start the thread that refreshes tokens: {error}"));
         }
         Some(own)
@@ -48,22 +52,43 @@ impl OwnToken {
     }
 }
 
-fn refresh(own: &Weak<OwnToken>, listener: &ListenerSecurity) -> Option<()> {
-    let config = &listener.sasl.own_token;
-    let [first, longest] =
-        [config.retry_ms, config.retry_ms_max].map(|ms| Duration::from_millis(ms).max(PAUSE_MIN));
-    let (mut back_off, mut has_failed) = (first, false);
+/// The pause after so many failures in a row.
+fn back_off(config: &OwnTokenConfig, failures: u32) -> Duration {
+    let ms = config.retry_ms.saturating_mul(2_u64.saturating_pow(failures)).min(config.retry_ms_max);
+    Duration::from_millis(ms).max(PAUSE_MIN)
+}
+
+/// Tries again for `sasl.login.retry.backoff.max.ms`, as Kafka does, unless that cannot help.
+fn fetch_patiently(listener: &ListenerSecurity) -> Result<Token> {
+    let (config, begun, mut failures) = (&listener.sasl.own_token, Instant::now(), 0);
     loop {
+        let pause = back_off(config, failures);
+        let has_time = || begun.elapsed() + pause < Duration::from_millis(config.retry_ms_max);
+        match fetch(listener) {
+            Err(error) if url::is_transient(&error) && has_time() => thread::sleep(pause),
+            fetched => return fetched,
+        }
+        failures += 1;
+    }
+}
+
+fn refresh(own: &Weak<OwnToken>, listener: impl Fn() -> Option<Arc<ListenerSecurity>>) -> Option<()> {
+    let (mut failures, mut has_failed) = (0, false);
+    loop {
+        let config = &listener()?.sasl.own_token;
         let fresh = own.upgrade()?.current().ok().filter(|_| !has_failed);
         let due = fresh.map_or(Duration::ZERO, |token| token.refresh_after(config, now(), rand::random()));
         // A file may hold the same expired token for a long time: that is retried like a failure.
-        thread::sleep(due.max(back_off));
-        back_off = if due > back_off { first } else { (back_off * 2).min(longest) };
+        if due > back_off(config, 0) {
+            failures = 0;
+        }
+        thread::sleep(due.max(back_off(config, failures)));
+        failures = failures.saturating_add(1);
         let own = own.upgrade()?;
-        let fetched = fetch(listener).map_err(|error| format!("{error:#}"));
+        let fetched = fetch(&*listener()?).map_err(|error| format!("{error:#}"));
         match (&fetched, std::mem::replace(&mut has_failed, fetched.is_err())) {
             (Err(error), false) => {
-                tracing::warn!(error, "no new token for logins by OAUTHBEARER: trying again")
+                tracing::warn!(error, "no new token for logins by OAUTHBEARER: trying again");
             }
             (Ok(_), true) => tracing::info!("there is a new token for logins by OAUTHBEARER again"),
             _ => {}
@@ -79,7 +104,7 @@ fn fetch(listener: &ListenerSecurity) -> Result<Token> {
     let (config, login) = (&listener.sasl.own_token, JaasEntry::own(&listener.sasl)?);
     let Some(url) = config.url.as_deref() else { return Ok(Token::unsigned(&login, now())?) };
     let token = if url.starts_with("file:") {
-        Token::of_text(&String::from_utf8_lossy(&url::read(url)?))
+        Token::of_text(&String::from_utf8_lossy(&url::read(url, &Query::get(&login))?))
     } else {
         let (authorization, form) = grant(config, &login)?;
         let query = Query {
@@ -88,7 +113,7 @@ fn fetch(listener: &ListenerSecurity) -> Result<Token> {
             connect_timeout: config.connect_timeout_ms.map(Duration::from_millis),
             read_timeout: config.read_timeout_ms.map(Duration::from_millis),
         };
-        Token::of_answer(&url::ask(url, &query)?, now())
+        Token::of_answer(&url::read(url, &query)?, now())
     };
     token.with_context(|| url.to_owned())
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
-use chronik_config::{ListenerSecurity, Lookup, NoOverrides, SecurityProtocol};
+use chronik_config::{ListenerSecurity, Lookup, SecurityProtocol};
 
 use crate::stream::Stream;
 use crate::{names, stores};
@@ -27,16 +27,35 @@ pub struct Query<'a> {
     pub read_timeout: Option<Duration>,
 }
 
+impl Query<'_> {
+    /// Only asks for the page.
+    pub fn get(tls: &dyn Lookup) -> Query<'_> {
+        Query { post: None, tls, connect_timeout: None, read_timeout: None }
+    }
+}
+
+/// A server's answer that is not a success.
+#[derive(Debug, thiserror::Error)]
+#[error("the answer is {line}")]
+struct Status {
+    code: u16,
+    line: String,
+}
+
+/// Whether asking a server again may help after this error of [`read`].
+pub fn is_transient(error: &anyhow::Error) -> bool {
+    let of_network = |error: &io::Error| {
+        error.kind() != io::ErrorKind::InvalidData && error.kind() != io::ErrorKind::NotFound
+    };
+    error.downcast_ref::<Status>().is_some_and(|status| matches!(status.code, 408 | 429 | 500..))
+        || error.downcast_ref().is_some_and(of_network)
+}
+
 /// Reads it. This blocks.
 ///
 /// # Errors
 /// It cannot be had. Pages that lead elsewhere are not followed.
-pub fn read(url: &str) -> Result<Bytes> {
-    ask(url, &Query { post: None, tls: &NoOverrides, connect_timeout: None, read_timeout: None })
-}
-
-/// As [`read`], in this way.
-pub fn ask(url: &str, query: &Query<'_>) -> Result<Bytes> {
+pub fn read(url: &str, query: &Query<'_>) -> Result<Bytes> {
     if let Some(path) = url.strip_prefix("file:") {
         let path = Path::new(path.strip_prefix("//").unwrap_or(path));
         return Ok(std::fs::read(path).with_context(|| format!("read {}", path.display()))?.into());
@@ -104,7 +123,9 @@ fn page(answer: &[u8]) -> Result<Bytes> {
     let head = std::str::from_utf8(&answer[..end]).context("the answer is not HTTP")?;
     let body = &answer[end + END.len()..];
     let status = head.lines().next().unwrap_or_default();
-    ensure!(status.split(' ').nth(1) == Some("200"), "the answer is {status}");
+    let code =
+        status.split(' ').nth(1).and_then(|code| code.parse().ok()).context("the answer is not HTTP")?;
+    ensure!(matches!(code, 200 | 201), Status { code, line: status.to_owned() });
     let header = |name: &str| {
         head.lines().skip(1).find_map(|line| {
             let (known, value) = line.split_once(':')?;
@@ -166,7 +187,16 @@ mod tests {
     }
 
     #[test]
+    fn only_a_servers_own_trouble_is_worth_another_try() {
+        let of = |code: u16| {
+            is_transient(&page(format!("HTTP/1.1 {code} x\r\n\r\n").as_bytes()).context("url").unwrap_err())
+        };
+        assert_eq!([401, 404, 429, 503].map(of), [false, false, true, true]);
+    }
+
+    #[test]
     fn a_page_is_asked_for_by_its_path() {
+        let read = |url: &str| read(url, &Query::get(&chronik_config::NoOverrides));
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let server = std::thread::spawn(move || {

@@ -166,6 +166,22 @@ fn commands_log_in_with_a_token_and_are_told_when_it_is_refused() {
 }
 
 #[test]
+fn a_node_without_a_token_for_the_controllers_does_not_start() {
+    let (dir, data) = data_dir();
+    let file = dir.path().join("server.properties");
+    let settings = "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://localhost:0\ncontroller.listener.names=CONTROLLER\n\
+                    controller.quorum.voters=1@localhost:1,2@localhost:2\nlistener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\n\
+                    sasl.enabled.mechanisms=OAUTHBEARER\nsasl.mechanism.controller.protocol=OAUTHBEARER\n\
+                    listener.name.controller.oauthbearer.sasl.jaas.config=x required;\n\
+                    sasl.oauthbearer.jwks.endpoint.url=file:/no/keys\nsasl.oauthbearer.token.endpoint.url=file:/no/such\n\
+                    cluster.id=AAAAAAAAQACAAAAAAAAAAQ\n";
+    fs::write(&file, format!("{settings}log.dirs={}\n", data.display())).unwrap();
+    let refused = error(&chronik(&["start", file.to_str().unwrap()], ""));
+    assert!(refused.contains("log in to the controllers: get a token: read /no/such"), "{refused}");
+    assert!(!data.join("meta.properties").exists());
+}
+
+#[test]
 fn sessions_end_and_are_renewed_on_the_way() {
     let secured = Secured::start(&["connections.max.reauth.ms=1200"]);
     let bob = secured.login("PLAIN", "bob", "bobs");

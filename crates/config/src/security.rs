@@ -93,6 +93,8 @@ pub struct TlsConfig {
 pub struct BearerConfig {
     /// `sasl.oauthbearer.jwks.endpoint.url`: where the provider's keys are; `None`: tokens are not signed.
     pub keys_url: Option<Arc<str>>,
+    /// The mechanism's `sasl.jaas.config`: its options `ssl.*` are for the connection to the provider.
+    pub jaas: Option<Secret>,
     /// How often they are read.
     pub refresh_ms: u64,
     /// First pause between two tries to read them.
@@ -378,6 +380,7 @@ impl Reader<'_> {
         let skew_seconds = self.number("sasl.oauthbearer.clock.skew.seconds");
         BearerConfig {
             keys_url: self.some("sasl.oauthbearer.jwks.endpoint.url"),
+            jaas: self.own("sasl.jaas.config").map(|text| Secret::new(text.to_string())),
             refresh_ms: self.number("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
             retry_ms: self.number("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
             retry_ms_max: self.number("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"),

@@ -92,8 +92,9 @@ pub trait Env: Send + Sync + 'static {
     /// Connects to another node. It may take as long as the system's own time-out.
     fn connect(&self, host: &str, port: u16, destination: Destination) -> Connecting;
 
-    /// Reads a small page or file from outside of the cluster. If it does not exist, it cannot be read.
-    fn read_url(&self, url: &str) -> Reading {
+    /// Reads a small page or file from outside of the cluster. If it does not exist, it cannot be read. `jaas` is a JAAS entry
+    /// whose options `ssl.*` apply to the connection.
+    fn read_url(&self, url: &str, _jaas: Option<&str>) -> Reading {
         Box::pin(std::future::ready(Err(format!("{url} is not there"))))
     }
 

@@ -26,8 +26,8 @@ use chronik_log::disk::real::RealDisk;
 use chronik_types::uuid_to_text;
 use serde_json::json;
 
+use super::Printer;
 use super::print::{Output, counted};
-use super::{Printer, format};
 use crate::server::{self, Held, Launch, Pages, hold};
 use crate::{config, logging};
 

@@ -144,6 +144,9 @@ pub fn told(error: &anyhow::Error) -> String {
 }
 
 fn run(cli: Cli, console: Pages) -> Result<ExitCode> {
+    if matches!(cli.command, Command::Start(_) | Command::Dev(_)) {
+        crate::server::prepare_descriptors();
+    }
     // These run on while they print from many threads, so no printer may hold stdout.
     match &cli.command {
         Command::Start(arguments) => {

@@ -28,19 +28,24 @@ pub struct Descriptors {
     pub quorum: usize,
 }
 
+/// Raises the process's limit as far as it may, and has the kernel enlarge its table. To be called while there is only one
+/// thread: later, each enlargement makes all threads that open something wait for milliseconds.
+pub fn prepare_descriptors() {
+    let limit = getrlimit(Resource::Nofile);
+    // `claim` reports a failure, when there is a log.
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
+    let table = getrlimit(Resource::Nofile).current.unwrap_or(LIMIT_MAX).min(TABLE_AT_START);
+    drop(rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), table as i32 - 1));
+}
+
 impl Descriptors {
-    /// Raises the process's limit as far as it may, and shares it out among so many nodes.
+    /// Shares out the process's limit among so many nodes.
     pub fn claim(nodes: usize) -> Descriptors {
-        let limit = getrlimit(Resource::Nofile);
-        let raised = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
-        if let Err(error) = raised {
-            tracing::warn!(%error, "the limit of open files cannot be raised");
+        let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+        if current != maximum {
+            tracing::warn!(current, maximum, "the limit of open files cannot be raised");
         }
-        let limit = getrlimit(Resource::Nofile).current.unwrap_or(LIMIT_MAX).min(LIMIT_MAX);
-        // Each time the kernel doubles the process's table, all threads that open something wait for milliseconds.
-        let highest = (limit.min(TABLE_AT_START) - 1) as i32;
-        std::thread::spawn(move || drop(rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), highest)));
-        Descriptors::share(limit / nodes.max(1) as u64)
+        Descriptors::share(current.unwrap_or(LIMIT_MAX).min(LIMIT_MAX) / nodes.max(1) as u64)
     }
 
     fn share(limit: u64) -> Descriptors {

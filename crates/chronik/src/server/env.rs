@@ -6,8 +6,7 @@
 //! to others: a sync that a client waits for never queues behind a log that is cleaned. What keeps a processor busy has its own
 //! too, and leaves some of the machine to everybody else.
 
-use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -15,13 +14,16 @@ use arc_swap::ArcSwap;
 use chronik_config::BrokerConfig;
 use chronik_runtime::audit::AuditEvent;
 use chronik_runtime::env::{Blocking, Connecting, Destination, Env, Reading, Task, Urgency};
+use chronik_security::sasl::JaasEntry;
 use chronik_types::Millis;
 use tokio::runtime::Handle;
 use tracing::{Instrument, Span};
 
 use super::audit::AuditLog;
+use super::lane::Lane;
 use super::link::Connector;
-use crate::{clock, logging, url};
+use crate::url::{self, Query};
+use crate::{clock, logging};
 
 /// Threads for background work, and as many for maintenance. They wait for the disk, so there may be more of them than cores.
 const THREADS: usize = 3;
@@ -30,9 +32,9 @@ const THREADS: usize = 3;
 pub struct TokioEnv {
     runtime: Handle,
     started: Instant,
-    background: Sender<Blocking>,
-    maintenance: Sender<Blocking>,
-    heavy: Sender<Blocking>,
+    background: Lane,
+    maintenance: Lane,
+    heavy: Lane,
     connector: Arc<Connector>,
     audit: Option<AuditLog>,
     span: Span,
@@ -41,43 +43,22 @@ pub struct TokioEnv {
 impl TokioEnv {
     /// An environment on the runtime, with its background threads, that connects as the configuration says. What happens in it is
     /// logged within `span`, and written to the audit log, if the node keeps one.
+    ///
+    /// # Errors
+    /// There are no threads, or no token for the controllers.
     pub fn new(
         runtime: Handle,
         in_force: Arc<ArcSwap<BrokerConfig>>,
         audit: Option<AuditLog>,
         span: Span,
-    ) -> std::io::Result<Arc<TokioEnv>> {
+    ) -> anyhow::Result<Arc<TokioEnv>> {
         let processors = thread::available_parallelism().map_or(1, usize::from);
-        let background = lane("chronik-disk", THREADS, &span)?;
-        let maintenance = lane("chronik-maint", THREADS, &span)?;
-        let heavy = lane("chronik-heavy", (processors / 2).max(1), &span)?;
-        let connector = Arc::new(span.in_scope(|| Connector::new(in_force)));
+        let background = Lane::new("chronik-disk", THREADS, &span)?;
+        let maintenance = Lane::new("chronik-maint", THREADS, &span)?;
+        let heavy = Lane::new("chronik-heavy", (processors / 2).max(1), &span)?;
+        let connector = Arc::new(span.in_scope(|| Connector::new(in_force))?);
         let started = Instant::now();
         Ok(Arc::new(TokioEnv { runtime, started, background, maintenance, heavy, connector, audit, span }))
-    }
-}
-
-/// Threads that take work in the order in which it comes. They live as long as the sender.
-fn lane(name: &str, threads: usize, span: &Span) -> std::io::Result<Sender<Blocking>> {
-    let (sender, work) = channel::<Blocking>();
-    let work = Arc::new(Mutex::new(work));
-    for _ in 0..threads {
-        let (work, span) = (Arc::clone(&work), span.clone());
-        let thread = thread::Builder::new().name(name.to_owned());
-        thread.spawn(move || span.in_scope(|| run(&work)))?;
-    }
-    Ok(sender)
-}
-
-fn run(work: &Mutex<Receiver<Blocking>>) {
-    loop {
-        let next = work.lock().unwrap_or_else(PoisonError::into_inner).recv();
-        let Ok(job) = next else { return };
-        // A job works on a log: after a panic in it, the content of the disk is unknown.
-        if std::panic::catch_unwind(std::panic::AssertUnwindSafe(job)).is_err() {
-            logging::flush();
-            std::process::abort();
-        }
     }
 }
 
@@ -112,9 +93,10 @@ impl Env for TokioEnv {
         Box::pin(async move { connector.connect(host, port, to).await })
     }
 
-    fn read_url(&self, url: &str) -> Reading {
-        let url = url.to_owned();
-        let read = self.runtime.spawn_blocking(move || url::read(&url));
+    fn read_url(&self, url: &str, jaas: Option<&str>) -> Reading {
+        let (url, jaas) = (url.to_owned(), jaas.map(JaasEntry::parse).transpose());
+        let read =
+            self.runtime.spawn_blocking(move || url::read(&url, &Query::get(&jaas?.unwrap_or_default())));
         Box::pin(async move {
             let read = read.await.map_err(|error| error.to_string())?;
             read.map_err(|error| format!("{error:#}"))
@@ -124,9 +106,9 @@ impl Env for TokioEnv {
     fn block(&self, urgency: Urgency, work: Blocking) {
         match urgency {
             Urgency::Inline => tokio::task::block_in_place(work),
-            Urgency::Background => drop(self.background.send(work)),
-            Urgency::Maintenance => drop(self.maintenance.send(work)),
-            Urgency::Heavy => drop(self.heavy.send(careful(work))),
+            Urgency::Background => self.background.push(work),
+            Urgency::Maintenance => self.maintenance.push(work),
+            Urgency::Heavy => self.heavy.push(careful(work)),
         }
     }
 

@@ -12,9 +12,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use anyhow::Context as _;
 use arc_swap::ArcSwap;
 use bytes::{Bytes, BytesMut};
-use chronik_config::{BrokerConfig, ListenerSecurity};
+use chronik_config::{BrokerConfig, ListenerSecurity, SecurityConfig};
 use chronik_runtime::env::{ConnectionError, Destination, Link};
 use chronik_wire::frame::Splitter;
 use rustls::ClientConfig;
@@ -48,11 +49,21 @@ struct Credentials {
     token: Option<Arc<OwnToken>>,
 }
 
+type ListenerOf = fn(&SecurityConfig) -> Option<&Arc<ListenerSecurity>>;
+
 impl Credentials {
     /// Says if the settings do not let this node log in; `key` names the mechanism.
-    fn new(whose: &str, security: Option<&Arc<ListenerSecurity>>, key: &str) -> Credentials {
-        let token = security.and_then(OwnToken::start);
-        let sasl = security.filter(|security| security.protocol.has_sasl()).map(|security| &security.sasl);
+    fn new(
+        in_force: &Arc<ArcSwap<BrokerConfig>>,
+        listener: ListenerOf,
+        whose: &str,
+        key: &str,
+    ) -> Credentials {
+        let (config, in_force) = (in_force.load_full(), Arc::clone(in_force));
+        let token = OwnToken::start(move || listener(&in_force.load().security).cloned());
+        let sasl = listener(&config.security)
+            .filter(|security| security.protocol.has_sasl())
+            .map(|security| &security.sasl);
         if let Some(Err(error)) = sasl.map(|sasl| Login::begin(sasl, token.as_deref(), CLIENT_ID)) {
             let error = format!("{error:#}");
             tracing::warn!(
@@ -66,16 +77,23 @@ impl Credentials {
 
 impl Connector {
     /// Blocks, if tokens must be fetched.
-    pub fn new(in_force: Arc<ArcSwap<BrokerConfig>>) -> Connector {
-        let security = &in_force.load_full().security;
-        let to_brokers =
-            Credentials::new("the brokers'", security.of_brokers(), "sasl.mechanism.inter.broker.protocol");
-        let to_controllers = Credentials::new(
-            "the controllers'",
-            security.of_controllers(),
-            "sasl.mechanism.controller.protocol",
-        );
-        Connector { in_force, to_brokers, to_controllers }
+    ///
+    /// # Errors
+    /// The controllers need a token, and there is none. A voter with an empty disk would take them all for unreachable, and join
+    /// later without having asked whether they know it ([`chronik_broker::may_form`]).
+    pub fn new(in_force: Arc<ArcSwap<BrokerConfig>>) -> anyhow::Result<Connector> {
+        let key = "sasl.mechanism.controller.protocol";
+        let to_controllers =
+            Credentials::new(&in_force, SecurityConfig::of_controllers, "the controllers'", key);
+        to_controllers
+            .token
+            .as_deref()
+            .map(OwnToken::current)
+            .transpose()
+            .context("log in to the controllers")?;
+        let key = "sasl.mechanism.inter.broker.protocol";
+        let to_brokers = Credentials::new(&in_force, SecurityConfig::of_brokers, "the brokers'", key);
+        Ok(Connector { in_force, to_brokers, to_controllers })
     }
 
     /// Connects.

@@ -8,6 +8,7 @@ mod guard;
 mod http;
 mod in_process;
 mod kafka_names;
+mod lane;
 mod link;
 mod listener;
 mod low_water;
@@ -44,6 +45,7 @@ use listener::{Bound, Gate};
 
 use crate::{logging, memory};
 
+pub use descriptors::prepare_descriptors;
 pub use guard::Guard;
 pub use http::Pages;
 pub use in_process::InProcessListener;
@@ -89,8 +91,7 @@ pub fn run(launch: Launch, supervisor: &Supervisor) -> anyhow::Result<()> {
     let runtime = runtime()?;
     let in_force = in_force(&launch.file);
     let audit = launch.config.audit_log.as_deref().map(AuditLog::open).transpose()?;
-    let env = TokioEnv::new(runtime.handle().clone(), Arc::clone(&in_force), audit, Span::none());
-    let env = env.context("start the background threads")?;
+    let env = TokioEnv::new(runtime.handle().clone(), Arc::clone(&in_force), audit, Span::none())?;
     // On a worker thread, since a node blocks its thread when that is cheapest.
     let node = runtime.block_on(async {
         let stop = stop_signal()?;
@@ -112,6 +113,7 @@ pub fn run(launch: Launch, supervisor: &Supervisor) -> anyhow::Result<()> {
         };
         let Some(node) = started else { return Ok(None) };
         supervisor.ready();
+        memory::give_back_now();
         stop.await?;
         supervisor.stopping();
         let leaving = Arc::clone(&node);

@@ -10,7 +10,7 @@ use chronik_config::{Lookup, SaslConfig};
 use super::ClientError;
 
 /// One entry.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct JaasEntry {
     options: BTreeMap<String, String>,
 }

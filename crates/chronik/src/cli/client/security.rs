@@ -81,7 +81,9 @@ impl Security {
     pub fn of_listener(listener: ListenerSecurity) -> Result<Security> {
         let (protocol, listener) = (listener.protocol, Arc::new(listener));
         let tls = protocol.has_tls().then(|| stores::tls_of_client(&listener.tls)).transpose()?;
-        Ok(Security { bootstrap: Vec::new(), protocol, token: OwnToken::start(&listener), listener, tls })
+        let settings = Arc::clone(&listener);
+        let token = OwnToken::start(move || Some(Arc::clone(&settings)));
+        Ok(Security { bootstrap: Vec::new(), protocol, listener, tls, token })
     }
 
     /// As [`Login::begin`].

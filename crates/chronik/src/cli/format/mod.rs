@@ -10,7 +10,7 @@ use chronik_broker::storage::{Format, FormatOutcome, InitialVoters, format_direc
 use chronik_config::NodeConfig;
 use chronik_log::Files;
 use chronik_log::disk::real::RealDisk;
-use chronik_types::{Millis, uuid_to_text};
+use chronik_types::uuid_to_text;
 use serde_json::json;
 
 pub use users::parse as user;

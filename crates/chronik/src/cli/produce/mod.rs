@@ -9,7 +9,6 @@ use std::path::PathBuf;
 
 use anyhow::{Result, anyhow, bail};
 use chronik_log::batch::{Codec, Compression, NewRecord};
-use chronik_types::Millis;
 use serde_json::json;
 
 use input::{Format, Lines};
@@ -149,7 +148,7 @@ fn produce(
             let own = parts.headers.iter().map(|(key, value)| (key.as_slice(), value.as_deref()));
             let headers: Vec<_> = own.chain(headers.iter().copied()).collect();
             let (key, value) = (parts.key.as_deref(), parts.value.as_deref());
-            let timestamp = parts.timestamp.unwrap_or_else(now);
+            let timestamp = parts.timestamp.unwrap_or_else(clock::now);
             sender.push(partitioner.partition(key), NewRecord { timestamp, key, value, headers: &headers })
         } else {
             let record = format.record(line).map_err(|reason| anyhow!("line {number}: {reason}"))?;

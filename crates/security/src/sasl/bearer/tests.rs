@@ -22,6 +22,7 @@ const NOW: Millis = Millis(1_000_000_000);
 fn config() -> BearerConfig {
     BearerConfig {
         keys_url: None,
+        jaas: None,
         refresh_ms: 1,
         retry_ms: 1,
         retry_ms_max: 1,

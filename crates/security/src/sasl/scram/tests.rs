@@ -58,7 +58,7 @@ fn the_example_of_the_rfc_comes_out() {
 
 fn log_in(mechanism: Mechanism, jaas: &str) -> Result<Principal, Failed> {
     let entry = JaasEntry::parse(&format!("x required {jaas};")).unwrap();
-    let mut client = Login::new(mechanism, &entry, 7).unwrap();
+    let mut client = Login::new(mechanism, &entry, None, 7).unwrap();
     let mut server = AnyServer::new(mechanism, 8);
     let mut message = client.first().to_vec();
     loop {
