@@ -73,9 +73,10 @@ impl Checkpoints {
         self.metadata_dir
     }
 
-    /// Has every log write its indexes, and with that move its recovery point. Blocks.
+    /// Has every log write its indexes, and with that move its recovery point. Blocks, unless another thread is at it: on a slow
+    /// disk that can take minutes, and callers that queued up would occupy all maintenance threads.
     pub fn take(&self) {
-        let _turn = self.turn.lock();
+        let Some(_turn) = self.turn.try_lock() else { return };
         self.dirs.iter().for_each(|dir| dir.data.note_checkpoint());
         for Dir { data, .. } in self.dirs.iter() {
             let mut partitions = self.partitions.all();

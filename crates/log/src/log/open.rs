@@ -420,15 +420,16 @@ impl Log {
     fn remove_stray_snapshots(&self, snapshots: &[Offset]) -> Result<(), LogError> {
         let newest =
             snapshots.iter().filter(|&&offset| offset <= self.end && !self.segments.is_empty()).max();
-        let mut removed = false;
+        let mut is_any_ahead = false;
         for offset in snapshots {
             let of_segment = self.segments.binary_search_by_key(offset, Segment::base).is_ok();
             if !of_segment && Some(offset) != newest {
                 self.remove_if_there(&Kind::Snapshot.name(*offset))?;
-                removed = true;
+                is_any_ahead |= newest.is_none_or(|newest| offset > newest);
             }
         }
-        if removed {
+        // An older one that comes back after a crash is still true; one beyond the end would describe other batches.
+        if is_any_ahead {
             self.files.disk().sync_dir(&self.dir).context("sync", &self.dir)?;
         }
         Ok(())
