@@ -4,12 +4,12 @@
 //! A client's records are walked, decompressed if need be: what is stored can be read by every consumer, and the header's
 //! newest timestamp, by which retention goes, is theirs.
 
-use std::io::{BufRead, Read};
+use std::io::BufRead;
 
 use bytes::Bytes;
 use chronik_types::{ErrorCode, Millis, Offset};
 
-use super::compression::{self, compress};
+use super::compression::{compress, read_through};
 use super::walk::{Seen, walk};
 use super::{
     Batch, BatchError, BatchIter, Codec, Compression, HEADER_LEN, Header, RecordError, TimestampType,
@@ -18,8 +18,6 @@ use super::{
 
 /// The smallest record: seven fields of one byte each.
 const RECORD_LEN_MIN: usize = 7;
-/// The largest decompressed size of a batch that is decompressed in one go.
-const HELD_BYTES_MAX: usize = 8 << 20;
 /// How many records are blamed one by one: a small batch may hold millions when decompressed.
 const ERRORS_MAX: usize = 1000;
 
@@ -121,7 +119,8 @@ pub fn validate(bytes: Bytes, options: &ValidateOptions) -> Result<Validated, Ba
         validated.replace_body(target.codec(), body.into());
         check_size(validated.size(), options)?;
     } else if is_client {
-        newest = look_inside(batch, options)?;
+        let look = |plain: &mut dyn BufRead| look(header, plain, options);
+        newest = read_through(header.codec()?, batch.body(), options.decompressed_bytes_max, look)?;
     }
     let max_timestamp = match options.timestamp_type {
         TimestampType::LogAppendTime => options.now,
@@ -194,25 +193,10 @@ fn timestamp_range(options: &ValidateOptions) -> (i64, i64) {
     (now.saturating_sub(options.timestamp_before_max_ms), now.saturating_add(options.timestamp_after_max_ms))
 }
 
-/// Checks the records as they are decompressed; large batches are decompressed twice rather than held.
-fn look_inside(batch: Batch<'_>, options: &ValidateOptions) -> Result<Millis, BatchError> {
-    let (header, bytes_max) = (batch.header(), options.decompressed_bytes_max);
-    match decompress(batch, bytes_max.min(HELD_BYTES_MAX)) {
-        Ok(plain) => look(header, &mut &plain[..], options),
-        Err(BatchError::DecompressedTooLarge { .. }) if bytes_max > HELD_BYTES_MAX => {
-            let mut source = compression::reader(header.codec()?, batch.body())?.take(bytes_max as u64);
-            let looked = look(header, &mut source, options);
-            let is_too_large = source.limit() == 0 && looked.is_err();
-            if is_too_large { Err(BatchError::DecompressedTooLarge { size_max: bytes_max }) } else { looked }
-        }
-        Err(error) => Err(error),
-    }
-}
-
 /// Checks every record, and returns the newest timestamp.
 fn look(
     header: Header<'_>,
-    plain: &mut impl BufRead,
+    plain: &mut dyn BufRead,
     options: &ValidateOptions,
 ) -> Result<Millis, BatchError> {
     let mut faults = Faults::default();
@@ -241,6 +225,7 @@ struct Faults {
 }
 
 impl Faults {
+    #[inline]
     fn check(&mut self, seen: Seen, timestamp: Millis, options: &ValidateOptions) {
         let (earliest, latest) = timestamp_range(options);
         let batch_index = seen.index as i32;
@@ -260,6 +245,7 @@ impl Faults {
         }
     }
 
+    #[cold]
     fn add(&mut self, batch_index: i32, message: impl FnOnce() -> String) {
         self.total += 1;
         if self.errors.len() < ERRORS_MAX {

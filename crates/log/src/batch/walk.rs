@@ -27,9 +27,22 @@ pub(super) fn walk<R: BufRead + ?Sized>(
     mut each: impl FnMut(Seen),
 ) -> Result<(), BatchError> {
     let count = usize::try_from(count).unwrap_or(0);
-    for index in 0..count {
-        let seen = Fields::record(source, index).map_err(|reason| BatchError::Record { index, reason })?;
-        each(seen);
+    let mut index = 0;
+    while index < count {
+        // Records that are whole in the source's buffer are read without asking the source for each byte.
+        let mut rest = buffer(source).map_err(|reason| BatchError::Record { index, reason })?;
+        let (len, mut walked) = (rest.len(), 0);
+        while index < count
+            && let Ok(seen) = Fields::record(&mut rest, index)
+        {
+            each(seen);
+            (index, walked) = (index + 1, len - rest.len());
+        }
+        source.consume(walked);
+        if index < count {
+            each(Fields::record(source, index).map_err(|reason| BatchError::Record { index, reason })?);
+            index += 1;
+        }
     }
     match buffer(source) {
         Ok([]) => Ok(()),
@@ -50,7 +63,7 @@ struct Fields<'a, R: ?Sized> {
 }
 
 impl<R: BufRead + ?Sized> Fields<'_, R> {
-    #[inline]
+    #[inline(always)]
     fn record(source: &mut R, index: usize) -> Result<Seen, &'static str> {
         // The length is read as a separate field, and limits the others.
         let mut fields = Fields { source, left: 5 };
@@ -77,7 +90,7 @@ impl<R: BufRead + ?Sized> Fields<'_, R> {
     }
 
     /// A zigzag varint of at most `LEN` bytes.
-    #[inline]
+    #[inline(always)]
     fn number<const LEN: usize>(&mut self) -> Result<i64, &'static str> {
         let mut value = 0u64;
         for index in 0..LEN.min(self.left) {
@@ -92,13 +105,13 @@ impl<R: BufRead + ?Sized> Fields<'_, R> {
         Err(CUT)
     }
 
-    #[inline]
+    #[inline(always)]
     fn int(&mut self) -> Result<i32, &'static str> {
         i32::try_from(self.number::<5>()?).map_err(|_| "a number is too large")
     }
 
     /// Skips a length and so many bytes; false for null.
-    #[inline]
+    #[inline(always)]
     fn skip_bytes(&mut self) -> Result<bool, &'static str> {
         let length = self.int()?;
         if length == -1 {
@@ -108,7 +121,7 @@ impl<R: BufRead + ?Sized> Fields<'_, R> {
         Ok(true)
     }
 
-    #[inline]
+    #[inline(always)]
     fn skip(&mut self, length: usize) -> Result<(), &'static str> {
         self.left = self.left.checked_sub(length).ok_or(CUT)?;
         let mut rest = length;

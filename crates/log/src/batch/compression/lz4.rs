@@ -7,6 +7,7 @@
 //! Blocks are decoded straight into the output, so that a frame header's claim of 4 MiB blocks costs nothing.
 
 use std::io::{self, BufRead, Read, Write};
+use std::ops::Range;
 
 use lz4_flex::block::decompress_into;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
@@ -29,43 +30,65 @@ pub(super) fn compress(plain: &[u8], out: &mut Vec<u8>) {
 }
 
 pub(super) fn decompress(body: &[u8], bytes_max: usize) -> Result<Vec<u8>, Fault> {
-    let mut plain = Vec::new();
-    let mut rest = body;
+    let (mut plain, mut len, mut rest) = (Vec::new(), 0, body);
     let flags = Flags::read(&mut rest)?;
-    while append_block(flags, &mut rest, bytes_max, &mut plain)? {}
+    while let Some(more) = decode_block(flags, &mut rest, bytes_max - len, &mut plain, len)? {
+        len += more;
+    }
+    plain.truncate(len);
     Ok(plain)
 }
 
-/// The same, a block at a time.
+/// The same, a block at a time, each in the place of the last.
 pub(super) struct Reader<'a> {
     flags: Flags,
     rest: &'a [u8],
-    block: Vec<u8>,
-    /// How much of the block has been read.
-    at: usize,
-    is_over: bool,
+    /// How many bytes may still come out.
+    room: usize,
+    buffer: Vec<u8>,
+    unread: Range<usize>,
+    /// How the frame has ended, if it has.
+    end: Option<Result<(), Fault>>,
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(mut body: &'a [u8]) -> Result<Reader<'a>, Fault> {
+    pub(super) fn new(mut body: &'a [u8], bytes_max: usize) -> Result<Reader<'a>, Fault> {
         let flags = Flags::read(&mut body)?;
-        Ok(Reader { flags, rest: body, block: Vec::new(), at: 0, is_over: false })
+        Ok(Reader { flags, rest: body, room: bytes_max, buffer: Vec::new(), unread: 0..0, end: None })
+    }
+
+    /// Decodes what was not read. Returns what [`decompress`] would have said.
+    pub(super) fn finish(mut self) -> Result<(), Fault> {
+        loop {
+            match self.end {
+                Some(end) => return end,
+                None => self.next_block(),
+            }
+        }
+    }
+
+    fn next_block(&mut self) {
+        match decode_block(self.flags, &mut self.rest, self.room, &mut self.buffer, 0) {
+            Ok(Some(len)) => (self.room, self.unread) = (self.room - len, 0..len),
+            ended => self.end = Some(ended.map(drop)),
+        }
     }
 }
 
 impl BufRead for Reader<'_> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        while self.at == self.block.len() && !self.is_over {
-            self.block.clear();
-            self.at = 0;
-            let more = append_block(self.flags, &mut self.rest, usize::MAX, &mut self.block);
-            self.is_over = !more.map_err(|_| io::ErrorKind::InvalidData)?;
+        while self.unread.is_empty() {
+            match self.end {
+                None => self.next_block(),
+                Some(Ok(())) => break,
+                Some(Err(_)) => return Err(io::ErrorKind::InvalidData.into()),
+            }
         }
-        Ok(&self.block[self.at..])
+        Ok(&self.buffer[self.unread.clone()])
     }
 
     fn consume(&mut self, count: usize) {
-        self.at += count;
+        self.unread.start += count;
     }
 }
 
@@ -115,18 +138,20 @@ impl Flags {
     }
 }
 
-/// Decodes a block onto `plain`; false at the end mark.
-fn append_block(
+/// Decodes a block of at most `room` bytes into `plain` from `at` on, which grows if it must. Returns how many bytes that were;
+/// `None` at the end mark.
+fn decode_block(
     flags: Flags,
     rest: &mut &[u8],
-    bytes_max: usize,
+    room: usize,
     plain: &mut Vec<u8>,
-) -> Result<bool, Fault> {
+    at: usize,
+) -> Result<Option<usize>, Fault> {
     let length = u32::from_le_bytes(take(rest)?);
     let is_stored = length >> 31 == 1;
     let length = (length & 0x7fff_ffff) as usize;
     if length == 0 {
-        return Ok(false);
+        return Ok(None);
     }
     let block = take_slice(rest, length)?;
     if block.len() > flags.block_len_max {
@@ -135,25 +160,22 @@ fn append_block(
     if flags.block_checksum && u32::from_le_bytes(take(rest)?) != xxh32(block, 0) {
         return Err(Fault::Malformed("a block's checksum is wrong"));
     }
-    let room = bytes_max - plain.len();
     if is_stored {
         if block.len() > room {
             return Err(Fault::TooLarge);
         }
+        plain.truncate(at);
         plain.extend_from_slice(block);
-        return Ok(true);
+        return Ok(Some(block.len()));
     }
     if !ends_well(block, flags.block_len_max) {
         return Err(Fault::Malformed("a block does not end as LZ4's do"));
     }
     let possible = flags.block_len_max.min(block.len().saturating_mul(RATIO_MAX));
-    let at = plain.len();
-    plain.resize(at + possible.min(room), 0);
-    match decompress_into(block, &mut plain[at..]) {
-        Ok(len) => {
-            plain.truncate(at + len);
-            Ok(true)
-        }
+    let end = at + possible.min(room);
+    plain.resize(end.max(plain.len()), 0);
+    match decompress_into(block, &mut plain[at..end]) {
+        Ok(len) => Ok(Some(len)),
         Err(lz4_flex::block::DecompressError::OutputTooSmall { .. }) if room < possible => {
             Err(Fault::TooLarge)
         }
@@ -211,7 +233,8 @@ mod tests {
     }
 
     fn is_refused(body: &[u8]) -> bool {
-        let read = Reader::new(body).map(|mut reader| io::copy(&mut reader, &mut io::sink()).is_err());
+        let read =
+            Reader::new(body, usize::MAX).map(|mut reader| io::copy(&mut reader, &mut io::sink()).is_err());
         let is_refused = matches!(decompress(body, usize::MAX), Err(Fault::Malformed(_)));
         assert_eq!(read.unwrap_or(true), is_refused, "a piece at a time is the same");
         is_refused

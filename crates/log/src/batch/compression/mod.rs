@@ -10,7 +10,7 @@ mod snappy;
 mod zstd;
 
 use std::borrow::Cow;
-use std::io::{BufRead, BufReader, Cursor};
+use std::io::{BufRead, BufReader, Read};
 
 use super::{Batch, BatchError, Codec};
 
@@ -54,12 +54,25 @@ impl Compression {
 }
 
 /// Why a decoder gave up.
+#[derive(Clone, Copy)]
 enum Fault {
     /// Not what the codec makes.
     Malformed(&'static str),
     /// More than the cap.
     TooLarge,
 }
+
+impl Fault {
+    fn error(self, codec: Codec, size_max: usize) -> BatchError {
+        match self {
+            Fault::Malformed(reason) => BatchError::Compression { codec, reason },
+            Fault::TooLarge => BatchError::DecompressedTooLarge { size_max },
+        }
+    }
+}
+
+/// The largest decompressed size of a batch that is decompressed in one go.
+const HELD_BYTES_MAX: usize = 8 << 20;
 
 /// The uncompressed records of `batch`: borrowed if it is not compressed, else at most `bytes_max` bytes.
 ///
@@ -80,32 +93,45 @@ pub(super) fn decompress_body(
         Codec::Lz4 => lz4::decompress(body, bytes_max),
         Codec::Zstd => zstd::decompress(body, bytes_max),
     };
-    plain.map(Cow::Owned).map_err(|fault| match fault {
-        Fault::Malformed(reason) => BatchError::Compression { codec, reason },
-        Fault::TooLarge => BatchError::DecompressedTooLarge { size_max: bytes_max },
-    })
+    plain.map(Cow::Owned).map_err(|fault| fault.error(codec, bytes_max))
 }
 
-/// The decompressed body of a batch, a piece at a time: for bodies that are too large to be held. Reading it
-/// fails where the data is damaged.
+/// Has `read` go through the uncompressed records of a body, of which little is held at a time.
 ///
-/// Errors: `Compression` for what can be seen at once.
-pub(super) fn reader(codec: Codec, body: &[u8]) -> Result<Box<dyn BufRead + '_>, BatchError> {
-    Ok(match codec {
-        Codec::None => Box::new(body),
-        Codec::Gzip => Box::new(BufReader::new(flate2::bufread::MultiGzDecoder::new(body))),
-        // It may be one block, which can only be had whole; what comes out is at most a small multiple.
-        Codec::Snappy => Box::new(Cursor::new(decompress_body(codec, body, usize::MAX)?)),
-        Codec::Lz4 => Box::new(lz4::Reader::new(body).map_err(|_| {
-            let reason = "damaged frame header";
-            BatchError::Compression { codec, reason }
-        })?),
-        Codec::Zstd => {
-            let decoder = ::zstd::stream::read::Decoder::with_buffer(body);
-            let reason = "the decoder cannot be made";
-            Box::new(BufReader::new(decoder.map_err(|_| BatchError::Compression { codec, reason })?))
+/// Errors: those of [`decompress`], before those of `read`.
+pub(super) fn read_through<T>(
+    codec: Codec,
+    body: &[u8],
+    bytes_max: usize,
+    read: impl FnOnce(&mut dyn BufRead) -> Result<T, BatchError>,
+) -> Result<T, BatchError> {
+    let decoder: Box<dyn Read> = match codec {
+        Codec::Lz4 => {
+            let mut blocks =
+                lz4::Reader::new(body, bytes_max).map_err(|fault| fault.error(codec, bytes_max))?;
+            let result = read(&mut blocks);
+            return blocks.finish().map_err(|fault| fault.error(codec, bytes_max)).and(result);
         }
-    })
+        // Snappy may be one block, which can only be had whole; what comes out is at most a small multiple.
+        Codec::None | Codec::Snappy => return read(&mut &decompress_body(codec, body, bytes_max)?[..]),
+        // Large ones are decompressed twice rather than held.
+        Codec::Gzip | Codec::Zstd => match decompress_body(codec, body, bytes_max.min(HELD_BYTES_MAX)) {
+            Err(BatchError::DecompressedTooLarge { .. }) if bytes_max > HELD_BYTES_MAX => {
+                if codec == Codec::Gzip {
+                    Box::new(flate2::bufread::MultiGzDecoder::new(body))
+                } else {
+                    let reason = "the decoder cannot be made";
+                    let decoder = ::zstd::stream::read::Decoder::with_buffer(body);
+                    Box::new(decoder.map_err(|_| BatchError::Compression { codec, reason })?)
+                }
+            }
+            held => return read(&mut &held?[..]),
+        },
+    };
+    // One byte more, or records that end at the limit would hide what follows them.
+    let mut limited = BufReader::new(decoder.take((bytes_max as u64).saturating_add(1)));
+    let result = read(&mut limited);
+    if limited.get_ref().limit() == 0 { Err(Fault::TooLarge.error(codec, bytes_max)) } else { result }
 }
 
 /// Appends `records`, compressed, to `out`.
@@ -178,7 +204,8 @@ mod tests {
             for plain in samples() {
                 let body = compressed(codec, &plain);
                 let mut back = Vec::new();
-                std::io::Read::read_to_end(&mut reader(codec, &body).unwrap(), &mut back).unwrap();
+                read_through(codec, &body, usize::MAX, |plain| Ok(plain.read_to_end(&mut back).unwrap()))
+                    .unwrap();
                 assert!(back == plain, "{codec}, {} bytes", plain.len());
             }
         }
@@ -192,8 +219,23 @@ mod tests {
                 let size_max = plain.len() - 1;
                 let capped = decompress_body(codec, &body, size_max);
                 assert_eq!(capped, Err(BatchError::DecompressedTooLarge { size_max }), "{codec}");
+                let unread = read_through(codec, &body, size_max, |_| Ok(()));
+                assert_eq!(unread, Err(BatchError::DecompressedTooLarge { size_max }), "{codec}");
             }
         }
+    }
+
+    #[test]
+    fn what_is_too_large_to_hold_is_not_cut_off_at_the_cap() {
+        let size_max = HELD_BYTES_MAX + 1;
+        let body = compressed(Codec::Zstd, &vec![0; size_max + 1]);
+        let read = |size_max| {
+            read_through(Codec::Zstd, &body, size_max, |plain| {
+                Ok(std::io::copy(plain, &mut std::io::sink()).is_ok())
+            })
+        };
+        assert_eq!(read(size_max), Err(BatchError::DecompressedTooLarge { size_max }));
+        assert_eq!(read(size_max + 1), Ok(true));
     }
 
     #[test]
