@@ -5,6 +5,7 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use chronik_wire::Response;
+use futures_util::FutureExt;
 
 /// How a request ends.
 pub(crate) enum Reply {
@@ -55,6 +56,7 @@ impl<R: Into<Response>> From<R> for Started {
     }
 }
 
-pub(crate) fn parked<R: Into<Reply>>(future: impl Future<Output = R> + Send + 'static) -> Started {
-    Started::Parked(Box::pin(async move { future.await.into() }))
+/// An `async` block around the future would hold it twice.
+pub(crate) fn parked<R: Into<Reply> + 'static>(future: impl Future<Output = R> + Send + 'static) -> Started {
+    Started::Parked(Box::pin(future.map(Into::into)))
 }

@@ -4,10 +4,12 @@
 mod support;
 
 use std::sync::Arc;
+use std::task::{Context, Waker};
 
 use chronik_broker::Node;
 use chronik_log::disk::memory::MemoryDisk;
 use chronik_types::ErrorCode;
+use chronik_wire::client::decode_response;
 use chronik_wire::messages::*;
 use chronik_wire::{ApiKey, Listener, StrBytes};
 use support::groups::{self, GROUP};
@@ -229,4 +231,31 @@ fn a_write_refused_by_a_full_disk_affects_only_its_client() {
     disk.set_capacity(u64::MAX);
     assert_eq!(commit(&mut world, 3), ErrorCode::None);
     assert_eq!(offset(&mut world), 3);
+}
+
+#[test]
+fn a_commit_that_the_disk_holds_up_times_out_and_may_still_count() {
+    let mut world = World::new(&MemoryDisk::new(1));
+    world.find();
+    let mut request = groups::commit(10, ("here", world.topic), -1);
+    // So large that its sync is left to another thread.
+    let long = Some(StrBytes::from_string("x".repeat(4000)));
+    request.topics[0].partitions =
+        vec![request.topics[0].partitions[0].clone().with_committed_metadata(long); 100];
+    let syncs = world
+        .tasks
+        .catch_syncs(|| assert_eq!(world.client.raw(support::encode(10, &request)).unwrap(), None));
+    let mut after = |ms| {
+        world.tasks.pass(ms);
+        world.tasks.wake_all();
+        world.client.poll(&mut Context::from_waker(Waker::noop()))
+    };
+    assert_eq!(after(4999), None);
+    let (_, response) = decode_response::<OffsetCommitRequest>(10, after(1).unwrap().slice(4..)).unwrap();
+    assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::CoordinatorNotAvailable.code());
+    for sync in syncs {
+        sync();
+    }
+    let fetched = world.client.call(10, &groups::fetch(10, None));
+    assert_eq!(fetched.groups[0].topics[0].partitions[0].committed_offset, 42);
 }

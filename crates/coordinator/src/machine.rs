@@ -71,8 +71,8 @@ pub(crate) enum Entry<'a, C> {
 
 /// What takes an entry back.
 pub(crate) enum Undo<C> {
-    /// These are applied, the last one first.
-    Changes(Vec<C>),
+    /// This is applied.
+    Change(C),
     /// The transaction's latest change is forgotten.
     Pending(ProducerId),
     /// The transaction is open, with what it wrote; what its end changed is undone, the last one first.
@@ -127,7 +127,7 @@ impl<S: State> Machine<S> {
     /// Applies an entry. Returns how to take it back.
     pub(crate) fn apply(&mut self, entry: &Entry<'_, S::Change>) -> Undo<S::Change> {
         match entry {
-            Entry::Change(change) => Undo::Changes(vec![self.change(change)]),
+            Entry::Change(change) => Undo::Change(self.change(change)),
             Entry::Pending(producer, change) => {
                 self.write(*producer, (*change).clone());
                 Undo::Pending(producer.id)
@@ -150,9 +150,9 @@ impl<S: State> Machine<S> {
     /// Takes the latest entry back. Returns the changes that were undone, by their keys.
     pub(crate) fn undo(&mut self, undo: Undo<S::Change>) -> Vec<S::Change> {
         match undo {
-            Undo::Changes(changes) => {
-                changes.iter().rev().for_each(|change| self.state.apply(change));
-                changes
+            Undo::Change(change) => {
+                self.state.apply(&change);
+                vec![change]
             }
             Undo::Pending(producer) => {
                 if let Some((_, changes)) = self.pending.get_mut(&producer) {
@@ -167,7 +167,8 @@ impl<S: State> Machine<S> {
                 if let Some(pending) = pending {
                     self.pending.insert(producer, pending);
                 }
-                self.undo(Undo::Changes(changes))
+                changes.iter().rev().for_each(|change| self.state.apply(change));
+                changes
             }
         }
     }

@@ -62,7 +62,10 @@ impl Clocks {
         }
         let others = Millis(middle + env.elapsed().as_millis() as i64);
         let is_ahead = own.0 - others.0 > TOLERANCE;
-        if is_ahead != self.is_ahead.swap(is_ahead, Ordering::Relaxed) {
+        // It is read for every request, from all processors: it is only written when it changes.
+        if is_ahead != self.is_ahead.load(Ordering::Relaxed)
+            && is_ahead != self.is_ahead.swap(is_ahead, Ordering::Relaxed)
+        {
             let ahead_s = (own.0 - others.0) / 1000;
             if is_ahead {
                 tracing::error!(

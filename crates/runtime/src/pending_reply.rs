@@ -1,6 +1,7 @@
 //! A reply that is not there yet: the caller waits for it; the decider fills it in, or gives the reason why
 //! there is none.
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -11,14 +12,14 @@ use crate::wait::Wait;
 
 /// The place for one reply, shared by the two.
 pub struct PendingReply<R> {
-    wait: Arc<Wait>,
+    wait: Wait,
     reply: Mutex<Option<R>>,
 }
 
 impl<R> PendingReply<R> {
     /// There is no decision yet.
     pub fn new() -> Arc<Self> {
-        Arc::new(PendingReply { wait: Wait::new(), reply: Mutex::new(None) })
+        Arc::new(PendingReply { wait: Wait::default(), reply: Mutex::new(None) })
     }
 
     /// Gives the reply.
@@ -52,6 +53,11 @@ impl<R> PendingReply<R> {
     /// The reply, or `Pending` with the task's waker left behind.
     pub fn poll(&self, cx: &Context<'_>) -> Poll<Result<R, ErrorCode>> {
         self.wait.poll(cx).map(|outcome| self.take(outcome))
+    }
+
+    /// Completes with the reply, or with the reason why there is none.
+    pub async fn get(self: Arc<Self>) -> Result<R, ErrorCode> {
+        poll_fn(|cx| self.poll(cx)).await
     }
 }
 

@@ -24,10 +24,16 @@ pub struct Wait {
     waker: AtomicWaker,
 }
 
+impl Default for Wait {
+    fn default() -> Wait {
+        Wait { outcome: AtomicI32::new(PENDING), waker: AtomicWaker::new() }
+    }
+}
+
 impl Wait {
     /// A condition that has not come about yet.
     pub fn new() -> Arc<Wait> {
-        Arc::new(Wait { outcome: AtomicI32::new(PENDING), waker: AtomicWaker::new() })
+        Arc::default()
     }
 
     /// Completes the wait and wakes the request. The first outcome counts.

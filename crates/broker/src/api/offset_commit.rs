@@ -14,15 +14,18 @@ use chronik_wire::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use chronik_wire::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use futures_util::FutureExt;
 
 use super::groups::{ask, name, nullable};
 use super::topics::name_and_id;
 use crate::context::RequestContext;
 use crate::coordinators::groups::reply;
+use crate::reply::{Started, parked};
 
-super::serve!(OffsetCommitRequest => async handle);
+super::serve!(OffsetCommitRequest => handle);
 
-async fn handle(context: RequestContext, request: OffsetCommitRequest) -> OffsetCommitResponse {
+/// Only the response waits for the commit: thousands may do so at a time.
+fn handle(context: &RequestContext, request: OffsetCommitRequest) -> Started {
     let version = context.header.version;
     let image = context.image();
     let permitted = context.authorize(Operation::Read, ResourceType::Group, &request.group_id);
@@ -59,11 +62,18 @@ async fn handle(context: RequestContext, request: OffsetCommitRequest) -> Offset
         verification: None,
         partitions,
     };
-    let response = OffsetCommitResponse::default();
     if asked.partitions.is_empty() {
-        return response.with_topics(topics);
+        return OffsetCommitResponse::default().with_topics(topics).into();
     }
-    let answered = reply!(ask(&context, GroupRequest::OffsetCommit(asked)).await, OffsetCommit);
+    let answered = ask(context, GroupRequest::OffsetCommit(asked));
+    parked(answered.map(|answered| response(topics, reply!(answered, OffsetCommit))))
+}
+
+/// Gives the coordinator's codes to the partitions that have none yet.
+fn response(
+    mut topics: Vec<OffsetCommitResponseTopic>,
+    answered: Result<Vec<ErrorCode>, ErrorCode>,
+) -> OffsetCommitResponse {
     let mut codes = answered.as_ref().map(|codes| codes.iter().copied()).map_err(|code| *code);
     let unanswered = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     for answer in unanswered.filter(|answer| answer.error_code == 0) {
@@ -72,7 +82,7 @@ async fn handle(context: RequestContext, request: OffsetCommitRequest) -> Offset
             Err(code) => code.code(),
         };
     }
-    response.with_topics(topics)
+    OffsetCommitResponse::default().with_topics(topics)
 }
 
 fn partition(topic: &Topic, wanted: &OffsetCommitRequestPartition) -> Result<CommitPartition, ErrorCode> {

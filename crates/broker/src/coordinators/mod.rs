@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_config::BrokerConfig;
-use chronik_coordinator::engine::{Answer, Broker, Coordinator, Host, Shard, Shards, Submission};
+use chronik_coordinator::engine::{Broker, Coordinator, Host, Shard, Shards, Submission, Token};
 use chronik_coordinator::group::Groups;
 use chronik_coordinator::transaction::TransactionShard;
 use chronik_replica::partition::Partition;
@@ -95,12 +95,12 @@ impl Coordinators {
         shard: &Arc<Shard<C>>,
         request: C::Request,
         timeout: Option<Duration>,
-    ) -> Result<Answer<C::Reply>, ErrorCode> {
-        let Submission { pending, wants_sync } = shard.handle(self, request)?;
+    ) -> Result<Token<C>, ErrorCode> {
+        let Submission { pending, wants_sync } = shard.handle(self, request, timeout)?;
         if wants_sync {
             client.appended_to(shard.partition());
             client.changed(Arc::clone(shard) as Arc<dyn Changed>);
         }
-        Ok(Answer::new(pending, timeout, &self.cluster.env))
+        Ok(pending)
     }
 }

@@ -112,3 +112,30 @@ pub(super) fn loaded(
     let wait = partition.when_committed(epoch, end)?;
     Ok(wait.map(|wait| InFlight { until: end, wait }))
 }
+
+/// Whether the partition's answer means that another broker leads now, and not that it could not take this
+/// batch.
+pub(super) fn is_lead_lost(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownLeaderEpoch
+    )
+}
+
+/// What a coordinator says where its partition says this (`CoordinatorOperationExceptionHelper`).
+pub(super) fn coordinators(code: ErrorCode) -> ErrorCode {
+    match code {
+        ErrorCode::UnknownTopicOrPartition
+        | ErrorCode::NotEnoughReplicas
+        | ErrorCode::NotEnoughReplicasAfterAppend
+        | ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
+        ErrorCode::NotLeaderOrFollower
+        | ErrorCode::FencedLeaderEpoch
+        | ErrorCode::UnknownLeaderEpoch
+        | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,
+        ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidFetchSize => {
+            ErrorCode::UnknownServerError
+        }
+        other => other,
+    }
+}

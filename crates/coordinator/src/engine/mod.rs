@@ -11,11 +11,11 @@
 //!
 //! Nothing here knows what is coordinated: that is the [`Coordinator`]'s part, which is pure.
 
-mod answer;
 mod append;
 mod load;
 mod shard;
 mod shards;
+mod timeouts;
 
 use std::sync::Arc;
 
@@ -30,7 +30,6 @@ use crate::ledger::{Ledger, Log};
 use crate::machine::{Machine, State};
 use crate::view::EventContext;
 
-pub use answer::Answer;
 pub use append::marker_batch;
 pub use shard::{Shard, Submission};
 pub use shards::{Shards, start};

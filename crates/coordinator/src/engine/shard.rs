@@ -21,7 +21,8 @@ use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, TopicId};
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
-use super::append::{self, InFlight};
+use super::append::{self, InFlight, coordinators, is_lead_lost};
+use super::timeouts::Timeouts;
 use super::{Broker, Coordinator, Host, Token};
 use crate::ledger::{Append, BatchKind, Log};
 use crate::machine::Machine;
@@ -67,6 +68,7 @@ struct Serving<C: Coordinator> {
     config: Arc<BrokerConfig>,
     /// Since when nothing can be written, so that requests fail.
     writes_blocked_since: Option<Millis>,
+    timeouts: Timeouts<C::Reply>,
     /// When the driver will check the clock.
     alarm: Option<Millis>,
 }
@@ -142,6 +144,7 @@ impl<C: Coordinator> Shard<C> {
             is_refused: false,
             config,
             writes_blocked_since: None,
+            timeouts: Timeouts::new(),
             alarm: None,
         };
         let mut state = self.state.lock();
@@ -154,11 +157,16 @@ impl<C: Coordinator> Shard<C> {
         self.partition.settings().topic.max_message_bytes as usize
     }
 
-    /// Decides a request, or parks it.
+    /// Decides a request, or parks it. `timeout` limits the wait for its answer, and is the same whenever it is given.
     ///
     /// Errors: `COORDINATOR_LOAD_IN_PROGRESS`, `NOT_COORDINATOR`, and where what is decided could not be written:
     /// `COORDINATOR_NOT_AVAILABLE`.
-    pub fn handle<B: Broker>(&self, broker: &B, request: C::Request) -> Result<Submission<C>, ErrorCode> {
+    pub fn handle<B: Broker>(
+        &self,
+        broker: &B,
+        request: C::Request,
+        timeout: Option<Duration>,
+    ) -> Result<Submission<C>, ErrorCode> {
         let image = broker.image();
         let at = at(broker, &image);
         let mut state = self.state.lock();
@@ -179,6 +187,9 @@ impl<C: Coordinator> Shard<C> {
         C::admit(&self.partition, &request)?;
         let pending = PendingReply::new();
         serving.coordinator.handle(&at, request, Arc::clone(&pending));
+        if let Some(timeout) = timeout {
+            serving.timeouts.add(Millis(at.clock.0 + timeout.as_millis() as i64), &pending);
+        }
         let wants_sync = self.step(&mut state, &at, broker.env().now());
         Ok(Submission { pending, wants_sync })
     }
@@ -187,12 +198,12 @@ impl<C: Coordinator> Shard<C> {
     ///
     /// Errors: as [`Shard::handle`], and why there is no answer.
     pub async fn ask<B: Broker>(&self, broker: &B, request: C::Request) -> Result<C::Reply, ErrorCode> {
-        let Submission { pending, wants_sync } = self.handle(broker, request)?;
+        let Submission { pending, wants_sync } = self.handle(broker, request, None)?;
         if wants_sync {
             drop(self.partition.make_durable(broker.env(), true));
             self.settled(broker);
         }
-        poll_fn(|cx| pending.poll(cx)).await
+        pending.get().await
     }
 
     /// What a connection had this shard write is on this broker's disk. What is not committed with that (other replicas are
@@ -275,9 +286,8 @@ impl<C: Coordinator> Shard<C> {
             if is_committed {
                 continue;
             }
-            let due = serving.coordinator.next_deadline();
-            serving.alarm = due;
-            let due = due.map(|due| if must_wait { Millis(clock(&**env).0 + RETRY_MS) } else { due });
+            serving.alarm = serving.next_deadline();
+            let due = if must_wait { Some(Millis(clock(&**env).0 + RETRY_MS)) } else { serving.alarm };
             if serving.in_flight.is_some() {
                 drop(state);
                 // The last sync may have left the next round to those who wait.
@@ -326,7 +336,8 @@ impl<C: Coordinator> Shard<C> {
         let Ok(serving) = state.serving() else { return false };
         match serving.advance(&self.partition, at, now) {
             Ok(wants_sync) => {
-                let due = serving.coordinator.next_deadline();
+                serving.timeouts.expire(at.clock);
+                let due = serving.next_deadline();
                 if !serving.actions.is_empty()
                     || due.is_some_and(|due| serving.alarm.is_none_or(|alarm| due < alarm))
                 {
@@ -361,6 +372,10 @@ impl<C: Coordinator> State<C> {
 }
 
 impl<C: Coordinator> Serving<C> {
+    fn next_deadline(&self) -> Option<Millis> {
+        self.coordinator.next_deadline().into_iter().chain(self.timeouts.next_check()).min()
+    }
+
     /// Whether what is decided now can be written. If it could not be written for a while, requests failed:
     /// members' sessions continue from where they were.
     ///
@@ -451,33 +466,6 @@ impl<C: Coordinator> Serving<C> {
                 code
             });
         }
-    }
-}
-
-/// Whether the partition's answer means that another broker leads now, and not that it could not take this
-/// batch.
-fn is_lead_lost(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownLeaderEpoch
-    )
-}
-
-/// What a coordinator says where its partition says this (`CoordinatorOperationExceptionHelper`).
-fn coordinators(code: ErrorCode) -> ErrorCode {
-    match code {
-        ErrorCode::UnknownTopicOrPartition
-        | ErrorCode::NotEnoughReplicas
-        | ErrorCode::NotEnoughReplicasAfterAppend
-        | ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
-        ErrorCode::NotLeaderOrFollower
-        | ErrorCode::FencedLeaderEpoch
-        | ErrorCode::UnknownLeaderEpoch
-        | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,
-        ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidFetchSize => {
-            ErrorCode::UnknownServerError
-        }
-        other => other,
     }
 }
 

@@ -41,7 +41,8 @@ pub(crate) fn encode(field: &impl Field, first: i16, form: Form) -> Bytes {
     let mut out = Vec::with_capacity(64);
     out.extend_from_slice(&first.to_be_bytes());
     field.write(&mut out, form);
-    Bytes::from(out)
+    // With spare room, `Bytes` would need a second allocation.
+    Bytes::from(out.into_boxed_slice())
 }
 
 /// Reads a value of a version up to `max`; from `flexible` on they are flexible.

@@ -1,0 +1,68 @@
+//! The callers of a shard that wait for a limited time (`offsets.commit.timeout.ms`).
+//!
+//! They all have the same limit, so their deadlines are in order and one timer serves them. It is not moved when a caller is
+//! answered: a busy shard sets it once per time-out, not once per request.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use chronik_runtime::pending_reply::PendingReply;
+use chronik_types::{ErrorCode, Millis};
+
+/// See the module. Times are of the monotonic clock.
+pub(super) struct Timeouts<R> {
+    waiting: VecDeque<(Millis, Arc<PendingReply<R>>)>,
+    next_check: Option<Millis>,
+}
+
+impl<R> Timeouts<R> {
+    pub(super) fn new() -> Self {
+        Timeouts { waiting: VecDeque::new(), next_check: None }
+    }
+
+    pub(super) fn add(&mut self, deadline: Millis, caller: &Arc<PendingReply<R>>) {
+        self.waiting.push_back((deadline, Arc::clone(caller)));
+        self.next_check.get_or_insert(deadline);
+    }
+
+    /// When [`Timeouts::expire`] is to be called at the latest.
+    pub(super) fn next_check(&self) -> Option<Millis> {
+        self.next_check
+    }
+
+    /// Forgets callers that have their answer. Those whose time is over get `COORDINATOR_NOT_AVAILABLE`: whether what they asked
+    /// for will be done is not known.
+    pub(super) fn expire(&mut self, now: Millis) {
+        while let Some((_, caller)) = self
+            .waiting
+            .pop_front_if(|(deadline, caller)| *deadline <= now || caller.wait().outcome().is_some())
+        {
+            caller.refuse(ErrorCode::CoordinatorNotAvailable);
+        }
+        if self.next_check.is_some_and(|due| due <= now) {
+            self.next_check = self.waiting.front().map(|(deadline, _)| *deadline);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_callers_without_an_answer_time_out_and_the_timer_moves_when_it_is_due() {
+        let (mut timeouts, callers) =
+            (Timeouts::new(), [10, 20].map(|deadline| (Millis(deadline), PendingReply::new())));
+        for (deadline, caller) in &callers {
+            timeouts.add(*deadline, caller);
+        }
+        callers[0].1.answer(());
+        let mut at = |now| {
+            timeouts.expire(Millis(now));
+            (timeouts.next_check(), callers[1].1.wait().outcome())
+        };
+        assert_eq!([at(5), at(10)], [(Some(Millis(10)), None), (Some(Millis(20)), None)]);
+        assert_eq!(at(20), (None, Some(ErrorCode::CoordinatorNotAvailable)));
+        assert_eq!(callers[0].1.wait().outcome(), Some(ErrorCode::None));
+    }
+}
