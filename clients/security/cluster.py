@@ -88,7 +88,7 @@ def by_tokens(ctx, endpoint):
         load.start()
         try:
             endpoint.outages = 4
-            proc.wait_until("nodes ask in vain", lambda: endpoint.outages <= 0, timeout=60)
+            proc.wait_until("nodes meet the outage", lambda: endpoint.outages <= 0, timeout=60)
             before = endpoint.given
             # Each node has a token for each of its two listeners.
             proc.wait_until("all tokens were replaced twice", lambda: endpoint.given >= before + 2 * 2 * 3, timeout=120)

@@ -26,15 +26,17 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 pub struct OwnToken(Mutex<Result<Token, String>>);
 
 impl OwnToken {
+    /// Whether this process logs in at the listener by OAUTHBEARER.
+    pub fn is_needed(listener: &ListenerSecurity) -> bool {
+        listener.protocol.has_sasl() && *listener.sasl.own_mechanism == *Mechanism::OauthBearer.name()
+    }
+
     /// Fetches the first token, and others for as long as the value lives, each by the settings that `listener` returns then.
-    /// `None`: logins at this listener need none. Blocks.
+    /// `None`: none is needed. Blocks.
     pub fn start(
         listener: impl Fn() -> Option<Arc<ListenerSecurity>> + Send + 'static,
     ) -> Option<Arc<OwnToken>> {
-        let first = listener().filter(|first| first.protocol.has_sasl())?;
-        if Mechanism::from_name(&first.sasl.own_mechanism) != Some(Mechanism::OauthBearer) {
-            return None;
-        }
+        let first = listener().filter(|first| OwnToken::is_needed(first))?;
         let own =
             Arc::new(OwnToken(Mutex::new(fetch_patiently(&first).map_err(|error| format!("{error:#}")))));
         let (weak, span) = (Arc::downgrade(&own), tracing::Span::current());

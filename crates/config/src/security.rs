@@ -467,7 +467,7 @@ mod tests {
         let security = of(
             &[
                 ("ssl.keystore.location", "/all"),
-                ("ssl.keystore.password", "secret"),
+                ("ssl.keystore.password", "sesame"),
                 ("listener.name.outside.ssl.keystore.location", "/own"),
                 ("listener.name.other.ssl.truststore.location", "/not"),
                 ("sasl.enabled.mechanisms", "PLAIN,scram-sha-256"),
@@ -477,7 +477,7 @@ mod tests {
             ],
             SecurityProtocol::SaslSsl,
         );
-        let password = Some(Secret::new("secret"));
+        let password = Some(Secret::new("sesame"));
         assert_eq!(security.tls.keystore, Some(StoreSource::File { path: "/own".into(), password }));
         assert_eq!(security.tls.truststore, None);
         assert!(security.tls.checks_hosts);
@@ -485,7 +485,7 @@ mod tests {
         assert_eq!(security.sasl.jaas.len(), 1);
         assert_eq!(security.sasl.session_ms_max.get("SCRAM-SHA-256"), Some(&1000));
         assert_eq!(security.sasl.session_ms_max.get("PLAIN"), None);
-        assert!(!format!("{security:?}").contains("secret"));
+        assert!(!format!("{security:?}").contains("sesame"));
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::Bytes;
@@ -33,8 +33,8 @@ pub struct Security {
     pub listener: Arc<ListenerSecurity>,
     /// What to begin TLS with, where the protocol has it.
     pub tls: Option<Arc<ClientConfig>>,
-    /// What to log in with, where the mechanism is OAUTHBEARER.
-    pub token: Option<Arc<OwnToken>>,
+    /// What to log in with, where the mechanism is OAUTHBEARER; fetched for the first login.
+    token: Arc<OnceLock<Option<Arc<OwnToken>>>>,
 }
 
 impl Security {
@@ -67,28 +67,28 @@ impl Security {
         let listener = ListenerSecurity::of_client(properties, protocol, get("sasl.mechanism", MECHANISM));
         let security =
             Security { bootstrap: bootstrap.collect::<Result<_>>()?, ..Security::of_listener(listener)? };
-        if protocol.has_sasl() {
-            // Errors are reported before anything is connected to.
+        if protocol.has_sasl() && !OwnToken::is_needed(&security.listener) {
+            // Errors are reported before anything is connected to, an identity provider included.
             security.begin_login()?;
         }
         Ok(security)
     }
 
-    /// With these settings. Reads their stores, and fetches a token if they need one.
+    /// With these settings. Reads their stores.
     ///
     /// # Errors
     /// The stores cannot be read.
     pub fn of_listener(listener: ListenerSecurity) -> Result<Security> {
         let (protocol, listener) = (listener.protocol, Arc::new(listener));
         let tls = protocol.has_tls().then(|| stores::tls_of_client(&listener.tls)).transpose()?;
-        let settings = Arc::clone(&listener);
-        let token = OwnToken::start(move || Some(Arc::clone(&settings)));
-        Ok(Security { bootstrap: Vec::new(), protocol, listener, tls, token })
+        Ok(Security { bootstrap: Vec::new(), protocol, listener, tls, token: Arc::default() })
     }
 
     /// As [`Login::begin`].
     pub fn begin_login(&self) -> Result<(Login, Bytes)> {
-        Login::begin(&self.listener.sasl, self.token.as_deref(), CLIENT_ID)
+        let settings = Arc::clone(&self.listener);
+        let token = self.token.get_or_init(|| OwnToken::start(move || Some(Arc::clone(&settings))));
+        Login::begin(&self.listener.sasl, token.as_deref(), CLIENT_ID)
     }
 }
 
