@@ -17,11 +17,10 @@ def run(ctx):
     if ctx.quick or ctx.kind != "chronik":
         measure(ctx, ctx.kind, 200 if ctx.quick else 2000)
         return
-    measure(ctx, "chronik", 2000)
-    measure(ctx, "kafka", 2000)
-    measure(ctx, "chronik", 10_000)
-    # To begin 6,000 logs takes it minutes.
-    measure(ctx, "kafka", 10_000, is_written=False)
+    for kind in ("chronik", "kafka"):
+        for count in (2000, 10_000):
+            # On two cores Kafka had not taken a record for each of 6,000 partitions after six minutes.
+            measure(ctx, kind, count, is_written=kind == "chronik")
 
 
 def measure(ctx, kind, count, is_written=True):
