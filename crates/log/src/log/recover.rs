@@ -184,7 +184,6 @@ impl Log {
             segment.note_unchecked(header, position, self.options.index_interval_bytes);
             start = header.next_offset();
         }
-        segment.forget_aborted_from(&files, start).context("cut the transaction index of", &path)?;
         self.checkpoint.unsynced.insert(base);
         Ok(start)
     }
@@ -195,12 +194,11 @@ impl Log {
         let files = self.files.clone();
         let segment = &mut self.segments[at];
         let path = segment.files.path(Kind::Log);
+        let in_file =
+            segment.take_aborted_from(if segment.gauge.is_none() { Offset::ZERO } else { self.end });
         if segment.gauge.is_none() {
             segment.gauge = Some(Box::default());
             segment.size = 0;
-            segment
-                .forget_aborted_from(&files, Offset::ZERO)
-                .context("cut the transaction index of", &path)?;
             self.checkpoint.unsynced.insert(segment.base());
         }
         let log = segment.files.log(&files).context("open", &path)?;
@@ -210,7 +208,7 @@ impl Log {
             let reason = self.scan_batches(at, (&*log, len), recovery)?;
             let size = u64::from(self.segments[at].size);
             if size == len {
-                return Ok(from);
+                break;
             }
             let reason = reason.unwrap_or_else(|| "bytes beyond the largest segment".to_owned());
             if self.end < open.promised && self.repair_damage(at, open, &reason, recovery)? {
@@ -218,14 +216,16 @@ impl Log {
             }
             log.set_len(size).context("cut", &path)?;
             recovery.cuts.push(TruncatedTail {
-                path,
+                path: path.to_path_buf(),
                 position: size,
                 bytes: len - size,
                 offset: self.end,
                 reason,
             });
-            return Ok(from);
+            break;
         }
+        self.segments[at].confirm_aborted(&files, &in_file).context("cut the transaction index of", &path)?;
+        Ok(from)
     }
 
     /// Takes in the batches of segment `at` from its size on. Returns why it did not get to the end of the file.

@@ -593,3 +593,31 @@ fn a_damaged_batch_that_recovery_or_a_truncation_has_not_checked_is_not_served()
         log.read(Offset(3), 1000, Offset(4), true).unwrap().load().unwrap_err();
     }
 }
+
+#[test]
+fn a_recovery_that_is_followed_by_a_crash_forgets_no_aborted_transaction() {
+    let (disk, mut log) = new();
+    append(&mut log, 2, 5);
+    let marker = crate::batch::EndTxnMarker { commit: false, coordinator_epoch: 0 };
+    let (key, value) = (marker.control_type().key(), marker.value());
+    let of = |sequence| {
+        BatchBuilder::new(Compression::None)
+            .producer(ProducerId(1), ProducerEpoch(0), sequence)
+            .transactional()
+    };
+    for (mut builder, value) in [(of(0), &[7; 200][..]), (of(-1).control(), &value[..])] {
+        builder.push(NewRecord { timestamp: Millis(5), key: Some(&key), value: Some(value), headers: &[] });
+        log.append(&mut builder.build_validated(), LeaderEpoch(0), Origin::Coordinator, Millis(5)).unwrap();
+    }
+    log.sync().unwrap();
+    let checkpointed = log.begin_checkpoint().unwrap().unwrap().run();
+    let point = log.finish_checkpoint(checkpointed).unwrap();
+    drop(log);
+    // A torn write makes the first recovery begin below the recovery point. The second one begins at it.
+    let file = disk.open(&Path::new(DIR).join("00000000000000000000.log"), Mode::Write).unwrap();
+    file.set_len(file.len().unwrap() + 70).unwrap();
+    for start in ["first", "second"] {
+        let (log, _) = open_with(&disk, options(), 0, point.0, false);
+        assert_eq!(log.aborted_transactions(Offset::ZERO, point).len(), 1, "{start} start");
+    }
+}

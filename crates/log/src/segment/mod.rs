@@ -315,11 +315,28 @@ impl Segment {
 
     /// Forgets aborted transactions whose markers are at `end` or beyond, in the file too.
     pub(crate) fn forget_aborted_from(&mut self, files: &Files, end: Offset) -> io::Result<()> {
-        self.aborted.retain(|entry| entry.last_offset < end);
-        if self.aborted_written > self.aborted.len() {
+        let in_file = self.take_aborted_from(end);
+        self.confirm_aborted(files, &in_file)
+    }
+
+    /// Forgets aborted transactions whose markers are at `end` or beyond, for a scan to find them again. Returns those that the file
+    /// has, and keeps: the scan may begin below the recovery point, where the next one would trust the file.
+    pub(crate) fn take_aborted_from(&mut self, end: Offset) -> Vec<AbortedTxn> {
+        let kept = self.aborted.iter().take_while(|entry| entry.last_offset < end).count();
+        let mut taken = self.aborted.split_off(kept);
+        taken.truncate(self.aborted_written.saturating_sub(kept));
+        self.aborted_written = self.aborted_written.min(kept);
+        taken
+    }
+
+    /// Cuts the file at the first entry of [`Segment::take_aborted_from`] that was not found again.
+    pub(crate) fn confirm_aborted(&mut self, files: &Files, in_file: &[AbortedTxn]) -> io::Result<()> {
+        let found = &self.aborted[self.aborted_written..];
+        let same = in_file.iter().zip(found).take_while(|(written, found)| written == found).count();
+        self.aborted_written += same;
+        if same < in_file.len() {
             let file = files.disk().open(&self.files.path(Kind::TxnIndex), crate::disk::Mode::Write)?;
-            file.set_len((self.aborted.len() * index::txn::ENTRY_LEN) as u64)?;
-            self.aborted_written = self.aborted.len();
+            file.set_len((self.aborted_written * index::txn::ENTRY_LEN) as u64)?;
         }
         Ok(())
     }
