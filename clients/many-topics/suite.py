@@ -19,13 +19,14 @@ def run(ctx):
         return
     for kind in ("chronik", "kafka"):
         for count in (2000, 10_000):
-            # On two cores Kafka had not taken a record for each of 6,000 partitions after six minutes.
-            measure(ctx, kind, count, is_written=kind == "chronik")
+            measure(ctx, kind, count)
 
 
-def measure(ctx, kind, count, is_written=True):
+def measure(ctx, kind, count):
     from confluent_kafka.admin import AdminClient
 
+    # On two cores Kafka had not taken a record for each of 6,000 partitions after six minutes.
+    is_written = ctx.quick or kind == "chronik"
     cluster = ctx.own_cluster(kinds=dict.fromkeys((1, 2, 3), kind), properties=PROPERTIES).start()
     admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
     create(admin, ["other"])
