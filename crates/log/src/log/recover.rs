@@ -216,7 +216,7 @@ impl Log {
             }
             log.set_len(size).context("cut", &path)?;
             recovery.cuts.push(TruncatedTail {
-                path: path.to_path_buf(),
+                path: path.clone(),
                 position: size,
                 bytes: len - size,
                 offset: self.end,
