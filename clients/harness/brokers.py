@@ -264,6 +264,9 @@ class Servers:
                  for id_ in sorted({*controllers, *brokers})}
         return Cluster(self.directory, nodes, controllers, brokers, dynamic)
 
+    def has_kafka(self):
+        return any(broker.kind == "kafka" for broker in self._brokers)
+
     def errors(self):
         return [line for broker in self._brokers if broker.kind == "chronik" for line in broker.errors()]
 

@@ -18,6 +18,7 @@ use smallvec::SmallVec;
 use crate::cluster::Cluster;
 use crate::login::Login;
 use crate::pace::Pace;
+use crate::refused_batches::RefusedBatches;
 use crate::unsent::Unread;
 
 /// How the client is authenticated.
@@ -64,6 +65,8 @@ pub(crate) struct Client {
     pub(crate) login: Option<Login>,
     /// Partitions that this connection has appended to and that may still need a sync.
     pub(crate) dirty: Mutex<SmallVec<[Arc<Partition>; 4]>>,
+    /// The idempotent batches that were refused and have not been sent again.
+    pub(crate) refused_batches: Mutex<RefusedBatches>,
     /// Coordinator shards that this connection's requests have changed since it last settled.
     pub(crate) shards: Mutex<SmallVec<[Arc<dyn Changed>; 1]>>,
     /// A follower's parked fetch, which ends when the next request arrives.

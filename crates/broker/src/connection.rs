@@ -137,6 +137,7 @@ impl Connection {
             principal: ArcSwap::new(principal),
             login,
             dirty: Mutex::default(),
+            refused_batches: Mutex::default(),
             shards: Mutex::default(),
             waiting: Mutex::default(),
             unread: services.unsent.connection(),

@@ -30,6 +30,7 @@ mod provider_keys;
 mod rate;
 mod readiness;
 mod recently_fenced;
+mod refused_batches;
 mod replicas;
 mod reply;
 mod start_error;

@@ -39,6 +39,7 @@ use smallvec::SmallVec;
 use super::topics::{endpoints, find, name_and_id};
 use crate::context::RequestContext;
 use crate::coordinators::membership;
+use crate::refused_batches::Sequence;
 use crate::reply::{Reply, Started};
 
 /// The most compressed batches per request that are validated on the connection's thread. Even a tiny one can
@@ -82,7 +83,7 @@ fn start(context: &RequestContext, request: ProduceRequest) -> Started {
         now: context.cluster().env.now(),
     };
     let mut checked = check.all(request.topics);
-    if !checked.iter().flat_map(|topic| &topic.partitions).any(|(_, stage)| stage.is_long()) {
+    if !checked.iter().flat_map(|topic| &topic.partitions).any(|(.., stage)| stage.is_long()) {
         return join_transaction(context, response_options, transaction, checked);
     }
     let context = context.clone();
@@ -90,7 +91,7 @@ fn start(context: &RequestContext, request: ProduceRequest) -> Started {
     let work = move || {
         // Skip the validation if the client has disconnected.
         if requester.strong_count() > 0 {
-            checked.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|(_, stage)| stage.finish());
+            checked.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|(.., stage)| stage.finish());
         }
         checked
     };
@@ -130,7 +131,7 @@ fn join_transaction(
             && context.cluster().env.planted_fault() != Some(chronik_runtime::PlantedFault::SkipVerification);
     let (mut producer, mut first_batches) = (None, Vec::new());
     for (topic, of) in checked.iter_mut().enumerate() {
-        for (partition, (_, stage)) in of.partitions.iter_mut().enumerate() {
+        for (partition, (.., stage)) in of.partitions.iter_mut().enumerate() {
             let Stage::Valid(log, batch, verified) = stage else { continue };
             let header = batch.header();
             let writer = Producer { id: header.producer_id(), epoch: header.producer_epoch() };
@@ -158,7 +159,7 @@ fn join_transaction(
         let asked = membership::of_producer(&transaction.id, producer, partitions);
         let codes = membership::ask(context.coordinators(), &asked, adds).await;
         for (FirstBatch { topic, partition, .. }, code) in first_batches.into_iter().zip(codes) {
-            let stage = &mut checked[topic].partitions[partition].1;
+            let stage = &mut checked[topic].partitions[partition].2;
             if code.is_none() {
                 continue;
             }
@@ -214,7 +215,7 @@ fn silent(response: &ProduceResponse) -> Reply {
 /// A topic's part of the request.
 struct Checked {
     topic: TopicKey,
-    partitions: SmallVec<[(PartitionIndex, Stage); 1]>,
+    partitions: SmallVec<[(PartitionIndex, Option<Sequence>, Stage); 1]>,
 }
 
 /// The validation state of a batch.
@@ -272,10 +273,11 @@ impl Check<'_> {
             let found = self.context.topic(&image.state, &topic.topic, Operation::Write);
             let partitions = topic.partitions.into_iter().map(|partition| {
                 let index = partition.index;
+                let sequence = partition.records.as_deref().and_then(Sequence::of);
                 let checked = found
                     .map_err(Failure::Code)
                     .and_then(|found| self.check_partition((&image, found), &topic.topic, partition));
-                (index, checked.unwrap_or_else(Stage::Refused))
+                (index, sequence, checked.unwrap_or_else(Stage::Refused))
             });
             Checked { partitions: partitions.collect(), topic: topic.topic }
         };
@@ -335,8 +337,11 @@ fn append_all(
     let mut responses = Vec::with_capacity(checked.len());
     for topic in checked {
         let mut answers = Vec::with_capacity(topic.partitions.len());
-        for (index, stage) in topic.partitions {
-            let (answer, wait) = append.one(index, stage);
+        for (index, sequence, stage) in topic.partitions {
+            let (answer, wait) = match sequence {
+                Some(sequence) => append.in_order((&topic.topic, index), sequence, stage),
+                None => append.one(index, stage),
+            };
             if let Some(wait) = wait {
                 awaited.push(Awaited { topic: responses.len(), partition: answers.len(), wait });
             }
@@ -365,6 +370,25 @@ struct Append<'a> {
 }
 
 impl Append<'_> {
+    /// Appends an idempotent batch, unless the one before it was refused and has not been sent again.
+    fn in_order(
+        &self,
+        partition: (&TopicKey, PartitionIndex),
+        sequence: Sequence,
+        stage: Stage,
+    ) -> (PartitionProduceResponse, Option<Arc<Wait>>) {
+        let batches = &self.context.client.refused_batches;
+        let stage = match (batches.lock().arrived(partition, sequence), stage) {
+            (Some(code), Stage::Valid(..)) => Stage::Refused(Failure::Code(code)),
+            (_, stage) => stage,
+        };
+        let (answer, wait) = self.one(partition.1, stage);
+        if answer.error_code != ErrorCode::None {
+            batches.lock().refused(partition, sequence, answer.error_code);
+        }
+        (answer, wait)
+    }
+
     fn one(&self, index: PartitionIndex, stage: Stage) -> (PartitionProduceResponse, Option<Arc<Wait>>) {
         let answer = PartitionProduceResponse { index, ..Default::default() };
         match self.place(stage) {

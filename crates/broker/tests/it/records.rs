@@ -29,6 +29,22 @@ fn a_duplicate_is_answered_with_its_original_and_stored_once() {
     assert_eq!(fetch(&mut client, "orders", 0).unwrap(), ["a", "b", "c"]);
 }
 
+#[test]
+fn a_batch_behind_a_refused_one_gets_the_same_error_until_that_is_sent_again() {
+    let mut client = client();
+    let unknown = Err(ErrorCode::UnknownTopicOrPartition);
+    assert_eq!(produce(&mut client, "orders", idempotent(&["a", "b"], 5, 0)), unknown);
+    create(&mut client, "orders", &[]);
+    assert_eq!(produce(&mut client, "orders", idempotent(&["c"], 5, 2)), unknown);
+    assert_eq!(produce(&mut client, "orders", idempotent(&["other"], 6, 2)), Ok(0));
+    assert_eq!(produce(&mut client, "orders", idempotent(&["d"], 5, 3)), unknown);
+    assert_eq!(produce(&mut client, "orders", idempotent(&["a", "b"], 5, 0)), Ok(1));
+    assert_eq!(produce(&mut client, "orders", idempotent(&["c"], 5, 2)), Ok(3));
+    assert_eq!(produce(&mut client, "orders", idempotent(&["d"], 5, 3)), Ok(4));
+    assert_eq!(produce(&mut client, "orders", idempotent(&["e"], 5, 4)), Ok(5));
+    assert_eq!(fetch(&mut client, "orders", 0).unwrap(), ["other", "a", "b", "c", "d", "e"]);
+}
+
 const DECOMPRESSED_MAX: &str = "max.decompressed.message.bytes";
 
 /// The boundary is that of Kafka 4.4.0: with a value of 993 bytes, a record has 1000 after its length field.

@@ -1,0 +1,79 @@
+//! The idempotent batches that a connection has sent behind one that was refused with a retriable error.
+//!
+//! A producer has up to five requests in flight. If the broker becomes the leader between two of them, the first is
+//! refused and the second arrives with a gap before it. Kafka answers `OUT_OF_ORDER_SEQUENCE_NUMBER`, and librdkafka
+//! then raises its epoch and renumbers what it retries, so that a batch which the old leader had appended is written
+//! twice. If the partition does not know the producer yet, the second batch even overtakes the first. Here a batch
+//! gets the error of its predecessor until that has been sent again. A transaction needs none of this: it is aborted.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use chronik_log::batch::Header;
+use chronik_types::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
+use chronik_wire::TopicKey;
+
+/// The most batches that a connection remembers. Those that were retried on another broker are never removed singly.
+const BATCHES_MAX: usize = 16_384;
+
+/// The place of an idempotent batch in its producer's sequence.
+#[derive(Clone, Copy)]
+pub(crate) struct Sequence {
+    producer: (ProducerId, ProducerEpoch),
+    first: i32,
+    next: i32,
+}
+
+impl Sequence {
+    /// Returns `None` unless `records` begins with an idempotent batch outside of a transaction.
+    pub(crate) fn of(records: &[u8]) -> Option<Sequence> {
+        let header = Header::parse(records).ok()?;
+        (header.has_producer() && !header.is_transactional()).then(|| Sequence {
+            producer: (header.producer_id(), header.producer_epoch()),
+            first: header.base_sequence(),
+            next: header.last_sequence().wrapping_add(1) & i32::MAX,
+        })
+    }
+
+    /// A hash bounds the memory whatever the topic's name. A collision costs one retry.
+    fn key(self, partition: (&TopicKey, PartitionIndex), number: i32) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (partition, self.producer, number).hash(&mut hasher);
+        hasher.finish()
+    }
+}
+
+/// For each refused batch, its error, under the key of the batch that follows it.
+#[derive(Default)]
+pub(crate) struct RefusedBatches(BTreeMap<u64, ErrorCode>);
+
+impl RefusedBatches {
+    /// Notes that a batch has arrived. Returns the error of its predecessor, if that has not been sent again.
+    pub(crate) fn arrived(
+        &mut self,
+        partition: (&TopicKey, PartitionIndex),
+        batch: Sequence,
+    ) -> Option<ErrorCode> {
+        if self.0.is_empty() {
+            return None;
+        }
+        self.0.remove(&batch.key(partition, batch.next));
+        self.0.remove(&batch.key(partition, batch.first))
+    }
+
+    /// Notes that a batch was not appended.
+    pub(crate) fn refused(
+        &mut self,
+        partition: (&TopicKey, PartitionIndex),
+        batch: Sequence,
+        code: ErrorCode,
+    ) {
+        if !code.is_retriable() {
+            return;
+        }
+        if self.0.len() == BATCHES_MAX {
+            self.0.clear();
+        }
+        self.0.insert(batch.key(partition, batch.next), code);
+    }
+}
