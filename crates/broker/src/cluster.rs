@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use chronik_config::{BrokerConfig, NodeConfig, Validator};
+use chronik_config::{BrokerConfig, NodeConfig, ShareGroupConfig, Validator};
 use chronik_quorum::{Answer, ImageLoader, Quorum};
 use chronik_runtime::clocks::Clocks;
 use chronik_runtime::env::Env;
@@ -18,7 +18,7 @@ use chronik_runtime::suspects::SuspectedBrokers;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::topic_client::{Leader, Leaders};
 use chronik_runtime::wait::{Changes, Wait};
-use chronik_state::cluster::Ask;
+use chronik_state::cluster::{Ask, ConfigResource, ResourceKind, SHARE_VERSION};
 use chronik_state::image::MetadataImage;
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId, Offset, PartitionIndex, TopicId};
 use chronik_wire::client::PeerVersions;
@@ -122,6 +122,16 @@ impl Cluster {
     /// Returns the current metadata image.
     pub(crate) fn image(&self) -> Arc<MetadataImage> {
         self.quorum.image()
+    }
+
+    /// Returns the effective settings of a share group. It has no dead-letter topic below `share.version` 2.
+    #[allow(dead_code)]
+    pub(crate) fn share_group_config(&self, group: &str) -> ShareGroupConfig {
+        let image = self.image();
+        let own = image.state.config(&ConfigResource::new(ResourceKind::Group, group));
+        let mut config = self.config.load().shares.of_group(|key| own?.get(key).cloned());
+        config.dead_letter_topic.take_if(|_| image.state.feature_level(SHARE_VERSION) < 2);
+        config
     }
 
     /// Whether the image has all that was committed before this node started.

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use super::checks::violations;
 use super::concern::{Concern, concern};
+use super::shares::{DEAD_LETTER_TOPIC, DeadLetterConfig};
 use super::synonyms::effective;
 use super::{
     ConfigError, Key, Kind, Layers, Lookup, NoOverrides, Resource, Scope, UpdateMode, find, nearest,
@@ -142,7 +143,9 @@ pub fn check_change<'a>(
         }
         Resource::Group => {
             check_each(resource, &set)?;
-            GROUP_BOUNDS.iter().try_for_each(|bounds| check_group_bounds(*bounds, &set, layers))
+            GROUP_BOUNDS.iter().try_for_each(|bounds| check_group_bounds(*bounds, &set, layers))?;
+            check_dead_letter_topic(&set, layers)?;
+            check_combinations()
         }
         Resource::ClientMetrics => {
             check_each(resource, &set).map_err(|error| ConfigError::Request(error.to_string()))?;
@@ -157,7 +160,11 @@ fn conflicts(resource: Resource, overrides: &dyn Lookup, layers: &Layers<'_>) ->
         Resource::AllBrokers => violations(&Layers { cluster: overrides, ..*layers }).collect(),
         Resource::Broker => violations(&Layers { broker: overrides, ..*layers }).collect(),
         Resource::Topic => check_compaction_lags(overrides, layers).err().into_iter().collect(),
-        Resource::Group | Resource::ClientMetrics => Vec::new(),
+        Resource::Group => ["consumer", "share", "streams"]
+            .into_iter()
+            .filter_map(|kind| check_heartbeat(kind, overrides, layers).err())
+            .collect(),
+        Resource::ClientMetrics => Vec::new(),
     }
 }
 
@@ -242,6 +249,23 @@ fn check_compaction_lags(overrides: &dyn Lookup, layers: &Layers<'_>) -> Result<
         ))),
         _ => Ok(()),
     }
+}
+
+fn check_heartbeat(kind: &str, overrides: &dyn Lookup, layers: &Layers<'_>) -> Result<(), ConfigError> {
+    let of = |name| effective(Scope::Group, name, overrides, layers).and_then(|value| value.as_integer());
+    let (session, heartbeat) =
+        (format!("{kind}.session.timeout.ms"), format!("{kind}.heartbeat.interval.ms"));
+    if of(&session) <= of(&heartbeat) {
+        return Err(ConfigError::Conflict(format!("{session} must be greater than {heartbeat}")));
+    }
+    Ok(())
+}
+
+/// Refuses a dead-letter topic that no broker would write to. Kafka checks only for the prefix `__` here.
+fn check_dead_letter_topic(set: &Overrides<'_>, layers: &Layers<'_>) -> Result<(), ConfigError> {
+    let name = set.get(DEAD_LETTER_TOPIC).map(|name| name.trim()).filter(|name| !name.is_empty());
+    let checked = name.map_or(Ok(()), |name| DeadLetterConfig::resolve(layers).check_name(name));
+    checked.map_err(|why| ConfigError::Conflict(format!("{DEAD_LETTER_TOPIC}: {why}")))
 }
 
 /// A group config key, followed by the broker keys that hold its minimum and maximum.
@@ -493,7 +517,6 @@ mod tests {
             (Resource::Topic, "local.retention.ms", "1000"),
             (Resource::Topic, "remote.log.copy.disable", "true"),
             (Resource::Broker, "listener.name.plaintext.max.connections.per.ip", "5"),
-            (Resource::Group, "share.isolation.level", "read_committed"),
         ] {
             let (code, text) = refused(resource, &[(name, value)]);
             assert_eq!(code, ErrorCode::InvalidConfig, "{name}");
@@ -502,6 +525,36 @@ mod tests {
         }
         check_supported(Resource::Topic, [("preallocate", "true"), ("local.retention.ms", "-2")]).unwrap();
         check_supported(Resource::Broker, [("num.io.threads", "16"), ("cordoned.log.dirs", "*")]).unwrap();
+    }
+
+    #[test]
+    fn a_dead_letter_topic_that_cannot_work_is_refused() {
+        for (name, why) in [
+            ("__dlq", "must not start with '__'"),
+            ("dlq.a b", "other than ASCII"),
+            ("dead", "start with 'dlq.'"),
+        ] {
+            let (code, text) = refused(Resource::Group, &[(DEAD_LETTER_TOPIC, name)]);
+            assert!(code == ErrorCode::InvalidConfig && text.contains(why), "{text}");
+        }
+        for name in ["dlq.orders", ""] {
+            check_overrides(Resource::Group, [(DEAD_LETTER_TOPIC, name)], &Layers::none()).unwrap();
+        }
+        let cluster: Overrides<'_> = [("errors.deadletterqueue.topic.name.prefix", "")].into();
+        let layers = Layers { cluster: &cluster, ..Layers::none() };
+        check_overrides(Resource::Group, [(DEAD_LETTER_TOPIC, "dead")], &layers).unwrap();
+    }
+
+    #[test]
+    fn a_groups_session_outlasts_its_heartbeat_interval() {
+        let file: Overrides<'_> = [("group.share.min.session.timeout.ms", "1")].into();
+        let layers = Layers { file: &file, ..Layers::none() };
+        let error =
+            check_overrides(Resource::Group, [("share.session.timeout.ms", "5000")], &layers).unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "share.session.timeout.ms must be greater than share.heartbeat.interval.ms"
+        );
     }
 
     #[test]

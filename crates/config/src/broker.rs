@@ -11,7 +11,8 @@ use std::time::Duration;
 use super::security::of_listener;
 use super::synonyms::effective;
 use super::{
-    CoordinatorConfig, Layers, NoOverrides, Scope, SecurityConfig, TopicConfig, TransactionConfig, Value,
+    CoordinatorConfig, Layers, NoOverrides, Scope, SecurityConfig, ShareConfig, TopicConfig,
+    TransactionConfig, Value,
 };
 
 /// The broker settings that are not in [`super::NodeConfig`], including the dynamic ones.
@@ -39,6 +40,8 @@ pub struct BrokerConfig {
     pub groups: CoordinatorConfig,
     /// The transaction coordinator's settings.
     pub transactions: TransactionConfig,
+    /// The settings of share groups, the share coordinator and dead-letter queues.
+    pub shares: ShareConfig,
     /// The configuration of a topic that has no overrides.
     pub defaults: TopicConfig,
     /// TLS and SASL of each listener.
@@ -205,6 +208,7 @@ impl BrokerConfig {
             log_dirs: crate::LogDirsConfig::resolve(layers),
             groups: CoordinatorConfig::resolve(layers),
             transactions: TransactionConfig::resolve(layers),
+            shares: ShareConfig::resolve(layers),
             defaults: TopicConfig::resolve(&NoOverrides, layers),
             security,
         }

@@ -14,10 +14,13 @@ const ASSIGNORS: &[(&str, &str)] = &[
     ("range", "org.apache.kafka.coordinator.group.assignor.RangeAssignor"),
 ];
 
+/// The assignor of share groups, by its short name and its class name.
+const SHARE_ASSIGNOR: [&str; 2] = ["simple", "org.apache.kafka.coordinator.group.assignor.SimpleAssignor"];
+
 /// Each cleaner thread needs a dedupe buffer larger than this.
 const DEDUPE_BYTES_MIN: i64 = 1 << 20;
 
-/// The codecs of `offsets.topic.compression.codec` by number: none, gzip, snappy, lz4, zstd.
+/// The codecs of a coordinator's topic by number: none, gzip, snappy, lz4, zstd.
 const CODECS: std::ops::RangeInclusive<i64> = 0..=4;
 
 const OVERRIDES: &str = "max.connections.per.ip.overrides";
@@ -48,6 +51,7 @@ pub(super) fn violations<'a>(layers: &'a Layers<'_>) -> impl Iterator<Item = Con
         check_network,
         check_addresses,
         check_groups,
+        check_shares,
     ];
     rules.into_iter().filter_map(|rule| rule(layers).err())
 }
@@ -174,32 +178,61 @@ fn check_groups(layers: &Layers<'_>) -> Result<(), ConfigError> {
              are loaded"
         ));
     }
-    let codec = of(layers, "offsets.topic.compression.codec");
+    check_codec(layers, "offsets.topic.compression.codec")?;
+    ["consumer", "share", "streams"].iter().try_for_each(|kind| check_intervals(layers, kind))
+}
+
+fn check_shares(layers: &Layers<'_>) -> Result<(), ConfigError> {
+    if let Some(assignors) = effective(Scope::Broker, "group.share.assignors", &NoOverrides, layers)
+        && !matches!(assignors.elements(), [only] if SHARE_ASSIGNOR.contains(&&**only))
+    {
+        return refuse(
+            "group.share.assignors must name exactly one assignor, simple; no Java classes are loaded",
+        );
+    }
+    if of(layers, "group.share.max.share.sessions") < of(layers, "group.share.max.size") {
+        return refuse(
+            "group.share.max.share.sessions must be greater than or equal to group.share.max.size",
+        );
+    }
+    check_codec(layers, "share.coordinator.state.topic.compression.codec")?;
+    ["delivery.count.limit", "partition.max.record.locks", "record.lock.duration.ms"]
+        .iter()
+        .try_for_each(|what| check_bounds(layers, "share", what))
+}
+
+fn check_codec(layers: &Layers<'_>, name: &str) -> Result<(), ConfigError> {
+    let codec = of(layers, name);
     if !CODECS.contains(&codec) {
         return refuse(format!(
-            "offsets.topic.compression.codec: unknown compression type id {codec}; it is 0 (none), 1 (gzip), 2 (snappy), \
-             3 (lz4) or 4 (zstd)"
+            "{name}: unknown compression type id {codec}; it is 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd)"
         ));
     }
-    ["consumer", "share", "streams"].iter().try_for_each(|kind| check_intervals(layers, kind))
+    Ok(())
+}
+
+/// Checks that `group.KIND.WHAT` lies between `group.KIND.min.WHAT` and `group.KIND.max.WHAT`.
+fn check_bounds(layers: &Layers<'_>, kind: &str, what: &str) -> Result<(), ConfigError> {
+    let name = format!("group.{kind}.{what}");
+    let (low, high) = (format!("group.{kind}.min.{what}"), format!("group.{kind}.max.{what}"));
+    let (value, min, max) = (of(layers, &name), of(layers, &low), of(layers, &high));
+    if max < min {
+        return refuse(format!("{high} must be greater than or equal to {low}"));
+    }
+    if value < min {
+        return refuse(format!("{name} must be greater than or equal to {low}"));
+    }
+    if value > max {
+        return refuse(format!("{name} must be less than or equal to {high}"));
+    }
+    Ok(())
 }
 
 /// Checks that the intervals of one group type are within their bounds, and that the heartbeat interval is shorter than
 /// the session timeout.
 fn check_intervals(layers: &Layers<'_>, kind: &str) -> Result<(), ConfigError> {
-    for what in ["heartbeat.interval", "session.timeout", "assignment.interval"] {
-        let name = format!("group.{kind}.{what}.ms");
-        let (low, high) = (format!("group.{kind}.min.{what}.ms"), format!("group.{kind}.max.{what}.ms"));
-        let (value, min, max) = (of(layers, &name), of(layers, &low), of(layers, &high));
-        if max < min {
-            return refuse(format!("{high} must be greater than or equal to {low}"));
-        }
-        if value < min {
-            return refuse(format!("{name} must be greater than or equal to {low}"));
-        }
-        if value > max {
-            return refuse(format!("{name} must be less than or equal to {high}"));
-        }
+    for what in ["heartbeat.interval.ms", "session.timeout.ms", "assignment.interval.ms"] {
+        check_bounds(layers, kind, what)?;
     }
     let (heartbeat, session) =
         (format!("group.{kind}.heartbeat.interval.ms"), format!("group.{kind}.session.timeout.ms"));
@@ -267,6 +300,10 @@ mod tests {
         bound("group.consumer.max.session.timeout.ms", "100", "greater than or equal to group.consumer.min.");
         bound("group.consumer.session.timeout.ms", "70000", "less than or equal to group.consumer.max.");
         bound("group.share.heartbeat.interval.ms", "1", "greater than or equal to group.share.min.");
+        bound("group.share.record.lock.duration.ms", "1000", "greater than or equal to group.share.min.");
+        bound("group.share.partition.max.record.locks", "5000", "less than or equal to group.share.max.");
+        bound("group.share.max.share.sessions", "10", "greater than or equal to group.share.max.size");
+        bound("group.share.assignors", "range", "exactly one assignor");
         bound("group.streams.session.timeout.ms", "1", "greater than or equal to group.streams.min.");
         let late =
             [("group.consumer.session.timeout.ms", "5000"), ("group.consumer.min.session.timeout.ms", "1")];

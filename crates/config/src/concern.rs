@@ -73,10 +73,6 @@ pub fn concern(scope: Scope, name: &str, text: &str) -> Result<Option<Concern>, 
         Support::Acts if key.name == "sasl.jaas.config" && name.split('.').count() < 7 => {
             Some(Concern::Ignored(JAAS_NEEDS_PREFIX))
         }
-        Support::Acts if key.name == "group.coordinator.rebalance.protocols" => {
-            let has_share = value.elements().iter().any(|protocol| **protocol == *"share");
-            has_share.then_some(Concern::NotYet("share groups"))
-        }
         Support::Acts if key.name == "authorizer.class.name" && text != STANDARD_AUTHORIZER => {
             Some(Concern::Refused("a Java plugin class"))
         }

@@ -34,15 +34,23 @@ impl MigrationPolicy {
     }
 }
 
-/// A consumer group interval or timeout: its default, and the bounds on per-group overrides.
+/// A number that a group may override: the broker's default, and its bounds on overrides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounded {
-    /// `group.consumer.*.ms`.
+    /// `group.TYPE.*`.
     pub default: i32,
-    /// `group.consumer.min.*.ms`.
+    /// `group.TYPE.min.*`.
     pub min: i32,
-    /// `group.consumer.max.*.ms`.
+    /// `group.TYPE.max.*`.
     pub max: i32,
+}
+
+impl Bounded {
+    /// Returns a group's own value, clamped to the bounds, or the default if the group has no valid one.
+    pub fn choose(self, own: Option<&str>) -> i32 {
+        let own = own.and_then(|text| text.trim().parse::<i32>().ok());
+        own.map_or(self.default, |value| value.min(self.max).max(self.min))
+    }
 }
 
 /// The group coordinator's options.

@@ -26,6 +26,7 @@ mod node;
 mod quorum;
 mod reference;
 mod security;
+mod shares;
 mod synonyms;
 mod table;
 mod telemetry;
@@ -60,6 +61,7 @@ pub use security::{
     BearerConfig, ClientAuth, KerberosConfig, ListenerSecurity, OwnTokenConfig, SaslConfig, Secret,
     SecurityConfig, StoreSource, TlsConfig, TokenConfig, jaas_section_key,
 };
+pub use shares::{DeadLetterConfig, OffsetReset, ShareConfig, ShareGroupConfig, ShareStateConfig};
 pub use table::{find, keys, nearest};
 pub use telemetry::{OtlpConfig, Selector, Subscription, TelemetryConfig};
 pub use topic::{CompressionType, TimestampType, TopicConfig};

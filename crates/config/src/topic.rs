@@ -43,6 +43,8 @@ pub struct TopicConfig {
     pub compression_lz4_level: i32,
     /// `compression.zstd.level`.
     pub compression_zstd_level: i32,
+    /// `errors.deadletterqueue.group.enable`: share groups may use the topic as their dead-letter queue.
+    pub dead_letter_enabled: bool,
     /// `delete.retention.ms`.
     pub delete_retention_ms: u64,
     /// `file.delete.delay.ms`.
@@ -107,6 +109,7 @@ impl TopicConfig {
             compression_gzip_level: read.number("compression.gzip.level") as i32,
             compression_lz4_level: read.number("compression.lz4.level") as i32,
             compression_zstd_level: read.number("compression.zstd.level") as i32,
+            dead_letter_enabled: read.flag("errors.deadletterqueue.group.enable"),
             delete_retention_ms: read.size("delete.retention.ms"),
             file_delete_delay_ms: read.size("file.delete.delay.ms"),
             flush_messages: read.size("flush.messages"),

@@ -256,14 +256,7 @@ impl Key {
     }
 
     fn check_offset_reset(&self, text: &str) -> Result<(), ConfigError> {
-        let known = ["latest", "earliest"].iter().any(|word| word.eq_ignore_ascii_case(text));
-        // Only the shape of the ISO 8601 duration (`PnDTnHnMn.nS`) is checked, not its fields.
-        let duration = text.to_ascii_lowercase().strip_prefix("by_duration:").is_some_and(|rest| {
-            rest.len() > 2
-                && rest.starts_with('p')
-                && rest[1..].chars().all(|letter| letter.is_ascii_digit() || "dthms.".contains(letter))
-        });
-        if known || duration {
+        if super::OffsetReset::parse(text).is_some() {
             return Ok(());
         }
         Err(self.invalid(

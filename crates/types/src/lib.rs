@@ -9,6 +9,8 @@ mod ids;
 pub mod java;
 mod network;
 pub mod properties;
+pub mod share;
+mod topic_name;
 
 pub use codec::Name;
 pub use error_code::ErrorCode;
@@ -17,3 +19,4 @@ pub use ids::{
     ProducerId, TopicId, TopicPartition, uuid_from_text, uuid_to_text,
 };
 pub use network::{InvalidNetwork, Network};
+pub use topic_name::check_topic_name;

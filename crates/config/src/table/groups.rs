@@ -4,10 +4,10 @@ use super::rows::*;
 
 keys! { GROUPS, Broker;
     "errors.deadletterqueue.auto.create.topics.enable", Boolean = "false", Any, Medium, ClusterWide, public,
-        NotYet(SHARE),
+        Acts,
         "Whether the dead-letter topic of a share group is created when it is first needed.";
     "errors.deadletterqueue.topic.name.prefix", String = "dlq.", Any, Medium, ClusterWide, public,
-        NotYet(SHARE),
+        Acts,
         "Prefix that the names of dead-letter topics must have.";
     "group.consumer.assignment.interval.ms", Int = "1000", Min(0), Medium, ClusterWide, public,
         Acts,
@@ -60,7 +60,7 @@ keys! { GROUPS, Broker;
         "Largest write buffer that is kept for reuse.";
     "group.coordinator.rebalance.protocols", List = "classic,consumer,streams", ListOf(&["consumer",
         "classic", "share", "streams"]), Medium, ReadOnly, public, Acts,
-        "Group protocols that are served; classic must be among them. Share and streams groups are not built.";
+        "Group protocols that are served; classic must be among them. Only share.version switches share groups.";
     "group.coordinator.threads", Int = "4", Min(1), High, ReadOnly, public, NoMeaning(THREADS),
         "How many threads run the coordinator.";
     "group.initial.rebalance.delay.ms", Int = "3000", Any, Medium, ReadOnly, public, Acts,
@@ -71,64 +71,64 @@ keys! { GROUPS, Broker;
         "Maximum size of a classic group.";
     "group.min.session.timeout.ms", Int = "6000", Any, Medium, ReadOnly, public, Acts,
         "Shortest session timeout of a classic member.";
-    "group.share.assignment.interval.ms", Int = "1000", Min(0), Medium, ClusterWide, public, NotYet(SHARE),
+    "group.share.assignment.interval.ms", Int = "1000", Min(0), Medium, ClusterWide, public, Acts,
         "Minimum time between two assignments of a share group.";
-    "group.share.assignor.offload.enable", Boolean = "true", Any, Medium, ClusterWide, internal, NotYet(SHARE),
+    "group.share.assignor.offload.enable", Boolean = "true", Any, Medium, ClusterWide, internal, NoMeaning(THREADS),
         "Whether the assignments of a share group are computed on a background thread.";
-    "group.share.assignors", List = "simple", SomeTexts, Medium, ReadOnly, public, NotYet(SHARE),
-        "Assignors of share groups.";
-    "group.share.delivery.count.limit", Int = "5", Range(2, 10), Medium, ReadOnly, public, NotYet(SHARE),
+    "group.share.assignors", List = "simple", SomeTexts, Medium, ReadOnly, public, Acts,
+        "Assignor of share groups; there is only simple.";
+    "group.share.delivery.count.limit", Int = "5", Range(2, 10), Medium, ReadOnly, public, Acts,
         "Maximum number of delivery attempts for a record in a share group.";
     "group.share.dlq.manager.class.name",
         String = "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager", Any, Medium, ReadOnly, internal,
-        NotYet(SHARE),
+        Refused(PLUGIN),
         "Java class that writes to dead-letter topics.";
-    "group.share.heartbeat.interval.ms", Int = "5000", Min(1), Medium, ReadOnly, public, NotYet(SHARE),
+    "group.share.heartbeat.interval.ms", Int = "5000", Min(1), Medium, ReadOnly, public, Acts,
         "Heartbeat interval of members of share groups.";
-    "group.share.initialize.retry.interval.ms", Int = "30000", Min(1), Low, ReadOnly, internal, NotYet(SHARE),
+    "group.share.initialize.retry.interval.ms", Int = "30000", Min(1), Low, ReadOnly, internal, Acts,
         "Pause before a share group's state is initialized again.";
-    "group.share.max.assignment.interval.ms", Int = "15000", Min(0), Medium, ReadOnly, public, NotYet(SHARE),
+    "group.share.max.assignment.interval.ms", Int = "15000", Min(0), Medium, ReadOnly, public, Acts,
         "Upper bound of share.assignment.interval.ms.";
-    "group.share.max.delivery.count.limit", Int = "10", Range(5, 25), Medium, ReadOnly, public, NotYet(SHARE),
+    "group.share.max.delivery.count.limit", Int = "10", Range(5, 25), Medium, ReadOnly, public, Acts,
         "Upper bound of share.delivery.count.limit.";
-    "group.share.max.heartbeat.interval.ms", Int = "15000", Min(1), Medium, ReadOnly, public, NotYet(SHARE),
+    "group.share.max.heartbeat.interval.ms", Int = "15000", Min(1), Medium, ReadOnly, public, Acts,
         "Upper bound of share.heartbeat.interval.ms.";
     "group.share.max.partition.max.record.locks", Int = "4000", Range(2000, 10000), Medium, ReadOnly, public,
-        NotYet(SHARE),
+        Acts,
         "Upper bound of share.partition.max.record.locks.";
     "group.share.max.record.lock.duration.ms", Int = "60000", Range(30000, 3_600_000), Medium, ReadOnly,
-        public, NotYet(SHARE),
+        public, Acts,
         "Upper bound of share.record.lock.duration.ms.";
-    "group.share.max.session.timeout.ms", Int = "60000", Min(1), Medium, ReadOnly, public, NotYet(SHARE),
+    "group.share.max.session.timeout.ms", Int = "60000", Min(1), Medium, ReadOnly, public, Acts,
         "Upper bound of share.session.timeout.ms.";
-    "group.share.max.share.sessions", Int = "2000", Min(1), Medium, ReadOnly, public, NotYet(SHARE),
+    "group.share.max.share.sessions", Int = "2000", Min(1), Medium, ReadOnly, public, Acts,
         "Maximum number of share sessions.";
-    "group.share.max.size", Int = "200", Range(1, 1000), Medium, ReadOnly, public, NotYet(SHARE),
+    "group.share.max.size", Int = "200", Range(1, 1000), Medium, ReadOnly, public, Acts,
         "Maximum size of a share group.";
-    "group.share.min.assignment.interval.ms", Int = "0", Min(0), Medium, ReadOnly, public, NotYet(SHARE),
+    "group.share.min.assignment.interval.ms", Int = "0", Min(0), Medium, ReadOnly, public, Acts,
         "Lower bound of share.assignment.interval.ms.";
-    "group.share.min.delivery.count.limit", Int = "2", Range(2, 5), Medium, ReadOnly, public, NotYet(SHARE),
+    "group.share.min.delivery.count.limit", Int = "2", Range(2, 5), Medium, ReadOnly, public, Acts,
         "Lower bound of share.delivery.count.limit.";
-    "group.share.min.heartbeat.interval.ms", Int = "5000", Min(1), Medium, ReadOnly, public, NotYet(SHARE),
+    "group.share.min.heartbeat.interval.ms", Int = "5000", Min(1), Medium, ReadOnly, public, Acts,
         "Lower bound of share.heartbeat.interval.ms.";
     "group.share.min.partition.max.record.locks", Int = "100", Range(100, 2000), Medium, ReadOnly, public,
-        NotYet(SHARE),
+        Acts,
         "Lower bound of share.partition.max.record.locks.";
     "group.share.min.record.lock.duration.ms", Int = "15000", Range(1000, 30000), Medium, ReadOnly, public,
-        NotYet(SHARE),
+        Acts,
         "Lower bound of share.record.lock.duration.ms.";
-    "group.share.min.session.timeout.ms", Int = "45000", Min(1), Medium, ReadOnly, public, NotYet(SHARE),
+    "group.share.min.session.timeout.ms", Int = "45000", Min(1), Medium, ReadOnly, public, Acts,
         "Lower bound of share.session.timeout.ms.";
     "group.share.partition.max.record.locks", Int = "2000", Range(100, 10000), Medium, ReadOnly, public,
-        NotYet(SHARE),
+        Acts,
         "Records of a partition that may be locked at a time.";
     "group.share.persister.class.name",
-        String = "org.apache.kafka.server.share.persister.DefaultStatePersister", Any, Medium, ReadOnly, internal, NotYet(SHARE),
+        String = "org.apache.kafka.server.share.persister.DefaultStatePersister", Any, Medium, ReadOnly, internal, Refused(PLUGIN),
         "Java class that keeps the state of share groups.";
     "group.share.record.lock.duration.ms", Int = "30000", Range(1000, 3_600_000), Medium, ReadOnly, public,
-        NotYet(SHARE),
+        Acts,
         "How long a delivered record stays locked.";
-    "group.share.session.timeout.ms", Int = "45000", Min(1), Medium, ReadOnly, public, NotYet(SHARE),
+    "group.share.session.timeout.ms", Int = "45000", Min(1), Medium, ReadOnly, public, Acts,
         "A member of a share group without a heartbeat for this long is removed.";
     "group.streams.acceptable.recovery.lag", Long = "10000", Min(0), Medium, ReadOnly, internal,
         NotYet(STREAMS),

@@ -16,31 +16,31 @@ keys! { GROUP, Group;
         Acts,
         "A member without a heartbeat for this long is removed.";
     "errors.deadletterqueue.copy.record.enable", Boolean = "false", Any, Medium, ClusterWide, public,
-        NotYet(SHARE),
+        Acts,
         "Whether a dead letter carries the key and value of the record that was not delivered.";
-    "errors.deadletterqueue.topic.name", String = "", Any, Medium, ClusterWide, public, NotYet(SHARE),
+    "errors.deadletterqueue.topic.name", String = "", Any, Medium, ClusterWide, public, Acts,
         "Dead-letter topic of this share group; empty for none.";
-    "share.assignment.interval.ms", Int = "1000", Min(0), Medium, ClusterWide, public, NotYet(SHARE),
+    "share.assignment.interval.ms", Int = "1000", Min(0), Medium, ClusterWide, public, Acts,
         "Minimum time between two assignments of this share group.";
-    "share.assignor.offload.enable", Boolean = "true", Any, Medium, ClusterWide, internal, NotYet(SHARE),
+    "share.assignor.offload.enable", Boolean = "true", Any, Medium, ClusterWide, internal, NoMeaning(THREADS),
         "Whether the assignments of a share group are computed on a background thread.";
     "share.auto.offset.reset", String = "latest", ShareOffsetReset, Medium, ClusterWide, public,
-        NotYet(SHARE),
+        Acts,
         "Where a share group starts: latest, earliest or by_duration and an ISO 8601 duration.";
-    "share.delivery.count.limit", Int = "5", Min(2), Medium, ClusterWide, public, NotYet(SHARE),
+    "share.delivery.count.limit", Int = "5", Min(2), Medium, ClusterWide, public, Acts,
         "Maximum number of delivery attempts for a record.";
-    "share.heartbeat.interval.ms", Int = "5000", Min(1), Medium, ClusterWide, public, NotYet(SHARE),
+    "share.heartbeat.interval.ms", Int = "5000", Min(1), Medium, ClusterWide, public, Acts,
         "Heartbeat interval of the share group's members.";
     "share.isolation.level", String = "read_uncommitted", OneOf(&["read_committed", "read_uncommitted"]),
-        Medium, ClusterWide, public, NotYet(SHARE),
+        Medium, ClusterWide, public, Acts,
         "Whether records of open or aborted transactions are delivered.";
-    "share.partition.max.record.locks", Int = "2000", Min(100), Medium, ClusterWide, public, NotYet(SHARE),
+    "share.partition.max.record.locks", Int = "2000", Min(100), Medium, ClusterWide, public, Acts,
         "Records of a partition that may be locked at a time.";
-    "share.record.lock.duration.ms", Int = "30000", Min(1000), Medium, ClusterWide, public, NotYet(SHARE),
+    "share.record.lock.duration.ms", Int = "30000", Min(1000), Medium, ClusterWide, public, Acts,
         "How long a delivered record stays locked.";
-    "share.renew.acknowledge.enable", Boolean = "true", Any, Medium, ClusterWide, public, NotYet(SHARE),
+    "share.renew.acknowledge.enable", Boolean = "true", Any, Medium, ClusterWide, public, Acts,
         "Whether a member may prolong its lock.";
-    "share.session.timeout.ms", Int = "45000", Min(1), Medium, ClusterWide, public, NotYet(SHARE),
+    "share.session.timeout.ms", Int = "45000", Min(1), Medium, ClusterWide, public, Acts,
         "A member of the share group without a heartbeat for this long is removed.";
     "streams.acceptable.recovery.lag", Long = "10000", Min(0), Medium, ClusterWide, internal, NotYet(STREAMS),
         "Lag in records up to which the state of a task counts as caught up.";

@@ -18,7 +18,7 @@ keys! { TOPIC, Topic;
         "Zstd level when the broker compresses.";
     "delete.retention.ms", Long = "86400000", Min(0), Medium, ClusterWide, public, Acts,
         "How long tombstones are retained in a compacted topic.";
-    "errors.deadletterqueue.group.enable", Boolean = "false", Any, Medium, ClusterWide, public, NotYet(SHARE),
+    "errors.deadletterqueue.group.enable", Boolean = "false", Any, Medium, ClusterWide, public, Acts,
         "Whether share groups may use this topic as their dead-letter topic.";
     "file.delete.delay.ms", Long = "60000", Min(0), Medium, ClusterWide, public, Acts,
         "How long the files of a deleted segment or topic stay on disk.";

@@ -13,37 +13,37 @@ keys! { TRANSACTIONS, Broker;
         "How often producers are checked for expiry.";
     "producer.id.expiration.ms", Int = "86400000", Min(1), Low, ClusterWide, public, Acts,
         "A producer that has written nothing for this long is forgotten.";
-    "share.coordinator.append.linger.ms", Int = "-1", Min(-1), Medium, ReadOnly, public, NotYet(SHARE),
+    "share.coordinator.append.linger.ms", Int = "-1", Min(-1), Medium, ReadOnly, public, NoMeaning(GATHERED),
         "How long the share coordinator collects records before it writes them; -1 adapts to the load.";
     "share.coordinator.cached.buffer.max.bytes", Int = "1048588", Min(524_288), Medium, ClusterWide, public,
-        NotYet(SHARE),
+        NoMeaning(GATHERED),
         "Largest write buffer that is kept for reuse.";
     "share.coordinator.cold.partition.snapshot.interval.ms", Int = "300000", Min(1), Low, ReadOnly, internal,
-        NotYet(SHARE),
+        Acts,
         "How often partitions without traffic are snapshotted.";
-    "share.coordinator.load.buffer.size", Int = "5242880", Min(1), High, ReadOnly, public, NotYet(SHARE),
+    "share.coordinator.load.buffer.size", Int = "5242880", Min(1), High, ReadOnly, public, Acts,
         "Bytes read at a time when a share coordinator loads its state.";
     "share.coordinator.snapshot.update.records.per.snapshot", Int = "500", Range(0, 500), Medium, ReadOnly,
-        public, NotYet(SHARE),
+        public, Acts,
         "Updates after which the share state is snapshotted.";
-    "share.coordinator.state.topic.compression.codec", Int = "0", Any, High, ReadOnly, public, NotYet(SHARE),
+    "share.coordinator.state.topic.compression.codec", Int = "0", Any, High, ReadOnly, public, Acts,
         "Codec of __share_group_state, by number; 0 is none.";
-    "share.coordinator.state.topic.min.isr", Short = "2", Min(1), High, ReadOnly, public, NotYet(SHARE),
+    "share.coordinator.state.topic.min.isr", Short = "2", Min(1), High, ReadOnly, public, Acts,
         "min.insync.replicas of __share_group_state.";
-    "share.coordinator.state.topic.num.partitions", Int = "50", Min(1), High, ReadOnly, public, NotYet(SHARE),
+    "share.coordinator.state.topic.num.partitions", Int = "50", Min(1), High, ReadOnly, public, Acts,
         "Partitions of __share_group_state.";
     "share.coordinator.state.topic.prune.interval.ms", Int = "300000", Min(1), Low, ReadOnly, internal,
-        NotYet(SHARE),
+        Acts,
         "How often __share_group_state is trimmed.";
     "share.coordinator.state.topic.replication.factor", Short = "3", Min(1), High, ReadOnly, public,
-        NotYet(SHARE),
+        Acts,
         "Replicas of __share_group_state.";
     "share.coordinator.state.topic.segment.bytes", Int = "104857600", Min(1), High, ReadOnly, public,
-        NotYet(SHARE),
+        Acts,
         "Segment size of __share_group_state.";
     "share.coordinator.threads", Int = "1", Min(1), Medium, ReadOnly, public, NoMeaning(THREADS),
         "How many threads run the share coordinator.";
-    "share.coordinator.write.timeout.ms", Int = "5000", Min(1), High, ReadOnly, public, NotYet(SHARE),
+    "share.coordinator.write.timeout.ms", Int = "5000", Min(1), High, ReadOnly, public, Acts,
         "How long a write of the share coordinator may wait for its replicas.";
     "share.fetch.purgatory.purge.interval.requests", Int = "1000", Any, Medium, ReadOnly, public,
         NoMeaning("completed delayed requests are removed at once, so there is nothing to purge"),

@@ -63,8 +63,7 @@ fn kafkas_own_file_loads() {
     assert_eq!(loaded.node.log_dirs, [PathBuf::from("/tmp/kraft-combined-logs")]);
     assert_eq!(loaded.file["broker.id"], "1");
     expect![[r#"
-        num.recovery.threads.per.data.dir is ignored: the node sizes its threads by the machine
-        share.coordinator.state.topic.replication.factor, share.coordinator.state.topic.min.isr have no effect: not built yet (share groups)"#]]
+        num.recovery.threads.per.data.dir is ignored: the node sizes its threads by the machine"#]]
     .assert_eq(&loaded.warnings().join("\n"));
 }
 
@@ -124,7 +123,6 @@ fn keys_without_meaning_share_a_line_and_secrets_stay_secret() {
     let warnings = load_text(&file, &[], &[]).unwrap().warnings().join("\n");
     expect![[r#"
         num.recovery.threads.per.data.dir, background.threads, num.io.threads are ignored: the node sizes its threads by the machine
-        share.coordinator.state.topic.replication.factor, share.coordinator.state.topic.min.isr have no effect: not built yet (share groups)
         server.properties:27: num.io.threads was already set on line 11; the last value wins
         server.properties:30: num.io.threads was already set on line 27; the last value wins"#]]
     .assert_eq(&warnings);

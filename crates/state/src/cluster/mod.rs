@@ -17,13 +17,14 @@ mod topic_name;
 use crate::machine::{Decision, DecisionContext, Machine};
 use crate::records::Change;
 
+pub use chronik_types::check_topic_name;
 pub use commands::*;
 pub use options::ClusterOptions;
 pub use placement::{Placement, PlacementError, Slot, place};
 pub use random::{Random, Seed};
 pub use sessions::Sessions;
 pub use state::*;
-pub use topic_name::{META_TOPIC, check_topic_name, is_internal_topic};
+pub use topic_name::{META_TOPIC, is_internal_topic};
 
 /// The controller's state machine.
 #[derive(Clone, Debug)]

@@ -1,0 +1,80 @@
+//! The durable state of a share partition (KIP-932), as its leader and the share coordinator exchange it.
+
+use std::fmt;
+
+use crate::{Name, Offset, PartitionIndex, TopicId, uuid_from_text};
+
+/// Identifies a share partition: one share group's view of one partition. Displayed as the key by which its
+/// coordinator is found, `group:topic id:partition`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct SharePartitionKey {
+    pub group: Name,
+    pub topic: TopicId,
+    pub partition: PartitionIndex,
+}
+
+impl SharePartitionKey {
+    /// Parses a coordinator key. The group id may contain colons, but must not be blank.
+    pub fn parse(text: &str) -> Option<SharePartitionKey> {
+        let (rest, partition) = text.rsplit_once(':')?;
+        let (group, topic) = rest.rsplit_once(':').filter(|(group, _)| !group.trim().is_empty())?;
+        let (topic, partition) = (TopicId(uuid_from_text(topic)?), PartitionIndex(partition.parse().ok()?));
+        Some(SharePartitionKey { group: group.into(), topic, partition })
+    }
+}
+
+impl fmt::Display for SharePartitionKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}:{}", self.group, self.topic, self.partition)
+    }
+}
+
+/// How far the delivery of a record has come. The numbers are Kafka's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[repr(i8)]
+pub enum DeliveryState {
+    /// The record can be delivered.
+    Available = 0,
+    /// A member holds the record's lock.
+    Acquired = 1,
+    /// A member has accepted the record.
+    Acknowledged = 2,
+    /// The record is not delivered again, and its dead letter is being written (KIP-1191).
+    Archiving = 3,
+    /// The record is not delivered again.
+    Archived = 4,
+}
+
+impl DeliveryState {
+    /// Returns the state with this number.
+    pub fn from_code(code: i8) -> Option<DeliveryState> {
+        use DeliveryState::{Acknowledged, Acquired, Archived, Archiving, Available};
+        [Available, Acquired, Acknowledged, Archiving, Archived].get(usize::try_from(code).ok()?).copied()
+    }
+}
+
+/// Consecutive offsets that have the same delivery state and count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StateBatch {
+    pub first: Offset,
+    /// The last offset, inclusive.
+    pub last: Offset,
+    pub state: DeliveryState,
+    pub delivery_count: i16,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_coordinator_key_is_parsed_from_its_end() {
+        let text = "a:b:AAAAAAAAAAAAAAAAAAAAAQ:7";
+        let key = SharePartitionKey::parse(text).unwrap();
+        assert_eq!((&*key.group, key.topic, key.partition), ("a:b", TopicId::METADATA, PartitionIndex(7)));
+        assert_eq!(key.to_string(), text);
+        for wrong in ["", "g", "g:t:1", " :AAAAAAAAAAAAAAAAAAAAAQ:1", "g:AAAAAAAAAAAAAAAAAAAAAQ:x"] {
+            assert_eq!(SharePartitionKey::parse(wrong), None, "{wrong}");
+        }
+    }
+}
