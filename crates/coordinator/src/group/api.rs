@@ -210,6 +210,12 @@ impl GroupError {
     pub fn with_message(code: ErrorCode, message: impl Into<Name>) -> GroupError {
         GroupError { code, message: Some(message.into()) }
     }
+
+    /// The error for a decision whose records do not fit in one batch.
+    pub(super) fn too_large() -> GroupError {
+        let message = "The change of the group is larger than a batch of __consumer_offsets may be.";
+        GroupError::with_message(ErrorCode::UnknownServerError, message)
+    }
 }
 
 impl From<ErrorCode> for GroupError {

@@ -7,13 +7,16 @@
 //! rebalance that it waits for ends. The shard is dropped when leadership is lost; the next leader replays the log, and
 //! members continue where they were.
 //!
-//! One file per command in `commands`, one per assignor in `assignors`.
+//! One file per command in `commands`, one per assignor in `assignors`. All groups but classic ones are policies over
+//! `modern`, and `kind` tells them apart.
 
 mod api;
 mod assignors;
 mod commands;
 mod consumer;
 mod coordinator;
+mod kind;
+mod modern;
 pub mod records;
 mod shard;
 mod state;
@@ -25,5 +28,5 @@ pub use api::*;
 pub use commands::no_offset;
 pub use coordinator::Groups;
 pub use shard::GroupShard;
-pub use state::{ConsumerGroup, ConsumerMember, GroupState, MemberState, Offsets};
+pub use state::{GroupState, Offsets};
 pub use subscription::read_assignment;

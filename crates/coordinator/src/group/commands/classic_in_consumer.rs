@@ -6,7 +6,6 @@ use bytes::Bytes;
 use chronik_config::MigrationPolicy;
 use chronik_types::ErrorCode;
 use chronik_types::Name;
-use chronik_wire::messages::consumer_group_heartbeat_request::TopicPartitions;
 use chronik_wire::messages::join_group_request::JoinGroupRequestProtocol;
 use chronik_wire::messages::leave_group_request::MemberIdentity;
 use chronik_wire::messages::leave_group_response::MemberResponse;
@@ -15,13 +14,14 @@ use chronik_wire::messages::{
     SyncGroupResponse,
 };
 
-use super::consumer_heartbeat::{Step, replace_static};
+use super::consumer_heartbeat::Step;
 use super::migrate::{assignment_bytes, with_ids};
 use crate::group::GroupShard;
 use crate::group::api::{GroupError, GroupReply, JoinGroup};
+use crate::group::consumer::{Consumer, ConsumerGroup, ConsumerMember};
+use crate::group::modern::{MemberState, StepOutcome};
 use crate::group::records::{ClassicMember, ClassicProtocol, MemberValue};
 use crate::group::shard::{CONSUMER, Timer, join_error, sync_error};
-use crate::group::state::{ConsumerGroup, ConsumerMember, MemberState};
 use crate::group::subscription::{self, Subscription};
 use crate::view::EventContext;
 
@@ -40,7 +40,7 @@ impl<T> GroupShard<T> {
                     protocol_name: request.protocols.first().map(|protocol| protocol.name.clone()),
                     ..join_error(ErrorCode::None, id.clone())
                 };
-                self.take_step(at, &name, stepped, Some((token, GroupReply::JoinGroup(answer))));
+                self.take_step(at, &name, &stepped, Some((token, GroupReply::JoinGroup(answer))));
                 // The member must send SyncGroup within its rebalance timeout.
                 self.timers.set(Timer::ConsumerRejoin(name.clone(), id), super::after(at, timeout_ms));
                 let group = self.state().consumer(&name).filter(|group| self.should_downgrade(group));
@@ -55,7 +55,7 @@ impl<T> GroupShard<T> {
         &self,
         at: &EventContext<'_>,
         request: &JoinGroup,
-    ) -> Result<super::consumer_heartbeat::StepOutcome, (ErrorCode, Name)> {
+    ) -> Result<StepOutcome<Consumer>, (ErrorCode, Name)> {
         let is_unknown = request.member_id.is_empty();
         let id = if is_unknown {
             Name::from(chronik_types::uuid_to_text(request.fresh))
@@ -67,10 +67,10 @@ impl<T> GroupShard<T> {
         if self.options.migration_policy == MigrationPolicy::Disabled {
             return Err((ErrorCode::InconsistentGroupProtocol, "".into()));
         }
-        let mut draft = self.draft_consumer(at, &request.group_id, false).map_err(refused)?;
+        let mut draft = self.draft(&request.group_id, false).map_err(refused)?;
         self.check_capacity(&draft, &id).map_err(refused)?;
         let metadata =
-            supported(&draft.group(), request).ok_or((ErrorCode::InconsistentGroupProtocol, "".into()))?;
+            supported(draft.group(), request).ok_or((ErrorCode::InconsistentGroupProtocol, "".into()))?;
         if is_unknown && request.group_instance_id.is_none() && request.version >= 4 {
             return Err((ErrorCode::MemberIdRequired, id));
         }
@@ -80,18 +80,15 @@ impl<T> GroupShard<T> {
             draft.group().static_member(instance).map(|(id, member)| (id.clone(), member.clone()))
         });
         let before = match former {
-            Some((former, member)) if is_unknown => replace_static(&mut draft, &former, &id, member),
+            Some((former, member)) if is_unknown => draft.replace_static(&former, &id, member),
             Some((former, _)) if former != id => return Err((ErrorCode::FencedInstanceId, "".into())),
             Some((_, member)) => member,
             None if request.group_instance_id.is_some() && !is_unknown => {
                 return Err((ErrorCode::UnknownMemberId, "".into()));
             }
-            None => draft.member(&id).unwrap_or_else(ConsumerMember::fresh),
+            None => draft.member(&id).unwrap_or_default(),
         };
-        let owned: Vec<TopicPartitions> = with_ids(at, &subscription.owned)
-            .into_iter()
-            .map(|(topic_id, partitions)| TopicPartitions { topic_id, partitions })
-            .collect();
+        let owned = with_ids(at, &subscription.owned);
         let metadata = updated_metadata(&before.metadata, request, subscription);
         self.step(at, draft, Step { id, before, metadata, owned: Some(&owned), visible: None })
             .map_err(refused)
@@ -110,7 +107,7 @@ impl<T> GroupShard<T> {
         };
         if synced.error_code.is_none() {
             self.timers.cancel(&Timer::ConsumerRejoin(name.clone(), request.member_id.clone()));
-            self.renew_classic_session(at, name, &request.member_id);
+            self.renew_member_session::<Consumer>(at, name, &request.member_id);
         } else if synced.error_code == ErrorCode::RebalanceInProgress {
             self.await_rejoin(at, name, &request.member_id);
         }
@@ -150,7 +147,7 @@ impl<T> GroupShard<T> {
         let has_step = member.epoch < group.target_epoch
             || member.state == MemberState::UnrevokedPartitions
             || (member.state == MemberState::UnreleasedPartitions && !waits_for_others(group, id));
-        self.renew_classic_session(at, name, id);
+        self.renew_member_session::<Consumer>(at, name, id);
         if !has_step {
             return Ok(());
         }
@@ -216,12 +213,6 @@ impl<T> GroupShard<T> {
         group.members.get(id).map(|member| (group, member)).ok_or(ErrorCode::UnknownMemberId)
     }
 
-    fn renew_classic_session(&mut self, at: &EventContext<'_>, name: &Name, id: &Name) {
-        let member = self.state().consumer(name).and_then(|group| group.members.get(id));
-        let Some(timeout_ms) = member.map(|member| self.member_session_ms(at, name, member)) else { return };
-        self.timers.set(Timer::ConsumerSession(name.clone(), id.clone()), super::after(at, timeout_ms));
-    }
-
     /// Starts the timer for a member that was told to rejoin. Its rebalance timeout counts from the first such
     /// response.
     fn await_rejoin(&mut self, at: &EventContext<'_>, name: &Name, id: &Name) {
@@ -240,7 +231,7 @@ fn waits_for_others(group: &ConsumerGroup, id: &Name) -> bool {
     target.iter().any(|(topic, partitions)| {
         partitions.iter().any(|partition| {
             let is_mine = member.assigned.get(topic).is_some_and(|mine| mine.contains_key(partition));
-            !is_mine && group.owner_epoch(*topic, *partition).is_some()
+            !is_mine && group.owner_epoch(topic, *partition).is_some()
         })
     })
 }

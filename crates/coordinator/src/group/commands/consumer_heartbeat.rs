@@ -3,38 +3,27 @@
 //! member id and may subscribe by regex.
 //!
 //! One heartbeat may bump the group epoch, compute a new target assignment and reconcile the member towards it, all in
-//! one batch. A member that sends the wrong epoch is fenced. The exception is its previous epoch, which it sends if the
-//! last response was lost.
+//! one batch.
 
-use chronik_types::Name;
-use chronik_types::{ErrorCode, TopicId};
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
+
+use chronik_types::{ErrorCode, Name, TopicId};
 use chronik_wire::messages::ConsumerGroupHeartbeatResponse;
 use chronik_wire::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 
-use super::rebalance::after;
 use crate::group::GroupShard;
 use crate::group::api::{ConsumerHeartbeat, GroupError, GroupReply, Visible};
 use crate::group::consumer::{
-    Draft, Owned, ReconcileInput, assignor_name, check_pattern, metadata_hash, reconcile, refresh_patterns,
-    update_target,
+    Consumer, ConsumerMember, assign, assignor_name, check_pattern, refresh_patterns,
 };
-use crate::group::records::{Change, EpochValue, MemberValue};
-use crate::group::shard::{ClassicState, Timer};
-use crate::group::state::{ConsumerMember, MemberState, target_value};
+use crate::group::kind::Existing;
+use crate::group::modern::{
+    Draft, JOIN_EPOCH, Owned, Partitions, ReconcileInput, Record, STATIC_LEAVE_EPOCH, Sender, StepOutcome,
+};
+use crate::group::records::{Change, MemberValue};
+use crate::group::shard::ClassicState;
 use crate::view::EventContext;
-
-/// The member epoch that a joining member sends.
-pub(super) const JOIN_EPOCH: i32 = 0;
-/// The member epoch that a static member sends when it leaves temporarily.
-pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
-
-/// The records and the member state that result from a heartbeat, or from a classic member's JoinGroup.
-pub(super) struct StepOutcome {
-    pub(super) changes: Vec<Change>,
-    pub(super) id: Name,
-    pub(super) before: ConsumerMember,
-    pub(super) after: ConsumerMember,
-}
 
 impl<T> GroupShard<T> {
     pub(in crate::group) fn consumer_heartbeat(
@@ -61,40 +50,50 @@ impl<T> GroupShard<T> {
                 let reply = ConsumerGroupHeartbeatResponse {
                     member_id: Some(stepped.id.clone()),
                     member_epoch: stepped.after.epoch,
-                    heartbeat_interval_ms: self.heartbeat_interval_ms(at, &request.group_id),
+                    heartbeat_interval_ms: self.heartbeat_interval_ms::<Consumer>(at, &request.group_id),
                     assignment: sends_assignment.then(|| assignment(&stepped.after)),
                     ..Default::default()
                 };
                 self.take_step(
                     at,
                     &request.group_id,
-                    stepped,
+                    &stepped,
                     Some((token, GroupReply::ConsumerHeartbeat(Ok(reply)))),
                 );
             }
         }
     }
 
-    /// Writes the records of a [`StepOutcome`] and resets the member's timers.
-    pub(super) fn take_step(
-        &mut self,
-        at: &EventContext<'_>,
-        name: &Name,
-        stepped: StepOutcome,
-        caller: Option<(T, GroupReply)>,
-    ) {
-        self.dissolve_classic(at, name);
-        self.submit(&stepped.changes, caller);
-        self.hashed.insert(name.clone(), at.view.version());
-        let (before, updated) = (stepped.before, stepped.after);
-        let timeout_ms = self.member_session_ms(at, name, &updated);
-        self.timers.set(Timer::ConsumerSession(name.clone(), stepped.id.clone()), after(at, timeout_ms));
-        let timer = Timer::ConsumerRebalance(name.clone(), stepped.id);
-        if updated.is_classic() || updated.state != MemberState::UnrevokedPartitions {
-            self.timers.cancel(&timer);
-        } else if before != updated && updated.metadata.rebalance_timeout_ms >= 0 {
-            self.timers.set(timer, after(at, updated.metadata.rebalance_timeout_ms));
+    /// Handles a heartbeat with a leave epoch.
+    fn leave_consumer(&mut self, at: &EventContext<'_>, request: &ConsumerHeartbeat, token: T) {
+        let (id, epoch) = (&request.member_id, request.member_epoch);
+        let sender = Sender { id, instance: request.instance_id.as_ref(), epoch, owned: None };
+        let left = self.leave_member::<Consumer>(at, &request.group_id, &sender).map(|()| {
+            ConsumerGroupHeartbeatResponse {
+                member_id: Some(id.clone()),
+                member_epoch: epoch,
+                ..Default::default()
+            }
+        });
+        self.reply(token, GroupReply::ConsumerHeartbeat(left));
+    }
+
+    /// Removes members and bumps the group epoch, so that the remaining members get a new assignment. If only classic
+    /// members remain, the group may be downgraded instead.
+    pub(in crate::group) fn fence_consumers(&mut self, at: &EventContext<'_>, name: &Name, ids: &[Name]) {
+        let mut draft = Draft::new(self.state(), name);
+        for id in ids {
+            draft.remove(id);
         }
+        if self.should_downgrade(draft.group()) {
+            let left = draft.group().clone();
+            return self.downgrade(at, name, &left, true);
+        }
+        refresh_patterns(&mut draft, at, self.options.regex_refresh_interval_ms, None);
+        self.raise_consumer_epoch(at, &mut draft, true);
+        let changes = draft.changes;
+        self.write(&changes);
+        self.cancel_member_timers(name, ids);
     }
 
     /// Validates the request's fields (`throwIfConsumerGroupHeartbeatRequestIsInvalid`).
@@ -147,7 +146,7 @@ impl<T> GroupShard<T> {
         &self,
         at: &EventContext<'_>,
         request: &ConsumerHeartbeat,
-    ) -> Result<StepOutcome, GroupError> {
+    ) -> Result<StepOutcome<Consumer>, GroupError> {
         let name = &request.group_id;
         let mut draft = self.draft_consumer(at, name, request.member_epoch == JOIN_EPOCH)?;
         let id = if request.member_id.is_empty() {
@@ -156,72 +155,49 @@ impl<T> GroupShard<T> {
             request.member_id.clone()
         };
         self.check_capacity(&draft, &id)?;
-        let before = find_member(&mut draft, &id, request)?;
+        let owned = request.topic_partitions.as_ref().map(|topics| {
+            let mut owned = Partitions::new();
+            for topic in topics {
+                owned.entry(topic.topic_id).or_default().extend(&topic.partitions);
+            }
+            owned
+        });
+        let (instance, owned) = (request.instance_id.as_ref(), owned.as_ref());
+        let before = draft.find_member(&Sender { id: &id, instance, epoch: request.member_epoch, owned })?;
         let metadata = updated_metadata(&before.metadata, request);
-        self.step(
-            at,
-            draft,
-            Step {
-                id,
-                before,
-                metadata,
-                owned: request.topic_partitions.as_deref(),
-                visible: request.visible.as_ref(),
-            },
-        )
+        self.step(at, draft, Step { id, before, metadata, owned, visible: request.visible.as_ref() })
     }
 
-    /// Starts a draft of the consumer group. With `creates`, a missing group starts empty and a classic group is
-    /// converted; without it, both are `GROUP_ID_NOT_FOUND`.
-    pub(super) fn draft_consumer(
+    /// Starts a draft of the consumer group. With `creates`, a classic group that has members is converted.
+    fn draft_consumer(
         &self,
         at: &EventContext<'_>,
         name: &Name,
         creates: bool,
-    ) -> Result<Draft<'_>, GroupError> {
-        let mut draft = Draft::new(self.state(), name);
-        if self.state().consumer(name).is_some() {
-            return Ok(draft);
-        }
-        let classic = self.classic.get(name);
-        if !creates {
-            let why = if classic.is_some() { "is not a consumer group" } else { "not found" };
-            return Err(GroupError::with_message(ErrorCode::GroupIdNotFound, format!("Group {name} {why}.")));
-        }
-        match classic {
-            Some(group) if group.state == ClassicState::Empty => {
-                draft.push(Change::Group(draft.key(), None));
+    ) -> Result<Draft<'_, Consumer>, GroupError> {
+        match self.existing(name) {
+            Existing::Classic(group) if creates && group.state != ClassicState::Empty => {
+                let mut draft = Draft::new(self.state(), name);
+                self.upgrade(at, &mut draft, group).map(|()| draft)
             }
-            Some(group) => self.upgrade(at, &mut draft, group)?,
-            None => {}
+            _ => self.draft(name, creates),
         }
-        Ok(draft)
-    }
-
-    pub(super) fn check_capacity(&self, draft: &Draft<'_>, id: &Name) -> Result<(), GroupError> {
-        let max = self.options.consumer_max_size;
-        let group = draft.group();
-        if group.members.len() >= max && !group.members.contains_key(id) {
-            let message = format!("The consumer group has reached its maximum capacity of {max} members.");
-            return Err(GroupError::with_message(ErrorCode::GroupMaxSizeReached, message));
-        }
-        Ok(())
     }
 
     /// Updates the member's metadata, the group epoch and the target assignment as needed, then reconciles the member.
     pub(super) fn step(
         &self,
         at: &EventContext<'_>,
-        mut draft: Draft<'_>,
+        mut draft: Draft<'_, Consumer>,
         step: Step<'_>,
-    ) -> Result<StepOutcome, GroupError> {
+    ) -> Result<StepOutcome<Consumer>, GroupError> {
         let Step { id, before, metadata, owned, visible } = step;
         let pattern =
             |of: &MemberValue| of.subscribed_topic_regex.clone().filter(|pattern| !pattern.is_empty());
         let changed = metadata.subscribed_topic_names != before.metadata.subscribed_topic_names
             || pattern(&metadata) != pattern(&before.metadata);
         if let Some(pattern) = pattern(&metadata)
-            && !draft.group().patterns.contains_key(&pattern)
+            && !draft.group().own.patterns.contains_key(&pattern)
         {
             check_pattern(&pattern, at.view, visible)?;
         }
@@ -229,73 +205,37 @@ impl<T> GroupShard<T> {
         // describe.
         let visible = visible.filter(|_| pattern(&metadata).is_some());
         let former_assignor = (metadata.server_assignor != before.metadata.server_assignor)
-            .then(|| assignor_name(&draft.group(), &self.options));
-        if metadata != before.metadata || draft.member(&id).is_none() {
-            draft.push(Change::Member(draft.member_key(&id), Some(metadata)));
-        }
+            .then(|| assignor_name(draft.group(), &self.options));
+        draft.set_metadata(&id, metadata);
         let matches_more = refresh_patterns(&mut draft, at, self.options.regex_refresh_interval_ms, visible);
         let has_new_assignor =
-            former_assignor.is_some_and(|former| former != assignor_name(&draft.group(), &self.options));
-        self.raise_epoch(at, &mut draft, changed || matches_more || has_new_assignor);
-        let interval_ms = self.assignment_interval_ms(at, &draft.name);
-        update_target(&mut draft, &self.options, at, interval_ms);
-        let group = draft.group();
-        let mut member = group.members.get(&id).cloned().unwrap_or_default();
-        let none = std::collections::BTreeMap::new();
-        let towards = ReconcileInput {
-            group: &group,
-            epoch: group.target_epoch,
-            target: group.target.get(&id).unwrap_or(&none),
-            view: at.view,
-            resubscribed: changed,
+            former_assignor.is_some_and(|former| former != assignor_name(draft.group(), &self.options));
+        self.raise_consumer_epoch(at, &mut draft, changed || matches_more || has_new_assignor);
+        if self.is_target_due(at, &draft) {
+            draft.set_target(at, |group| assign(group, &self.options, at.view));
+        }
+        let subscribed: OnceCell<BTreeSet<TopicId>> = OnceCell::new();
+        let input: ReconcileInput<'_, Consumer> = ReconcileInput {
             owned,
-            #[cfg(debug_assertions)]
-            gives_early: self.planted == Some(chronik_runtime::PlantedFault::GiveBeforeRevoked),
+            resubscribed: changed,
+            is_subscribed: &|group, member, topic| {
+                let ids = group.own.topic_names(member).filter_map(|name| Some(at.view.topic(name)?.id));
+                subscribed.get_or_init(|| ids.collect()).contains(topic)
+            },
+            must_wait: &|_, _, _, _| false,
         };
-        if member.state == MemberState::Unknown && !owned.is_some_and(<[_]>::is_empty) {
-            return Err(GroupError::with_message(ErrorCode::FencedMemberEpoch, UNKNOWN_STATE));
-        }
-        let updated = reconcile(&member, &towards);
-        drop(group);
-        if updated != member {
-            draft.set_current(&id, updated.current());
-            member = updated;
-        }
-        if !self.fits(&draft.changes) {
-            return Err(GroupError::with_message(ErrorCode::UnknownServerError, TOO_LARGE));
-        }
-        Ok(StepOutcome { changes: draft.changes, id, before, after: member })
+        self.reconcile(draft, &id, before, &input)
     }
 
-    /// Bumps the group epoch if the subscriptions or the group's assignor changed (`is_due`), or if the metadata of the
-    /// subscribed topics did.
-    pub(super) fn raise_epoch(&self, at: &EventContext<'_>, draft: &mut Draft<'_>, is_due: bool) {
-        // A new group starts at epoch 1 even without subscriptions, because a member with epoch 0 would look as if it
-        // were still joining. A first subscription by topic name bumps the epoch once more, like any later one.
-        let is_new = draft.group().epoch == 0;
-        let names_topics = |member: &ConsumerMember| !member.metadata.subscribed_topic_names.is_empty();
-        let raise = 1 + i32::from(is_new && draft.group().members.values().any(names_topics));
-        let is_due = is_due || is_new;
-        if !is_due && self.hashed.get(&draft.name) == Some(&at.view.version()) {
-            return;
-        }
-        let group = draft.group();
-        let hash = metadata_hash(&group, at.view);
-        if !is_due && hash == group.metadata_hash {
-            return;
-        }
-        let value = EpochValue { epoch: group.epoch + raise, metadata_hash: hash };
-        let is_old = group.has_partition_metadata;
-        drop(group);
-        if is_old {
+    /// Bumps the group epoch if needed, and then also deletes the record that the metadata hash has replaced.
+    fn raise_consumer_epoch(&self, at: &EventContext<'_>, draft: &mut Draft<'_, Consumer>, is_due: bool) {
+        let Some(value) = self.next_epoch(at, draft, is_due) else { return };
+        if draft.group().own.has_partition_metadata {
             draft.push(Change::PartitionMetadata(draft.key(), None));
         }
-        draft.push(Change::Epoch(draft.key(), Some(value)));
+        draft.set(Record::Epoch(Some(value)));
     }
 }
-
-const TOO_LARGE: &str = "The change of the group is larger than a batch of __consumer_offsets may be.";
-const UNKNOWN_STATE: &str = "The consumer group member is in an unknown state. The member must abandon all its partitions and rejoin.";
 
 /// The input of one reconciliation step: the member's previous state, its new metadata, and the partitions that it
 /// reports owning.
@@ -303,104 +243,9 @@ pub(super) struct Step<'a> {
     pub(super) id: Name,
     pub(super) before: ConsumerMember,
     pub(super) metadata: MemberValue,
-    pub(super) owned: Owned<'a>,
+    pub(super) owned: Owned<'a, TopicId>,
     /// The topics that the member's regex may match; `None` for classic members.
     pub(super) visible: Option<&'a Visible>,
-}
-
-/// Looks up the member and validates its epoch. A joining member is created, or replaces the previous member with its
-/// instance id.
-fn find_member(
-    draft: &mut Draft<'_>,
-    id: &Name,
-    request: &ConsumerHeartbeat,
-) -> Result<ConsumerMember, GroupError> {
-    let joins = request.member_epoch == JOIN_EPOCH;
-    let Some(instance) = &request.instance_id else {
-        let Some(member) = draft.member(id) else {
-            return if joins { Ok(ConsumerMember::fresh()) } else { Err(unknown_member(draft, id)) };
-        };
-        check_epoch(&member, request.member_epoch, request.topic_partitions.as_deref())?;
-        return Ok(member);
-    };
-    let former = draft.group().static_member(instance).map(|(id, member)| (id.clone(), member.clone()));
-    match former {
-        None if joins => Ok(draft.member(id).unwrap_or_else(ConsumerMember::fresh)),
-        None => Err(GroupError::with_message(
-            ErrorCode::UnknownMemberId,
-            format!("Instance id {instance} is unknown."),
-        )),
-        Some((former, member)) if joins => {
-            // A classic member never sends the static leave epoch, so it may be replaced without one. This happens in a
-            // rolling upgrade.
-            if member.epoch != STATIC_LEAVE_EPOCH && !member.is_classic() {
-                let message = format!(
-                    "Static member {id} with instance id {instance} cannot join the group because the instance id is owned by {former} member."
-                );
-                return Err(GroupError::with_message(ErrorCode::UnreleasedInstanceId, message));
-            }
-            Ok(replace_static(draft, &former, id, member))
-        }
-        Some((former, member)) => {
-            check_instance(&former, id, instance)?;
-            check_epoch(&member, request.member_epoch, request.topic_partitions.as_deref())?;
-            Ok(member)
-        }
-    }
-}
-
-pub(super) fn unknown_member(draft: &Draft<'_>, id: &Name) -> GroupError {
-    let message = format!("Member {id} is not a member of group {}.", draft.name);
-    GroupError::with_message(ErrorCode::UnknownMemberId, message)
-}
-
-pub(super) fn check_instance(former: &Name, id: &Name, instance: &Name) -> Result<(), GroupError> {
-    if former == id {
-        return Ok(());
-    }
-    let message = format!("Static member {id} with instance id {instance} was fenced by member {former}.");
-    Err(GroupError::with_message(ErrorCode::FencedInstanceId, message))
-}
-
-/// Replaces a static member by its new member id, which keeps the old partitions. The epoch is reset to the join epoch,
-/// so that the member is reconciled with the target again.
-pub(super) fn replace_static(
-    draft: &mut Draft<'_>,
-    former: &Name,
-    id: &Name,
-    mut member: ConsumerMember,
-) -> ConsumerMember {
-    let target = draft.group().target.get(former).cloned().unwrap_or_default();
-    draft.remove(former);
-    (member.epoch, member.previous_epoch) = (JOIN_EPOCH, JOIN_EPOCH);
-    draft.push(Change::Member(draft.member_key(id), Some(member.metadata.clone())));
-    draft.push(Change::Target(draft.member_key(id), Some(target_value(&target))));
-    draft.set_current(id, member.current());
-    member
-}
-
-/// Fences a member that sends a wrong epoch (`throwIfConsumerGroupMemberEpochIsInvalid`). The join epoch is accepted,
-/// and so is the previous epoch if the member reports owning only assigned partitions.
-fn check_epoch(member: &ConsumerMember, epoch: i32, owned: Owned<'_>) -> Result<(), GroupError> {
-    let is_behind = epoch == member.previous_epoch && has_revoked(owned, member);
-    if epoch == JOIN_EPOCH || epoch == member.epoch || (epoch < member.epoch && is_behind) {
-        return Ok(());
-    }
-    let than = if epoch > member.epoch { "greater" } else { "smaller" };
-    let message = format!(
-        "The consumer group member has a {than} member epoch ({epoch}) than the one known by the group coordinator ({}). The member must abandon all its partitions and rejoin.",
-        member.epoch
-    );
-    Err(GroupError::with_message(ErrorCode::FencedMemberEpoch, message))
-}
-
-fn has_revoked(owned: Owned<'_>, member: &ConsumerMember) -> bool {
-    owned.is_some_and(|owned| {
-        owned.iter().all(|topic| {
-            let of = member.assigned.get(&topic.topic_id);
-            of.is_some_and(|of| topic.partitions.iter().all(|partition| of.contains_key(partition)))
-        })
-    })
 }
 
 /// Merges the request into the member's metadata. Fields that the request omits keep their values.

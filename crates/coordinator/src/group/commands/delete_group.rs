@@ -7,8 +7,9 @@ use chronik_types::Name;
 use super::offset_delete::tombstone;
 use crate::group::GroupShard;
 use crate::group::api::GroupReply;
-use crate::group::records::{Change, GroupKey, MemberKey, PatternKey};
-use crate::group::shard::{ClassicState, Timer};
+use crate::group::kind::Existing;
+use crate::group::records::{Change, GroupKey};
+use crate::group::shard::Timer;
 
 impl<T> GroupShard<T> {
     pub(in crate::group) fn delete_group(&mut self, name: &Name, token: T) {
@@ -26,19 +27,16 @@ impl<T> GroupShard<T> {
     }
 
     fn check_delete(&self, name: &Name) -> Result<(), ErrorCode> {
-        let state = self.state();
-        let is_empty = match (state.consumer(name), self.classic.get(name)) {
-            (Some(group), _) => group.members.is_empty(),
-            (None, Some(group)) => group.state == ClassicState::Empty,
-            (None, None) if self.has_offsets(name) => true,
-            (None, None) => return Err(ErrorCode::GroupIdNotFound),
-        };
-        if is_empty { Ok(()) } else { Err(ErrorCode::NonEmptyGroup) }
+        match self.existing(name) {
+            Existing::Missing if !self.has_offsets(name) => Err(ErrorCode::GroupIdNotFound),
+            group if group.has_members() => Err(ErrorCode::NonEmptyGroup),
+            _ => Ok(()),
+        }
     }
 
     /// Deletes an empty group, but not its offsets.
     pub(super) fn forget_group(&mut self, name: &Name) {
-        self.delete_consumer_group(name);
+        self.delete_modern_group(name);
         if self.classic.contains_key(name) || self.state().classic(name).is_some() {
             let changes = self.classic_tombstones(name);
             self.write(&changes);
@@ -54,29 +52,15 @@ impl<T> GroupShard<T> {
         vec![Change::Group(GroupKey { group: name.clone() }, None)]
     }
 
-    /// Deletes the group's records if it is a consumer group.
-    pub(super) fn delete_consumer_group(&mut self, name: &Name) {
+    /// Deletes the group's records unless it is a classic group.
+    pub(super) fn delete_modern_group(&mut self, name: &Name) {
         self.hashed.remove(name);
-        let changes = self.consumer_tombstones(name);
+        let changes = self.modern_tombstones(name);
         self.write_many(changes);
     }
 
-    /// Returns the tombstones that delete a consumer group.
-    pub(super) fn consumer_tombstones(&self, name: &Name) -> Vec<Change> {
-        let Some(group) = self.state().consumer(name) else { return Vec::new() };
-        let key = || GroupKey { group: name.clone() };
-        let member = |id: &Name| MemberKey { group: name.clone(), member: id.clone() };
-        let mut changes: Vec<Change> =
-            group.members.keys().map(|id| Change::Current(member(id), None)).collect();
-        changes.extend(group.target.keys().map(|id| Change::Target(member(id), None)));
-        changes.push(Change::TargetEpoch(key(), None));
-        changes.extend(group.members.keys().map(|id| Change::Member(member(id), None)));
-        let pattern = |pattern: &Name| PatternKey { group: name.clone(), pattern: pattern.clone() };
-        changes.extend(group.patterns.keys().map(|of| Change::Pattern(pattern(of), None)));
-        if group.has_partition_metadata {
-            changes.push(Change::PartitionMetadata(key(), None));
-        }
-        changes.push(Change::Epoch(key(), None));
-        changes
+    /// Returns the tombstones that delete a group that is not a classic one.
+    pub(super) fn modern_tombstones(&self, name: &Name) -> Vec<Change> {
+        self.state().modern(name).map(|group| group.tombstones(name)).unwrap_or_default()
     }
 }

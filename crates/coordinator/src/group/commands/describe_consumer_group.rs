@@ -10,29 +10,24 @@ use chronik_wire::messages::consumer_group_describe_response::{
 
 use crate::group::GroupShard;
 use crate::group::api::{GroupError, GroupReply};
-use crate::group::consumer::assignor_name;
-use crate::group::state::{ConsumerGroup, ConsumerMember};
+use crate::group::consumer::{Consumer, ConsumerGroup, ConsumerMember, assignor_name};
 use crate::view::EventContext;
 
 impl<T> GroupShard<T> {
     pub(in crate::group) fn describe_consumer_group(&mut self, at: &EventContext<'_>, name: &Name, token: T) {
-        let described = match self.state().consumer(name) {
-            Some(group) => Ok(DescribedGroup {
-                group_state: group.state_name().into(),
+        let described = match self.group::<Consumer>(name) {
+            Ok(group) => Ok(DescribedGroup {
+                group_state: group.reconciliation_state().into(),
                 group_epoch: group.epoch,
                 assignment_epoch: group.target_epoch,
                 assignor_name: assignor_name(group, &self.options).into(),
                 members: group.members.iter().map(|(id, member)| described(at, group, id, member)).collect(),
                 ..Default::default()
             }),
-            None if name.is_empty() => {
+            Err(_) if name.is_empty() => {
                 Err(GroupError::with_message(ErrorCode::InvalidGroupId, "GroupId can't be empty."))
             }
-            None => {
-                let exists = self.classic.contains_key(name) || self.state().offsets(name).is_some();
-                let why = if exists { "is not a consumer group" } else { "not found" };
-                Err(GroupError::with_message(ErrorCode::GroupIdNotFound, format!("Group {name} {why}.")))
-            }
+            Err(error) => Err(error),
         };
         self.reply(token, GroupReply::DescribeConsumerGroup(described));
     }

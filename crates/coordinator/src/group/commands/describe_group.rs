@@ -1,13 +1,13 @@
 //! DescribeGroups (`GroupMetadataManager.describeGroups`): classic groups, simple ones (that only commit) included.
 
 use bytes::Bytes;
-use chronik_types::ErrorCode;
 use chronik_types::Name;
 use chronik_wire::messages::describe_groups_response::DescribedGroup;
 use chronik_wire::messages::describe_groups_response::DescribedGroupMember;
 
 use crate::group::GroupShard;
 use crate::group::api::{GroupError, GroupReply};
+use crate::group::kind::Existing;
 use crate::group::shard::{ClassicGroup, ClassicState};
 
 impl<T> GroupShard<T> {
@@ -17,18 +17,12 @@ impl<T> GroupShard<T> {
     }
 
     fn describe(&self, name: &Name) -> Result<DescribedGroup, GroupError> {
-        let not_found = |why: &str| {
-            Err(GroupError::with_message(ErrorCode::GroupIdNotFound, format!("Group {name} {why}.")))
-        };
-        if self.state().consumer(name).is_some() {
-            return not_found("is not a classic group");
-        }
-        match self.classic.get(name) {
-            Some(group) => Ok(described(group)),
-            None if self.state().offsets(name).is_some() => {
+        match self.existing(name) {
+            Existing::Classic(group) => Ok(described(group)),
+            Existing::Simple => {
                 Ok(DescribedGroup { group_state: ClassicState::Empty.name().into(), ..Default::default() })
             }
-            None => not_found("not found"),
+            other => Err(other.is_not("classic", name)),
         }
     }
 }

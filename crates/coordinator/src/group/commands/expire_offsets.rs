@@ -12,6 +12,7 @@ use super::offset_commit::is_expired;
 use super::offset_delete::tombstone;
 use super::rebalance::after;
 use crate::group::GroupShard;
+use crate::group::kind::Existing;
 use crate::group::shard::{ClassicState, Timer};
 use crate::view::EventContext;
 
@@ -20,13 +21,7 @@ impl<T> GroupShard<T> {
     pub(in crate::group) fn expire_offsets(&mut self, at: &EventContext<'_>) {
         let interval_ms = i32::try_from(self.options.offsets_retention_check_interval_ms).unwrap_or(i32::MAX);
         self.timers.set(Timer::Expiry, after(at, interval_ms));
-        let state = self.state();
-        let mut names: Vec<Name> = state.groups_with_offsets().map(|(name, _)| name.clone()).collect();
-        names.extend(self.classic.keys().cloned());
-        names.extend(state.consumer_groups().map(|(name, _)| name.clone()));
-        names.sort();
-        names.dedup();
-        for name in names {
+        for name in self.group_ids() {
             self.expire_group(at, &name);
         }
     }
@@ -56,16 +51,15 @@ impl<T> GroupShard<T> {
             }
         }
         self.write_many(changes);
-        if all && self.is_empty_group(name) {
+        if all && self.may_expire(name) {
             self.forget_group(name);
         }
     }
 
-    fn is_empty_group(&self, name: &Name) -> bool {
-        match (self.state().consumer(name), self.classic.get(name)) {
-            (Some(group), _) => group.members.is_empty(),
-            (None, Some(group)) => group.state == ClassicState::Empty,
-            (None, None) => false,
+    fn may_expire(&self, name: &Name) -> bool {
+        match self.existing(name) {
+            Existing::Modern(group) if !group.kind().commits_offsets() => false,
+            group => !group.has_members(),
         }
     }
 

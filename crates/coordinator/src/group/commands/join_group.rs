@@ -10,6 +10,7 @@ use chronik_types::Name;
 use super::rebalance::{after, removal_replies};
 use crate::group::GroupShard;
 use crate::group::api::{GroupReply, JoinGroup};
+use crate::group::kind::{Existing, ModernKind};
 use crate::group::shard::{ClassicGroup, ClassicMember, ClassicState, Timer, join_error};
 use crate::view::EventContext;
 
@@ -26,11 +27,18 @@ impl<T> GroupShard<T> {
             return self.refuse_join(token, ErrorCode::InvalidSessionTimeout, request.body.member_id);
         }
         let name = request.group_id.clone();
-        if let Some(group) = self.state().consumer(&name) {
-            if !group.members.is_empty() {
-                return self.join_consumer_group(at, request, token);
+        if let Existing::Modern(group) = self.existing(&name) {
+            match (group.kind(), group.has_members()) {
+                (ModernKind::Consumer, true) => return self.join_consumer_group(at, request, token),
+                (kind, false) if kind.commits_offsets() => self.delete_modern_group(&name),
+                _ => {
+                    return self.refuse_join(
+                        token,
+                        ErrorCode::InconsistentGroupProtocol,
+                        request.body.member_id,
+                    );
+                }
             }
-            self.delete_consumer_group(&name);
         }
         let is_unknown = request.member_id.is_empty();
         if !self.classic.contains_key(&name) {

@@ -7,7 +7,8 @@ use chronik_wire::messages::list_groups_response::ListedGroup;
 
 use crate::group::GroupShard;
 use crate::group::api::GroupReply;
-use crate::group::shard::{CONSUMER, ClassicState};
+use crate::group::kind::Existing;
+use crate::group::shard::ClassicState;
 
 impl<T> GroupShard<T> {
     pub(in crate::group) fn list_groups(&mut self, request: &ListGroupsRequest, token: T) {
@@ -23,27 +24,17 @@ impl<T> GroupShard<T> {
     }
 
     fn all_groups(&self) -> Vec<ListedGroup> {
-        let state = self.state();
-        let classic = self.classic.iter().map(|(name, group)| ListedGroup {
-            group_id: name.clone(),
-            protocol_type: group.protocol_type.clone().unwrap_or_else(|| "".into()),
-            group_state: group.state.name().into(),
-            group_type: "classic".into(),
-        });
-        let consumer = state.consumer_groups().map(|(name, group)| ListedGroup {
-            group_id: name.clone(),
-            protocol_type: CONSUMER.into(),
-            group_state: group.state_name().into(),
-            group_type: "consumer".into(),
-        });
-        let is_simple = |name: &Name| !self.classic.contains_key(name) && state.consumer(name).is_none();
-        let simple = state.groups_with_offsets().filter(|(name, _)| is_simple(name));
-        let simple = simple.map(|(name, _)| ListedGroup {
-            group_id: name.clone(),
-            protocol_type: "".into(),
-            group_state: ClassicState::Empty.name().into(),
-            group_type: "classic".into(),
-        });
-        classic.chain(consumer).chain(simple).collect()
+        let listed = |group_id: Name| {
+            let (protocol_type, state, kind) = match self.existing(&group_id) {
+                Existing::Missing | Existing::Simple => (None, ClassicState::Empty.name(), "classic"),
+                Existing::Classic(group) => (group.protocol_type.clone(), group.state.name(), "classic"),
+                Existing::Modern(group) => {
+                    (Some(group.kind().name().into()), group.state_name(), group.kind().name())
+                }
+            };
+            let protocol_type = protocol_type.unwrap_or_else(|| "".into());
+            ListedGroup { group_id, protocol_type, group_state: state.into(), group_type: kind.into() }
+        };
+        self.group_ids().into_iter().map(listed).collect()
     }
 }

@@ -14,14 +14,14 @@ use chronik_wire::messages::join_group_request::JoinGroupRequestProtocol;
 
 use crate::group::GroupShard;
 use crate::group::api::{GroupError, GroupReply};
-use crate::group::consumer::{Draft, metadata_hash};
+use crate::group::consumer::{Consumer, ConsumerGroup, ConsumerMember};
+use crate::group::modern::{Draft, GroupEpoch, MemberState, Policy, Record, metadata_hash};
 use crate::group::records::{
-    Change, ClassicMember as ClassicMetadata, ClassicProtocol, EpochValue, MemberValue, TargetEpochValue,
+    Change, ClassicMember as ClassicMetadata, ClassicProtocol, MemberValue, TargetEpochValue,
 };
 use crate::group::shard::{
     CONSUMER, ClassicGroup, ClassicMember, ClassicState, Timer, join_error, sync_error,
 };
-use crate::group::state::{ConsumerGroup, ConsumerMember, MemberState, target_value};
 use crate::group::subscription;
 use crate::view::EventContext;
 
@@ -30,7 +30,7 @@ impl<T> GroupShard<T> {
     pub(super) fn upgrade(
         &self,
         at: &EventContext<'_>,
-        draft: &mut Draft<'_>,
+        draft: &mut Draft<'_, Consumer>,
         group: &ClassicGroup<T>,
     ) -> Result<(), GroupError> {
         let refused = |why: &str| {
@@ -51,30 +51,24 @@ impl<T> GroupShard<T> {
         let members: Vec<(Name, ConsumerMember)> = members.collect::<Result<_, _>>().map_err(refused)?;
         draft.push(Change::Group(draft.key(), None));
         for (id, member) in &members {
-            draft.push(Change::Member(draft.member_key(id), Some(member.metadata.clone())));
+            draft.set_metadata(id, member.metadata.clone());
         }
-        let hash = metadata_hash(&draft.group(), at.view);
-        let value = EpochValue { epoch: group.generation, metadata_hash: hash };
-        draft.push(Change::Epoch(draft.key(), Some(value)));
+        let metadata_hash = metadata_hash(&Consumer::topics(draft.group()), at.view);
+        draft.set(Record::Epoch(Some(GroupEpoch { epoch: group.generation, metadata_hash, extra: () })));
         for (id, member) in &members {
-            let target: BTreeMap<_, Vec<_>> = member
-                .assigned
-                .iter()
-                .map(|(topic, partitions)| (*topic, partitions.keys().copied().collect()))
-                .collect();
-            draft.push(Change::Target(draft.member_key(id), Some(target_value(&target))));
+            draft.set(Record::Target(id.clone(), Some(member.partitions())));
         }
         let value = TargetEpochValue { assignment_epoch: group.generation, assignment_timestamp: 0 };
-        draft.push(Change::TargetEpoch(draft.key(), Some(value)));
-        for (id, member) in members {
-            draft.set_current(&id, member.current());
+        draft.set(Record::TargetEpoch(Some(value)));
+        for (id, member) in &members {
+            draft.set_current(id, member);
         }
         Ok(())
     }
 
     /// Drops the in-memory classic group after an upgrade. Its parked requests fail with REBALANCE_IN_PROGRESS, and its
     /// members' sessions continue in the consumer group.
-    pub(super) fn dissolve_classic(&mut self, at: &EventContext<'_>, name: &Name) {
+    pub(in crate::group) fn dissolve_classic(&mut self, at: &EventContext<'_>, name: &Name) {
         let Some(mut group) = self.classic.remove(name) else { return };
         self.initial.remove(name);
         self.timers.cancel(&Timer::Join(name.clone()));
@@ -86,7 +80,7 @@ impl<T> GroupShard<T> {
         for (id, member) in &mut group.members {
             self.timers.cancel(&Timer::Session(name.clone(), id.clone()));
             let deadline = super::after(at, member.session_timeout_ms);
-            self.timers.set(Timer::ConsumerSession(name.clone(), id.clone()), deadline);
+            self.timers.set(Timer::MemberSession(name.clone(), id.clone()), deadline);
             let error = ErrorCode::RebalanceInProgress;
             let refused = GroupReply::JoinGroup(join_error(error, id.clone()));
             answers.extend(member.joining.take().map(|token| (token, refused)));
@@ -127,12 +121,10 @@ impl<T> GroupShard<T> {
         classic.topics = classic.subscribed_topics();
         let before = self.state().consumer(name).into_iter().flat_map(|group| group.members.keys());
         let before: Vec<Name> = before.cloned().collect();
-        let mut changes = self.consumer_tombstones(name);
+        let mut changes = self.modern_tombstones(name);
         changes.push(classic.record(name));
         self.write(&changes);
-        for id in &before {
-            self.cancel_consumer(name, id);
-        }
+        self.cancel_member_timers(name, &before);
         self.classic.insert(name.clone(), classic);
         for id in left.members.keys() {
             self.renew_session(at, name, id);

@@ -2,7 +2,6 @@
 
 mod classic_in_consumer;
 mod consumer_heartbeat;
-mod consumer_leave;
 mod delete_group;
 mod describe_consumer_group;
 mod describe_group;
@@ -19,6 +18,8 @@ mod rebalance;
 mod sync_group;
 mod too_long;
 
+pub(in crate::group) use offset_commit::check_member_commit;
+pub(in crate::group) use offset_fetch::check_member_fetch;
 pub use offset_fetch::no_offset;
 pub(in crate::group) use rebalance::after;
 pub(in crate::group) use too_long::too_long;

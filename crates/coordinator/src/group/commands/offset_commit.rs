@@ -11,9 +11,10 @@ use chronik_wire::messages::offset_commit_request::{OffsetCommitRequestPartition
 use super::too_long::TEXT_BYTES_MAX;
 use crate::group::GroupShard;
 use crate::group::api::{GroupReply, OffsetCommit};
+use crate::group::kind::Existing;
+use crate::group::modern::{Group, Member, Policy};
 use crate::group::records::{Change, OffsetKey, OffsetValue};
 use crate::group::shard::{BATCH_OVERHEAD, ClassicGroup, ClassicState};
-use crate::group::state::{ConsumerGroup, ConsumerMember};
 use crate::view::EventContext;
 
 /// The maximum size of an offset record, excluding its strings.
@@ -88,25 +89,20 @@ impl<T> GroupShard<T> {
     }
 
     fn check_commit(&self, request: &OffsetCommit) -> Result<(), ErrorCode> {
-        let name = &request.group_id;
-        if let Some(group) = self.state().consumer(name) {
-            return check_consumer(group, request);
+        match self.existing(&request.group_id) {
+            Existing::Modern(group) => group.check_commit(request),
+            Existing::Classic(group) => {
+                let checked = check_classic(group, request);
+                #[cfg(debug_assertions)]
+                let checked = self.apply_planted_faults(checked);
+                checked
+            }
+            _ if request.generation_id_or_member_epoch < 0 => Ok(()),
+            _ if request.producer.is_some() && !knows_epochs(request) => Err(ErrorCode::IllegalGeneration),
+            Existing::Simple => Err(ErrorCode::UnknownMemberId),
+            Existing::Missing if knows_epochs(request) => Err(ErrorCode::GroupIdNotFound),
+            Existing::Missing => Err(ErrorCode::IllegalGeneration),
         }
-        if let Some(group) = self.classic.get(name) {
-            let checked = check_classic(group, request);
-            #[cfg(debug_assertions)]
-            let checked = self.apply_planted_faults(checked);
-            return checked;
-        }
-        if request.generation_id_or_member_epoch < 0 {
-            return Ok(());
-        }
-        Err(match self.state().offsets(name) {
-            _ if request.producer.is_some() && !knows_epochs(request) => ErrorCode::IllegalGeneration,
-            Some(_) => ErrorCode::UnknownMemberId,
-            None if knows_epochs(request) => ErrorCode::GroupIdNotFound,
-            None => ErrorCode::IllegalGeneration,
-        })
     }
 }
 
@@ -167,7 +163,13 @@ fn check_classic<T>(group: &ClassicGroup<T>, request: &OffsetCommit) -> Result<(
 }
 
 /// `ConsumerGroup.validateOffsetCommit`.
-fn check_consumer(group: &ConsumerGroup, request: &OffsetCommit) -> Result<(), ErrorCode> {
+pub(in crate::group) fn check_member_commit<P: Policy>(
+    group: &Group<P>,
+    request: &OffsetCommit,
+) -> Result<(), ErrorCode> {
+    if !P::KIND.commits_offsets() {
+        return Err(ErrorCode::GroupIdNotFound);
+    }
     let epoch = request.generation_id_or_member_epoch;
     if epoch < 0 && group.members.is_empty() {
         return Ok(());
@@ -183,7 +185,7 @@ fn check_consumer(group: &ConsumerGroup, request: &OffsetCommit) -> Result<(), E
     // A commit with an older epoch is valid if the member has owned all the partitions in it since that epoch
     // (KIP-1251).
     let had = |(topic, partition): (&OffsetCommitRequestTopic, &OffsetCommitRequestPartition)| {
-        let since = member.since(topic.topic_id, partition.partition_index);
+        let since = P::owned_since(group, member, (&topic.name, topic.topic_id), partition.partition_index);
         since.is_some_and(|since| epoch >= since)
     };
     let is_good = epoch == member.epoch || (epoch < member.epoch && partitions(request).all(had));
@@ -195,7 +197,7 @@ fn check_consumer(group: &ConsumerGroup, request: &OffsetCommit) -> Result<(), E
 }
 
 /// Returns the error for a wrong epoch in the member's protocol.
-pub(super) fn stale(member: &ConsumerMember) -> ErrorCode {
+pub(super) fn stale<P: Policy>(member: &Member<P>) -> ErrorCode {
     if member.is_classic() { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch }
 }
 

@@ -10,6 +10,7 @@ use chronik_wire::messages::OffsetDeleteRequest;
 
 use crate::group::GroupShard;
 use crate::group::api::GroupReply;
+use crate::group::kind::Existing;
 use crate::group::records::{Change, OffsetKey, OffsetValue};
 use crate::group::shard::ClassicState;
 
@@ -44,24 +45,25 @@ impl<T> GroupShard<T> {
     }
 
     fn check_offset_delete(&self, name: &Name) -> Result<(), ErrorCode> {
-        let state = self.state();
         if name.is_empty() {
             return Err(ErrorCode::InvalidGroupId);
         }
-        if state.consumer(name).is_some() {
-            return Ok(());
-        }
-        match self.classic.get(name) {
-            Some(group) if group.state == ClassicState::Empty || group.has_consumer_protocol() => Ok(()),
-            Some(_) => Err(ErrorCode::NonEmptyGroup),
-            None if self.has_offsets(name) => Ok(()),
-            None => Err(ErrorCode::GroupIdNotFound),
+        match self.existing(name) {
+            Existing::Modern(group) if group.kind().commits_offsets() => Ok(()),
+            Existing::Classic(group)
+                if group.state == ClassicState::Empty || group.has_consumer_protocol() =>
+            {
+                Ok(())
+            }
+            Existing::Classic(_) => Err(ErrorCode::NonEmptyGroup),
+            Existing::Simple | Existing::Missing if self.has_offsets(name) => Ok(()),
+            _ => Err(ErrorCode::GroupIdNotFound),
         }
     }
 
     /// Whether a member of the group uses the topic's offsets.
     pub(super) fn is_subscribed(&self, name: &Name, topic: &Name) -> bool {
-        if let Some(group) = self.state().consumer(name) {
+        if let Some(group) = self.state().modern(name) {
             return group.is_subscribed_to(topic);
         }
         let group = self.classic.get(name).filter(|group| group.state != ClassicState::Empty);

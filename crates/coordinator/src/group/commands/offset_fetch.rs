@@ -13,6 +13,7 @@ use chronik_wire::messages::offset_fetch_response::{
 use super::offset_commit::stale;
 use crate::group::GroupShard;
 use crate::group::api::{GroupReply, OffsetFetch};
+use crate::group::modern::{Group, Policy};
 use crate::group::records::OffsetValue;
 use crate::view::EventContext;
 
@@ -22,17 +23,9 @@ impl<T> GroupShard<T> {
         self.reply(token, GroupReply::OffsetFetch(fetched));
     }
 
-    /// `ConsumerGroup.validateOffsetFetch`; members of classic groups need not identify themselves.
+    /// Members of classic groups need not identify themselves.
     fn check_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {
-        let Some(group) = self.state().consumer(&request.group_id) else { return Ok(()) };
-        let Some(id) = &request.member_id else {
-            return if request.member_epoch < 0 { Ok(()) } else { Err(ErrorCode::UnknownMemberId) };
-        };
-        let member = group.members.get(id).ok_or(ErrorCode::UnknownMemberId)?;
-        if member.epoch == request.member_epoch {
-            return Ok(());
-        }
-        Err(stale(member))
+        self.state().modern(&request.group_id).map_or(Ok(()), |group| group.check_fetch(request))
     }
 
     fn fetch(&self, at: &EventContext<'_>, request: &OffsetFetch) -> Vec<OffsetFetchResponseTopics> {
@@ -78,6 +71,22 @@ impl<T> GroupShard<T> {
         });
         answers.collect()
     }
+}
+
+/// `ConsumerGroup.validateOffsetFetch`.
+pub(in crate::group) fn check_member_fetch<P: Policy>(
+    group: &Group<P>,
+    request: &OffsetFetchRequestGroup,
+) -> Result<(), ErrorCode> {
+    // Kafka answers as for an unknown group, which has no offsets.
+    if !P::KIND.commits_offsets() {
+        return Ok(());
+    }
+    let Some(id) = &request.member_id else {
+        return if request.member_epoch < 0 { Ok(()) } else { Err(ErrorCode::UnknownMemberId) };
+    };
+    let member = group.members.get(id).ok_or(ErrorCode::UnknownMemberId)?;
+    if member.epoch == request.member_epoch { Ok(()) } else { Err(stale(member)) }
 }
 
 /// Whether the offset was committed for a topic with another id, as far as both are known.

@@ -1,26 +1,160 @@
-//! The parts of a consumer group heartbeat (KIP-848): a draft of the group, the target assignment, and each member's
-//! reconciliation.
+//! Consumer groups (KIP-848) as a policy over [`modern`](super::modern): subscriptions by name or pattern, and
+//! partitions that have one owner each.
 
-mod draft;
-mod metadata_hash;
 mod patterns;
-mod reconcile;
+mod records;
 mod target;
 
-pub(in crate::group) use draft::Draft;
-pub(in crate::group) use metadata_hash::metadata_hash;
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_config::GroupConfig;
+use chronik_types::{Name, PartitionIndex, TopicId};
+
 pub(in crate::group) use patterns::{check_pattern, refresh_patterns};
-pub(in crate::group) use reconcile::{Owned, ReconcileInput, reconcile};
-pub(in crate::group) use target::{assignor_name, update_target};
+pub(in crate::group) use target::{assign, assignor_name};
 
-use std::collections::BTreeSet;
+use super::kind::ModernKind;
+use super::modern::{Group, Limits, Member, Policy, Record, Setting};
+use super::records::{Change, GroupKey, MemberValue, PartitionMetadataValue, PatternKey, PatternValue};
+use super::{GroupShard, GroupState};
+use crate::view::EventContext;
 
-use chronik_types::Name;
+pub(in crate::group) type ConsumerGroup = Group<Consumer>;
+pub(in crate::group) type ConsumerMember = Member<Consumer>;
 
-use crate::group::state::{ConsumerGroup, ConsumerMember};
+/// The state that only consumer groups have.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(in crate::group) struct Consumer {
+    /// What each pattern matches.
+    pub(in crate::group) patterns: BTreeMap<Name, PatternValue>,
+    /// Whether an older broker left a record of the group's topics, which the next change of the epoch deletes.
+    pub(in crate::group) has_partition_metadata: bool,
+}
 
-/// The names of the topics that a member subscribes to, by name and by pattern, whether they exist or not.
-pub(in crate::group) fn topic_names(group: &ConsumerGroup, member: &ConsumerMember) -> BTreeSet<Name> {
-    let by_pattern = group.pattern_topics(member).iter();
-    member.metadata.subscribed_topic_names.iter().chain(by_pattern).cloned().collect()
+impl Consumer {
+    /// The topics that a member subscribes to, by name and by pattern, whether they exist or not. May repeat a name.
+    pub(in crate::group) fn topic_names<'a>(
+        &'a self,
+        member: &'a ConsumerMember,
+    ) -> impl Iterator<Item = &'a Name> {
+        member.metadata.subscribed_topic_names.iter().chain(self.pattern_topics(member))
+    }
+
+    /// What a member's pattern matches.
+    fn pattern_topics(&self, member: &ConsumerMember) -> &[Name] {
+        let pattern = member.metadata.subscribed_topic_regex.as_ref();
+        pattern.and_then(|pattern| self.patterns.get(pattern)).map_or(&[], |resolved| &resolved.topics)
+    }
+}
+
+impl Policy for Consumer {
+    const KIND: ModernKind = ModernKind::Consumer;
+    type Metadata = MemberValue;
+    type Key = TopicId;
+    type Extra = ();
+
+    fn groups(state: &GroupState) -> &BTreeMap<Name, ConsumerGroup> {
+        &state.consumer
+    }
+
+    fn groups_mut(state: &mut GroupState) -> &mut BTreeMap<Name, ConsumerGroup> {
+        &mut state.consumer
+    }
+
+    fn change(group: &Name, record: Record<Self>) -> Change {
+        records::change(group, record)
+    }
+
+    fn record(change: &Change) -> Option<Record<Self>> {
+        records::record(change)
+    }
+
+    fn apply(&mut self, change: &Change) {
+        match change {
+            Change::PartitionMetadata(_, value) => self.has_partition_metadata = value.is_some(),
+            Change::Pattern(key, Some(value)) => {
+                self.patterns.insert(key.pattern.clone(), value.clone());
+            }
+            Change::Pattern(key, None) => _ = self.patterns.remove(&key.pattern),
+            _ => {}
+        }
+    }
+
+    fn snapshot(&self, group: &Name) -> Vec<Change> {
+        let pattern = |(pattern, value): (&Name, &PatternValue)| {
+            Change::Pattern(
+                PatternKey { group: group.clone(), pattern: pattern.clone() },
+                Some(value.clone()),
+            )
+        };
+        let topics = self.has_partition_metadata.then(|| {
+            Change::PartitionMetadata(
+                GroupKey { group: group.clone() },
+                Some(PartitionMetadataValue::default()),
+            )
+        });
+        self.patterns.iter().map(pattern).chain(topics).collect()
+    }
+
+    fn limits(options: &GroupConfig) -> Limits {
+        Limits {
+            max_size: options.consumer_max_size,
+            session_timeout_ms: Setting("consumer.session.timeout.ms", options.consumer_session_timeout_ms),
+            heartbeat_interval_ms: Setting(
+                "consumer.heartbeat.interval.ms",
+                options.consumer_heartbeat_interval_ms,
+            ),
+            assignment_interval_ms: Setting(
+                "consumer.assignment.interval.ms",
+                options.consumer_assignment_interval_ms,
+            ),
+        }
+    }
+
+    fn topics(group: &ConsumerGroup) -> BTreeSet<Name> {
+        group.members.values().flat_map(|member| group.own.topic_names(member)).cloned().collect()
+    }
+
+    fn state_name(group: &ConsumerGroup) -> &'static str {
+        group.reconciliation_state()
+    }
+
+    fn is_exclusive(_: &TopicId) -> bool {
+        true
+    }
+
+    fn is_subscribed_to(group: &ConsumerGroup, topic: &str) -> bool {
+        group.members.values().any(|member| group.own.topic_names(member).any(|name| **name == *topic))
+    }
+
+    /// A new group starts at epoch 1 even without subscriptions, because a member with epoch 0 would look as if it were
+    /// still joining. A first subscription by topic name bumps the epoch once more, like any later one.
+    fn first_epoch(group: &ConsumerGroup) -> i32 {
+        1 + i32::from(group.members.values().any(|member| !member.metadata.subscribed_topic_names.is_empty()))
+    }
+
+    fn instance_id(metadata: &MemberValue) -> Option<&Name> {
+        metadata.instance_id.as_ref()
+    }
+
+    fn revocation_timeout_ms(metadata: &MemberValue) -> Option<i32> {
+        Some(metadata.rebalance_timeout_ms).filter(|ms| *ms >= 0 && metadata.classic.is_none())
+    }
+
+    fn classic_session_ms(metadata: &MemberValue) -> Option<i32> {
+        metadata.classic.as_ref().map(|classic| classic.session_timeout_ms)
+    }
+
+    fn owned_since(
+        _: &ConsumerGroup,
+        member: &ConsumerMember,
+        (_, topic): (&Name, TopicId),
+        partition: PartitionIndex,
+    ) -> Option<i32> {
+        member.since(&topic, partition)
+    }
+
+    fn fence<T>(shard: &mut GroupShard<T>, at: &EventContext<'_>, name: &Name, ids: &[Name]) {
+        shard.fence_consumers(at, name, ids);
+    }
 }

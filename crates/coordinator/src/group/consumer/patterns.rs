@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 use chronik_types::ErrorCode;
 use chronik_types::Name;
 
-use super::Draft;
+use super::Consumer;
 use crate::group::api::{GroupError, Visible};
+use crate::group::modern::Draft;
 use crate::group::records::{Change, PatternKey, PatternValue};
 use crate::re2::{Pattern, PatternError};
 use crate::view::EventContext;
@@ -51,7 +52,7 @@ fn matching(pattern: &str, view: &dyn View, visible: &Visible) -> Result<Vec<Nam
 /// metadata change or after `interval_ms`. Resolving needs `visible`, the topics that the heartbeating regex subscriber
 /// may describe; without it, only unused patterns are deleted. Returns whether the subscribed topics may have changed.
 pub(in crate::group) fn refresh_patterns(
-    draft: &mut Draft<'_>,
+    draft: &mut Draft<'_, Consumer>,
     at: &EventContext<'_>,
     interval_ms: i64,
     visible: Option<&Visible>,
@@ -63,7 +64,7 @@ pub(in crate::group) fn refresh_patterns(
         .filter_map(|member| member.metadata.subscribed_topic_regex.clone())
         .filter(|pattern| !pattern.is_empty())
         .collect();
-    if used.is_empty() && group.patterns.is_empty() {
+    if used.is_empty() && group.own.patterns.is_empty() {
         return false;
     }
     let mut changes = Vec::new();
@@ -71,7 +72,7 @@ pub(in crate::group) fn refresh_patterns(
     let mut refreshed = 0;
     let version = at.view.version();
     for (pattern, visible) in used.iter().filter_map(|pattern| Some((pattern, visible?))) {
-        let known = group.patterns.get(pattern);
+        let known = group.own.patterns.get(pattern);
         let is_due = known.is_none_or(|known| {
             let age_ms = at.now.0.saturating_sub(known.timestamp);
             // A timestamp in the future comes from a previous coordinator's clock.
@@ -89,8 +90,7 @@ pub(in crate::group) fn refresh_patterns(
         is_new |= known.is_none_or(|known| known.topics != topics);
         changes.push((pattern.clone(), Some(PatternValue { topics, version, timestamp: at.now.0 })));
     }
-    changes.extend(group.patterns.keys().filter(|of| !used.contains(*of)).map(|of| (of.clone(), None)));
-    drop(group);
+    changes.extend(group.own.patterns.keys().filter(|of| !used.contains(*of)).map(|of| (of.clone(), None)));
     for (pattern, value) in changes {
         let key = PatternKey { group: draft.name.clone(), pattern };
         draft.push(Change::Pattern(key, value));

@@ -7,9 +7,11 @@ mod tests;
 
 use bytes::Bytes;
 
-use chronik_types::Name;
 use chronik_types::codec::{DecodeError, Reader, Schema};
+use chronik_types::{Name, TopicId};
 
+use super::kind::ModernKind;
+use super::modern::Partitions;
 use crate::record::{Encoded, encode_key};
 
 include!(concat!(env!("OUT_DIR"), "/groups.rs"));
@@ -30,6 +32,31 @@ macro_rules! changes {
             /// The record that carries this change, in the version that Kafka writes.
             pub fn encode(&self) -> Encoded {
                 self.encode_as(self.version())
+            }
+
+            /// Returns the id of the group that the record belongs to.
+            pub(in crate::group) fn group(&self) -> &Name {
+                match self {
+                    $(Change::$variant(key, _) => &key.group,)*
+                }
+            }
+
+            /// The kind of group that the record belongs to; `None` for offsets and classic groups.
+            pub(in crate::group) fn kind(&self) -> Option<ModernKind> {
+                ModernKind::of_record_type(match self {
+                    $(Change::$variant(..) => $kind,)*
+                })
+            }
+
+            pub(in crate::group) fn is_tombstone(&self) -> bool {
+                matches!(self, $(Change::$variant(_, None))|*)
+            }
+
+            /// The tombstone of the record's key.
+            pub(in crate::group) fn tombstone(&self) -> Change {
+                match self {
+                    $(Change::$variant(key, _) => Change::$variant(key.clone(), None),)*
+                }
             }
 
             fn encode_as(&self, version: i16) -> Encoded {
@@ -86,19 +113,6 @@ changes! {
 }
 
 impl Change {
-    /// Returns the id of the group that the record belongs to.
-    pub(in crate::group) fn group(&self) -> &Name {
-        match self {
-            Change::Offset(key, _) => &key.group,
-            Change::Group(key, _)
-            | Change::Epoch(key, _)
-            | Change::PartitionMetadata(key, _)
-            | Change::TargetEpoch(key, _) => &key.group,
-            Change::Member(key, _) | Change::Target(key, _) | Change::Current(key, _) => &key.group,
-            Change::Pattern(key, _) => &key.group,
-        }
-    }
-
     /// The version that the value is written in: what Kafka writes.
     fn version(&self) -> i16 {
         match self {
@@ -107,5 +121,16 @@ impl Change {
             Change::Group(..) => 3,
             _ => 0,
         }
+    }
+}
+
+impl TargetValue {
+    pub(in crate::group) fn new(target: Partitions<TopicId>) -> TargetValue {
+        let topics = target.into_iter().map(|(topic_id, partitions)| TargetTopic { topic_id, partitions });
+        TargetValue { topics: topics.collect() }
+    }
+
+    pub(in crate::group) fn partitions(&self) -> Partitions<TopicId> {
+        self.topics.iter().map(|topic| (topic.topic_id, topic.partitions.clone())).collect()
     }
 }

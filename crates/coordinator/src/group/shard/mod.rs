@@ -21,6 +21,7 @@ use chronik_config::GroupConfig;
 use chronik_types::{Name, PartitionIndex};
 
 use super::commands::{after, too_long};
+use super::kind::with_policy;
 use super::records::{Change, OffsetKey, OffsetValue};
 use super::state::GroupState;
 use crate::group::api::{GroupReply, GroupRequest};
@@ -47,7 +48,7 @@ pub struct GroupShard<T> {
     /// The groups that are in their initial rebalance delay.
     pub(super) initial: BTreeMap<Name, Initial>,
     pub(super) timers: Timers,
-    /// The version of the metadata image at which each consumer group's metadata hash was last checked.
+    /// The version of the metadata image at which each modern group's metadata hash was last checked.
     pub(super) hashed: BTreeMap<Name, i64>,
     #[cfg(debug_assertions)]
     pub(super) planted: Option<chronik_runtime::PlantedFault>,
@@ -79,8 +80,8 @@ impl<T> GroupShard<T> {
         let interval = self.options.offsets_retention_check_interval_ms;
         self.timers.set(Timer::Expiry, after(at, i32::try_from(interval).unwrap_or(i32::MAX)));
         let state = self.state();
-        let names: BTreeSet<Name> =
-            state.classic.keys().chain(state.consumer.keys()).map(Name::clone).collect();
+        let modern = state.modern_groups().into_iter().map(|(name, _)| name);
+        let names: BTreeSet<Name> = state.classic.keys().chain(modern).cloned().collect();
         for name in &names {
             self.load_group(at, name);
         }
@@ -100,7 +101,9 @@ impl<T> GroupShard<T> {
                 self.prepare_rebalance(at, name);
             }
         }
-        self.load_consumers(at, name);
+        if let Some(group) = self.state().modern(name) {
+            with_policy!(group.kind(), P => self.load_members::<P>(at, name));
+        }
     }
 
     /// Returns the replicated state, including changes that are not committed yet.
@@ -180,9 +183,9 @@ impl<T> GroupShard<T> {
                 Timer::Session(group, member) => self.session_timed_out(at, &group, &member),
                 Timer::Join(group) => self.join_timed_out(at, &group),
                 Timer::Sync(group) => self.sync_timed_out(at, &group),
-                Timer::ConsumerSession(group, member) => self.consumer_timed_out(at, &group, &member),
-                Timer::ConsumerRebalance(group, member) => self.consumer_timed_out(at, &group, &member),
-                Timer::ConsumerRejoin(group, member) => self.consumer_timed_out(at, &group, &member),
+                Timer::MemberSession(group, member)
+                | Timer::MemberRevocation(group, member)
+                | Timer::ConsumerRejoin(group, member) => self.member_timed_out(at, &group, &member),
                 Timer::Expiry => self.expire_offsets(at),
             }
         }

@@ -14,10 +14,10 @@ pub(in crate::group) enum Timer {
     Join(Name),
     /// The end of the time that a classic group's members have to ask for their assignment.
     Sync(Name),
-    /// The session of a consumer group's member.
-    ConsumerSession(Name, Name),
-    /// The deadline for a consumer group member to revoke partitions.
-    ConsumerRebalance(Name, Name),
+    /// The session of a member of any other group.
+    MemberSession(Name, Name),
+    /// The deadline for such a member to revoke partitions.
+    MemberRevocation(Name, Name),
     /// The time that a classic member of a consumer group has to join or sync again.
     ConsumerRejoin(Name, Name),
     /// The next check for expired offsets.
@@ -52,8 +52,8 @@ impl Timers {
             Timer::Session(group, _)
             | Timer::Join(group)
             | Timer::Sync(group)
-            | Timer::ConsumerSession(group, _)
-            | Timer::ConsumerRebalance(group, _)
+            | Timer::MemberSession(group, _)
+            | Timer::MemberRevocation(group, _)
             | Timer::ConsumerRejoin(group, _) => group == of,
             Timer::Expiry => false,
         };

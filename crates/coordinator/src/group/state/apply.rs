@@ -1,10 +1,13 @@
-//! How a record changes the state.
+//! How a record changes the state, how it is undone, and how the state is converted back into records.
+
+use std::collections::BTreeMap;
 
 use chronik_types::Name;
 
 use super::GroupState;
-use super::consumer::{ConsumerGroup, target};
-use crate::group::records::{Change, CurrentValue, GroupKey, MemberKey};
+use crate::group::kind::with_policy;
+use crate::group::modern::Policy;
+use crate::group::records::{Change, GroupKey, OffsetKey};
 
 impl GroupState {
     /// Applies one change.
@@ -27,90 +30,58 @@ impl GroupState {
             Change::Group(key, None) => {
                 self.classic.remove(&key.group);
             }
-            _ => self.apply_consumer(change),
+            _ => with_policy!(change.kind().expect(HAS_KIND), P => self.apply_modern::<P>(change)),
         }
     }
 
-    fn apply_consumer(&mut self, change: &Change) {
+    /// Changes a group, which a value creates and the last tombstone removes.
+    fn apply_modern<P: Policy>(&mut self, change: &Change) {
+        let groups = P::groups_mut(self);
+        let group = entry(groups, change.group());
+        group.apply(change);
+        if group.is_gone() {
+            groups.remove(change.group());
+        }
+    }
+
+    /// The change that restores what `change` is about to overwrite.
+    pub(super) fn restoring(&self, change: &Change) -> Change {
         match change {
-            Change::Offset(..) | Change::Group(..) => {}
-            Change::Epoch(key, value) => self.consumer_group(key, value.is_some(), |group| {
-                group.is_written = value.is_some();
-                let value = value.clone().unwrap_or_default();
-                (group.epoch, group.metadata_hash) = (value.epoch, value.metadata_hash);
+            Change::Offset(key, _) => {
+                let offsets = self.offsets.get(&key.group);
+                let value = offsets.and_then(|offsets| offsets.get(&key.topic, key.partition));
+                Change::Offset(key.clone(), value.cloned())
+            }
+            Change::Group(key, _) => Change::Group(key.clone(), self.classic.get(&key.group).cloned()),
+            _ => with_policy!(change.kind().expect(HAS_KIND), P => {
+                let group = P::groups(self).get(change.group());
+                group.map_or_else(|| change.tombstone(), |group| group.restoring(change))
             }),
-            Change::PartitionMetadata(key, value) => self.consumer_group(key, value.is_some(), |group| {
-                group.has_partition_metadata = value.is_some();
-            }),
-            Change::TargetEpoch(key, value) => self.consumer_group(key, value.is_some(), |group| {
-                let value = value.clone().unwrap_or_default();
-                (group.target_epoch, group.target_timestamp) =
-                    (value.assignment_epoch, value.assignment_timestamp);
-            }),
-            Change::Member(key, value) => self.consumer_member(key, value.is_some(), |group| match value {
-                Some(value) => {
-                    let fresh = !group.members.contains_key(&key.member);
-                    let member = group.members.entry(key.member.clone()).or_default();
-                    member.metadata = value.clone();
-                    if fresh {
-                        member.set_current(None);
-                    }
-                }
-                None => {
-                    group.disown(&key.member);
-                    group.members.remove(&key.member);
-                }
-            }),
-            Change::Target(key, value) => self.consumer_member(key, value.is_some(), |group| {
-                match value {
-                    Some(value) => group.target.insert(key.member.clone(), target(&value.topics)),
-                    None => group.target.remove(&key.member),
-                };
-            }),
-            Change::Current(key, value) => self.consumer_member(key, value.is_some(), |group| {
-                set_current(group, &key.member, value.as_ref());
-            }),
-            Change::Pattern(key, value) => {
-                let of = GroupKey { group: key.group.clone() };
-                self.consumer_group(&of, value.is_some(), |group| {
-                    match value {
-                        Some(value) => group.patterns.insert(key.pattern.clone(), value.clone()),
-                        None => group.patterns.remove(&key.pattern),
-                    };
-                });
+        }
+    }
+
+    /// Returns the changes that rebuild this state from an empty one: those that compaction would leave of its log.
+    pub fn snapshot(&self) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for (group, value) in &self.classic {
+            changes.push(Change::Group(GroupKey { group: group.clone() }, Some(value.clone())));
+        }
+        for (name, group) in self.modern_groups() {
+            changes.extend(group.snapshot(name));
+        }
+        for (group, offsets) in &self.offsets {
+            for (topic, partition, value) in offsets.iter() {
+                let key = OffsetKey { group: group.clone(), topic: topic.clone(), partition };
+                changes.push(Change::Offset(key, Some(value.clone())));
             }
         }
-    }
-
-    fn consumer_member(&mut self, key: &MemberKey, create: bool, change: impl FnOnce(&mut ConsumerGroup)) {
-        self.consumer_group(&GroupKey { group: key.group.clone() }, create, change);
-    }
-
-    /// Changes a consumer group, which a value creates and the last tombstone removes.
-    fn consumer_group(&mut self, key: &GroupKey, create: bool, change: impl FnOnce(&mut ConsumerGroup)) {
-        if create {
-            entry(&mut self.consumer, &key.group);
-        }
-        let Some(group) = self.consumer.get_mut(&key.group) else { return };
-        change(group);
-        if group.is_gone() {
-            self.consumer.remove(&key.group);
-        }
+        changes
     }
 }
 
-fn set_current(group: &mut ConsumerGroup, member: &Name, value: Option<&CurrentValue>) {
-    group.disown(member);
-    if value.is_some() {
-        entry(&mut group.members, member);
-    }
-    if let Some(known) = group.members.get_mut(member) {
-        known.set_current(value);
-    }
-    group.own(member);
-}
+const HAS_KIND: &str = "every other record belongs to a kind of modern group";
 
-fn entry<'a, V: Default>(map: &'a mut std::collections::BTreeMap<Name, V>, key: &Name) -> &'a mut V {
+fn entry<'a, V: Default>(map: &'a mut BTreeMap<Name, V>, key: &Name) -> &'a mut V {
     if !map.contains_key(key) {
         map.insert(key.clone(), V::default());
     }

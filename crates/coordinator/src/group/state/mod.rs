@@ -1,14 +1,11 @@
-//! The state built from one partition of `__consumer_offsets`: committed offsets, classic groups and consumer groups.
+//! The state built from one partition of `__consumer_offsets`: committed offsets and groups of all kinds.
 //! It changes only in [`State::apply`].
 //!
 //! After compaction or disk damage, any record may appear without its predecessors. So applying never fails: a value
 //! creates the group or member that it refers to, and a tombstone for something missing is a no-op.
 
 mod apply;
-mod consumer;
-mod inverse;
 mod offsets;
-mod snapshot;
 
 use std::collections::BTreeMap;
 
@@ -16,13 +13,12 @@ use bytes::Bytes;
 use chronik_types::Name;
 use chronik_types::codec::DecodeError;
 
+use crate::group::consumer::ConsumerGroup;
 use crate::group::records::{Change, GroupValue};
 use crate::machine::State;
 use crate::record::Encoded;
 
-pub use consumer::{ConsumerGroup, ConsumerMember, MemberState};
 pub use offsets::Offsets;
-pub(super) use snapshot::target_value;
 
 /// The durable state of a coordinator's shard.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -36,12 +32,6 @@ pub struct GroupState {
 }
 
 impl GroupState {
-    /// A state that holds one consumer group and nothing else.
-    pub(super) fn with_consumer(name: &Name, group: Option<&ConsumerGroup>) -> GroupState {
-        let consumer = group.map(|group| (name.clone(), group.clone())).into_iter().collect();
-        GroupState { consumer, ..GroupState::default() }
-    }
-
     /// The committed offsets of a group.
     pub fn offsets(&self, group: &str) -> Option<&Offsets> {
         self.offsets.get(group)
@@ -58,18 +48,13 @@ impl GroupState {
     }
 
     /// A consumer group.
-    pub fn consumer(&self, group: &str) -> Option<&ConsumerGroup> {
+    pub(super) fn consumer(&self, group: &str) -> Option<&ConsumerGroup> {
         self.consumer.get(group)
     }
 
     /// Every classic group.
     pub fn classic_groups(&self) -> impl ExactSizeIterator<Item = (&Name, &GroupValue)> {
         self.classic.iter()
-    }
-
-    /// Every consumer group.
-    pub fn consumer_groups(&self) -> impl ExactSizeIterator<Item = (&Name, &ConsumerGroup)> {
-        self.consumer.iter()
     }
 }
 

@@ -318,7 +318,7 @@ fn a_pattern_finds_topics_that_come_later() {
     one.topics = vec!["b".into()];
     converge(&mut world, std::slice::from_mut(&mut one));
     assert_eq!(one.count(), 2);
-    assert!(world.shard.state().consumer("g").unwrap().patterns.is_empty());
+    assert!(world.shard.state().consumer("g").unwrap().own.patterns.is_empty());
     world.fail_over();
 }
 

@@ -117,7 +117,7 @@ fn check_owners(world: &World) {
         for (topic, partitions) in member.assigned.iter().chain(&member.pending_revocation) {
             for partition in partitions.keys() {
                 assert!(known.insert((*topic, *partition)), "{topic}-{partition} is with two members");
-                assert_eq!(group.owner_epoch(*topic, *partition), Some(member.epoch));
+                assert_eq!(group.owner_epoch(topic, *partition), Some(member.epoch));
             }
         }
     }

@@ -8,14 +8,10 @@ use chronik_types::Name;
 use chronik_types::PartitionIndex;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::topic_names;
-use crate::group::state::ConsumerGroup;
 use crate::view::View;
 
-/// The hash for what the group's members subscribe to.
-pub(in crate::group) fn metadata_hash(group: &ConsumerGroup, view: &dyn View) -> i64 {
-    let names: BTreeSet<Name> =
-        group.members.values().flat_map(|member| topic_names(group, member)).collect();
+/// The hash of a group's topics.
+pub(in crate::group) fn metadata_hash(names: &BTreeSet<Name>, view: &dyn View) -> i64 {
     let hashes: Vec<i64> = names.iter().filter_map(|name| topic_hash(name, view)).collect();
     if hashes.is_empty() {
         return 0;
@@ -63,15 +59,13 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::group::state::ConsumerMember;
     use crate::group::tests::Cluster;
 
     /// What `clients/codec/GroupRecords.java hash` prints.
     #[test]
     fn the_hash_matches_kafkas() {
         let mut cluster = Cluster::default();
-        let mut group = ConsumerGroup::default();
-        let mut member = ConsumerMember::default();
+        let mut names = BTreeSet::new();
         let kafkas = [
             -2_256_653_703_013_522_753,
             7_478_358_342_140_718_339,
@@ -84,10 +78,9 @@ mod tests {
             let racks = vec![vec![Name::from("r1"), Name::from("rack2")]; topic];
             cluster.topics.insert(name.clone(), (id, racks));
             assert_eq!(topic_hash(&name, &cluster), Some(expected));
-            member.metadata.subscribed_topic_names.push(name);
+            names.insert(name);
         }
-        group.members.insert("m".into(), member);
-        assert_eq!(metadata_hash(&group, &cluster), 6_404_239_110_720_918_660);
-        assert_eq!(metadata_hash(&ConsumerGroup::default(), &cluster), 0);
+        assert_eq!(metadata_hash(&names, &cluster), 6_404_239_110_720_918_660);
+        assert_eq!(metadata_hash(&BTreeSet::new(), &cluster), 0);
     }
 }

@@ -1,0 +1,175 @@
+//! The kinds of groups, which share one namespace. Every command asks [`GroupShard::existing`] what an id stands for.
+
+use std::collections::BTreeSet;
+
+use chronik_types::{ErrorCode, Name};
+use chronik_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
+
+use super::api::{GroupError, OffsetCommit};
+use super::commands::{check_member_commit, check_member_fetch};
+use super::modern::{Group, Policy};
+use super::records::Change;
+use super::shard::{ClassicGroup, ClassicState};
+use super::{GroupShard, GroupState};
+
+/// The kinds of groups that are a [`Policy`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::group) enum ModernKind {
+    Consumer,
+}
+
+/// Evaluates an expression with a type alias for the [`Policy`] of a kind.
+macro_rules! with_policy {
+    ($kind:expr, $policy:ident => $body:expr) => {
+        match $kind {
+            $crate::group::kind::ModernKind::Consumer => {
+                type $policy = $crate::group::consumer::Consumer;
+                $body
+            }
+        }
+    };
+}
+pub(in crate::group) use with_policy;
+
+impl ModernKind {
+    pub(in crate::group) const ALL: &[ModernKind] = &[ModernKind::Consumer];
+
+    /// The group type and the protocol type in ListGroups.
+    pub(in crate::group) fn name(self) -> &'static str {
+        match self {
+            ModernKind::Consumer => "consumer",
+        }
+    }
+
+    /// Whether such a group keeps its position in committed offsets. If so, it expires with them, and while it is empty
+    /// it and a classic group can replace each other.
+    pub(in crate::group) fn commits_offsets(self) -> bool {
+        match self {
+            ModernKind::Consumer => true,
+        }
+    }
+
+    /// The kind of group that has records of this type.
+    pub(in crate::group) fn of_record_type(record_type: i16) -> Option<ModernKind> {
+        match record_type {
+            3..=8 | 16 => Some(ModernKind::Consumer),
+            _ => None,
+        }
+    }
+}
+
+/// What a group id stands for.
+pub(in crate::group) enum Existing<'a, T> {
+    Missing,
+    /// Committed offsets without a group, which Kafka shows as an empty classic group.
+    Simple,
+    Classic(&'a ClassicGroup<T>),
+    Modern(&'a dyn AnyGroup),
+}
+
+impl<T> Existing<'_, T> {
+    /// Whether a group exists and has members.
+    pub(in crate::group) fn has_members(&self) -> bool {
+        match self {
+            Existing::Missing | Existing::Simple => false,
+            Existing::Classic(group) => group.state != ClassicState::Empty,
+            Existing::Modern(group) => group.has_members(),
+        }
+    }
+
+    /// The error for a request that needs a group of another kind.
+    pub(in crate::group) fn is_not(&self, kind: &str, name: &Name) -> GroupError {
+        let message = match self {
+            Existing::Missing => format!("Group {name} not found."),
+            _ => format!("Group {name} is not a {kind} group."),
+        };
+        GroupError::with_message(ErrorCode::GroupIdNotFound, message)
+    }
+}
+
+/// A [`Group`] of any kind, for the commands that serve all of them.
+pub(in crate::group) trait AnyGroup {
+    fn kind(&self) -> ModernKind;
+    fn has_members(&self) -> bool;
+    fn state_name(&self) -> &'static str;
+    fn is_subscribed_to(&self, topic: &str) -> bool;
+    fn check_commit(&self, request: &OffsetCommit) -> Result<(), ErrorCode>;
+    fn check_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode>;
+    fn snapshot(&self, name: &Name) -> Vec<Change>;
+    fn tombstones(&self, name: &Name) -> Vec<Change>;
+}
+
+impl<P: Policy> AnyGroup for Group<P> {
+    fn kind(&self) -> ModernKind {
+        P::KIND
+    }
+
+    fn has_members(&self) -> bool {
+        !self.members.is_empty()
+    }
+
+    fn state_name(&self) -> &'static str {
+        P::state_name(self)
+    }
+
+    fn is_subscribed_to(&self, topic: &str) -> bool {
+        P::is_subscribed_to(self, topic)
+    }
+
+    fn check_commit(&self, request: &OffsetCommit) -> Result<(), ErrorCode> {
+        check_member_commit(self, request)
+    }
+
+    fn check_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {
+        check_member_fetch(self, request)
+    }
+
+    fn snapshot(&self, name: &Name) -> Vec<Change> {
+        Group::snapshot(self, name)
+    }
+
+    fn tombstones(&self, name: &Name) -> Vec<Change> {
+        Group::tombstones(self, name)
+    }
+}
+
+impl GroupState {
+    /// The group with this id, unless it is a classic one.
+    pub(in crate::group) fn modern(&self, name: &str) -> Option<&dyn AnyGroup> {
+        let of =
+            |kind| with_policy!(kind, P => P::groups(self).get(name).map(|group| group as &dyn AnyGroup));
+        ModernKind::ALL.iter().copied().find_map(of)
+    }
+
+    /// All groups but the classic ones.
+    pub(in crate::group) fn modern_groups(&self) -> Vec<(&Name, &dyn AnyGroup)> {
+        let mut all = Vec::new();
+        for kind in ModernKind::ALL {
+            with_policy!(kind, P => all.extend(P::groups(self).iter().map(|(name, of)| (name, of as &dyn AnyGroup))));
+        }
+        all
+    }
+}
+
+impl<T> GroupShard<T> {
+    pub(in crate::group) fn existing(&self, name: &str) -> Existing<'_, T> {
+        match (self.state().modern(name), self.classic.get(name)) {
+            (Some(group), _) => Existing::Modern(group),
+            (None, Some(group)) => Existing::Classic(group),
+            (None, None) if self.state().offsets(name).is_some() => Existing::Simple,
+            (None, None) => Existing::Missing,
+        }
+    }
+
+    /// Returns the group with this id, or `GROUP_ID_NOT_FOUND` if it is missing or of another kind.
+    pub(in crate::group) fn group<P: Policy>(&self, name: &Name) -> Result<&Group<P>, GroupError> {
+        P::groups(self.state()).get(name).ok_or_else(|| self.existing(name).is_not(P::KIND.name(), name))
+    }
+
+    /// The ids of all groups.
+    pub(in crate::group) fn group_ids(&self) -> BTreeSet<Name> {
+        let state = self.state();
+        let modern = state.modern_groups().into_iter().map(|(name, _)| name);
+        modern.chain(self.classic.keys()).chain(state.offsets.keys()).cloned().collect()
+    }
+}

@@ -1,0 +1,68 @@
+//! A draft of a group. Changes are visible to the rest of the decision immediately, and are written as one batch.
+//!
+//! The group is copied only on the first change, so a steady-state heartbeat copies nothing.
+
+use std::borrow::Cow;
+
+use chronik_types::Name;
+
+use super::{Group, Member, Policy, Record};
+use crate::group::records::{Change, GroupKey};
+use crate::group::state::GroupState;
+
+/// A group and the changes to it.
+pub(in crate::group) struct Draft<'a, P: Policy> {
+    pub(in crate::group) name: Name,
+    group: Cow<'a, Group<P>>,
+    pub(in crate::group) changes: Vec<Change>,
+}
+
+impl<'a, P: Policy> Draft<'a, P> {
+    pub(in crate::group) fn new(state: &'a GroupState, name: &Name) -> Self {
+        let group = P::groups(state).get(name).map_or_else(Cow::default, Cow::Borrowed);
+        Draft { name: name.clone(), group, changes: Vec::new() }
+    }
+
+    /// The group with the changes so far; an empty one if it does not exist.
+    pub(in crate::group) fn group(&self) -> &Group<P> {
+        &self.group
+    }
+
+    pub(in crate::group) fn member(&self, id: &Name) -> Option<Member<P>> {
+        self.group.members.get(id).cloned()
+    }
+
+    /// Adds any change, such as the tombstone of the group that this one replaces.
+    pub(in crate::group) fn push(&mut self, change: Change) {
+        if change.kind() == Some(P::KIND) {
+            self.group.to_mut().apply(&change);
+        }
+        self.changes.push(change);
+    }
+
+    pub(in crate::group) fn set(&mut self, record: Record<P>) {
+        self.push(P::change(&self.name, record));
+    }
+
+    pub(in crate::group) fn key(&self) -> GroupKey {
+        GroupKey { group: self.name.clone() }
+    }
+
+    /// Writes the member's metadata, unless it is unchanged.
+    pub(in crate::group) fn set_metadata(&mut self, id: &Name, metadata: P::Metadata) {
+        if self.group.members.get(id).is_none_or(|member| member.metadata != metadata) {
+            self.set(Record::Member(id.clone(), Some(metadata)));
+        }
+    }
+
+    pub(in crate::group) fn set_current(&mut self, id: &Name, member: &Member<P>) {
+        self.set(Record::Current(id.clone(), Some(member.current())));
+    }
+
+    /// Removes a member, with its current and target assignment.
+    pub(in crate::group) fn remove(&mut self, id: &Name) {
+        self.set(Record::Current(id.clone(), None));
+        self.set(Record::Target(id.clone(), None));
+        self.set(Record::Member(id.clone(), None));
+    }
+}

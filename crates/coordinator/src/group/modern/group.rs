@@ -1,0 +1,229 @@
+//! The state of a group and its members, as built from their records.
+
+use std::collections::BTreeMap;
+
+use chronik_types::{Name, PartitionIndex};
+
+use super::Policy;
+
+/// Sorted partitions by topic, or tasks by role and subtopology.
+pub(in crate::group) type Partitions<K> = BTreeMap<K, Vec<PartitionIndex>>;
+
+/// Like [`Partitions`], with an epoch for each partition.
+pub(in crate::group) type Epochs<K> = BTreeMap<K, BTreeMap<PartitionIndex, i32>>;
+
+/// A member's progress in reconciling with its target assignment (`MemberState`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::group) enum MemberState {
+    /// The member has its full assignment for its epoch.
+    #[default]
+    Stable,
+    /// The member must revoke partitions and has not confirmed that yet.
+    UnrevokedPartitions,
+    /// The member is waiting for partitions that other members have not released.
+    UnreleasedPartitions,
+    /// Written by a newer broker.
+    Unknown,
+}
+
+impl MemberState {
+    /// The state for its number in the records of consumer and share groups.
+    pub(in crate::group) fn from_code(code: i8) -> MemberState {
+        match code {
+            0 => MemberState::Stable,
+            1 => MemberState::UnrevokedPartitions,
+            2 => MemberState::UnreleasedPartitions,
+            _ => MemberState::Unknown,
+        }
+    }
+
+    /// The inverse of [`MemberState::from_code`].
+    pub(in crate::group) fn code(self) -> i8 {
+        match self {
+            MemberState::Stable => 0,
+            MemberState::UnrevokedPartitions => 1,
+            MemberState::UnreleasedPartitions => 2,
+            MemberState::Unknown => 127,
+        }
+    }
+}
+
+/// A member of a group.
+#[derive(Clone, Debug, PartialEq)]
+pub(in crate::group) struct Member<P: Policy> {
+    /// The member's subscription and client details.
+    pub(in crate::group) metadata: P::Metadata,
+    /// The member epoch; -2 for a static member that has left temporarily.
+    pub(in crate::group) epoch: i32,
+    pub(in crate::group) previous_epoch: i32,
+    pub(in crate::group) state: MemberState,
+    /// The assigned partitions, each with the epoch in which it was assigned.
+    pub(in crate::group) assigned: Epochs<P::Key>,
+    /// The partitions that it must revoke.
+    pub(in crate::group) pending_revocation: Epochs<P::Key>,
+}
+
+/// A member's current assignment record: all of a [`Member`] but its metadata.
+#[derive(Clone, Debug, PartialEq)]
+pub(in crate::group) struct Current<K> {
+    pub(in crate::group) epoch: i32,
+    pub(in crate::group) previous_epoch: i32,
+    pub(in crate::group) state: MemberState,
+    pub(in crate::group) assigned: Epochs<K>,
+    pub(in crate::group) pending_revocation: Epochs<K>,
+}
+
+/// A member that has no epoch yet.
+impl<P: Policy> Default for Member<P> {
+    fn default() -> Self {
+        Member {
+            metadata: P::Metadata::default(),
+            epoch: 0,
+            previous_epoch: -1,
+            state: MemberState::Stable,
+            assigned: Epochs::new(),
+            pending_revocation: Epochs::new(),
+        }
+    }
+}
+
+impl<P: Policy> Member<P> {
+    /// Whether it speaks the classic protocol.
+    pub(in crate::group) fn is_classic(&self) -> bool {
+        P::classic_session_ms(&self.metadata).is_some()
+    }
+
+    /// Returns the epoch in which a partition was assigned to the member, if it is still assigned or pending
+    /// revocation.
+    pub(in crate::group) fn since(&self, key: &P::Key, partition: PartitionIndex) -> Option<i32> {
+        let of = |partitions: &Epochs<P::Key>| partitions.get(key)?.get(&partition).copied();
+        of(&self.assigned).or_else(|| of(&self.pending_revocation))
+    }
+
+    /// The assigned partitions without their epochs.
+    pub(in crate::group) fn partitions(&self) -> Partitions<P::Key> {
+        self.assigned.iter().map(|(key, of)| (key.clone(), of.keys().copied().collect())).collect()
+    }
+
+    pub(in crate::group) fn current(&self) -> Current<P::Key> {
+        Current {
+            epoch: self.epoch,
+            previous_epoch: self.previous_epoch,
+            state: self.state,
+            assigned: self.assigned.clone(),
+            pending_revocation: self.pending_revocation.clone(),
+        }
+    }
+
+    pub(super) fn set_current(&mut self, current: Current<P::Key>) {
+        let Current { epoch, previous_epoch, state, assigned, pending_revocation } = current;
+        let metadata = std::mem::take(&mut self.metadata);
+        *self = Member { metadata, epoch, previous_epoch, state, assigned, pending_revocation };
+    }
+}
+
+/// A consumer, share or streams group.
+#[derive(Clone, Debug, PartialEq)]
+pub(in crate::group) struct Group<P: Policy> {
+    /// The group epoch, bumped by every change that needs a new assignment.
+    pub(in crate::group) epoch: i32,
+    /// A hash of the cluster metadata that the assignment depends on; 0 if unknown.
+    pub(in crate::group) metadata_hash: i64,
+    /// The rest of the epoch record.
+    pub(in crate::group) extra: P::Extra,
+    /// The epoch of the target assignment.
+    pub(in crate::group) target_epoch: i32,
+    /// When the target assignment was made, by the wall clock; 0: unknown.
+    pub(in crate::group) target_timestamp: i64,
+    /// The target assignment of each member.
+    pub(in crate::group) target: BTreeMap<Name, Partitions<P::Key>>,
+    pub(in crate::group) members: BTreeMap<Name, Member<P>>,
+    /// The state that only this kind of group has.
+    pub(in crate::group) own: P,
+    /// Whether the group's epoch record exists.
+    pub(super) is_written: bool,
+    /// For each exclusive partition that is assigned or pending revocation, the epoch of its owner. Derived from
+    /// `members`.
+    owners: Epochs<P::Key>,
+}
+
+impl<P: Policy> Default for Group<P> {
+    fn default() -> Self {
+        Group {
+            epoch: 0,
+            metadata_hash: 0,
+            extra: P::Extra::default(),
+            target_epoch: 0,
+            target_timestamp: 0,
+            target: BTreeMap::new(),
+            members: BTreeMap::new(),
+            own: P::default(),
+            is_written: false,
+            owners: Epochs::new(),
+        }
+    }
+}
+
+impl<P: Policy> Group<P> {
+    /// Returns the epoch of the member to which an exclusive partition is assigned, or which has yet to revoke it.
+    pub(in crate::group) fn owner_epoch(&self, key: &P::Key, partition: PartitionIndex) -> Option<i32> {
+        self.owners.get(key)?.get(&partition).copied()
+    }
+
+    /// The member with this instance id.
+    pub(in crate::group) fn static_member(&self, instance: &str) -> Option<(&Name, &Member<P>)> {
+        let has_it =
+            |member: &Member<P>| P::instance_id(&member.metadata).is_some_and(|id| **id == *instance);
+        self.members.iter().find(|(_, member)| has_it(member))
+    }
+
+    /// Whether the target assignment is current and every member has reconciled with it.
+    pub(in crate::group) fn is_settled(&self) -> bool {
+        let is_settled =
+            |member: &Member<P>| member.state == MemberState::Stable && member.epoch == self.target_epoch;
+        self.epoch <= self.target_epoch && self.members.values().all(is_settled)
+    }
+
+    /// `Empty`, `Assigning`, `Reconciling` or `Stable`.
+    pub(in crate::group) fn reconciliation_state(&self) -> &'static str {
+        if self.members.is_empty() {
+            "Empty"
+        } else if self.epoch > self.target_epoch {
+            "Assigning"
+        } else if self.is_settled() {
+            "Stable"
+        } else {
+            "Reconciling"
+        }
+    }
+
+    /// Whether none of the group's records is left.
+    pub(in crate::group) fn is_gone(&self) -> bool {
+        !self.is_written
+            && self.members.is_empty()
+            && self.target.is_empty()
+            && self.target_epoch == 0
+            && self.own == P::default()
+    }
+
+    pub(super) fn claim(&mut self, member: &Name) {
+        let Some(member) = self.members.get(member) else { return };
+        let held = member.assigned.iter().chain(&member.pending_revocation);
+        for (key, partitions) in held.filter(|(key, _)| P::is_exclusive(key)) {
+            let owners = self.owners.entry(key.clone()).or_default();
+            owners.extend(partitions.keys().map(|partition| (*partition, member.epoch)));
+        }
+    }
+
+    pub(super) fn release(&mut self, member: &Name) {
+        let Some(member) = self.members.get(member) else { return };
+        for (key, partitions) in member.assigned.iter().chain(&member.pending_revocation) {
+            let Some(owners) = self.owners.get_mut(key) else { continue };
+            // Remove only this member's claims: the new owner's record may have been applied before the old owner's.
+            owners.retain(|partition, epoch| !(partitions.contains_key(partition) && *epoch == member.epoch));
+            if owners.is_empty() {
+                self.owners.remove(key);
+            }
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! The steps of a heartbeat, in the order in which a policy calls them: start a draft, check the size limit, bump the
+//! group epoch, compute the target assignment, reconcile the member, and write it all as one batch.
+
+use std::collections::BTreeMap;
+
+use chronik_types::{ErrorCode, Name};
+
+use super::reconcile::reconcile;
+use super::{
+    Draft, Group, GroupEpoch, Member, MemberState, Partitions, Policy, ReconcileInput, Record, metadata_hash,
+};
+use crate::group::GroupShard;
+use crate::group::api::{GroupError, GroupReply};
+use crate::group::kind::Existing;
+use crate::group::records::{Change, TargetEpochValue};
+use crate::group::shard::ClassicState;
+use crate::view::EventContext;
+
+/// The records and the member state that result from a heartbeat.
+pub(in crate::group) struct StepOutcome<P: Policy> {
+    pub(in crate::group) changes: Vec<Change>,
+    pub(in crate::group) id: Name,
+    pub(in crate::group) before: Member<P>,
+    pub(in crate::group) after: Member<P>,
+}
+
+impl<T> GroupShard<T> {
+    /// Starts a draft of the group. With `creates`, a missing group starts empty, and a kind that commits offsets
+    /// replaces an empty classic group. Anything else is `GROUP_ID_NOT_FOUND`.
+    pub(in crate::group) fn draft<P: Policy>(
+        &self,
+        name: &Name,
+        creates: bool,
+    ) -> Result<Draft<'_, P>, GroupError> {
+        let mut draft = Draft::new(self.state(), name);
+        let replaces = creates && P::KIND.commits_offsets();
+        match self.existing(name) {
+            Existing::Modern(group) if group.kind() == P::KIND => {}
+            Existing::Missing if creates => {}
+            Existing::Simple if replaces => {}
+            Existing::Classic(group) if replaces && group.state == ClassicState::Empty => {
+                draft.push(Change::Group(draft.key(), None));
+            }
+            other => return Err(other.is_not(P::KIND.name(), name)),
+        }
+        Ok(draft)
+    }
+
+    pub(in crate::group) fn check_capacity<P: Policy>(
+        &self,
+        draft: &Draft<'_, P>,
+        id: &Name,
+    ) -> Result<(), GroupError> {
+        let max = P::limits(&self.options).max_size;
+        let members = &draft.group().members;
+        if members.len() >= max && !members.contains_key(id) {
+            let message =
+                format!("The {} group has reached its maximum capacity of {max} members.", P::KIND.name());
+            return Err(GroupError::with_message(ErrorCode::GroupMaxSizeReached, message));
+        }
+        Ok(())
+    }
+
+    /// Returns the group's next epoch record if one is needed: because the caller says so (`is_due`), the group is new,
+    /// or the metadata of its topics changed.
+    pub(in crate::group) fn next_epoch<P: Policy>(
+        &self,
+        at: &EventContext<'_>,
+        draft: &Draft<'_, P>,
+        is_due: bool,
+    ) -> Option<GroupEpoch<P::Extra>> {
+        let group = draft.group();
+        let is_due = is_due || group.epoch == 0;
+        if !is_due && self.hashed.get(&draft.name) == Some(&at.view.version()) {
+            return None;
+        }
+        let metadata_hash = metadata_hash(&P::topics(group), at.view);
+        let epoch = if group.epoch == 0 { P::first_epoch(group) } else { group.epoch.saturating_add(1) };
+        (is_due || metadata_hash != group.metadata_hash).then(|| GroupEpoch {
+            epoch,
+            metadata_hash,
+            extra: group.extra.clone(),
+        })
+    }
+
+    /// Writes the result of [`GroupShard::next_epoch`].
+    pub(in crate::group) fn raise_epoch<P: Policy>(
+        &self,
+        at: &EventContext<'_>,
+        draft: &mut Draft<'_, P>,
+        is_due: bool,
+    ) {
+        if let Some(value) = self.next_epoch(at, draft, is_due) {
+            draft.set(Record::Epoch(Some(value)));
+        }
+    }
+
+    /// Whether the group needs a new target assignment, and the last one is older than the assignment interval
+    /// (KIP-1263).
+    pub(in crate::group) fn is_target_due<P: Policy>(
+        &self,
+        at: &EventContext<'_>,
+        draft: &Draft<'_, P>,
+    ) -> bool {
+        let group = draft.group();
+        let interval_ms = || i64::from(P::limits(&self.options).assignment_interval_ms.of(at, &draft.name));
+        // A timestamp in the future comes from a previous coordinator's clock, and must not delay the assignment.
+        let age_ms = at.now.0.saturating_sub(group.target_timestamp);
+        group.epoch > group.target_epoch
+            && (group.target_timestamp == 0 || age_ms < 0 || age_ms >= interval_ms())
+    }
+
+    /// Reconciles the member with its target assignment, and ends the draft. `before` is the member as the heartbeat
+    /// found it.
+    pub(in crate::group) fn reconcile<P: Policy>(
+        &self,
+        mut draft: Draft<'_, P>,
+        id: &Name,
+        before: Member<P>,
+        input: &ReconcileInput<'_, P>,
+    ) -> Result<StepOutcome<P>, GroupError> {
+        let group = draft.group();
+        let member = group.members.get(id).expect("the heartbeat has written the member's metadata");
+        if member.state == MemberState::Unknown && !input.owned.is_some_and(BTreeMap::is_empty) {
+            let message = format!(
+                "The {} group member is in an unknown state. The member must abandon all its partitions and rejoin.",
+                P::KIND.name()
+            );
+            return Err(GroupError::with_message(ErrorCode::FencedMemberEpoch, message));
+        }
+        let has_owner = |key: &P::Key, partition| group.owner_epoch(key, partition).is_some();
+        #[cfg(debug_assertions)]
+        let has_owner = |key: &P::Key, partition| {
+            has_owner(key, partition)
+                && self.planted != Some(chronik_runtime::PlantedFault::GiveBeforeRevoked)
+        };
+        let after = reconcile(group, id, input, &has_owner);
+        if after != *member {
+            draft.set_current(id, &after);
+        }
+        if !self.fits(&draft.changes) {
+            return Err(GroupError::too_large());
+        }
+        Ok(StepOutcome { changes: draft.changes, id: id.clone(), before, after })
+    }
+
+    /// Writes the records of a [`StepOutcome`] and resets the member's timers.
+    pub(in crate::group) fn take_step<P: Policy>(
+        &mut self,
+        at: &EventContext<'_>,
+        name: &Name,
+        stepped: &StepOutcome<P>,
+        caller: Option<(T, GroupReply)>,
+    ) {
+        self.dissolve_classic(at, name);
+        self.submit(&stepped.changes, caller);
+        self.hashed.insert(name.clone(), at.view.version());
+        self.renew_member_session::<P>(at, name, &stepped.id);
+        if stepped.before != stepped.after {
+            self.time_revocation::<P>(at, name, &stepped.id);
+        }
+    }
+}
+
+impl<P: Policy> Draft<'_, P> {
+    /// Writes the target assignment for the group epoch, as `assign` computes it for every member.
+    pub(in crate::group) fn set_target(
+        &mut self,
+        at: &EventContext<'_>,
+        assign: impl FnOnce(&Group<P>) -> BTreeMap<Name, Partitions<P::Key>>,
+    ) {
+        for (id, target) in assign(self.group()) {
+            if self.group().target.get(&id) != Some(&target) {
+                self.set(Record::Target(id, Some(target)));
+            }
+        }
+        let value = TargetEpochValue { assignment_epoch: self.group().epoch, assignment_timestamp: at.now.0 };
+        self.set(Record::TargetEpoch(Some(value)));
+    }
+}

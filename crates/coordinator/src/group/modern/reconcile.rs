@@ -1,0 +1,122 @@
+//! Reconciles a member with its target assignment (`CurrentAssignmentBuilder`). The member first revokes the partitions
+//! that it must give up. Only after it confirms that does it get new partitions, and only those that no other member
+//! owns. So no exclusive partition ever has two owners.
+
+use chronik_types::{Name, PartitionIndex};
+
+use super::{Epochs, Group, Member, MemberState, Partitions, Policy};
+
+/// The partitions that a member reports owning; `None` if the heartbeat omits them.
+pub(in crate::group) type Owned<'a, K> = Option<&'a Partitions<K>>;
+
+/// A question about a member's partitions under one key, such as a topic.
+type KeyPredicate<'a, P> = &'a dyn Fn(&Group<P>, &Member<P>, &<P as Policy>::Key) -> bool;
+/// A question about one partition of a member.
+type PartitionPredicate<'a, P> =
+    &'a dyn Fn(&Group<P>, &Member<P>, &<P as Policy>::Key, PartitionIndex) -> bool;
+
+/// What a policy contributes to reconciling one member.
+pub(in crate::group) struct ReconcileInput<'a, P: Policy> {
+    /// What the member says it owns.
+    pub(in crate::group) owned: Owned<'a, P::Key>,
+    /// Whether the member's subscription changed in this heartbeat.
+    pub(in crate::group) resubscribed: bool,
+    /// Whether the member still subscribes to the key. It gets nothing else, even if its target is older.
+    pub(in crate::group) is_subscribed: KeyPredicate<'a, P>,
+    /// Whether the member must wait for a partition even though no other member owns it exclusively.
+    pub(in crate::group) must_wait: PartitionPredicate<'a, P>,
+}
+
+/// Returns the member's next state, which is unchanged if there is nothing to reconcile.
+pub(super) fn reconcile<P: Policy>(
+    group: &Group<P>,
+    id: &Name,
+    input: &ReconcileInput<'_, P>,
+    has_owner: &dyn Fn(&P::Key, PartitionIndex) -> bool,
+) -> Member<P> {
+    let member = &group.members[id];
+    let stays = match member.state {
+        MemberState::Stable => member.epoch == group.target_epoch,
+        MemberState::UnrevokedPartitions => owns_any(input.owned, &member.pending_revocation),
+        MemberState::UnreleasedPartitions | MemberState::Unknown => false,
+    };
+    match (stays, input.resubscribed) {
+        (false, _) => next(group, id, input, has_owner),
+        (true, true) => without_unsubscribed(group, member, input),
+        (true, false) => member.clone(),
+    }
+}
+
+/// Whether the member reports owning any of these partitions. Without a report, assume that it does.
+fn owns_any<K: Ord>(owned: Owned<'_, K>, partitions: &Epochs<K>) -> bool {
+    let Some(owned) = owned else { return true };
+    owned.iter().any(|(key, owned)| {
+        partitions.get(key).is_some_and(|of| owned.iter().any(|partition| of.contains_key(partition)))
+    })
+}
+
+fn next<P: Policy>(
+    group: &Group<P>,
+    id: &Name,
+    input: &ReconcileInput<'_, P>,
+    has_owner: &dyn Fn(&P::Key, PartitionIndex) -> bool,
+) -> Member<P> {
+    let member = &group.members[id];
+    let mut revoked = member.assigned.clone();
+    let mut kept = Epochs::new();
+    let mut missing = Vec::new();
+    let target = group.target.get(id).into_iter().flatten();
+    for (key, partitions) in target.filter(|(key, _)| (input.is_subscribed)(group, member, key)) {
+        for partition in partitions {
+            match revoked.get_mut(key).and_then(|of| of.remove(partition)) {
+                Some(since) => _ = kept.entry(key.clone()).or_default().insert(*partition, since),
+                None => missing.push((key, *partition)),
+            }
+        }
+    }
+    revoked.retain(|_, partitions| !partitions.is_empty());
+    let mut updated = member.clone();
+    if !revoked.is_empty() && owns_any(input.owned, &revoked) {
+        updated.state = MemberState::UnrevokedPartitions;
+        updated.assigned = kept;
+        updated.pending_revocation = revoked;
+        return updated;
+    }
+    updated.state = MemberState::Stable;
+    for (key, partition) in missing {
+        let was_own = member.since(key, partition).is_some();
+        if (!was_own && has_owner(key, partition)) || (input.must_wait)(group, member, key, partition) {
+            updated.state = MemberState::UnreleasedPartitions;
+        } else {
+            kept.entry(key.clone()).or_default().insert(partition, group.target_epoch);
+        }
+    }
+    updated.assigned = kept;
+    updated.pending_revocation = Epochs::new();
+    if updated.epoch != group.target_epoch {
+        (updated.previous_epoch, updated.epoch) = (updated.epoch, group.target_epoch);
+    }
+    updated
+}
+
+/// Revokes the topics that the member no longer subscribes to, without changing its epoch.
+fn without_unsubscribed<P: Policy>(
+    group: &Group<P>,
+    member: &Member<P>,
+    input: &ReconcileInput<'_, P>,
+) -> Member<P> {
+    let mut updated = member.clone();
+    let mut revoked = member.pending_revocation.clone();
+    for (key, partitions) in
+        member.assigned.iter().filter(|(key, _)| !(input.is_subscribed)(group, member, key))
+    {
+        updated.assigned.remove(key);
+        revoked.entry(key.clone()).or_default().extend(partitions);
+    }
+    // If the member has already dropped the partitions, do not wait for a revocation: it would not report them again.
+    if updated.assigned != member.assigned && owns_any(input.owned, &revoked) {
+        updated.pending_revocation = revoked;
+        updated.state = MemberState::UnrevokedPartitions;
+    }
+    updated
+}

@@ -1,0 +1,98 @@
+//! Members' sessions and revocation deadlines, and the removal of members that leave or miss them. A static member that
+//! leaves temporarily keeps its assignment until its session expires.
+
+use chronik_types::Name;
+
+use super::{Draft, Member, MemberState, Policy, STATIC_LEAVE_EPOCH, Sender};
+use crate::group::GroupShard;
+use crate::group::api::GroupError;
+use crate::group::commands::after;
+use crate::group::kind::{Existing, with_policy};
+use crate::group::shard::Timer;
+use crate::view::EventContext;
+
+impl<T> GroupShard<T> {
+    /// Handles a heartbeat with a leave epoch.
+    pub(in crate::group) fn leave_member<P: Policy>(
+        &mut self,
+        at: &EventContext<'_>,
+        name: &Name,
+        sender: &Sender<'_, P::Key>,
+    ) -> Result<(), GroupError> {
+        let mut draft: Draft<'_, P> = self.draft(name, false)?;
+        let mut member = draft.known_member(sender.id, sender.instance)?.clone();
+        if sender.epoch != STATIC_LEAVE_EPOCH {
+            P::fence(self, at, name, std::slice::from_ref(sender.id));
+            return Ok(());
+        }
+        member.epoch = STATIC_LEAVE_EPOCH;
+        member.pending_revocation.clear();
+        draft.set_current(sender.id, &member);
+        let changes = draft.changes;
+        self.write(&changes);
+        self.timers.cancel(&Timer::MemberRevocation(name.clone(), sender.id.clone()));
+        Ok(())
+    }
+
+    /// Fences a member that missed its session, revocation or rejoin deadline.
+    pub(in crate::group) fn member_timed_out(&mut self, at: &EventContext<'_>, name: &Name, id: &Name) {
+        let Existing::Modern(group) = self.existing(name) else { return };
+        with_policy!(group.kind(), P => if self.modern_member::<P>(name, id).is_some() {
+            P::fence(self, at, name, std::slice::from_ref(id));
+        });
+    }
+
+    /// Starts the timers of a loaded group: a full session timeout for each member, and a rebalance timeout for those
+    /// that are revoking partitions.
+    pub(in crate::group) fn load_members<P: Policy>(&mut self, at: &EventContext<'_>, name: &Name) {
+        let Some(group) = P::groups(self.state()).get(name) else { return };
+        let ids: Vec<Name> = group.members.keys().cloned().collect();
+        for id in &ids {
+            self.renew_member_session::<P>(at, name, id);
+            self.time_revocation::<P>(at, name, id);
+        }
+    }
+
+    pub(in crate::group) fn renew_member_session<P: Policy>(
+        &mut self,
+        at: &EventContext<'_>,
+        name: &Name,
+        id: &Name,
+    ) {
+        let Some(member) = self.modern_member::<P>(name, id) else { return };
+        let timeout_ms = P::classic_session_ms(&member.metadata)
+            .unwrap_or_else(|| P::limits(&self.options).session_timeout_ms.of(at, name));
+        self.timers.set(Timer::MemberSession(name.clone(), id.clone()), after(at, timeout_ms));
+    }
+
+    /// Starts the member's revocation deadline if it has partitions to revoke, and cancels it otherwise.
+    pub(super) fn time_revocation<P: Policy>(&mut self, at: &EventContext<'_>, name: &Name, id: &Name) {
+        let timer = Timer::MemberRevocation(name.clone(), id.clone());
+        let member = self.modern_member::<P>(name, id);
+        let revoking = member.filter(|member| member.state == MemberState::UnrevokedPartitions);
+        match revoking.and_then(|member| P::revocation_timeout_ms(&member.metadata)) {
+            Some(timeout_ms) => self.timers.set(timer, after(at, timeout_ms)),
+            None => self.timers.cancel(&timer),
+        }
+    }
+
+    pub(in crate::group) fn cancel_member_timers(&mut self, name: &Name, ids: &[Name]) {
+        for id in ids {
+            self.timers.cancel(&Timer::MemberSession(name.clone(), id.clone()));
+            self.timers.cancel(&Timer::MemberRevocation(name.clone(), id.clone()));
+            self.timers.cancel(&Timer::ConsumerRejoin(name.clone(), id.clone()));
+        }
+    }
+
+    pub(in crate::group) fn heartbeat_interval_ms<P: Policy>(
+        &self,
+        at: &EventContext<'_>,
+        name: &Name,
+    ) -> i32 {
+        P::limits(&self.options).heartbeat_interval_ms.of(at, name)
+    }
+
+    fn modern_member<P: Policy>(&self, name: &Name, id: &Name) -> Option<&Member<P>> {
+        P::groups(self.state()).get(name)?.members.get(id)
+    }
+}
