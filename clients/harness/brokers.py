@@ -38,6 +38,7 @@ REPLICATED = {
     "min.insync.replicas": 2, "default.replication.factor": 3, "offsets.topic.replication.factor": 3,
     "transaction.state.log.replication.factor": 3, "transaction.state.log.min.isr": 2,
     "offsets.topic.num.partitions": sized(5, 50), "transaction.state.log.num.partitions": sized(5, 50),
+    "share.coordinator.state.topic.replication.factor": 3, "share.coordinator.state.topic.min.isr": 2,
 }
 # On a saturated machine, a healthy node must not be taken for a failed one.
 SLOW_FAILURE_DETECTION = {"chronik.failure.timeout.ms": 15_000}

@@ -364,7 +364,7 @@ def _go(name, *args):
 
 
 def franz_go():
-    """Returns the folder with the franz-go programs `smoke`, `login`, `member` and `scale`."""
+    """Returns the folder with the programs of `programs/franz-go`, each named after its folder."""
     return _go("franz-go", "build", "./...")
 
 

@@ -104,7 +104,7 @@ class Writer(Background):
         self.producer = Producer({
             "bootstrap.servers": bootstrap, "enable.idempotence": True, "linger.ms": 2 + 3 * number, "log_level": 0,
             "error_cb": lambda error: error.fatal() and self.errors.update([str(error)]),
-            # With more in flight, a new Kafka leader can cause duplicates (findings/librdkafka-idempotent-duplicate.sh).
+            # With more, a new Kafka leader can cause duplicates (findings/librdkafka-idempotent-duplicate.sh).
             "max.in.flight": 1 if servers.has_kafka() else 5,
             "delivery.timeout.ms": 900_000, **(SHORT_BACKOFFS if config is None else config),
         })

@@ -217,8 +217,8 @@ def decode(api, version, message):
 class Connection:
     """Logs in with PLAIN if there is a user; the password is the user's name."""
 
-    def __init__(self, address, user=None, timeout=60):
-        self.socket = connect(address, timeout)
+    def __init__(self, address, user=None, timeout=60, client_id="a"):
+        self.socket, self.client_id = connect(address, timeout), client_id
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if user:
             self.call("SaslHandshake", 1, mechanism="PLAIN")
@@ -226,7 +226,7 @@ class Connection:
             assert login["error_code"] == 0, login
 
     def call(self, name, version, /, **values):
-        self.socket.sendall(frame(APIS[name], version, values))
+        self.socket.sendall(frame(APIS[name], version, values, self.client_id))
         return decode(APIS[name], version, receive(self.socket))
 
     def produce(self, topic, partition, timeout_ms, acks=-1):
