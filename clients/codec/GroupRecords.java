@@ -1,6 +1,7 @@
 // Writes the group coordinator's records as hex, by Kafka's own classes, for the golden tests of chronik-state.
 //
 //   java -cp "/opt/kafka/libs/*" GroupRecords.java SEED     random records of every kind and version
+//   java -cp "/opt/kafka/libs/*" GroupRecords.java SEED share   the same for the share coordinator
 //   java -cp "/opt/kafka/libs/*" GroupRecords.java hash     hashes of topics and groups (KIP-1101)
 //
 // Each line of records: kind, version of the value (-1: a tombstone), hex of the key, hex of the value, whether this is the
@@ -33,6 +34,10 @@ public class GroupRecords {
             hash();
             return;
         }
+        if (args.length > 1) {
+            shareState();
+            return;
+        }
         for (CoordinatorRecordType type : CoordinatorRecordType.values()) {
             if (!KINDS.contains(type.id())) continue;
             ApiMessage value = type.newRecordValue();
@@ -54,6 +59,21 @@ public class GroupRecords {
 
     static void print(CoordinatorRecordType type, ApiMessage key, short version, String value) {
         System.out.println(type.id() + " " + version + " " + hex(type.id(), key, (short) 0) + " " + value);
+    }
+
+    static void shareState() throws Exception {
+        for (var type : org.apache.kafka.coordinator.share.generated.CoordinatorRecordType.values()) {
+            // Only snapshots have tombstones.
+            for (int i = type.id() == 0 ? -1 : 0; i < 6; i++) {
+                ApiMessage key = type.newRecordKey();
+                ApiMessage value = type.newRecordValue();
+                fill(key, (short) 0);
+                // The version only tells `fill` to leave out no field.
+                if (i > 0) fill(value, Short.MAX_VALUE);
+                String line = type.id() + (i < 0 ? " -1 " : " 0 ") + hex(type.id(), key, (short) 0);
+                System.out.println(line + " " + (i < 0 ? "-" : hex((short) 0, value, (short) 0)));
+            }
+        }
     }
 
     static String hex(short first, Message message, short version) {

@@ -3,7 +3,12 @@
 use chronik_codegen::Options;
 
 fn main() {
-    for file in ["records/groups.txt", "records/transactions.txt", "records/consumer_protocol.txt"] {
+    for file in [
+        "records/groups.txt",
+        "records/transactions.txt",
+        "records/share_state.txt",
+        "records/consumer_protocol.txt",
+    ] {
         chronik_codegen::records(file, Options { ordered: true, ..Options::default() });
     }
 }

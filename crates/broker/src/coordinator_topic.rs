@@ -1,7 +1,7 @@
 //! The coordinators' internal topics: mapping a key to its partition and leader, and creating the topics.
 //!
 //! A topic is created by the controller on the first coordinator lookup (Kafka's `AutoTopicCreationManager`), with the
-//! requesting broker's `offsets.topic.*` or `transaction.state.log.*` settings.
+//! requesting broker's `offsets.topic.*`, `transaction.state.log.*` or `share.coordinator.state.topic.*` settings.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -74,6 +74,23 @@ impl CoordinatorTopic {
                 ("unclean.leader.election.enable", "false".to_owned()),
             ];
             (transactions.topic_partitions, transactions.topic_replication_factor, settings)
+        },
+    };
+
+    pub(crate) const SHARE_STATE: CoordinatorTopic = CoordinatorTopic {
+        name: "__share_group_state",
+        replication_factor_key: "share.coordinator.state.topic.replication.factor",
+        layout: |BrokerConfig { shares, defaults, .. }| {
+            let mut settings = vec![
+                ("cleanup.policy", "delete".to_owned()),
+                ("compression.type", "producer".to_owned()),
+                ("min.insync.replicas", shares.state.topic_min_in_sync.to_string()),
+                ("retention.ms", "-1".to_owned()),
+                ("segment.bytes", shares.state.topic_segment_bytes.to_string()),
+            ];
+            // Only the coordinator may remove records, so the broker's `log.retention.bytes` must not apply.
+            settings.extend(defaults.retention_bytes.map(|_| ("retention.bytes", "-1".to_owned())));
+            (shares.state.topic_partitions, shares.state.topic_replication_factor, settings)
         },
     };
 

@@ -29,6 +29,11 @@ pub(crate) fn begins_early(listener: Listener, api: ApiKey) -> bool {
             | ApiKey::AddOffsetsToTxn
             | ApiKey::EndTxn
             | ApiKey::WriteTxnMarkers
+            | ApiKey::InitializeShareGroupState
+            | ApiKey::ReadShareGroupState
+            | ApiKey::WriteShareGroupState
+            | ApiKey::DeleteShareGroupState
+            | ApiKey::ReadShareGroupStateSummary
     )
 }
 

@@ -1,8 +1,8 @@
 //! The coordinators: state machines over the partitions of their internal topics, and the engine that runs them.
 //!
-//! [`group`] is the group coordinator, over `__consumer_offsets`, and [`transaction`] the transaction coordinator, over
-//! `__transaction_state`. Both are pure: [`engine`] loads them, appends their records, and sends their replies once
-//! those are committed.
+//! [`group`] is the group coordinator, over `__consumer_offsets`, [`transaction`] the transaction coordinator, over
+//! `__transaction_state`, and [`share_state`] the share coordinator, over `__share_group_state`. All are pure:
+//! [`engine`] loads them, appends their records, and sends their replies once those are committed.
 
 pub mod engine;
 pub mod group;
@@ -10,6 +10,7 @@ mod ledger;
 mod machine;
 mod re2;
 mod record;
+pub mod share_state;
 pub mod transaction;
 mod view;
 

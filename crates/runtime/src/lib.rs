@@ -13,6 +13,7 @@ pub mod peers;
 pub mod pending_reply;
 mod planted;
 pub mod requests;
+pub mod share_state;
 pub mod suspects;
 pub mod tasks;
 #[cfg(test)]

@@ -15,6 +15,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
 use crate::requests::Requests;
+use crate::share_state::ShareStateMetrics;
 use crate::usage::Usage;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -56,6 +57,8 @@ pub struct Metrics {
     pub requests: Arc<Requests>,
     /// Metrics by topic and by log directory.
     pub usage: Arc<Usage>,
+    /// Metrics of the share coordinator and of dead letters.
+    pub share_state: Arc<ShareStateMetrics>,
     /// Bytes of records appended.
     pub bytes_in: Counter,
     /// Batches appended.
@@ -133,10 +136,13 @@ impl Default for Metrics {
         registry.register_collector(Box::new(Arc::clone(&requests)));
         let usage = Arc::<Usage>::default();
         registry.register_collector(Box::new(Arc::clone(&usage)));
+        let share_state = Arc::<ShareStateMetrics>::default();
+        registry.register_collector(Box::new(Arc::clone(&share_state)));
         let metrics = Metrics {
             registry: Mutex::default(),
             requests,
             usage,
+            share_state,
             bytes_in: Counter::default(),
             batches_in: Counter::default(),
             records_in: Counter::default(),

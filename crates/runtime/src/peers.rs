@@ -46,6 +46,8 @@ pub enum Purpose {
     Transactions,
     /// Transaction markers from a coordinator to the partition leaders.
     Markers,
+    /// Requests to a share coordinator.
+    ShareState,
     /// Pings that check whether a broker is alive.
     Liveness,
     /// A follower's fetches from a leader, by fetcher number.
@@ -65,6 +67,7 @@ impl Purpose {
             }
             Purpose::Transactions
             | Purpose::Markers
+            | Purpose::ShareState
             | Purpose::Liveness
             | Purpose::Replication(_)
             | Purpose::TopicRequests(_)

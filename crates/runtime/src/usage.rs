@@ -52,7 +52,7 @@ pub struct Usage {
 }
 
 /// Name, help and type of a metric.
-type Described = (&'static str, &'static str, MetricType);
+pub(crate) type Described = (&'static str, &'static str, MetricType);
 
 impl Collector for Usage {
     fn encode(&self, mut page: DescriptorEncoder<'_>) -> fmt::Result {
@@ -90,7 +90,7 @@ impl Collector for Usage {
     }
 }
 
-fn family<'a, const N: usize>(
+pub(crate) fn family<'a, const N: usize>(
     page: &mut DescriptorEncoder<'_>,
     (name, help, kind): Described,
     samples: impl Iterator<Item = ([(&'static str, &'a str); N], u64)>,

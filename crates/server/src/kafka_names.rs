@@ -47,6 +47,7 @@ const OF_CONTROLLERS: &[(Read<i64>, &str)] = &[
 const COUNTED: &[(Read<u64>, &str)] = &[
     (|metrics| metrics.isr_shrinks.get(), "kafka_server_replicamanager_isrshrinks"),
     (|metrics| metrics.isr_expansions.get(), "kafka_server_replicamanager_isrexpands"),
+    (|metrics| metrics.share_state.writes(), "kafka_server_share_coordinator_metrics_write"),
 ];
 /// The quantiles that the JMX exporter reports for a histogram.
 const QUANTILES: &[(&str, f64)] =

@@ -370,6 +370,16 @@ apis! {
         messages::RemoveRaftVoterRequest => messages::RemoveRaftVoterResponse;
     UpdateRaftVoter = 82, 0..=0, [Controller] (ClusterAction) {Exempt},
         messages::UpdateRaftVoterRequest => messages::UpdateRaftVoterResponse;
+    InitializeShareGroupState = 83, 0..=0, [Broker],
+        messages::InitializeShareGroupStateRequest => messages::InitializeShareGroupStateResponse;
+    ReadShareGroupState = 84, 0..=0, [Broker],
+        messages::ReadShareGroupStateRequest => messages::ReadShareGroupStateResponse;
+    WriteShareGroupState = 85, 0..=1, [Broker],
+        messages::WriteShareGroupStateRequest => messages::WriteShareGroupStateResponse;
+    DeleteShareGroupState = 86, 0..=0, [Broker],
+        messages::DeleteShareGroupStateRequest => messages::DeleteShareGroupStateResponse;
+    ReadShareGroupStateSummary = 87, 0..=1, [Broker],
+        messages::ReadShareGroupStateSummaryRequest => messages::ReadShareGroupStateSummaryResponse;
     UnregisterController = 94, 0..=0, [Broker, Controller] forwarded (Alter),
         messages::UnregisterControllerRequest => messages::UnregisterControllerResponse;
 }

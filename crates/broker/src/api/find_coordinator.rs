@@ -1,12 +1,13 @@
 //! FindCoordinator (10), versions 0-6.
 //!
 //! v1 adds the key type, v3 is flexible, v4 batches several keys (KIP-699), v5 adds `TRANSACTION_ABORTABLE`, v6 share
-//! groups. The coordinator of a group or transactional id is the leader of its partition of `__consumer_offsets` or
-//! `__transaction_state`. The first authorized request creates the topic and waits for that. Without a live leader, or
-//! without enough brokers to create the topic, the error is `COORDINATOR_NOT_AVAILABLE`. Share groups and unknown key
-//! types get `INVALID_REQUEST`, as in Kafka with share groups disabled.
+//! partitions, whose key is `group:topic id:partition`. A key's coordinator is the leader of its partition of
+//! `__consumer_offsets`, `__transaction_state` or `__share_group_state`. The first authorized request creates the topic
+//! and waits for that. Without a live leader, or without enough brokers to create the topic, the error is
+//! `COORDINATOR_NOT_AVAILABLE`. An unknown key type or a malformed key gets `INVALID_REQUEST`.
 
 use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, Name, NodeId};
 use chronik_wire::messages::find_coordinator_response::Coordinator;
 use chronik_wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -18,6 +19,7 @@ use crate::coordinator_topic::CoordinatorTopic;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
+const SHARE: i8 = 2;
 
 /// A coordinator's id and address.
 struct Found {
@@ -69,15 +71,21 @@ async fn handle(context: RequestContext, request: FindCoordinatorRequest) -> Fin
 
 /// Authorizes the lookup and returns the internal topic for the key's type.
 fn authorize(context: &RequestContext, kind: i8, key: &str) -> Result<CoordinatorTopic, Missing> {
+    let refused = |code| Missing { code, why: "The client may not ask for this coordinator." };
     let (topic, resource) = match kind {
         GROUP => (CoordinatorTopic::GROUPS, ResourceType::Group),
         TRANSACTION => (CoordinatorTopic::TRANSACTIONS, ResourceType::TransactionalId),
+        SHARE if context.header.version >= 6 => {
+            context.authorize_cluster(Operation::ClusterAction).map_err(refused)?;
+            let why = "The key of a share partition is groupId:topicId:partition.";
+            let malformed = Missing { code: ErrorCode::InvalidRequest, why };
+            return SharePartitionKey::parse(key).map(|_| CoordinatorTopic::SHARE_STATE).ok_or(malformed);
+        }
         _ => {
             let why = "Coordinators of this kind are not served.";
             return Err(Missing { code: ErrorCode::InvalidRequest, why });
         }
     };
-    let refused = |code| Missing { code, why: "The client may not ask for this coordinator." };
     context.authorize(Operation::Describe, resource, key).map_err(refused)?;
     Ok(topic)
 }

@@ -1,5 +1,5 @@
-//! Hosts the group and transaction coordinators: connects their engine ([`chronik_coordinator::engine`]) to the node,
-//! and routes each request to its shard.
+//! Hosts the group, transaction and share coordinators: connects their engine ([`chronik_coordinator::engine`]) to the
+//! node, and routes each request to its shard.
 
 pub(crate) mod groups;
 mod lag;
@@ -7,6 +7,7 @@ pub(crate) mod markers;
 pub(crate) mod membership;
 pub(crate) mod producer_connections;
 pub(crate) mod producer_ids;
+pub(crate) mod share_state;
 pub(crate) mod table;
 pub(crate) mod transactions;
 
@@ -26,7 +27,7 @@ use crate::coordinator_topic::{CoordinatorTopic, CoordinatorTopics, partition_of
 use crate::replicas::Replicas;
 use producer_ids::ProducerIds;
 
-/// The group and transaction coordinators of this broker.
+/// The coordinators of this broker.
 pub(crate) struct Coordinators {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) replicas: Arc<Replicas>,
@@ -34,6 +35,7 @@ pub(crate) struct Coordinators {
     pub(crate) engine: Arc<Engine>,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) producer_connections: producer_connections::ProducerConnections,
+    pub(crate) share_state_outboxes: share_state::remote::Outboxes,
 }
 
 /// The broker-side hooks needed to run a coordinator. Each coordinator has a row in [`table`].
@@ -78,7 +80,7 @@ impl Broker for Coordinators {
 }
 
 impl Coordinators {
-    /// Returns the shard for a group id or transactional id.
+    /// Returns the shard for a group id, transactional id or share partition key.
     ///
     /// Errors: `NOT_COORDINATOR`, or `COORDINATOR_LOAD_IN_PROGRESS` if this broker leads the partition but has not
     /// started loading it.

@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use chronik_coordinator::engine::{self, Engine};
 use chronik_coordinator::group::Groups;
+use chronik_coordinator::share_state::ShareStates;
 use chronik_coordinator::transaction::TransactionShard;
 use chronik_runtime::tasks::Tasks;
 
 use super::{Coordinators, Hosted};
 use crate::coordinator_topic::CoordinatorTopic;
 
-const COORDINATORS: &[Row] = &[row::<Groups>(), row::<TransactionShard>()];
+const COORDINATORS: &[Row] = &[row::<Groups>(), row::<TransactionShard>(), row::<ShareStates>()];
 
 struct Row {
     topic: CoordinatorTopic,

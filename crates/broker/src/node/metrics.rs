@@ -26,6 +26,7 @@ impl Node {
         self.measure_replication(&image);
         self.measure_unserved();
         self.measure_usage();
+        self.services.coordinators.measure_share_state();
         let (groups, left_out) = self.services.coordinators.progress_of_groups();
         self.metrics.page(&groups, left_out)
     }

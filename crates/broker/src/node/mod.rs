@@ -50,6 +50,7 @@ use crate::context::services::Services;
 use crate::coordinator_topic::CoordinatorTopics;
 use crate::coordinators::producer_connections::ProducerConnections;
 use crate::coordinators::producer_ids::ProducerIds;
+use crate::coordinators::share_state::remote::Outboxes;
 use crate::coordinators::{self, Coordinators};
 use crate::failure_detector;
 use crate::full_disk;
@@ -277,6 +278,7 @@ impl Node {
             engine,
             producer_ids: ProducerIds::default(),
             producer_connections: ProducerConnections::default(),
+            share_state_outboxes: Outboxes::default(),
         });
         let services = Arc::new(Services {
             liveness_probes: LivenessProbes::new(&cluster),

@@ -3,7 +3,9 @@
 //! This catches a handler that sets a field which the response version does not have, before an old client runs into
 //! it.
 
-use crate::support::{Client, NOW, encode, groups, node, node_and_tasks, requests, transactions};
+use crate::support::{
+    Client, NOW, encode, groups, node, node_and_tasks, requests, share_state, transactions,
+};
 use bytes::Bytes;
 use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_log::disk::memory::MemoryDisk;
@@ -164,7 +166,20 @@ impl World {
             }
             ApiKey::DescribeTransactions => self.ask(api, |_| transactions::describe()),
             ApiKey::ListTransactions => self.ask(api, transactions::list),
-            other => self.ask_to_administrate(other),
+            other => self.ask_about_share_state(other),
+        }
+    }
+
+    fn ask_about_share_state(&mut self, api: ApiKey) {
+        for topic in [TopicId(self.topic_id), TopicId::ZERO] {
+            match api {
+                ApiKey::InitializeShareGroupState => self.ask(api, |_| share_state::initialize(topic, 1, 0)),
+                ApiKey::ReadShareGroupState => self.ask(api, |_| share_state::read(topic, 0)),
+                ApiKey::WriteShareGroupState => self.ask(api, |_| share_state::write(topic, 0, &[(1, 2, 4)])),
+                ApiKey::DeleteShareGroupState => self.ask(api, |_| share_state::delete(topic)),
+                ApiKey::ReadShareGroupStateSummary => self.ask(api, |_| share_state::summarize(topic)),
+                other => return self.ask_to_administrate(other),
+            }
         }
     }
 

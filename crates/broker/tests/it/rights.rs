@@ -5,10 +5,10 @@ use std::sync::Arc;
 use crate::support::records::{
     batch, create, create_request, fetch, fetch_request, produce, produce_request,
 };
-use crate::support::{Client, TestEnv, node, options};
+use crate::support::{Client, TestEnv, node, options, share_state};
 use chronik_broker::Node;
 use chronik_log::disk::memory::MemoryDisk;
-use chronik_types::{ErrorCode, NodeId};
+use chronik_types::{ErrorCode, NodeId, TopicId};
 use chronik_wire::Listener;
 use chronik_wire::messages::*;
 
@@ -95,6 +95,21 @@ fn the_right_to_read_all_topics_does_not_include_the_change_feed() {
     allow(&mut admin, "10.0.0.2", (CLUSTER, "kafka-cluster"), DESCRIBE_CONFIGS);
     allow(&mut admin, "10.0.0.3", (TOPIC, "__meta"), READ);
     assert_eq!([OTHER, [10, 0, 0, 3], [10, 0, 0, 4]].map(may_read), [true, true, false]);
+}
+
+#[test]
+fn only_brokers_reach_the_share_coordinator() {
+    let (node, _) = guarded();
+    let (mut other, topic) = (Client::at(&node, Listener::Broker, OTHER), TopicId::METADATA);
+    let codes = [
+        other.call(6, &share_state::find(&format!("g:{topic}:0"))).coordinators[0].error_code,
+        other.call(0, &share_state::initialize(topic, 1, 0)).results[0].partitions[0].error_code,
+        other.call(0, &share_state::read(topic, 0)).results[0].partitions[0].error_code,
+        other.call(1, &share_state::write(topic, 0, &[])).results[0].partitions[0].error_code,
+        other.call(0, &share_state::delete(topic)).results[0].partitions[0].error_code,
+        other.call(1, &share_state::summarize(topic)).results[0].partitions[0].error_code,
+    ];
+    assert_eq!(codes, [ErrorCode::ClusterAuthorizationFailed; 6]);
 }
 
 #[test]

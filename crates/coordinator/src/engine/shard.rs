@@ -210,6 +210,22 @@ impl<C: Coordinator> Shard<C> {
         pending.get().await
     }
 
+    /// Like [`Shard::handle`], for a caller that cannot sync: the shard's own task does, without delay.
+    ///
+    /// Errors: as [`Shard::handle`].
+    pub fn submit<B: Broker>(
+        &self,
+        broker: &B,
+        request: C::Request,
+        timeout: Option<Duration>,
+    ) -> Result<Token<C>, ErrorCode> {
+        let Submission { pending, wants_sync } = self.handle(broker, request, timeout)?;
+        if wants_sync {
+            self.driver.wake();
+        }
+        Ok(pending)
+    }
+
     /// Called after a connection has synced this shard's appends. Sends the replies that are now committed, and wakes
     /// the driver task if a batch is still waiting for replication.
     pub fn after_sync<B: Broker + ?Sized>(&self, broker: &B) {

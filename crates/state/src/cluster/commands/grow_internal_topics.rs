@@ -15,9 +15,10 @@ use crate::cluster::{ClusterOptions, ClusterState, Partition, Topic};
 const REPLICAS: usize = 3;
 
 /// Each topic, and the key that sets its replication factor.
-const TOPICS: [(&str, &str); 2] = [
+const TOPICS: [(&str, &str); 3] = [
     ("__consumer_offsets", "offsets.topic.replication.factor"),
     ("__transaction_state", "transaction.state.log.replication.factor"),
+    ("__share_group_state", "share.coordinator.state.topic.replication.factor"),
 ];
 
 /// Starts reassignments that add the missing replicas. Replies with the number of partitions reassigned.

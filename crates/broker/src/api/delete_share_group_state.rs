@@ -1,0 +1,22 @@
+//! DeleteShareGroupState (86), version 0: a group coordinator deletes a share partition's state.
+//!
+//! A share partition without state is no error. A deleted topic gets `UNKNOWN_TOPIC_OR_PARTITION`.
+
+use chronik_coordinator::share_state::Delete;
+use chronik_wire::messages::delete_share_group_state_request::PartitionData;
+use chronik_wire::messages::delete_share_group_state_response::{DeleteStateResult, PartitionResult};
+use chronik_wire::messages::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse};
+
+use super::share_state::answer;
+use crate::context::RequestContext;
+
+super::serve!(DeleteShareGroupStateRequest => async handle);
+
+async fn handle(
+    context: RequestContext,
+    request: DeleteShareGroupStateRequest,
+) -> DeleteShareGroupStateResponse {
+    let call = |_: &PartitionData| Some(Delete);
+    let results = answer!(context, request, DeleteStateResult, call, |(), result| result);
+    DeleteShareGroupStateResponse { results }
+}

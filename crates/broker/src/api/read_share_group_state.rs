@@ -1,0 +1,31 @@
+//! ReadShareGroupState (84), version 0: a partition's leader loads a share partition.
+//!
+//! Its leader epoch is stored before the response, so earlier leaders get `FENCED_LEADER_EPOCH` from then on. A share
+//! partition that is not initialized gets `INVALID_REQUEST`.
+
+use chronik_coordinator::share_state::{Read, StoredState};
+use chronik_wire::messages::read_share_group_state_request::PartitionData;
+use chronik_wire::messages::read_share_group_state_response::{self, PartitionResult, ReadStateResult};
+use chronik_wire::messages::{ReadShareGroupStateRequest, ReadShareGroupStateResponse};
+
+use super::share_state::answer;
+use crate::context::RequestContext;
+
+super::serve!(ReadShareGroupStateRequest => async handle);
+
+async fn handle(context: RequestContext, request: ReadShareGroupStateRequest) -> ReadShareGroupStateResponse {
+    let call = |data: &PartitionData| Some(Read { leader_epoch: data.leader_epoch });
+    let results = answer!(context, request, ReadStateResult, call, fill);
+    ReadShareGroupStateResponse { results }
+}
+
+fn fill(stored: StoredState, result: PartitionResult) -> PartitionResult {
+    let StoredState { state_epoch, start_offset, batches } = stored;
+    let batches = batches.into_iter().map(|batch| read_share_group_state_response::StateBatch {
+        first_offset: batch.first,
+        last_offset: batch.last,
+        delivery_state: batch.state as i8,
+        delivery_count: batch.delivery_count,
+    });
+    PartitionResult { state_epoch, start_offset, state_batches: batches.collect(), ..result }
+}

@@ -1,0 +1,136 @@
+//! The calls of the share coordinator and their replies. Each call is about one share partition.
+
+use chronik_types::share::{SharePartitionKey, StateBatch};
+use chronik_types::{ErrorCode, LeaderEpoch, Offset};
+
+/// Creates the state, or replaces it with an empty one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Initialize {
+    pub state_epoch: i32,
+    /// -1 leaves the choice to the partition's leader.
+    pub start_offset: Offset,
+}
+
+/// Returns the state, and fences the leaders of earlier epochs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Read {
+    pub leader_epoch: LeaderEpoch,
+}
+
+/// Adds to the state. The result does not depend on the order of writes, and repeating one changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Write {
+    pub state_epoch: i32,
+    pub leader_epoch: LeaderEpoch,
+    /// An offset below the stored one, such as -1, changes nothing.
+    pub start_offset: Offset,
+    /// How many offsets from `start_offset` on are finished (KIP-1226); -1 if unknown.
+    pub delivery_complete_count: i32,
+    /// Where batches overlap, the higher delivery count wins, and then the higher state.
+    pub batches: Vec<StateBatch>,
+}
+
+/// Deletes the state, if there is one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Delete;
+
+/// Returns the state without its batches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Summarize;
+
+/// The reply to [`Read`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredState {
+    pub state_epoch: i32,
+    /// -1 if none has been chosen yet.
+    pub start_offset: Offset,
+    /// In ascending order, disjoint, and not below the start offset.
+    pub batches: Vec<StateBatch>,
+}
+
+impl StoredState {
+    /// Creates a state from batches that may be in any order and overlap.
+    pub fn new(state_epoch: i32, start_offset: Offset, batches: &[StateBatch]) -> StoredState {
+        StoredState {
+            state_epoch,
+            start_offset,
+            batches: super::combine::combine(&[], batches, start_offset),
+        }
+    }
+}
+
+/// The reply to [`Summarize`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Summary {
+    pub state_epoch: i32,
+    pub leader_epoch: LeaderEpoch,
+    /// -1 if there is no state, or no start offset has been chosen yet.
+    pub start_offset: Offset,
+    /// How many offsets from `start_offset` on are finished; -1 if unknown.
+    pub delivery_complete_count: i32,
+}
+
+/// Any call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Call {
+    Initialize(Initialize),
+    Read(Read),
+    Write(Write),
+    Delete(Delete),
+    Summarize(Summarize),
+}
+
+/// A call, and the share partition that it is about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StateRequest {
+    pub key: SharePartitionKey,
+    pub call: Call,
+}
+
+/// The reply to any call that succeeded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StateReply {
+    Done(()),
+    State(StoredState),
+    Summary(Summary),
+}
+
+/// The outcome of a call.
+pub type Outcome = Result<StateReply, ErrorCode>;
+
+/// Ties a call to the type of its reply.
+pub trait StateCall: Into<Call> {
+    type Reply: Send + 'static;
+
+    /// Unwraps the reply to this call.
+    fn reply(reply: StateReply) -> Self::Reply;
+}
+
+macro_rules! calls {
+    ($($call:ident -> $variant:ident($reply:ty);)*) => {$(
+        impl From<$call> for Call {
+            fn from(call: $call) -> Call {
+                Call::$call(call)
+            }
+        }
+
+        impl StateCall for $call {
+            type Reply = $reply;
+
+            fn reply(reply: StateReply) -> $reply {
+                match reply {
+                    StateReply::$variant(reply) => reply,
+                    other => unreachable!("a shard answers what it was asked, not {other:?}"),
+                }
+            }
+        }
+    )*};
+}
+
+calls! {
+    Initialize -> Done(());
+    Read -> State(StoredState);
+    Write -> Done(());
+    Delete -> Done(());
+    Summarize -> Summary(Summary);
+}

@@ -1,0 +1,96 @@
+//! Combines state batches. Where two overlap, the higher delivery count wins, and then the higher state, whichever was
+//! written later. Kafka replays the same records, so this rule is part of the topic's format.
+
+use chronik_types::Offset;
+use chronik_types::share::StateBatch;
+
+/// Returns the combination of `stored` and `added` from `start` on: ascending, disjoint, and with equal neighbours
+/// joined. `stored` is such a result itself; `added` may be in any order and overlap.
+pub(super) fn combine(stored: &[StateBatch], added: &[StateBatch], start: Offset) -> Vec<StateBatch> {
+    let is_disjoint = added.is_sorted_by(|one, next| one.last < next.first);
+    if is_disjoint && added.iter().all(|batch| batch.first <= batch.last) {
+        return merge([stored, added], start);
+    }
+    if added.len() == 1 {
+        // Its last offset is below its first, so it covers nothing.
+        return merge([stored, &[]], start);
+    }
+    let (left, right) = added.split_at(added.len() / 2);
+    merge([&combine(stored, left, start), &combine(&[], right, start)], start)
+}
+
+/// Merges two lists that are each ascending and disjoint.
+fn merge(mut lists: [&[StateBatch]; 2], start: Offset) -> Vec<StateBatch> {
+    let mut merged: Vec<StateBatch> = Vec::with_capacity(lists[0].len() + lists[1].len());
+    let mut next = start;
+    loop {
+        for list in &mut lists {
+            while list.first().is_some_and(|batch| batch.last < next) {
+                *list = &list[1..];
+            }
+        }
+        let heads = || lists.iter().filter_map(|list| list.first());
+        let Some(first) = heads().map(|head| head.first.max(next)).min() else { return merged };
+        let covering = heads().filter(|head| head.first <= first);
+        let winner = covering.max_by_key(|head| (head.delivery_count, head.state)).expect("one begins there");
+        // The winner holds until it ends or the other head begins.
+        let before_other = heads().filter(|head| head.first > first).map(|head| head.first.plus(-1));
+        let other_ends = heads().map(|head| head.last);
+        let last = before_other.chain(other_ends).fold(winner.last, Offset::min);
+        match merged.last_mut() {
+            Some(previous)
+                if previous.last.next() == first
+                    && (previous.state, previous.delivery_count) == (winner.state, winner.delivery_count) =>
+            {
+                previous.last = last;
+            }
+            _ => merged.push(StateBatch { first, last, ..*winner }),
+        }
+        let Some(after) = last.0.checked_add(1) else { return merged };
+        next = Offset(after);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_types::share::DeliveryState;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn batches() -> impl Strategy<Value = Vec<StateBatch>> {
+        let batch =
+            (0..30i64, -2..10i64, 0..5i8, 1..3i16).prop_map(|(first, more, state, delivery_count)| {
+                let state = DeliveryState::from_code(state).unwrap();
+                StateBatch { first: Offset(first), last: Offset(first + more), state, delivery_count }
+            });
+        prop::collection::vec(batch, 0..8)
+    }
+
+    fn best(batches: &[StateBatch], offset: i64) -> Option<(i16, DeliveryState)> {
+        let covering = batches.iter().filter(|batch| (batch.first.0..=batch.last.0).contains(&offset));
+        covering.map(|batch| (batch.delivery_count, batch.state)).max()
+    }
+
+    proptest! {
+        #[test]
+        fn each_offset_gets_its_highest_count_and_state(old in batches(), new in batches(), start in -1..20i64) {
+            let combined = combine(&combine(&[], &old, Offset::NONE), &new, Offset(start));
+            let all = [old, new].concat();
+            for offset in 0..40 {
+                prop_assert_eq!(best(&combined, offset), best(&all, offset).filter(|_| offset >= start));
+            }
+            for pair in combined.windows(2) {
+                let differ = (pair[0].state, pair[0].delivery_count) != (pair[1].state, pair[1].delivery_count);
+                prop_assert!(pair[0].last.next() < pair[1].first || pair[0].last < pair[1].first && differ);
+            }
+        }
+    }
+
+    #[test]
+    fn the_highest_offset_ends_the_list() {
+        let state = DeliveryState::Archived;
+        let all = StateBatch { first: Offset(0), last: Offset(i64::MAX), state, delivery_count: 1 };
+        assert_eq!(combine(&[all], &[all, all], Offset(0)), [all]);
+    }
+}

@@ -1,0 +1,23 @@
+//! The share coordinator (KIP-932): one [`ShareStates`] for each partition of `__share_group_state` that this node
+//! leads. It stores, for each share partition, the start offset and the delivery states above it.
+//!
+//! The group coordinator initializes and deletes a share partition's state, and the partition's leader reads it once
+//! and then writes what changes. The state epoch fences a leader that has not seen a reset of the offsets, and the
+//! leader epoch one that has been replaced.
+//!
+//! The topic is not compacted. A share partition is its latest snapshot plus the updates since, and the log start
+//! offset is moved up to the oldest snapshot that is still needed.
+
+mod calls;
+mod combine;
+mod decide;
+mod record;
+mod shard;
+mod state;
+#[cfg(test)]
+mod tests;
+
+pub use calls::*;
+pub use record::RECORD_TYPES;
+pub use shard::{Prune, ShareStates};
+pub use state::{ShareState, Snapshot};

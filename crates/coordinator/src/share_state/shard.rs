@@ -1,0 +1,175 @@
+//! The share coordinator of one partition, as the engine runs it: calls, deleted topics, and the two timers that keep
+//! the log short.
+
+use std::collections::BTreeSet;
+
+use chronik_config::{BrokerConfig, ShareStateConfig};
+use chronik_types::{Millis, Name, Offset, TopicId};
+
+use super::decide::Context;
+use super::record::bytes_max;
+use super::state::{Change, ShareState, Snapshot};
+use super::{Call, Outcome, StateRequest};
+use crate::engine::{Coordinator, Settings, Token};
+use crate::ledger::{Ledger, Log};
+use crate::machine::Machine;
+use crate::view::EventContext;
+
+/// Asks the broker to move the log start offset up to this offset. The records from there on are committed and add up
+/// to the whole state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Prune(pub Offset);
+
+/// The share coordinator of one partition of `__share_group_state`, in one leader epoch.
+pub struct ShareStates {
+    ledger: Ledger<ShareState, Token<Self>, Outcome>,
+    options: ShareStateConfig,
+    batch_bytes_max: usize,
+    next_cold_snapshots: Millis,
+    /// The log's end after the previous round of cold snapshots. A snapshot below it is cold.
+    cold_below: Offset,
+    next_prune: Millis,
+    /// A prune that waits until the log is committed up to the given offset.
+    prune: Option<(Offset, Prune)>,
+}
+
+impl ShareStates {
+    /// Returns the state, including what is not committed yet.
+    pub fn state(&self) -> &ShareState {
+        self.ledger.machine().state()
+    }
+
+    /// Returns the offset below which no record is needed.
+    fn oldest_needed(&self) -> Offset {
+        self.state().partitions.values().map(|stored| stored.at).min().unwrap_or(self.ledger.end())
+    }
+
+    /// Writes a tombstone for each share partition of the topics for which `is_deleted` holds. Each is an append of
+    /// its own, so that the engine can fill its batches.
+    fn delete(&mut self, is_deleted: impl Fn(TopicId) -> bool) {
+        let keys: Vec<_> =
+            self.state().partitions.keys().filter(|key| is_deleted(key.topic)).cloned().collect();
+        for key in keys {
+            self.ledger.write(&[Change::Snapshot(key, None)], None);
+        }
+    }
+
+    /// Writes the cold snapshots again, so that they do not hold back the log start offset. That is done only if it
+    /// frees more records than it writes, so an idle shard writes nothing.
+    fn snapshot_cold(&mut self, now: Millis) {
+        let partitions = &self.state().partitions;
+        if self.ledger.end().0 - self.oldest_needed().0 > 2 * partitions.len() as i64 {
+            let cold = partitions.iter().filter(|(key, stored)| {
+                stored.at < self.cold_below && bytes_max(key, stored.batches.len()) <= self.batch_bytes_max
+            });
+            let cold: Vec<_> = cold.map(|(key, stored)| (key.clone(), stored.clone())).collect();
+            for (key, stored) in cold {
+                let (snapshot_epoch, at) = (stored.snapshot_epoch.wrapping_add(1), self.ledger.end());
+                let snapshot = Snapshot { snapshot_epoch, written: now, updates: 0, at, ..stored };
+                self.ledger.write(&[Change::Snapshot(key, Some(snapshot))], None);
+            }
+        }
+        self.cold_below = self.ledger.end();
+    }
+}
+
+impl Coordinator for ShareStates {
+    const WHAT: &'static str = "share partitions";
+    type State = ShareState;
+    type Request = StateRequest;
+    type Reply = Outcome;
+    type Action = Prune;
+
+    fn settings(config: &BrokerConfig) -> Settings {
+        let options = &config.shares.state;
+        Settings { codec: options.compression_codec, load_bytes: options.load_bytes as usize }
+    }
+
+    fn lead(
+        config: &BrokerConfig,
+        batch_bytes_max: usize,
+        machine: Machine<ShareState>,
+        log: Log,
+        at: &EventContext<'_>,
+    ) -> Self {
+        let options = config.shares.state;
+        ShareStates {
+            ledger: Ledger::new(machine, log),
+            options,
+            batch_bytes_max,
+            next_cold_snapshots: Millis(at.clock.0 + options.cold_snapshot_interval_ms),
+            cold_below: log.end,
+            next_prune: Millis(at.clock.0 + options.prune_interval_ms),
+            prune: None,
+        }
+    }
+
+    fn reconfigure(&mut self, config: &BrokerConfig, batch_bytes_max: usize) {
+        (self.options, self.batch_bytes_max) = (config.shares.state, batch_bytes_max);
+    }
+
+    fn may_write(request: &StateRequest) -> bool {
+        !matches!(request.call, Call::Summarize(_))
+    }
+
+    fn handle(&mut self, at: &EventContext<'_>, request: StateRequest, token: Token<Self>) {
+        let context = Context {
+            at,
+            key: &request.key,
+            stored: self.state().partitions.get(&request.key),
+            offset: self.ledger.end(),
+            updates_per_snapshot: self.options.updates_per_snapshot,
+            batch_bytes_max: self.batch_bytes_max,
+        };
+        match context.decide(&request.call) {
+            Ok((change, reply)) => self.ledger.write(change.as_slice(), Some((token, Ok(reply)))),
+            Err(code) => self.ledger.write(&[], Some((token, Err(code)))),
+        }
+    }
+
+    fn topics_deleted(&mut self, topics: &[(TopicId, Name)]) {
+        if !topics.is_empty() {
+            let deleted: BTreeSet<TopicId> = topics.iter().map(|(id, _)| *id).collect();
+            self.delete(|topic| deleted.contains(&topic));
+        }
+    }
+
+    fn tick(&mut self, at: &EventContext<'_>) {
+        if self.next_cold_snapshots <= at.clock {
+            self.next_cold_snapshots = Millis(at.clock.0 + self.options.cold_snapshot_interval_ms);
+            // These topics were deleted while the partition had no coordinator, or their tombstones were refused.
+            self.delete(|topic| at.view.topic_by_id(topic).is_none());
+            self.snapshot_cold(at.now);
+        }
+        if self.next_prune <= at.clock {
+            self.next_prune = Millis(at.clock.0 + self.options.prune_interval_ms);
+            self.prune = self.prune.or(Some((self.ledger.end(), Prune(self.oldest_needed()))));
+        }
+    }
+
+    fn next_deadline(&self) -> Option<Millis> {
+        Some(self.next_cold_snapshots.min(self.next_prune))
+    }
+
+    /// Nothing to do: there are no sessions.
+    fn writes_were_blocked(&mut self, _: i64) {}
+
+    fn ledger(&mut self) -> &mut Ledger<ShareState, Token<Self>, Outcome> {
+        &mut self.ledger
+    }
+
+    fn refused(&mut self, _: &EventContext<'_>) -> Vec<Token<Self>> {
+        // The prune may count on snapshots that are undone now.
+        self.prune = None;
+        self.ledger.refused().0
+    }
+
+    fn actions(&mut self) -> Vec<Prune> {
+        let committed = self.prune.take_if(|(until, _)| self.ledger.is_committed(*until));
+        committed.map(|(_, prune)| prune).into_iter().collect()
+    }
+
+    fn resign(self) -> Vec<Token<Self>> {
+        self.ledger.resign()
+    }
+}

@@ -1,0 +1,101 @@
+//! The state that the records of `__share_group_state` add up to.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use chronik_types::codec::DecodeError;
+use chronik_types::share::{SharePartitionKey, StateBatch};
+use chronik_types::{LeaderEpoch, Millis, Offset};
+
+use super::combine::combine;
+use super::record;
+use crate::machine::State;
+use crate::record::Encoded;
+
+/// The whole state of one share partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Snapshot {
+    /// How many snapshots of this share partition came before.
+    pub snapshot_epoch: i32,
+    pub state_epoch: i32,
+    pub leader_epoch: LeaderEpoch,
+    pub start_offset: Offset,
+    pub delivery_complete_count: i32,
+    pub batches: Vec<StateBatch>,
+    /// When the snapshot was taken. Rewriting that of a cold share partition changes only `written`.
+    pub created: Millis,
+    pub written: Millis,
+    /// How many updates were applied since the snapshot's record. Not stored.
+    pub(super) updates: u32,
+    /// The offset of the snapshot's record, or 0 if it was loaded. Not stored.
+    pub(super) at: Offset,
+}
+
+/// A change to a [`Snapshot`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Update {
+    pub(super) snapshot_epoch: i32,
+    /// -1 leaves it as it is.
+    pub(super) leader_epoch: LeaderEpoch,
+    /// -1 leaves it as it is.
+    pub(super) start_offset: Offset,
+    pub(super) delivery_complete_count: i32,
+    pub(super) batches: Vec<StateBatch>,
+}
+
+/// One record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Replaces the state, or with `None` deletes it.
+    Snapshot(SharePartitionKey, Option<Snapshot>),
+    Update(SharePartitionKey, Update),
+}
+
+/// The share partitions of one partition of the topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ShareState {
+    pub partitions: BTreeMap<SharePartitionKey, Snapshot>,
+}
+
+impl Snapshot {
+    pub(super) fn apply(&mut self, update: &Update) {
+        if update.leader_epoch != LeaderEpoch::NONE {
+            self.leader_epoch = update.leader_epoch;
+        }
+        if update.start_offset != Offset::NONE {
+            self.start_offset = update.start_offset;
+        }
+        self.delivery_complete_count = update.delivery_complete_count;
+        self.batches = combine(&self.batches, &update.batches, self.start_offset);
+        self.updates = self.updates.saturating_add(1);
+    }
+}
+
+impl State for ShareState {
+    type Change = Change;
+
+    fn apply(&mut self, change: &Change) {
+        match change {
+            Change::Snapshot(key, None) => drop(self.partitions.remove(key)),
+            Change::Snapshot(key, Some(snapshot)) => {
+                let batches = combine(&[], &snapshot.batches, snapshot.start_offset);
+                self.partitions.insert(key.clone(), Snapshot { batches, ..*snapshot });
+            }
+            // The log may begin with updates whose snapshot was pruned. A later snapshot or tombstone replaces them.
+            Change::Update(key, update) => self.partitions.entry(key.clone()).or_default().apply(update),
+        }
+    }
+
+    fn inverse(&self, change: &Change) -> Change {
+        let (Change::Snapshot(key, _) | Change::Update(key, _)) = change;
+        Change::Snapshot(key.clone(), self.partitions.get(key).cloned())
+    }
+
+    fn encode(change: &Change) -> Encoded {
+        record::write(change)
+    }
+
+    fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Change>, DecodeError> {
+        record::read(key, value)
+    }
+}
