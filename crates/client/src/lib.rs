@@ -1,11 +1,12 @@
 //! The Kafka client that the commands and the console share, and the login that a node also uses.
 //!
-//! [`Client`] sends requests. [`admin`], [`records`] and [`history`] build on it.
+//! [`Client`] sends requests. [`admin`], [`records`], [`queue`] and [`history`] build on it.
 
 pub mod admin;
 pub mod clock;
 pub mod connect;
 pub mod history;
+pub mod queue;
 pub mod records;
 mod requests;
 pub mod text;

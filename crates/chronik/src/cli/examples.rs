@@ -21,6 +21,8 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("group list", "chronik group list"),
     ("group describe", "chronik group describe billing"),
     ("group lag", "chronik group lag billing"),
+    ("group alter", "chronik group alter workers --set share.delivery.count.limit=3"),
+    ("group redrive", "chronik group redrive workers --dry-run"),
     ("group reset", "chronik group reset billing --topic orders --to-datetime 2026-03-01T12:00 --execute"),
     ("group delete", "chronik group delete billing"),
     ("cluster status", "chronik cluster status"),

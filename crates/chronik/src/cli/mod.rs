@@ -22,6 +22,7 @@ mod first_users;
 mod format;
 mod group;
 mod health;
+mod interrupt;
 mod log;
 mod metadata;
 mod metadata_source;
@@ -81,7 +82,8 @@ enum Command {
     Produce(produce::Arguments),
     /// Read records of a topic and print them
     Consume(consume::Arguments),
-    /// List, describe, reset and delete consumer groups, and show their lag
+    /// List, describe, configure, reset and delete consumer, share and streams groups; show their lag; put dead
+    /// letters back
     Group(group::Arguments),
     /// Show the cluster's nodes and quorum, change voters, move replicas, and explain the state of a
     /// partition

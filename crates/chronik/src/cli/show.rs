@@ -18,6 +18,7 @@ pub enum Column {
     Key,
     Value,
     Headers,
+    DeliveryCount,
 }
 
 /// The topic and partition of a record, and its batch's timestamp type.
@@ -26,6 +27,8 @@ pub struct Place<'a> {
     pub topic: &'a str,
     pub partition: i32,
     pub timestamp_type: TimestampType,
+    /// How often a share group has delivered the record, including this time.
+    pub delivery_count: Option<i16>,
 }
 
 /// The format of text output.
@@ -53,6 +56,10 @@ impl Layout {
                 Column::Key => line.extend_from_slice(record.key.unwrap_or(&self.null)),
                 Column::Value => line.extend_from_slice(record.value.unwrap_or(&self.null)),
                 Column::Headers => self.headers(record, &mut line),
+                Column::DeliveryCount => match place.delivery_count {
+                    Some(count) => line.extend_from_slice(count.to_string().as_bytes()),
+                    None => line.extend_from_slice(&self.null),
+                },
             }
         }
         line.push(b'\n');
@@ -90,7 +97,7 @@ pub fn json(place: Place<'_>, record: &Record<'_>) -> Value {
         .headers
         .iter()
         .map(|header| json!({ "key": bytes(Some(header.key)), "value": bytes(header.value) }));
-    json!({
+    let mut json = json!({
         "topic": place.topic,
         "partition": place.partition,
         "offset": record.offset.0,
@@ -99,7 +106,11 @@ pub fn json(place: Place<'_>, record: &Record<'_>) -> Value {
         "key": bytes(record.key),
         "value": bytes(record.value),
         "headers": headers.collect::<Vec<_>>(),
-    })
+    });
+    if let Some(count) = place.delivery_count {
+        json["deliveryCount"] = count.into();
+    }
+    json
 }
 
 /// Converts bytes to JSON: UTF-8 becomes a string, anything else an object with its base64, and `None` null.
@@ -129,7 +140,12 @@ mod tests {
         let bytes = builder.build();
         let batch = Batch::parse(&bytes).unwrap();
         let record = Records::new(batch.header(), batch.body()).next().unwrap().unwrap();
-        let place = Place { topic: "t", partition: 2, timestamp_type: TimestampType::CreateTime };
+        let place = Place {
+            topic: "t",
+            partition: 2,
+            timestamp_type: TimestampType::CreateTime,
+            delivery_count: None,
+        };
         let columns = vec![Column::Partition, Column::Timestamp, Column::Key, Column::Value, Column::Headers];
         let layout = Layout { columns, separator: b"|".to_vec(), null: b"NULL".to_vec() };
         assert_eq!(layout.line(place, &record), b"2|1970-01-01T00:00:01.000Z|k|NULL|a=\xff,b=NULL\n");

@@ -46,11 +46,36 @@ pub fn fetch(
     isolation: Isolation,
     wait_ms: i32,
 ) -> Result<Vec<Fetched>, Error> {
+    fetch_up_to(client, leader, topic, positions, isolation, (wait_ms, PARTITION_BYTES_MAX))
+}
+
+/// Fetches from one partition without waiting: the batch with `position.next`, and later ones up to `bytes_max`.
+pub(crate) fn fetch_one(
+    client: &mut Client,
+    topic: &Topic,
+    position: Position,
+    isolation: Isolation,
+    bytes_max: i32,
+) -> Result<Fetched, Error> {
+    client.retry_at_leaders(topic, &[position.partition], |client, leaders| {
+        let fetched = fetch_up_to(client, leaders[0].0, topic, &[position], isolation, (0, bytes_max))?;
+        Ok(fetched.into_iter().next().unwrap_or_else(|| Fetched::new(position.partition, Bytes::new())))
+    })
+}
+
+fn fetch_up_to(
+    client: &mut Client,
+    leader: NodeId,
+    topic: &Topic,
+    positions: &[Position],
+    isolation: Isolation,
+    (wait_ms, partition_max_bytes): (i32, i32),
+) -> Result<Vec<Fetched>, Error> {
     let response = client.call_node(leader, VERSION_MAX, |version| {
         let partitions = positions.iter().map(|position| FetchPartition {
             partition: PartitionIndex(position.partition),
             fetch_offset: Offset(position.next),
-            partition_max_bytes: PARTITION_BYTES_MAX,
+            partition_max_bytes,
             ..Default::default()
         });
         let wanted = FetchTopic { partitions: partitions.collect(), ..Default::default() };
@@ -85,6 +110,24 @@ fn fetched(topic: &str, data: PartitionData) -> Result<Fetched, Error> {
 }
 
 impl Fetched {
+    /// Wraps batches that are to be read whether or not their transactions were aborted.
+    pub(crate) fn new(partition: i32, records: Bytes) -> Fetched {
+        Fetched { partition, records, aborted: Vec::new() }
+    }
+
+    /// Returns the offsets of the transaction markers.
+    pub(crate) fn markers(&self) -> BTreeSet<i64> {
+        let mut upgraded = Bytes::new();
+        let mut markers = BTreeSet::new();
+        for entry in Entries::new(&self.records).map_while(Result::ok) {
+            let Ok(batch) = entry.to_batch(&mut upgraded, DECOMPRESSED_BYTES_MAX) else { break };
+            if batch.header().is_control() {
+                markers.insert(batch.header().base_offset().0);
+            }
+        }
+        markers
+    }
+
     /// Calls `each` for every record from `position.next` on, and advances the position past it. If `each` returns
     /// false, reading stops and the position stays at that record.
     pub fn read(

@@ -5,6 +5,7 @@ mod partitioner;
 mod position;
 mod sender;
 
+pub(crate) use fetch::fetch_one;
 pub use fetch::{Fetched, fetch};
 pub use partitioner::Partitioner;
 pub use position::{From, Position, Span, positions};

@@ -1,9 +1,11 @@
-//! DescribeConfigs (32) and IncrementalAlterConfigs (44): the settings of topics and brokers.
+//! DescribeConfigs (32) and IncrementalAlterConfigs (44): the settings of topics, groups and brokers.
 
 use chronik_types::{Name, NodeId};
 use chronik_wire::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use chronik_wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use chronik_wire::messages::{
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
+};
 
 use super::{Client, Error};
 
@@ -12,11 +14,14 @@ const ALTER_VERSION_MAX: i16 = 1;
 /// `AlterConfigOp.OpType`.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
+/// `ConfigResource.Type.GROUP`.
+const GROUP: i8 = 32;
 
 /// The resource that a config belongs to (`ConfigResource.Type`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Owner {
     Topic(String),
+    Group(String),
     Broker(NodeId),
     /// The cluster-wide default for brokers that do not override it.
     AllBrokers,
@@ -26,13 +31,14 @@ impl Owner {
     fn code(&self) -> i8 {
         match self {
             Owner::Topic(_) => 2,
+            Owner::Group(_) => GROUP,
             Owner::Broker(_) | Owner::AllBrokers => 4,
         }
     }
 
     fn name(&self) -> Name {
         (match self {
-            Owner::Topic(name) => name.clone(),
+            Owner::Topic(name) | Owner::Group(name) => name.clone(),
             Owner::Broker(id) => id.to_string(),
             Owner::AllBrokers => String::new(),
         })
@@ -43,6 +49,7 @@ impl Owner {
     pub fn shown(&self) -> String {
         match self {
             Owner::Topic(name) => format!("topic {name}"),
+            Owner::Group(name) => format!("group {name}"),
             Owner::Broker(id) => format!("broker {id}"),
             Owner::AllBrokers => "all brokers".to_owned(),
         }
@@ -53,6 +60,7 @@ impl Owner {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Source {
     Topic,
+    Group,
     Broker,
     AllBrokers,
     File,
@@ -68,6 +76,7 @@ impl Source {
             3 => Source::AllBrokers,
             4 => Source::File,
             5 => Source::Default,
+            8 => Source::Group,
             _ => Source::Other,
         }
     }
@@ -76,6 +85,7 @@ impl Source {
     pub fn word(self) -> &'static str {
         match self {
             Source::Topic => "topic",
+            Source::Group => "group",
             Source::Broker => "broker",
             Source::AllBrokers => "all brokers",
             Source::File => "file",
@@ -148,6 +158,24 @@ impl Client {
             });
             found.collect()
         })
+    }
+
+    /// Returns the value of one config; `None` if it is unset or empty, or the broker does not know it.
+    pub fn setting(&mut self, owner: Owner, key: &'static str) -> Result<Option<String>, Error> {
+        let mut found = self.settings_of(&[owner], Some(&[key]))?.into_iter().flatten();
+        let value = found.find(|setting| setting.name == key).and_then(|setting| setting.value);
+        Ok(value.filter(|value| !value.is_empty()))
+    }
+
+    /// Returns the groups that have configs of their own, whether or not they exist (ListConfigResources).
+    pub fn configured_groups(&mut self) -> Result<Vec<String>, Error> {
+        // Version 0 lists only subscriptions to client metrics.
+        let response = self.call_any(1, |version| ListConfigResourcesRequest {
+            resource_types: if version >= 1 { vec![GROUP] } else { Vec::new() },
+        })?;
+        Error::check("the groups with settings", response.error_code, None)?;
+        let groups = response.config_resources.iter().filter(|resource| resource.resource_type == GROUP);
+        Ok(groups.map(|group| group.resource_name.to_string()).collect())
     }
 
     /// Alters configs. The changes to each resource are applied atomically.

@@ -1,4 +1,4 @@
-//! Fetches the end offsets of many partitions, with one request per leader.
+//! Fetches the start or end offsets of many partitions, with one request per leader.
 
 use std::collections::BTreeMap;
 
@@ -17,24 +17,14 @@ impl Client {
     /// # Errors
     /// The cluster does not respond.
     pub fn end_offsets(&mut self, wanted: &Wanted) -> Result<Ends, Error> {
-        if wanted.is_empty() {
-            return Ok(Ends::new());
-        }
-        let names: Vec<&str> = wanted.keys().map(String::as_str).collect();
-        let topics = self.retry(|client| client.metadata(Some(&names), false))?.topics;
-        let mut by_leader: BTreeMap<NodeId, Wanted> = BTreeMap::new();
-        for topic in topics {
-            let Some(wanted) = wanted.get(&topic.name) else { continue };
-            for partition in topic.partitions.iter().filter(|partition| wanted.contains(&partition.index)) {
-                if let Some(leader) = partition.leader {
-                    let of_leader = by_leader.entry(leader).or_default();
-                    of_leader.entry(topic.name.clone()).or_default().push(partition.index);
-                }
-            }
-        }
+        self.offsets_at(wanted, At::End)
+    }
+
+    /// Like [`Client::end_offsets`], for any position.
+    pub(crate) fn offsets_at(&mut self, wanted: &Wanted, at: At) -> Result<Ends, Error> {
         let mut ends = Ends::new();
-        for (leader, wanted) in by_leader {
-            let topics = wanted.iter().map(|(name, partitions)| offsets::wanted(name, partitions, At::End));
+        for (leader, wanted) in self.leaders_of(wanted)? {
+            let topics = wanted.iter().map(|(name, partitions)| offsets::wanted(name, partitions, at));
             let request = offsets::request(topics.collect(), Isolation::ReadUncommitted);
             let Ok(answer) = self.call_node(leader, VERSION_MAX, |_| request) else { continue };
             for topic in answer.topics {
@@ -48,5 +38,25 @@ impl Client {
             }
         }
         Ok(ends)
+    }
+
+    /// Groups partitions by leader, omitting those that have none or do not exist.
+    pub(crate) fn leaders_of(&mut self, wanted: &Wanted) -> Result<BTreeMap<NodeId, Wanted>, Error> {
+        if wanted.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let names: Vec<&str> = wanted.keys().map(String::as_str).collect();
+        let topics = self.retry(|client| client.metadata(Some(&names), false))?.topics;
+        let mut by_leader: BTreeMap<NodeId, Wanted> = BTreeMap::new();
+        for topic in topics {
+            let Some(wanted) = wanted.get(&topic.name) else { continue };
+            for partition in topic.partitions.iter().filter(|partition| wanted.contains(&partition.index)) {
+                if let Some(leader) = partition.leader {
+                    let of_leader = by_leader.entry(leader).or_default();
+                    of_leader.entry(topic.name.clone()).or_default().push(partition.index);
+                }
+            }
+        }
+        Ok(by_leader)
     }
 }

@@ -100,7 +100,7 @@ impl Client {
     }
 
     /// Returns a topic's metadata as one broker has it now. Its partitions may lack leaders.
-    pub(super) fn topic_now(&mut self, name: &str, create_missing: bool) -> Result<Topic, Error> {
+    pub(crate) fn topic_now(&mut self, name: &str, create_missing: bool) -> Result<Topic, Error> {
         let metadata = self.metadata(Some(&[name]), create_missing)?;
         let subject = format!("topic {name}");
         let topic = metadata.topics.into_iter().find(|topic| topic.name == name);

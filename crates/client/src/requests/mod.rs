@@ -97,6 +97,11 @@ impl Client {
         Self { inside: Some(inside), ..Self::new(options) }
     }
 
+    /// Creates a client of the same cluster, with connections of its own.
+    pub(crate) fn another(&self) -> Self {
+        Self { inside: self.inside.clone(), ..Self::new(self.options.clone()) }
+    }
+
     /// Returns the deadline for a call that starts now.
     pub fn deadline(&self) -> Instant {
         Instant::now() + self.options.timeout

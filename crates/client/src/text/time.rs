@@ -41,11 +41,27 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     Ok(Duration::from_millis(u64::from(count) * unit))
 }
 
+/// Formats the time from `then` to `now` in its two largest units: `45s`, `3m 20s`, `2h 5m`, `4d 1h`.
+pub fn age(then: Millis, now: Millis) -> String {
+    match now.0.saturating_sub(then.0).max(0) / 1000 {
+        seconds @ 0..60 => format!("{seconds}s"),
+        seconds @ 60..3600 => format!("{}m {}s", seconds / 60, seconds % 60),
+        seconds @ 3600..86_400 => format!("{}h {}m", seconds / 3600, seconds % 3600 / 60),
+        seconds => format!("{}d {}h", seconds / 86_400, seconds % 86_400 / 3600),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use chronik_types::Millis;
 
-    use super::{duration, format, parse};
+    use super::{age, duration, format, parse};
+
+    #[test]
+    fn an_age_has_two_units_and_is_never_negative() {
+        let ages = [-5_000, 59_999, 200_000, 7_500_000, 349_200_000].map(|ms| age(Millis(0), Millis(ms)));
+        assert_eq!(ages, ["0s", "59s", "3m 20s", "2h 5m", "4d 1h"]);
+    }
 
     #[test]
     fn a_duration_has_a_unit_or_is_in_seconds() {

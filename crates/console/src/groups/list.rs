@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use chronik_client::admin::group::{self, Listed};
+use chronik_client::admin::group::{self, Kind, Listed, share};
 use chronik_client::{Client, Error, Wanted};
 use chronik_types::NodeId;
 use maud::html;
@@ -15,13 +15,18 @@ use crate::visit::{Answer, Visit, link};
 
 /// Returns the total lag of each group whose committed offsets and end offsets could all be fetched.
 fn lags(client: &mut Client, groups: &[Listed]) -> Result<BTreeMap<String, i64>, Error> {
-    let mut by_coordinator: BTreeMap<NodeId, Vec<&str>> = BTreeMap::new();
+    let mut by_coordinator: BTreeMap<(NodeId, bool), Vec<&str>> = BTreeMap::new();
     for group in groups {
-        by_coordinator.entry(group.coordinator).or_default().push(&group.group);
+        let is_share = group.kind == Kind::Share.name();
+        by_coordinator.entry((group.coordinator, is_share)).or_default().push(&group.group);
     }
-    let mut committed = BTreeMap::new();
-    for (coordinator, groups) in by_coordinator {
-        committed.extend(group::committed_by(client, coordinator, &groups).unwrap_or_default());
+    let (mut committed, mut lags) = (BTreeMap::new(), BTreeMap::new());
+    for ((coordinator, is_share), groups) in by_coordinator {
+        if is_share {
+            lags.extend(share::lags(client, coordinator, &groups).unwrap_or_default());
+        } else {
+            committed.extend(group::committed_by(client, coordinator, &groups).unwrap_or_default());
+        }
     }
     let mut wanted = Wanted::new();
     for (topic, partition) in committed.values().flat_map(BTreeMap::keys) {
@@ -37,7 +42,8 @@ fn lags(client: &mut Client, groups: &[Listed]) -> Result<BTreeMap<String, i64>,
         offsets.iter().map(of).sum()
     };
     let known = committed.iter().filter(|(_, offsets)| !offsets.is_empty());
-    Ok(known.filter_map(|(group, offsets)| Some((group.clone(), lag(offsets)?))).collect())
+    lags.extend(known.filter_map(|(group, offsets)| Some((group.clone(), lag(offsets)?))));
+    Ok(lags)
 }
 
 /// Renders the list of groups.
@@ -62,7 +68,7 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
                 p { "A group is created when a consumer joins it." }
             } @else {
                 div.scroll { table {
-                    thead { tr { th { "Group" } th { "State" } th { "Protocol" } th.number { "Coordinator" } th.number { "Lag" } } }
+                    thead { tr { th { "Group" } th { "State" } th { "Type" } th.number { "Coordinator" } th.number { "Lag" } } }
                     tbody { @for group in &groups.rows { tr {
                         th scope="row" { a id={ "to-" (group.group) } href=(link("/group", &[("id", &group.group)])) {
                             @if group.group.is_empty() { "(without a name)" } @else { (group.group) }

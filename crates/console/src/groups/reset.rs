@@ -2,7 +2,7 @@
 //! committed.
 
 use anyhow::{Context, Result, bail};
-use chronik_client::admin::group::{self, Move, To};
+use chronik_client::admin::group::{self, Kind, Move, To};
 use maud::{Markup, html};
 
 use crate::page;
@@ -64,14 +64,16 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
 fn plan(visit: &Visit, id: &str) -> Result<Markup> {
     let mut client = visit.client();
     let (to, words) = to(visit)?;
-    let moves = group::plan(&mut client, id, &topics(visit), &to)?;
-    let members = group::describe(&mut client, id).map_or(0, |group| group.members.len());
+    let found = group::describe_if_exists(&mut client, id)?;
+    let (kind, members) = found.map_or((Kind::Classic, 0), |group| (group.kind, group.members.len()));
+    let moves = group::plan(&mut client, id, kind, &topics(visit), &to)?;
     let again: i64 = moves.iter().filter_map(|one| Some((one.from? - one.to).max(0))).sum();
     let skipped: i64 = moves.iter().filter_map(|one| Some((one.to - one.from?).max(0))).sum();
     let fields = ["to", "value", "topic"].map(|name| (name, visit.field(name)));
     let only = topics(visit).iter().fold(String::new(), |only, topic| only + " --topic " + &quoted(topic));
     Ok(html! {
         p { "About " strong { (count(again)) } " records will be read again, and " strong { (count(skipped)) } " skipped." }
+        @if let Some(warning) = kind.reset_warning() { p { (warning) } }
         div.scroll { table {
             thead { tr { th { "Topic" } th.number { "Partition" } th.number { "Current offset" } th.number { "New offset" } th {} } }
             tbody { @for one in &moves { (row(one)) } }
@@ -97,7 +99,8 @@ fn row(one: &Move) -> Markup {
 pub(crate) fn reset(visit: &Visit) -> Result<Answer> {
     let id = visit.raw_field("id");
     let mut client = visit.client();
-    let moves = group::plan(&mut client, id, &topics(visit), &to(visit)?.0)?;
-    group::execute(&mut client, id, &moves)?;
+    let kind = group::describe_if_exists(&mut client, id)?.map_or(Kind::Classic, |group| group.kind);
+    let moves = group::plan(&mut client, id, kind, &topics(visit), &to(visit)?.0)?;
+    group::execute(&mut client, id, kind, &moves)?;
     Ok(Answer::Redirect(link("/group", &[("id", id)])))
 }

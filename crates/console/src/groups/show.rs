@@ -1,10 +1,13 @@
-//! `/group`: a group's members, and the committed offset, lag and owner of each partition.
+//! `/group`: a group's members and settings, and the committed offset, lag and owner of each partition.
+
+use std::collections::BTreeMap;
 
 use anyhow::Result;
-use chronik_client::admin::group::{self, Member, Row};
+use chronik_client::admin::group::{self, Kind, Member, Row};
+use chronik_client::queue::status;
 use maud::{Markup, html};
 
-use super::state;
+use super::{queue, shown, state, streams};
 use crate::page;
 use crate::parts::{badge, command, count, quoted};
 use crate::visit::{Answer, Visit, link};
@@ -14,8 +17,16 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let id = visit.raw_field("id");
     let mut client = visit.client();
     let group = client.retry(|client| group::describe(client, id))?;
-    let rows = group::rows_of(&mut client, id)?;
-    let behind: i64 = rows.iter().filter_map(Row::lag).sum();
+    let (facts, partitions) = if group.kind == Kind::Share {
+        let status = status(&mut client, id)?;
+        (queue::facts(&status), queue::partitions(visit, id, &status))
+    } else {
+        let rows = group::rows_of(&mut client, &group)?;
+        let lag: i64 = rows.iter().filter_map(Row::lag).sum();
+        (html! { div { dt { "Lag" } dd { (count(lag)) } } }, table(&rows))
+    };
+    let statuses = group::streams::statuses(&mut client, &group)?;
+    let settings = group::own_settings(&mut client, id)?.unwrap_or_default();
     let body = html! {
         div #live hx-get=(visit.here) hx-trigger="every 5s" hx-select="#live" hx-swap="outerHTML" {
             div.title {
@@ -23,23 +34,39 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
                 a.button href=(link("/group/reset", &[("id", id)])) { "Reset offsets…" }
                 a.button href=(link("/group/delete", &[("id", id)])) { "Delete…" }
             }
+            @for status in &statuses { div.trouble role="alert" { p { (status) } } }
             dl.facts {
-                div { dt { "Lag" } dd { (count(behind)) } }
+                (facts)
                 div { dt { "Members" } dd { (group.members.len()) } }
-                div { dt { "Protocol" } dd { (group.kind) } }
+                div { dt { "Type" } dd { (group.kind.name()) } }
                 @if !group.assignor.is_empty() { div { dt { "Assignor" } dd { (group.assignor) } } }
                 @if let Some(epoch) = group.epoch { div { dt { "Epoch" } dd { (epoch) } } }
             }
-            @if rows.is_empty() { p.quiet { "The group has no committed offsets and no assigned partitions." } } @else { (table(&rows)) }
-            @if !group.members.is_empty() { (members(&group.members)) }
+            (partitions)
+            @if !group.members.is_empty() {
+                @if group.kind == Kind::Streams { (streams::members(&group.members)) } @else { (members(&group.members)) }
+            }
+            @if let Some(topology) = &group.topology { (streams::topology(topology)) }
+            @if !settings.is_empty() { (own_settings(&settings)) }
         }
         (command(visit, &format!("group lag {}", quoted(id))))
     };
     Ok(Answer::Page(page::frame(visit, id, &body)))
 }
 
+fn own_settings(settings: &BTreeMap<String, String>) -> Markup {
+    html! { section { h2 { "Settings" }
+        div.scroll { table.settings {
+            thead { tr { th { "Setting" } th { "Value" } } }
+            tbody { @for (key, value) in settings { tr { th scope="row" { code { (key) } } td { code { (value) } } } } }
+        } }
+    } }
+}
+
 fn table(rows: &[Row]) -> Markup {
-    let shown = |number: Option<i64>| number.map_or_else(|| "–".to_owned(), count);
+    if rows.is_empty() {
+        return html! { p.quiet { "The group has no committed offsets and no assigned partitions." } };
+    }
     html! {
         div.scroll { table {
             thead { tr {

@@ -130,7 +130,7 @@ fn shown(topic: &str, settings: &[Setting]) -> Markup {
                     Source::Broker => "its broker",
                     Source::AllBrokers => "the cluster",
                     Source::File => "the broker's file",
-                    Source::Default | Source::Other => "default",
+                    Source::Default | Source::Group | Source::Other => "default",
                 }) }
                 td { a href=(link("/topic/set", &[("name", topic), ("key", &setting.name)])) aria-label=(format!("Change {}", setting.name)) { "Change" } }
             } } }

@@ -9,8 +9,9 @@ use serde_json::{Value, json};
 
 use super::observe::{Observed, observe};
 use super::plan::{self, Brokers, Move, Name, Placed};
-use super::{cordon, disks, execute, interrupt, throttle};
+use super::{cordon, disks, execute, throttle};
 use crate::cli::connect::Connect;
+use crate::cli::interrupt;
 use crate::cli::print::Printer;
 
 #[derive(clap::Args)]

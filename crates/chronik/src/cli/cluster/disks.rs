@@ -13,11 +13,12 @@ use chronik_types::NodeId;
 use serde_json::json;
 
 use super::balance::Execution;
+use super::cordon;
 use super::execute::POLL_INTERVAL;
 use super::observe::brokers;
 use super::plan::Name;
 use super::plan::disks::{self, Disk, DiskMove};
-use super::{cordon, interrupt};
+use crate::cli::interrupt;
 use crate::cli::print::Printer;
 use crate::cli::progress::size;
 

@@ -5,7 +5,6 @@ mod cordon;
 mod disks;
 mod execute;
 mod features;
-mod interrupt;
 mod observe;
 mod plan;
 mod status;

@@ -1,13 +1,15 @@
 //! `chronik consume`: reads records from topics and prints them.
 //!
-//! The command never joins a group. With `--group`, it starts at the group's committed offsets and commits the offsets
-//! of the records it has printed.
+//! With `--group`, the command starts at the group's committed offsets and commits the offsets of the records it has
+//! printed, without joining. With `--share`, it is a member of a share group.
+
+mod share;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
-use chronik_client::admin::group::{self, Offsets};
+use anyhow::{Result, bail};
+use chronik_client::admin::group::{self, Kind, Offsets};
 use chronik_client::records::{Fetched, From, Position, Span, fetch, positions};
 use chronik_client::text::time;
 use chronik_client::{Client, Error, Isolation, Topic};
@@ -41,6 +43,16 @@ pub struct Arguments {
     /// the group must have no members
     #[arg(long, short, value_name = "GROUP", conflicts_with_all = ["key", "grep"], add = groups())]
     group: Option<String>,
+    /// Join this share group, and accept each record after printing it; waits for new records, like --follow
+    #[arg(long, value_name = "GROUP", add = groups(),
+        conflicts_with_all = ["partition", "from", "until", "group", "key", "grep", "read_committed"])]
+    share: Option<String>,
+    /// With --share: hold the printed records and release them at the end, which uses up one delivery attempt of each
+    #[arg(long, requires = "share", conflicts_with = "reject")]
+    release: bool,
+    /// With --share: reject the printed records, so that they become dead letters or are discarded
+    #[arg(long, requires = "share")]
+    reject: bool,
     /// Only records with this key
     #[arg(long, short, value_name = "TEXT")]
     key: Option<String>,
@@ -73,11 +85,22 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let layout = Layout {
+        columns: arguments.print.clone(),
+        separator: arguments.separator.clone().into_bytes(),
+        null: arguments.null.clone().into_bytes(),
+    };
+    if let Some(group) = &arguments.share {
+        return share::run(arguments, group, &layout, printer);
+    }
     let mut client = arguments.connect.client();
     let isolation =
         if arguments.read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
     let mut committed = Offsets::new();
     if let Some(group) = &arguments.group {
+        if group::describe_if_exists(&mut client, group)?.is_some_and(|found| found.kind == Kind::Share) {
+            bail!("{group} is a share group; read from it with --share");
+        }
         group::check_empty(&mut client, group)?;
         committed = client.retry(|client| group::committed(client, group))?;
     }
@@ -97,11 +120,6 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         }
         sources.push(Source { topic, positions });
     }
-    let layout = Layout {
-        columns: arguments.print.clone(),
-        separator: arguments.separator.clone().into_bytes(),
-        null: arguments.null.clone().into_bytes(),
-    };
     let progress = if printer.is_terminal() { Progress::hidden() } else { Progress::new(None) };
     let left = arguments.max_messages.unwrap_or(u64::MAX);
     let mut reader = Reader { arguments, client, isolation, layout, left, progress };
@@ -201,7 +219,12 @@ impl Reader<'_> {
                 }
                 *left -= 1;
                 progress.add(1, record.value.map_or(0, <[u8]>::len) as u64);
-                let place = Place { topic: &source.topic.name, partition: fetched.partition, timestamp_type };
+                let place = Place {
+                    topic: &source.topic.name,
+                    partition: fetched.partition,
+                    timestamp_type,
+                    delivery_count: None,
+                };
                 show::print(printer, layout, place, record)?;
                 Ok(true)
             })?;

@@ -3,6 +3,7 @@
 //! Each check is a function from observations to findings. The command changes nothing.
 
 mod cluster;
+mod dead_letters;
 mod machine;
 mod node;
 

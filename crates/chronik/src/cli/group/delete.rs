@@ -1,12 +1,14 @@
 //! `chronik group delete`: DeleteGroups (42) for one or more groups.
 
 use anyhow::Result;
-use chronik_client::admin::group::delete;
+use chronik_client::admin::group::streams::Topology;
+use chronik_client::admin::group::{delete, describe_if_exists};
 use serde_json::json;
 
 use crate::cli::Printer;
 use crate::cli::candidates::groups;
 use crate::cli::connect::Connect;
+use crate::cli::print::printable;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -20,7 +22,17 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut client = arguments.connect.client();
     for group in &arguments.groups {
+        // Deleting needs no right to describe.
+        let topology = describe_if_exists(&mut client, group).ok().flatten().and_then(|found| found.topology);
         delete(&mut client, group)?;
+        let internal: Vec<String> = topology.iter().flat_map(Topology::internal_topics).collect();
+        if !internal.is_empty() {
+            let note = format!(
+                "note: its internal topics remain; see `chronik topic delete {}`",
+                internal.join(" ")
+            );
+            eprintln!("{}", printable(&note));
+        }
         if !printer.is_json() {
             printer.line(format!("deleted group {group}"))?;
         }

@@ -1,10 +1,14 @@
 //! `chronik group lag`: each partition's committed offset, end offset, lag and owner, and the group's total lag.
+//!
+//! Each share group gets a table of its own.
 
 use anyhow::Result;
 use chronik_client::admin::group::coordinator;
-use chronik_client::admin::group::{Row, rows_of};
+use chronik_client::admin::group::{Kind, Row, describe, rows_of};
+use chronik_client::queue::status;
 use serde_json::json;
 
+use super::queue::{self, shown};
 use crate::cli::Printer;
 use crate::cli::candidates::groups;
 use crate::cli::connect::Connect;
@@ -25,17 +29,34 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     } else {
         arguments.groups.clone()
     };
-    let mut rows = Vec::new();
+    let (mut rows, mut queues) = (Vec::new(), Vec::new());
     for group in &groups {
-        rows.extend(rows_of(&mut client, group)?);
+        let described = client.retry(|client| describe(client, group))?;
+        if described.kind == Kind::Share {
+            queues.push((group, status(&mut client, group)?));
+        } else {
+            rows.extend(rows_of(&mut client, &described)?);
+        }
     }
     if printer.is_json() {
-        return printer.document(&rows.iter().map(json).collect::<Vec<_>>());
+        let queues = queues.iter().flat_map(|(group, status)| queue::json(group, status));
+        return printer.document(&rows.iter().map(json).chain(queues).collect::<Vec<_>>());
     }
-    if rows.is_empty() {
-        return printer.line("no committed offsets");
+    if !rows.is_empty() {
+        print(&rows, printer)?;
+    } else if queues.is_empty() {
+        printer.line("no committed offsets")?;
     }
-    let shown = |value: Option<i64>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
+    for (at, (group, status)) in queues.iter().enumerate() {
+        if at > 0 || !rows.is_empty() {
+            printer.line("")?;
+        }
+        queue::print(group, status, printer)?;
+    }
+    Ok(())
+}
+
+fn print(rows: &[Row], printer: &mut Printer) -> Result<()> {
     let row = |row: &Row| {
         vec![
             row.group.clone(),

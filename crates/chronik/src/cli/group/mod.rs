@@ -1,9 +1,13 @@
-//! `chronik group`: lists, describes and deletes groups, shows their lag, and resets their offsets.
+//! `chronik group`: lists, describes, configures and deletes groups of every type, shows their lag, resets their
+//! offsets, and puts dead letters back.
 
+mod alter;
 mod delete;
 mod describe;
 mod lag;
 mod list;
+mod queue;
+mod redrive;
 mod reset;
 
 use anyhow::Result;
@@ -21,10 +25,15 @@ pub struct Arguments {
 enum Command {
     /// List the groups of the cluster
     List(list::Arguments),
-    /// Show the state of groups and their members
+    /// Show the state of groups, their members and settings, the queue of a share group, and the tasks and topology of
+    /// a streams group
     Describe(describe::Arguments),
-    /// Show the lag of groups, by partition
+    /// Show the lag of groups, by partition; for share groups also what is in flight and dead
     Lag(lag::Arguments),
+    /// Change the settings of a group, which need not exist yet
+    Alter(alter::Arguments),
+    /// Put the dead letters of a share group back into their topics; all groups that read those topics get them again
+    Redrive(redrive::Arguments),
     /// Reset the offsets of a group without members; a dry run unless --execute is given
     Reset(reset::Arguments),
     /// Delete groups without members, and their offsets
@@ -36,6 +45,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         Command::List(arguments) => list::run(arguments, printer),
         Command::Describe(arguments) => describe::run(arguments, printer),
         Command::Lag(arguments) => lag::run(arguments, printer),
+        Command::Alter(arguments) => alter::run(arguments, printer),
+        Command::Redrive(arguments) => redrive::run(arguments, printer),
         Command::Reset(arguments) => reset::run(arguments, printer),
         Command::Delete(arguments) => delete::run(arguments, printer),
     }

@@ -1,10 +1,10 @@
-//! `chronik group reset`: resets the offsets of a group without members, like `kafka-consumer-groups --reset-offsets`.
+//! `chronik group reset`: resets the offsets of a group without members, like `--reset-offsets` of Kafka's tools.
 //!
 //! Without --execute it only shows what it would commit. An offset outside the log is clamped to the log's start or
 //! end, with a warning on stderr.
 
-use anyhow::Result;
-use chronik_client::admin::group::{Move, OutOfRange, To, execute, plan};
+use anyhow::{Result, bail};
+use chronik_client::admin::group::{Kind, Move, OutOfRange, To, describe_if_exists, execute, plan};
 use serde_json::json;
 
 use crate::cli::Printer;
@@ -16,11 +16,14 @@ pub struct Arguments {
     /// The group
     #[arg(add = groups())]
     group: String,
-    /// The topics [default: every topic for which the group has committed offsets]
+    /// The topics [default: every topic for which the group has offsets, except repartition topics]
     #[arg(long = "topic", value_name = "TOPIC", add = topics())]
     topics: Vec<String>,
     #[command(flatten)]
     to: To,
+    /// If the group does not exist, create a share group instead of a consumer group
+    #[arg(long)]
+    share: bool,
     /// Apply the change; without this, it is only shown
     #[arg(long)]
     execute: bool,
@@ -31,7 +34,15 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut client = arguments.connect.client();
     let group = &arguments.group;
-    let moves = plan(&mut client, group, &arguments.topics, &arguments.to)?;
+    let kind = match describe_if_exists(&mut client, group)?.map(|found| found.kind) {
+        Some(kind) if arguments.share && kind != Kind::Share => {
+            bail!("{group} is a {} group, not a share group", kind.name())
+        }
+        Some(kind) => kind,
+        None if arguments.share => Kind::Share,
+        None => Kind::Classic,
+    };
+    let moves = plan(&mut client, group, kind, &arguments.topics, &arguments.to)?;
     for Move { topic, partition, to, beyond, .. } in &moves {
         if let Some(OutOfRange { wanted, is_lower }) = beyond {
             // Use the same wording as Kafka's tool.
@@ -46,8 +57,11 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             "note: group {group} has no offsets for these topics yet; `chronik group list` shows the groups that exist"
         );
     }
+    if let Some(warning) = kind.reset_warning() {
+        eprintln!("{warning}");
+    }
     if arguments.execute {
-        execute(&mut client, group, &moves)?;
+        execute(&mut client, group, kind, &moves)?;
     }
     show(arguments, &moves, printer)
 }

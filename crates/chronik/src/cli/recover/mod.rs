@@ -93,7 +93,8 @@ fn print_records(one: &SetAside, printer: &mut Printer) -> Result<()> {
         vec![Column::Topic, Column::Partition, Column::Offset, Column::Timestamp, Column::Key, Column::Value];
     let layout = Layout { columns, separator: b"\t".to_vec(), null: b"NULL".to_vec() };
     find::records(one, &mut |kind, record| {
-        let place = Place { topic: &one.topic, partition: one.partition, timestamp_type: kind };
+        let place =
+            Place { topic: &one.topic, partition: one.partition, timestamp_type: kind, delivery_count: None };
         print(printer, &layout, place, record)
     })
 }

@@ -14,8 +14,8 @@ pub fn delete(client: &mut Client, group: &str) -> Result<(), Error> {
     client.retry(|client| {
         let node = coordinator::find(client, group)?;
         let request = DeleteGroupsRequest { groups_names: vec![group.into()] };
-        let deleted = client.call_node(node, 2, |_| request)?;
+        let deleted = client.call_node(node, 3, |_| request)?;
         let result = deleted.results.into_iter().next().unwrap_or_default();
-        Error::check(format!("delete group {group}"), result.error_code, None)
+        Error::check(format!("delete group {group}"), result.error_code, result.error_message.as_deref())
     })
 }

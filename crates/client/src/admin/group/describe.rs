@@ -1,24 +1,50 @@
-//! The state and members of a group, of the classic or the consumer protocol.
+//! The state and members of a group of any type.
+//!
+//! Each type has its own request, which answers `GROUP_ID_NOT_FOUND` for a group of another type.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use chronik_coordinator::group::read_assignment;
-use chronik_types::{ErrorCode, PartitionIndex};
+use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 use chronik_wire::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
 
-use super::coordinator;
-use crate::{Client, Error};
+use super::streams::{Instance, Topology};
+use super::{coordinator, share, streams};
+use crate::{Client, Error, Owner, Source};
+
+/// The type of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Classic,
+    Consumer,
+    Share,
+    Streams,
+}
+
+impl Kind {
+    /// Returns the type's name, as in ListGroups.
+    pub fn name(self) -> &'static str {
+        match self {
+            Kind::Classic => "classic",
+            Kind::Consumer => "consumer",
+            Kind::Share => "share",
+            Kind::Streams => "streams",
+        }
+    }
+}
 
 /// A group and its members.
 pub struct Described {
     pub group: String,
-    pub kind: &'static str,
+    pub kind: Kind,
     pub state: String,
     pub assignor: String,
     /// The group epoch; `None` for classic groups.
     pub epoch: Option<i32>,
     pub members: Vec<Member>,
+    /// Only a streams group has one.
+    pub topology: Option<Topology>,
 }
 
 impl Described {
@@ -43,39 +69,58 @@ pub struct Member {
     pub host: String,
     /// The assigned partitions, by topic.
     pub assigned: Vec<(String, Vec<i32>)>,
+    /// Only a member of a streams group has this. Its `assigned` are the partitions that its active tasks read.
+    pub streams: Option<Instance>,
 }
 
 /// Fails if the group has members. The coordinator would reject a non-member's commit anyway, but with a less helpful
 /// error.
 pub fn check_empty(client: &mut Client, group: &str) -> Result<()> {
-    let members = match client.retry(|client| describe(client, group)) {
-        Ok(described) => described.members.len(),
-        // The commit will create the group, with offsets but no members.
-        Err(Error::Refused { code: ErrorCode::GroupIdNotFound, .. }) => 0,
-        Err(error) => return Err(error.into()),
-    };
+    let members = describe_if_exists(client, group)?.map_or(0, |described| described.members.len());
     if members > 0 {
         bail!("group {group} has {members} members; stop them first");
     }
     Ok(())
 }
 
-/// Describes a group of either protocol.
+/// Describes a group of any type.
 ///
 /// Errors: there is no such group.
 pub fn describe(client: &mut Client, group: &str) -> Result<Described, Error> {
-    match describe_consumer(client, group) {
-        // The group is a classic one, or the broker does not support the consumer protocol.
-        Err(
-            Error::Refused { code: ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion, .. }
-            | Error::Unsupported { .. },
-        ) => describe_classic(client, group),
-        described => described,
+    let node = coordinator::find(client, group)?;
+    for describe in [describe_consumer, share::describe, streams::describe] {
+        match describe(client, node, group) {
+            // The group has another type, or the broker does not support this one.
+            Err(
+                Error::Refused { code: ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion, .. }
+                | Error::Unsupported { .. },
+            ) => {}
+            described => return described,
+        }
+    }
+    describe_classic(client, node, group)
+}
+
+/// Like [`describe`], with retries. Returns `None` if there is no such group.
+pub fn describe_if_exists(client: &mut Client, group: &str) -> Result<Option<Described>, Error> {
+    match client.retry(|client| describe(client, group)) {
+        Err(Error::Refused { code: ErrorCode::GroupIdNotFound, .. }) => Ok(None),
+        described => described.map(Some),
     }
 }
 
-fn describe_consumer(client: &mut Client, group: &str) -> Result<Described, Error> {
-    let node = coordinator::find(client, group)?;
+/// Returns the settings that are set for the group itself, by name; `None` if the client may not see them, or the
+/// broker has no settings for groups.
+pub fn own_settings(client: &mut Client, group: &str) -> Result<Option<BTreeMap<String, String>>, Error> {
+    let settings = match client.settings(&Owner::Group(group.to_owned())) {
+        Err(Error::Refused { .. }) => return Ok(None),
+        settings => settings?,
+    };
+    let own = settings.into_iter().filter(|setting| setting.source == Source::Group);
+    Ok(Some(own.map(|setting| (setting.name, setting.value.unwrap_or_default())).collect()))
+}
+
+fn describe_consumer(client: &mut Client, node: NodeId, group: &str) -> Result<Described, Error> {
     let request = ConsumerGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
     let answer = client.call_node(node, 1, |_| request)?;
     let found = answer.groups.into_iter().next().unwrap_or_default();
@@ -93,19 +138,20 @@ fn describe_consumer(client: &mut Client, group: &str) -> Result<Described, Erro
                 (topic.topic_name.to_string(), topic.partitions.iter().map(|index| index.0).collect())
             })
             .collect(),
+        streams: None,
     });
     Ok(Described {
         group: group.to_owned(),
-        kind: "consumer",
+        kind: Kind::Consumer,
         state: found.group_state.to_string(),
         assignor: found.assignor_name.to_string(),
         epoch: Some(found.group_epoch),
         members: members.collect(),
+        topology: None,
     })
 }
 
-fn describe_classic(client: &mut Client, group: &str) -> Result<Described, Error> {
-    let node = coordinator::find(client, group)?;
+fn describe_classic(client: &mut Client, node: NodeId, group: &str) -> Result<Described, Error> {
     let request = DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
     let answer = client.call_node(node, 6, |_| request)?;
     let found = answer.groups.into_iter().next().unwrap_or_default();
@@ -116,14 +162,16 @@ fn describe_classic(client: &mut Client, group: &str) -> Result<Described, Error
         client: member.client_id.to_string(),
         host: member.client_host.to_string(),
         assigned: assigned(&member.member_assignment),
+        streams: None,
     });
     Ok(Described {
         group: group.to_owned(),
-        kind: "classic",
+        kind: Kind::Classic,
         state: found.group_state.to_string(),
         assignor: found.protocol_data.to_string(),
         epoch: None,
         members: members.collect(),
+        topology: None,
     })
 }
 

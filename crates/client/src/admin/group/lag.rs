@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
-use chronik_types::ErrorCode;
 
+use super::Described;
 use super::coordinator::{self, Committed};
-use super::describe;
 use crate::{At, Client, Error, Isolation};
 
 /// One partition of a group.
@@ -25,23 +24,19 @@ pub struct Row {
 impl Row {
     /// Number of unread records; `None` if it is unknown.
     pub fn lag(&self) -> Option<i64> {
+        if self.end == Some(0) {
+            return Some(0);
+        }
         self.end.zip(self.committed.as_ref()).map(|(end, committed)| (end - committed.offset).max(0))
     }
 }
 
 /// Returns a row for every partition that the group has a committed offset for or is assigned.
-///
-/// Errors: there is no such group.
-pub fn rows_of(client: &mut Client, group: &str) -> Result<Vec<Row>, Error> {
+/// A share group has no committed offsets: see [`crate::queue::status`].
+pub fn rows_of(client: &mut Client, described: &Described) -> Result<Vec<Row>, Error> {
+    let group = &described.group;
     let mut committed = client.retry(|client| coordinator::committed(client, group))?;
-    let owners = match client.retry(|client| describe(client, group)) {
-        Ok(described) => described.owners(),
-        // The group only has committed offsets.
-        Err(Error::Refused { code: ErrorCode::GroupIdNotFound, .. }) if !committed.is_empty() => {
-            BTreeMap::new()
-        }
-        Err(error) => return Err(error),
-    };
+    let owners = described.owners();
     let all: BTreeSet<(String, i32)> = committed.keys().chain(owners.keys()).cloned().collect();
     let mut partitions: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, partition) in &all {
@@ -51,7 +46,9 @@ pub fn rows_of(client: &mut Client, group: &str) -> Result<Vec<Row>, Error> {
     for (topic, wanted) in &partitions {
         let found = client.retry(|client| {
             let topic = client.topic(topic, false)?;
-            client.offsets(&topic, wanted, At::End, Isolation::ReadUncommitted)
+            let exists = |index: &i32| (*index as usize) < topic.partitions.len();
+            let wanted: Vec<i32> = wanted.iter().copied().filter(exists).collect();
+            client.offsets(&topic, &wanted, At::End, Isolation::ReadUncommitted)
         });
         match found {
             Ok(found) => ends.extend(
@@ -61,8 +58,11 @@ pub fn rows_of(client: &mut Client, group: &str) -> Result<Vec<Row>, Error> {
             Err(error) => return Err(error),
         }
     }
+    // The source topics of a streams task may differ in their number of partitions, so not all of its partitions exist.
+    let all: Vec<_> =
+        all.into_iter().filter(|key| committed.contains_key(key) || ends.contains_key(key)).collect();
     let rows = all.into_iter().map(|key| Row {
-        group: group.to_owned(),
+        group: group.clone(),
         end: ends.get(&key).copied(),
         committed: committed.remove(&key),
         owner: owners.get(&key).cloned(),

@@ -1,13 +1,15 @@
-//! Consumer groups: their members, offsets and lag, and resetting or deleting them.
+//! Groups of every type: their members, offsets and lag, and resetting or deleting them.
 
 pub mod coordinator;
 mod delete;
 mod describe;
 mod lag;
 mod reset;
+pub mod share;
+pub mod streams;
 
 pub use coordinator::{Committed, Listed, Offsets, commit, committed, committed_by, list};
 pub use delete::delete;
-pub use describe::{Described, Member, check_empty, describe};
+pub use describe::{Described, Kind, Member, check_empty, describe, describe_if_exists, own_settings};
 pub use lag::{Row, rows_of};
 pub use reset::{Move, OutOfRange, To, execute, plan};

@@ -1,12 +1,14 @@
-//! Plans and commits new offsets for a group without members, as `kafka-consumer-groups --reset-offsets` does.
+//! Plans and commits new offsets for a group without members, as `--reset-offsets` of Kafka's tools does.
+//!
+//! The offsets of a share group are its start offsets. Setting one also forgets which later records were finished, and
+//! their delivery counts.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail};
 use jiff::{Span, SpanRelativeTo};
 
-use super::check_empty;
-use super::coordinator::{self, Offsets};
+use super::{Kind, check_empty, coordinator, share};
 use crate::text::time;
 use crate::{At, Client, Error, Isolation};
 
@@ -53,39 +55,70 @@ pub struct OutOfRange {
     pub is_lower: bool,
 }
 
+impl Kind {
+    /// Returns what a user should know before resetting a group of this type.
+    pub fn reset_warning(self) -> Option<&'static str> {
+        match self {
+            Kind::Classic | Kind::Consumer => None,
+            Kind::Share => {
+                Some("Every record from the new start offset on is delivered, even if it was finished.")
+            }
+            Kind::Streams => Some("The application's state stores and internal topics are not reset."),
+        }
+    }
+}
+
+/// A group's offsets by topic and partition.
+type Current = BTreeMap<(String, i32), i64>;
+
 /// Computes the offsets that a reset would commit, without changing anything. An empty `topics` means all topics with
-/// committed offsets.
+/// offsets, except the repartition topics of a streams group: their records would be processed twice.
 ///
 /// # Errors
 /// A topic does not exist, the time or duration is malformed, or the reset needs a committed offset and there is none.
-pub fn plan(client: &mut Client, group: &str, topics: &[String], to: &To) -> Result<Vec<Move>> {
-    let committed = client.retry(|client| coordinator::committed(client, group))?;
-    let mut topics = topics.to_vec();
-    if topics.is_empty() {
-        topics = committed.keys().map(|(topic, _)| topic.clone()).collect();
-        topics.dedup();
+pub fn plan(client: &mut Client, group: &str, kind: Kind, topics: &[String], to: &To) -> Result<Vec<Move>> {
+    let (mut known, current): (Vec<String>, Current) = if kind == Kind::Share {
+        if to.to_current {
+            bail!("--to-current would change share group {group}: finished records would be delivered again");
+        }
+        let starts = share::starts(client, group, None)?;
+        let topics = starts.keys().map(|(topic, _)| topic.clone()).collect();
+        (topics, starts.into_iter().filter_map(|(key, start)| Some((key, start.offset?))).collect())
+    } else {
+        let committed = client.retry(|client| coordinator::committed(client, group))?;
+        let topics = committed.keys().map(|(topic, _)| topic.clone()).collect();
+        (topics, committed.into_iter().map(|(key, committed)| (key, committed.offset)).collect())
+    };
+    known.dedup();
+    if kind == Kind::Streams
+        && let Some(topology) = client.retry(|client| super::describe(client, group))?.topology
+    {
+        let internal = topology.internal_topics();
+        known.retain(|topic| !internal.contains(topic));
     }
+    let topics = if topics.is_empty() { &known } else { topics };
     if topics.is_empty() {
         bail!("group {group} has no committed offsets: name the topics with --topic");
     }
     let mut moves = Vec::new();
-    for topic in &topics {
-        moves.extend(moves_in(client, topic, to, &committed)?);
+    for topic in topics {
+        moves.extend(moves_in(client, topic, to, &current)?);
     }
     Ok(moves)
 }
 
-/// Commits the new offsets.
+/// Commits the new offsets. A group that does not exist is created.
 ///
 /// # Errors
 /// The group has members, or its coordinator rejects the commit.
-pub fn execute(client: &mut Client, group: &str, moves: &[Move]) -> Result<()> {
+pub fn execute(client: &mut Client, group: &str, kind: Kind, moves: &[Move]) -> Result<()> {
     check_empty(client, group)?;
     let offsets = moves.iter().map(|each| ((each.topic.clone(), each.partition), each.to)).collect();
-    Ok(coordinator::commit(client, group, &offsets)?)
+    let commit = if kind == Kind::Share { share::alter } else { coordinator::commit };
+    Ok(commit(client, group, &offsets)?)
 }
 
-fn moves_in(client: &mut Client, topic: &str, to: &To, committed: &Offsets) -> Result<Vec<Move>> {
+fn moves_in(client: &mut Client, topic: &str, to: &To, current: &Current) -> Result<Vec<Move>> {
     let described = client.topic(topic, false)?;
     let all: Vec<i32> = described.partitions.iter().map(|partition| partition.index).collect();
     let mut find = |at: At| -> Result<BTreeMap<i32, Option<i64>>, Error> {
@@ -97,7 +130,7 @@ fn moves_in(client: &mut Client, topic: &str, to: &To, committed: &Offsets) -> R
     let by_time = timestamp(to)?.map(|millis| find(At::Timestamp(millis))).transpose()?;
     let mut moves = Vec::new();
     for partition in all {
-        let from = committed.get(&(topic.to_owned(), partition)).map(|committed| committed.offset);
+        let from = current.get(&(topic.to_owned(), partition)).copied();
         let start = starts.get(&partition).copied().flatten().unwrap_or(0);
         let end = ends.get(&partition).copied().flatten().unwrap_or(start);
         let wanted = if to.to_earliest {

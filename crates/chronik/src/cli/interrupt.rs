@@ -1,5 +1,5 @@
-//! Signal handling while the cluster is being changed. The first signal lets the command stop cleanly and report the
-//! remaining work; the second exits immediately.
+//! Signal handling for commands that must not stop halfway. The first signal lets the command stop cleanly; the second
+//! exits immediately.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,0 +1,235 @@
+//! Checks that the dead letters of share groups can be written (KIP-1191).
+//!
+//! While they cannot, a Chronik broker keeps the records unfinished, which stops the partition in the end. A Kafka
+//! broker drops them.
+
+use std::collections::BTreeSet;
+
+use chronik_client::admin::group::{self, Kind, share};
+use chronik_client::queue::{self, COPY_KEY, TOPIC_KEY};
+use chronik_client::text::counted;
+use chronik_client::{Client, Error, Owner, Setting};
+use chronik_config::DeadLetterConfig;
+use chronik_types::ErrorCode;
+
+use super::Finding;
+
+const ABOUT: &str = "dead letters";
+const ENABLE_KEY: &str = "errors.deadletterqueue.group.enable";
+const LIMIT_KEY: &str = "max.message.bytes";
+/// The `share.version` that has dead-letter queues.
+const LEVEL: i16 = 2;
+
+/// What is known about the dead-letter queue of one group.
+#[derive(Default)]
+struct Queue {
+    group: String,
+    name: String,
+    copies: bool,
+    /// `None` if the topic does not exist.
+    target: Option<Target>,
+    /// The group's topics, each with its `max.message.bytes`.
+    sources: Vec<(String, i64)>,
+    /// What the leaders report.
+    blocked: Vec<String>,
+}
+
+/// A dead-letter topic.
+struct Target {
+    is_enabled: bool,
+    is_compacted: bool,
+    bytes_max: i64,
+    /// Partitions without a leader, or with fewer replicas in sync than `min.insync.replicas`.
+    unwritable: usize,
+}
+
+/// Checks every group that has a dead-letter topic. Finds nothing in a cluster without one.
+pub fn check(client: &mut Client) -> Vec<Finding> {
+    // Either list may be hidden from this user, or unknown to an older broker.
+    let listed = group::list(client).unwrap_or_default().into_iter();
+    let existing: BTreeSet<String> =
+        listed.filter(|group| group.kind == Kind::Share.name()).map(|group| group.group).collect();
+    let mut groups: BTreeSet<String> = client.configured_groups().unwrap_or_default().into_iter().collect();
+    groups.extend(existing.iter().cloned());
+    let mut findings = Vec::new();
+    for group in &groups {
+        findings.extend(check_group(client, group, existing.contains(group)).unwrap_or_else(|error| {
+            let text = format!("group {group} was not checked: {error}");
+            vec![Finding::warning(
+                ABOUT,
+                text,
+                "use an account that may describe the configs of groups, topics and brokers",
+            )]
+        }));
+    }
+    findings
+}
+
+fn check_group(client: &mut Client, group: &str, exists: bool) -> Result<Vec<Finding>, Error> {
+    let Some(name) = queue::dead_letter_topic(client, group)? else { return Ok(Vec::new()) };
+    let features = client.features()?;
+    let level = features.iter().find(|feature| feature.name == "share.version").map_or(0, |it| it.level);
+    let broker = client.brokers()?.first().copied().ok_or(Error::NoAddress)?;
+    let settings = client.settings(&Owner::Broker(broker))?;
+    let brokers = DeadLetterConfig {
+        topic_prefix: value(&settings, "errors.deadletterqueue.topic.name.prefix").to_owned(),
+        auto_create: is_true(&settings, "errors.deadletterqueue.auto.create.topics.enable"),
+    };
+    let mut queue = Queue {
+        group: group.to_owned(),
+        copies: is_true(&client.settings(&Owner::Group(group.to_owned()))?, COPY_KEY),
+        target: target(client, &name)?,
+        name,
+        ..Queue::default()
+    };
+    if exists {
+        let partitions = share::partitions_of(&share::starts(client, group, None)?);
+        queue.blocked = share::blocked(&share::starts_at_leaders(client, group, &partitions)?);
+        for topic in partitions.into_keys() {
+            let limit = number(&client.settings(&Owner::Topic(topic.clone()))?, LIMIT_KEY);
+            queue.sources.push((topic, limit));
+        }
+    }
+    Ok(judge(&queue, &brokers, level))
+}
+
+fn target(client: &mut Client, name: &str) -> Result<Option<Target>, Error> {
+    let is_missing =
+        |code| matches!(code, ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopicException);
+    let found = client.metadata(Some(&[name]), false)?.topics.into_iter().next();
+    let Some(topic) = found.filter(|topic| !is_missing(topic.error)) else { return Ok(None) };
+    let settings = client.settings(&Owner::Topic(name.to_owned()))?;
+    let in_sync_min = number(&settings, "min.insync.replicas") as usize;
+    let partitions = topic.partitions.iter();
+    Ok(Some(Target {
+        is_enabled: is_true(&settings, ENABLE_KEY),
+        is_compacted: value(&settings, "cleanup.policy").contains("compact"),
+        bytes_max: number(&settings, LIMIT_KEY),
+        unwritable: partitions
+            .filter(|it| it.leader.is_none() || it.isr.len() < in_sync_min.min(it.replicas.len()))
+            .count(),
+    }))
+}
+
+fn judge(queue: &Queue, brokers: &DeadLetterConfig, level: i16) -> Vec<Finding> {
+    let Queue { group, name, .. } = queue;
+    let wrong = |text: &str, remedy: String| Finding::wrong(ABOUT, format!("group {group}: {text}"), remedy);
+    let rename = || format!("`chronik group alter {group} --set {TOPIC_KEY}=NAME`");
+    let mut findings = Vec::new();
+    if level < LEVEL {
+        let text = format!("share.version is {level}, so records are discarded instead of written to {name}");
+        findings.push(wrong(&text, "`chronik cluster features --upgrade`".to_owned()));
+    } else if let Err(reason) = brokers.check_name(name) {
+        findings.push(wrong(&reason, rename()));
+    } else if queue.sources.iter().any(|(topic, _)| topic == name) {
+        findings.push(wrong(&format!("it reads its own dead-letter topic {name}"), rename()));
+    } else if let Some(target) = &queue.target {
+        findings.extend(judge_target(queue, target));
+    } else if !brokers.auto_create {
+        let remedy = format!("`chronik topic create {name} --config {ENABLE_KEY}=true`");
+        findings.push(wrong(&format!("its dead-letter topic {name} does not exist"), remedy));
+    }
+    for blocked in &queue.blocked {
+        let remedy =
+            "the records wait, and are written once this is mended; docs/use/queues.md explains the reasons";
+        findings.push(wrong(blocked, remedy.to_owned()));
+    }
+    if findings.is_empty() {
+        findings.push(Finding::fine(ABOUT, format!("group {group} can write to {name}")));
+    }
+    findings
+}
+
+fn judge_target(Queue { group, name, copies, sources, .. }: &Queue, target: &Target) -> Vec<Finding> {
+    let about = |text: &str| format!("group {group}: {name} {text}");
+    let set = |setting: &str| format!("`chronik topic alter {name} --set {setting}`");
+    let mut findings = Vec::new();
+    if !target.is_enabled {
+        let remedy = set(&format!("{ENABLE_KEY}=true"));
+        findings.push(Finding::wrong(ABOUT, about("is not enabled as a dead-letter topic"), remedy));
+    }
+    if target.is_compacted {
+        let remedy = set("cleanup.policy=delete");
+        findings.push(if *copies {
+            let text = "is compacted: it refuses letters without a key, and keeps only the last of each key";
+            Finding::warning(ABOUT, about(text), remedy)
+        } else {
+            Finding::wrong(ABOUT, about("is compacted, and letters without a copy have no key"), remedy)
+        });
+    }
+    let largest = sources.iter().max_by_key(|(_, limit)| *limit);
+    if let Some((topic, limit)) = largest.filter(|(_, limit)| *copies && *limit > target.bytes_max) {
+        let text = format!("takes {} bytes, but records of {topic} may have {limit}", target.bytes_max);
+        // A copy is not compressed, and has more headers.
+        let remedy = set(&format!("{LIMIT_KEY}={}", (limit * 2).min(i32::MAX.into())));
+        findings.push(Finding::warning(ABOUT, about(&text), remedy));
+    }
+    if target.unwritable > 0 {
+        let text = format!("has {} with too few replicas in sync", counted(target.unwritable, "partition"));
+        findings.push(Finding::wrong(
+            ABOUT,
+            about(&text),
+            "start the brokers that `chronik cluster status` names",
+        ));
+    }
+    findings
+}
+
+fn value<'a>(settings: &'a [Setting], key: &str) -> &'a str {
+    let found = settings.iter().find(|setting| setting.name == key);
+    found.and_then(|setting| setting.value.as_deref()).unwrap_or_default()
+}
+
+fn is_true(settings: &[Setting], key: &str) -> bool {
+    value(settings, key).eq_ignore_ascii_case("true")
+}
+
+fn number(settings: &[Setting], key: &str) -> i64 {
+    value(settings, key).parse::<i32>().map_or(0, i64::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Severity::{self, Fine, Warning, Wrong};
+    use super::*;
+
+    /// Judges a working queue after `change`, and asserts that there is one finding, which contains `words`.
+    fn finds(severity: Severity, words: &str, change: impl Fn(&mut Queue, &mut DeadLetterConfig, &mut i16)) {
+        let mut queue = Queue {
+            group: "workers".into(),
+            name: "dlq.jobs".into(),
+            copies: true,
+            target: Some(Target { is_enabled: true, is_compacted: false, bytes_max: 1000, unwritable: 0 }),
+            sources: vec![("jobs".into(), 1000)],
+            blocked: Vec::new(),
+        };
+        let (mut brokers, mut level) =
+            (DeadLetterConfig { topic_prefix: "dlq.".into(), auto_create: false }, 2);
+        change(&mut queue, &mut brokers, &mut level);
+        let findings = judge(&queue, &brokers, level);
+        assert!(
+            matches!(&findings[..], [one] if one.severity == severity && one.text.contains(words)),
+            "{findings:?}"
+        );
+    }
+
+    #[test]
+    fn each_obstacle_is_named() {
+        fn target(queue: &mut Queue) -> &mut Target {
+            queue.target.as_mut().unwrap()
+        }
+        finds(Fine, "can write to dlq.jobs", |_, _, _| {});
+        finds(Wrong, "share.version is 1", |_, _, level| *level = 1);
+        finds(Wrong, "dead.", |_, brokers, _| brokers.topic_prefix = "dead.".into());
+        finds(Wrong, "its own", |queue, _, _| queue.sources.push(("dlq.jobs".into(), 1)));
+        finds(Wrong, "does not exist", |queue, _, _| queue.target = None);
+        finds(Fine, "can write", |queue, brokers, _| (queue.target, brokers.auto_create) = (None, true));
+        finds(Wrong, "not enabled", |queue, _, _| target(queue).is_enabled = false);
+        finds(Warning, "compacted", |queue, _, _| target(queue).is_compacted = true);
+        finds(Wrong, "compacted", |queue, _, _| (queue.copies, target(queue).is_compacted) = (false, true));
+        finds(Warning, "takes 999 bytes", |queue, _, _| target(queue).bytes_max = 999);
+        finds(Fine, "can write", |queue, _, _| (queue.copies, target(queue).bytes_max) = (false, 999));
+        finds(Wrong, "too few replicas", |queue, _, _| target(queue).unwritable = 1);
+        finds(Wrong, "too_large", |queue, _, _| queue.blocked.push("too_large".into()));
+    }
+}

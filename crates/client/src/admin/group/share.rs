@@ -1,0 +1,208 @@
+//! The admin requests of share groups (KIP-932): ShareGroupDescribe (77), DescribeShareGroupOffsets (90) and
+//! AlterShareGroupOffsets (91).
+
+use std::collections::BTreeMap;
+
+use chronik_types::{ErrorCode, Millis, NodeId, Offset, PartitionIndex};
+use chronik_wire::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use chronik_wire::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
+};
+use chronik_wire::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup;
+use chronik_wire::messages::{
+    AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest,
+};
+
+use super::{Described, Kind, Member, coordinator};
+use crate::text::named;
+use crate::{Client, Error, Wanted};
+
+const OFFSETS_VERSION_MAX: i16 = 1;
+
+/// How far a share group has come in one partition. `None` stands for what the broker did not tell.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Start {
+    /// The start offset: all records before it are finished.
+    pub offset: Option<i64>,
+    /// The number of offsets that are not finished.
+    pub lag: Option<i64>,
+    /// Records that a member holds. This and the following come only from a leader that is a Chronik broker.
+    pub in_flight: Option<i64>,
+    /// Unfinished records whose delivery has failed at least once.
+    pub redelivered: Option<i64>,
+    /// Records whose dead letter is not durable yet.
+    pub archiving: Option<i64>,
+    /// Records that were rejected or used up their attempts since the leader loaded the partition.
+    pub given_up: Option<i64>,
+    /// The timestamp of the oldest unfinished record.
+    pub oldest: Option<Millis>,
+    /// Why the dead letters cannot be written.
+    pub blocked: Option<String>,
+}
+
+/// By topic and partition.
+pub type Starts = BTreeMap<(String, i32), Start>;
+
+pub(super) fn describe(client: &mut Client, node: NodeId, group: &str) -> Result<Described, Error> {
+    let request = ShareGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
+    let found = client.call_node(node, 1, |_| request)?.groups.into_iter().next().unwrap_or_default();
+    Error::check(format!("group {group}"), found.error_code, found.error_message.as_deref())?;
+    let members = found.members.into_iter().map(|member| {
+        let assigned = member.assignment.topic_partitions.iter().map(|topic| {
+            (topic.topic_name.to_string(), topic.partitions.iter().map(|index| index.0).collect())
+        });
+        Member {
+            id: member.member_id.to_string(),
+            instance: None,
+            client: member.client_id.to_string(),
+            host: member.client_host.to_string(),
+            assigned: assigned.collect(),
+            streams: None,
+        }
+    });
+    Ok(Described {
+        group: group.to_owned(),
+        kind: Kind::Share,
+        state: found.group_state.to_string(),
+        assignor: found.assignor_name.to_string(),
+        epoch: Some(found.group_epoch),
+        members: members.collect(),
+        topology: None,
+    })
+}
+
+/// Returns the stored state of the `wanted` partitions, or of all that the group has. An error for a partition fails
+/// the call only if the partition was named. A group that does not exist has no partitions.
+pub fn starts(client: &mut Client, group: &str, wanted: Option<&Wanted>) -> Result<Starts, Error> {
+    client.retry(|client| {
+        let node = coordinator::find(client, group)?;
+        let request = DescribeShareGroupOffsetsRequest {
+            groups: vec![request_for(group, wanted)],
+            ..Default::default()
+        };
+        let answer = client.call_node(node, OFFSETS_VERSION_MAX, |_| request)?;
+        let found = answer.groups.into_iter().next().unwrap_or_default();
+        if found.error_code == ErrorCode::GroupIdNotFound {
+            return Ok(Starts::new());
+        }
+        let subject = format!("offsets of group {group}");
+        Error::check(&subject, found.error_code, found.error_message.as_deref())?;
+        if wanted.is_some() {
+            for partition in found.topics.iter().flat_map(|topic| &topic.partitions) {
+                Error::check(&subject, partition.error_code, partition.error_message.as_deref())?;
+            }
+        }
+        Ok(starts_in(&found))
+    })
+}
+
+/// Asks the leaders of the `wanted` partitions for the state in their memory. Omits the partitions of leaders that do
+/// not answer, and of Kafka brokers, which ignore the question.
+pub fn starts_at_leaders(client: &mut Client, group: &str, wanted: &Wanted) -> Result<Starts, Error> {
+    let mut all = Starts::new();
+    for (leader, wanted) in client.leaders_of(wanted)? {
+        let groups = vec![request_for(group, Some(&wanted))];
+        let request = DescribeShareGroupOffsetsRequest { groups, from_leader: true };
+        let Ok(answer) = client.call_node(leader, OFFSETS_VERSION_MAX, |_| request) else { continue };
+        all.extend(answer.groups.iter().flat_map(starts_in).filter(|(_, start)| start.in_flight.is_some()));
+    }
+    Ok(all)
+}
+
+/// Returns the total lag of several share groups with one coordinator. Omits those for which it is not known.
+pub fn lags(
+    client: &mut Client,
+    coordinator: NodeId,
+    groups: &[&str],
+) -> Result<BTreeMap<String, i64>, Error> {
+    let groups = groups.iter().map(|group| request_for(group, None)).collect();
+    let request = DescribeShareGroupOffsetsRequest { groups, ..Default::default() };
+    let answer = client.call_node(coordinator, OFFSETS_VERSION_MAX, |_| request)?;
+    let total = |group: &DescribeShareGroupOffsetsResponseGroup| {
+        let lag = starts_in(group).values().map(|start| start.lag).sum::<Option<i64>>()?;
+        Some((group.group_id.to_string(), lag))
+    };
+    Ok(answer.groups.iter().filter(|group| !group.topics.is_empty()).filter_map(total).collect())
+}
+
+/// Sets start offsets of a share group without members. A group that does not exist is created.
+pub fn alter(client: &mut Client, group: &str, offsets: &BTreeMap<(String, i32), i64>) -> Result<(), Error> {
+    let mut topics: BTreeMap<&str, Vec<AlterShareGroupOffsetsRequestPartition>> = BTreeMap::new();
+    for ((topic, partition), offset) in offsets {
+        topics.entry(topic).or_default().push(AlterShareGroupOffsetsRequestPartition {
+            partition_index: PartitionIndex(*partition),
+            start_offset: Offset(*offset),
+        });
+    }
+    let topic = |(name, partitions): (&str, _)| AlterShareGroupOffsetsRequestTopic {
+        topic_name: name.into(),
+        partitions,
+    };
+    let request = AlterShareGroupOffsetsRequest {
+        group_id: group.into(),
+        topics: topics.into_iter().map(topic).collect(),
+    };
+    client.retry(|client| {
+        let node = coordinator::find(client, group)?;
+        let answer = client.call_node(node, 0, |_| request.clone())?;
+        let subject = format!("set the offsets of group {group}");
+        Error::check(&subject, answer.error_code, answer.error_message.as_deref())?;
+        let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+        partitions.try_for_each(|each| Error::check(&subject, each.error_code, each.error_message.as_deref()))
+    })
+}
+
+/// Returns a sentence for each reason for which dead letters cannot be written.
+pub fn blocked(starts: &Starts) -> Vec<String> {
+    let mut reasons: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for ((topic, partition), start) in starts {
+        if let Some(reason) = &start.blocked {
+            reasons.entry(reason).or_default().push(format!("{topic}-{partition}"));
+        }
+    }
+    let sentence = |(reason, partitions): (&str, Vec<String>)| {
+        format!("Dead letters of {} cannot be written: {reason}", named(&partitions))
+    };
+    reasons.into_iter().map(sentence).collect()
+}
+
+/// Returns the partitions of `starts`, by topic.
+pub fn partitions_of(starts: &Starts) -> Wanted {
+    let mut wanted = Wanted::new();
+    for (topic, partition) in starts.keys() {
+        wanted.entry(topic.clone()).or_default().push(*partition);
+    }
+    wanted
+}
+
+fn request_for(group: &str, wanted: Option<&Wanted>) -> DescribeShareGroupOffsetsRequestGroup {
+    let topic = |(name, partitions): (&String, &Vec<i32>)| DescribeShareGroupOffsetsRequestTopic {
+        topic_name: name.as_str().into(),
+        partitions: partitions.iter().copied().map(PartitionIndex).collect(),
+    };
+    let topics = wanted.map(|wanted| wanted.iter().map(topic).collect());
+    DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics }
+}
+
+fn starts_in(group: &DescribeShareGroupOffsetsResponseGroup) -> Starts {
+    let mut starts = Starts::new();
+    for topic in &group.topics {
+        for each in &topic.partitions {
+            let known = |number: i64| (number >= 0 && each.error_code == ErrorCode::None).then_some(number);
+            let start = Start {
+                offset: known(each.start_offset.0),
+                lag: known(each.lag),
+                in_flight: known(each.in_flight),
+                redelivered: known(each.redelivered),
+                archiving: known(each.archiving),
+                given_up: known(each.given_up),
+                oldest: known(each.oldest_timestamp).map(Millis),
+                blocked: Some(each.blocked_reason.to_string()).filter(|reason| !reason.is_empty()),
+            };
+            starts.insert((topic.topic_name.to_string(), each.partition_index.0), start);
+        }
+    }
+    starts
+}

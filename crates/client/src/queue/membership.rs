@@ -1,0 +1,99 @@
+//! ShareGroupHeartbeat (76): joins a share group, keeps the member alive, and leaves.
+//!
+//! Heartbeats are sent between fetches. A member that has missed its session timeout joins again.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use chronik_types::{ErrorCode, Name, NodeId, TopicId, uuid_to_text};
+use chronik_wire::messages::ShareGroupHeartbeatRequest;
+use uuid::Uuid;
+
+use crate::admin::group::coordinator;
+use crate::{Client, Error};
+
+const JOIN: i32 = 0;
+const LEAVE: i32 = -1;
+/// The heartbeat interval of a member without partitions. The first assignment follows the join within moments.
+const UNASSIGNED_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(super) struct Membership {
+    pub group: Name,
+    pub id: Name,
+    pub assigned: BTreeSet<(TopicId, i32)>,
+    topics: Vec<Name>,
+    epoch: i32,
+    coordinator: Option<NodeId>,
+    due: Instant,
+}
+
+impl Membership {
+    pub(super) fn new(group: &str, topics: &[String]) -> Membership {
+        Membership {
+            group: group.into(),
+            id: uuid_to_text(Uuid::from_u128(rand::random())).into(),
+            assigned: BTreeSet::new(),
+            topics: topics.iter().map(|topic| topic.as_str().into()).collect(),
+            epoch: JOIN,
+            coordinator: None,
+            due: Instant::now(),
+        }
+    }
+
+    /// Sends a heartbeat if one is due. Returns whether it brought an assignment.
+    pub(super) fn heartbeat(&mut self, client: &mut Client) -> Result<bool, Error> {
+        if Instant::now() < self.due {
+            return Ok(false);
+        }
+        match self.send(client, self.epoch) {
+            Err(Error::Refused {
+                code: ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch, ..
+            }) => {
+                self.epoch = JOIN;
+                self.assigned.clear();
+                self.send(client, JOIN)
+            }
+            sent => sent,
+        }
+    }
+
+    pub(super) fn leave(&mut self, client: &mut Client) -> Result<(), Error> {
+        if self.epoch == JOIN {
+            return Ok(());
+        }
+        match client.retry(|client| self.send(client, LEAVE)) {
+            Ok(_) | Err(Error::Refused { code: ErrorCode::UnknownMemberId, .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn send(&mut self, client: &mut Client, epoch: i32) -> Result<bool, Error> {
+        // After a failure the coordinator is looked up again, and the subscription is sent, which makes the coordinator
+        // repeat an assignment that may have been lost with its response.
+        let known = self.coordinator.take();
+        let node = known.map_or_else(|| coordinator::find(client, &self.group), Ok)?;
+        let is_full = epoch == JOIN || (known.is_none() && epoch != LEAVE);
+        let answer = client.call_node(node, 1, |_| ShareGroupHeartbeatRequest {
+            group_id: self.group.clone(),
+            member_id: self.id.clone(),
+            member_epoch: epoch,
+            rack_id: None,
+            subscribed_topic_names: is_full.then(|| self.topics.clone()),
+        })?;
+        Error::check(
+            format!("share group {}", &*self.group),
+            answer.error_code,
+            answer.error_message.as_deref(),
+        )?;
+        (self.coordinator, self.epoch) = (Some(node), answer.member_epoch);
+        if let Some(assignment) = &answer.assignment {
+            let topics = assignment.topic_partitions.iter();
+            let partitions =
+                topics.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, index.0)));
+            self.assigned = partitions.collect();
+        }
+        let interval = Duration::from_millis(answer.heartbeat_interval_ms.max(0) as u64);
+        self.due = Instant::now() + if self.assigned.is_empty() { UNASSIGNED_INTERVAL } else { interval };
+        Ok(answer.assignment.is_some())
+    }
+}

@@ -1,0 +1,236 @@
+//! The state of a work queue: what is waiting, in flight, delivered again and dead, and its oldest record.
+//!
+//! The group's coordinator knows start offsets and lag. The leaders know what is in flight, but only Chronik's tell.
+//! Dead letters are counted with ordinary fetches. What a broker does not tell, or the client may not read, is `None`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use chronik_types::Millis;
+
+use super::letters::{Letters, dead_letter_topic};
+use crate::admin::group::share::{self, Start};
+use crate::records::{Position, fetch_one};
+use crate::text::format_error;
+use crate::{At, Client, Error, Isolation, Topic, Wanted};
+
+/// How long dead letters are counted, and how long the oldest records are looked for.
+const READ_TIME: Duration = Duration::from_secs(2);
+/// The most fetches for counting dead letters.
+const COUNT_FETCHES_MAX: usize = 64;
+
+/// A share group's partitions.
+pub struct Status {
+    pub rows: Vec<Row>,
+    pub dead: Dead,
+    /// A sentence for each reason for which dead letters cannot be written.
+    pub blocked: Vec<String>,
+}
+
+/// What [`Counts::dead`] counts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Dead {
+    /// The letters in this topic that have not been put back. If not `is_complete`, there may be more.
+    Letters { topic: String, is_complete: bool },
+    /// The group has no dead-letter topic: the records that were discarded since the leader loaded the partition.
+    Discarded,
+    /// Nothing, for this reason.
+    Unknown(String),
+}
+
+/// One partition of a share group.
+pub struct Row {
+    pub topic: String,
+    pub partition: i32,
+    pub start: Option<i64>,
+    pub end: Option<i64>,
+    pub counts: Counts,
+    /// Why the dead letters of this partition cannot be written.
+    pub blocked: Option<String>,
+}
+
+/// The numbers of a partition or of a whole group. Transaction markers and compacted offsets count as records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Records that are not finished: waiting, in flight or archiving.
+    pub lag: Option<i64>,
+    pub waiting: Option<i64>,
+    pub in_flight: Option<i64>,
+    /// Those of the waiting and in-flight records whose delivery has failed at least once.
+    pub redelivered: Option<i64>,
+    /// Records whose dead letter is not durable yet.
+    pub archiving: Option<i64>,
+    pub dead: Option<i64>,
+    /// The timestamp of the first unfinished record.
+    pub oldest: Option<Millis>,
+}
+
+impl Status {
+    /// Adds up the partitions. A sum is unknown if one of its parts is.
+    pub fn total(&self) -> Counts {
+        let all = || self.rows.iter().map(|row| row.counts);
+        let sum = |of: fn(Counts) -> Option<i64>| all().map(of).sum();
+        let knows_ages = all().all(|counts| counts.oldest.is_some() || counts.lag == Some(0));
+        Counts {
+            lag: sum(|counts| counts.lag),
+            waiting: sum(|counts| counts.waiting),
+            in_flight: sum(|counts| counts.in_flight),
+            redelivered: sum(|counts| counts.redelivered),
+            archiving: sum(|counts| counts.archiving),
+            dead: sum(|counts| counts.dead),
+            oldest: all().filter_map(|counts| counts.oldest).min().filter(|_| knows_ages),
+        }
+    }
+
+    /// Returns sentences that explain the numbers, and why some are missing.
+    pub fn notes(&self) -> Vec<String> {
+        let mut notes = vec![match &self.dead {
+            Dead::Letters { topic, is_complete: true } => {
+                format!("Dead: letters in {topic} that have not been put back.")
+            }
+            Dead::Letters { topic, is_complete: false } => {
+                format!("Dead: at least this many letters in {topic} have not been put back; not all were counted.")
+            }
+            Dead::Discarded => {
+                "Dead: records discarded since the leader loaded the partition; the group has no dead-letter topic."
+                    .to_owned()
+            }
+            Dead::Unknown(reason) => format!("Dead letters were not counted: {reason}"),
+        }];
+        if self.rows.iter().any(|row| row.counts.in_flight.is_none()) {
+            notes.push(
+                "Only a Chronik leader tells what is waiting and in flight. Without one, start offset and oldest \
+                 record may trail.".to_owned(),
+            );
+        }
+        notes
+    }
+}
+
+/// Returns the state of every partition that a share group has read.
+pub fn status(client: &mut Client, group: &str) -> Result<Status, Error> {
+    let stored = share::starts(client, group, None)?;
+    let wanted = share::partitions_of(&stored);
+    let mut live = share::starts_at_leaders(client, group, &wanted)?;
+    let blocked = share::blocked(&live);
+    let ends = client.end_offsets(&wanted)?;
+    let (dead, letters) = count_dead(client, group)
+        .unwrap_or_else(|error| (Dead::Unknown(format_error(&error)), BTreeMap::new()));
+    let mut rows = Vec::new();
+    for (key, stored) in stored {
+        let live = live.remove(&key).unwrap_or_default();
+        let dead = match dead {
+            Dead::Letters { .. } => Some(letters.get(&key).copied().unwrap_or(0)),
+            Dead::Discarded => live.given_up,
+            Dead::Unknown(_) => None,
+        };
+        let (start, end) = (live.offset.or(stored.offset), ends.get(&key).copied());
+        let counts = Counts { dead, ..counts(&stored, &live) };
+        rows.push(Row { topic: key.0, partition: key.1, start, end, counts, blocked: live.blocked });
+    }
+    find_oldest(client, &mut rows, &wanted)?;
+    Ok(Status { rows, dead, blocked })
+}
+
+/// Combines what the coordinator has stored with what the leader has in memory, which is newer.
+fn counts(stored: &Start, live: &Start) -> Counts {
+    let lag = live.lag.or(stored.lag);
+    let taken = live.in_flight.map(|in_flight| in_flight + live.archiving.unwrap_or(0));
+    Counts {
+        lag,
+        waiting: lag.zip(taken).map(|(lag, taken)| (lag - taken).max(0)),
+        in_flight: live.in_flight,
+        redelivered: live.redelivered,
+        archiving: live.archiving,
+        dead: live.given_up,
+        oldest: live.oldest,
+    }
+}
+
+type ByPartition = BTreeMap<(String, i32), i64>;
+
+/// Counts the dead letters that a redrive would handle, by their source partition.
+fn count_dead(client: &mut Client, group: &str) -> Result<(Dead, ByPartition)> {
+    let Some(name) = dead_letter_topic(client, group)? else { return Ok((Dead::Discarded, BTreeMap::new())) };
+    let topic = client.topic_now(&name, false)?;
+    let mut letters = Letters::open(client, group, topic)?;
+    let (deadline, mut origins) = (Instant::now() + READ_TIME, BTreeSet::new());
+    for _ in (0..COUNT_FETCHES_MAX).take_while(|_| Instant::now() < deadline) {
+        letters.read(client, |origin, _| {
+            origins.insert(origin);
+            true
+        })?;
+    }
+    let mut counts = BTreeMap::new();
+    for origin in origins {
+        *counts.entry((origin.topic, origin.partition)).or_default() += 1;
+    }
+    Ok((Dead::Letters { topic: name, is_complete: letters.is_at_end() }, counts))
+}
+
+/// Reads the timestamp of the first record from the start offset on, in the partitions that have lag and whose leader
+/// has not told it.
+fn find_oldest(client: &mut Client, rows: &mut [Row], wanted: &Wanted) -> Result<(), Error> {
+    let firsts = client.offsets_at(wanted, At::Beginning)?;
+    let deadline = Instant::now() + READ_TIME;
+    for rows in rows.chunk_by_mut(|one, next| one.topic == next.topic) {
+        if Instant::now() >= deadline {
+            break;
+        }
+        let Ok(topic) = client.topic_now(&rows[0].topic, false) else { continue };
+        for row in rows.iter_mut().filter(|row| row.counts.lag > Some(0) && row.counts.oldest.is_none()) {
+            let first = firsts.get(&(row.topic.clone(), row.partition));
+            if let (Some(start), Some(first), Some(end)) = (row.start, first, row.end) {
+                let position = Position { partition: row.partition, next: start.max(*first), end };
+                row.counts.oldest = first_timestamp(client, &topic, position, deadline);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn first_timestamp(
+    client: &mut Client,
+    topic: &Topic,
+    mut position: Position,
+    deadline: Instant,
+) -> Option<Millis> {
+    let mut found = None;
+    // One batch at a time. Further fetches are needed only to pass transaction markers.
+    while found.is_none() && position.next < position.end && Instant::now() < deadline {
+        let fetched = fetch_one(client, topic, position, Isolation::ReadUncommitted, 1).ok()?;
+        let read = fetched.read(&mut position, |_, record| {
+            found = Some(record.timestamp);
+            Ok(false)
+        });
+        read.ok().filter(|()| !fetched.records.is_empty())?;
+    }
+    found.filter(|timestamp| *timestamp != Millis::NONE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_leader_does_not_tell_stays_unknown() {
+        let stored = Start { offset: Some(0), lag: Some(10), ..Start::default() };
+        let of_kafka = counts(&stored, &Start::default());
+        assert_eq!(of_kafka, Counts { lag: Some(10), ..Counts::default() });
+        let live = Start { lag: Some(9), in_flight: Some(2), archiving: Some(1), ..Start::default() };
+        let of_chronik = counts(&stored, &live);
+        assert_eq!((of_chronik.lag, of_chronik.waiting), (Some(9), Some(6)));
+        let row = |counts| Row {
+            topic: "jobs".into(),
+            partition: 0,
+            start: None,
+            end: None,
+            counts,
+            blocked: None,
+        };
+        let mixed =
+            Status { rows: vec![row(of_kafka), row(of_chronik)], dead: Dead::Discarded, blocked: Vec::new() };
+        assert_eq!(mixed.total(), Counts { lag: Some(19), ..Counts::default() });
+    }
+}
