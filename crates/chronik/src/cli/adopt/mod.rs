@@ -1,11 +1,10 @@
 //! `chronik adopt`: what would happen if Chronik took the place of a Kafka node.
 //!
-//! It reads the node's file ([`preflight`]), its log directories ([`directories`], [`groups`]) and its copy of the
+//! It reads the node's file ([`preflight`]), its log directories ([`directories`]) and its copy of the
 //! metadata log ([`cluster`]). It writes nothing, takes no lock and opens no connection, so Kafka may keep running.
 
 mod cluster;
 mod directories;
-mod groups;
 mod kafka3;
 
 use std::path::{Path, PathBuf};
@@ -91,7 +90,6 @@ fn node(loaded: &Loaded, file: &Path, report: &mut Report) -> Result<()> {
     directories::examine(&loaded.node, report)?;
     let state = cluster::read(&loaded.node.metadata_log_dir)?;
     cluster::examine(&state, loaded.node.node_id, report);
-    groups::examine(&state, &loaded.node, report);
     let stored = |resource| state.config(&resource).cloned().unwrap_or_default();
     let (own, all) =
         (stored(ConfigResource::broker(loaded.node.node_id)), stored(ConfigResource::all_brokers()));
