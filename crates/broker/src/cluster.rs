@@ -16,7 +16,7 @@ use chronik_runtime::health::{Health, tick_interval};
 use chronik_runtime::peers::{Channel, Peers, Purpose};
 use chronik_runtime::suspects::SuspectedBrokers;
 use chronik_runtime::tasks::Tasks;
-use chronik_runtime::topic_client::{Leader, Leaders};
+use chronik_runtime::topic_client::{Leader, Leaders, TopicClient};
 use chronik_runtime::wait::{Changes, Wait};
 use chronik_state::cluster::{Ask, ConfigResource, ResourceKind, SHARE_VERSION};
 use chronik_state::image::MetadataImage;
@@ -253,6 +253,11 @@ impl Cluster {
         let image = self.image();
         let endpoint = image.state.broker(broker)?.endpoint(&self.options.listeners.inter_broker)?;
         Some(self.peers.channel(&endpoint.host, endpoint.port, purpose))
+    }
+
+    /// Returns a client with which the subsystem named `user` appends to and reads topics of this cluster.
+    pub(crate) fn topic_client(self: &Arc<Cluster>, user: &'static str) -> TopicClient {
+        TopicClient::new(Arc::clone(&self.env), Arc::clone(&self.peers), Arc::<Cluster>::clone(self), user)
     }
 
     /// Returns the epoch of the broker's current registration.

@@ -33,6 +33,7 @@ mod recently_fenced;
 mod refused_batches;
 mod replicas;
 mod reply;
+mod shares;
 mod start_error;
 pub mod storage;
 mod telemetry;

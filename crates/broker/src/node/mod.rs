@@ -347,13 +347,7 @@ impl Node {
 
     /// Returns a client with which the subsystem named `user` appends to and reads topics of this cluster.
     pub fn topic_client(&self, user: &'static str) -> TopicClient {
-        let cluster = &self.services.cluster;
-        TopicClient::new(
-            Arc::clone(&cluster.env),
-            Arc::clone(&cluster.peers),
-            Arc::<Cluster>::clone(cluster),
-            user,
-        )
+        self.services.cluster.topic_client(user)
     }
 
     /// Creates the state for a new client connection.
