@@ -25,7 +25,8 @@ import org.apache.kafka.coordinator.group.generated.ConsumerGroupMemberMetadataV
 import org.apache.kafka.coordinator.group.generated.CoordinatorRecordType;
 
 public class GroupRecords {
-    static final Set<Short> KINDS = Set.of((short) 1, (short) 2, (short) 3, (short) 4, (short) 5, (short) 6, (short) 7, (short) 8, (short) 16);
+    static final Set<Short> KINDS = Set.of((short) 1, (short) 2, (short) 3, (short) 4, (short) 5, (short) 6, (short) 7, (short) 8, (short) 16,
+        (short) 10, (short) 11, (short) 12, (short) 13, (short) 14, (short) 15);
     static Random random;
 
     public static void main(String[] args) throws Exception {

@@ -125,7 +125,6 @@ impl Cluster {
     }
 
     /// Returns the effective settings of a share group. It has no dead-letter topic below `share.version` 2.
-    #[allow(dead_code)]
     pub(crate) fn share_group_config(&self, group: &str) -> ShareGroupConfig {
         let image = self.image();
         let own = image.state.config(&ConfigResource::new(ResourceKind::Group, group));

@@ -72,6 +72,7 @@ fn groups(read: &Reader<'_>) -> GroupConfig {
         offsets_retention_ms: read.size("offsets.retention.minutes") as i64 * 60_000,
         offsets_retention_check_interval_ms: read.size("offsets.retention.check.interval.ms") as i64,
         batch_bytes_max: read.size("message.max.bytes") as usize,
+        shares: super::ShareConfig::resolve(read.0),
     }
 }
 

@@ -87,6 +87,8 @@ pub struct GroupConfig {
     /// The broker's `message.max.bytes`: the largest batch written to `__consumer_offsets`. A larger write is rejected
     /// before the append.
     pub batch_bytes_max: usize,
+    /// The broker's settings for share groups.
+    pub shares: super::ShareConfig,
 }
 
 impl Default for GroupConfig {
@@ -107,6 +109,7 @@ impl Default for GroupConfig {
             offsets_retention_ms: 10_080 * 60_000,
             offsets_retention_check_interval_ms: 600_000,
             batch_bytes_max: 1_048_588,
+            shares: super::ShareConfig::default(),
         }
     }
 }

@@ -46,7 +46,7 @@ pub trait State: Default + Send + 'static {
 pub enum Replayed {
     /// It was applied.
     Applied,
-    /// The record has an unknown type (such as a share or streams group's) and was ignored.
+    /// The record has an unknown type and was ignored.
     Skipped,
 }
 

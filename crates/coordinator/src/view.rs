@@ -28,6 +28,18 @@ pub struct TopicView {
     pub partitions: usize,
 }
 
+impl TopicView {
+    /// Whether the topic has this partition.
+    pub fn has(&self, index: PartitionIndex) -> bool {
+        usize::try_from(index.0).is_ok_and(|index| index < self.partitions)
+    }
+
+    /// The indexes of its partitions.
+    pub fn indexes(&self) -> impl Iterator<Item = PartitionIndex> + use<> {
+        (0..self.partitions as i32).map(PartitionIndex)
+    }
+}
+
 /// The cluster metadata that coordinators read. Implemented by the node's committed `MetadataImage`.
 pub trait View {
     /// Returns a number that changes whenever the result of any other method may have changed.

@@ -126,6 +126,8 @@ pub struct Metrics {
     group_committed: Family<GroupLabels, Gauge>,
     group_lag: Family<GroupLabels, Gauge>,
     group_left_out: Gauge,
+    /// The number of groups by protocol and state, rebuilt on each scrape.
+    group_counts: Family<[(&'static str, String); 2], Gauge>,
 }
 
 impl Default for Metrics {
@@ -189,6 +191,7 @@ impl Default for Metrics {
             group_committed: Family::default(),
             group_lag: Family::default(),
             group_left_out: Gauge::default(),
+            group_counts: Family::default(),
         };
         metrics.register(&mut registry);
         metrics.register_groups(&mut registry);
@@ -284,6 +287,17 @@ impl Metrics {
         registry.register("group_lag", lag, self.group_lag.clone());
         let left_out = "Committed offsets that the page leaves out because there are too many";
         registry.register("group_partitions_left_out", left_out, self.group_left_out.clone());
+        registry.register("groups", "Groups that this node coordinates", self.group_counts.clone());
+    }
+
+    /// Replaces the numbers of groups by protocol and state.
+    pub fn set_group_counts(&self, counts: impl IntoIterator<Item = ((Arc<str>, Arc<str>), i64)>) {
+        let _no_scrape = self.registry.lock();
+        self.group_counts.clear();
+        for ((protocol, state), count) in counts {
+            let labels = [("protocol", protocol.to_string()), ("state", state.to_string())];
+            self.group_counts.get_or_create(&labels).set(count);
+        }
     }
 
     /// Returns a topic's traffic counters, creating them if needed.

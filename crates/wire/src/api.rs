@@ -364,6 +364,10 @@ apis! {
         messages::ListConfigResourcesRequest => messages::ListConfigResourcesResponse;
     DescribeTopicPartitions = 75, 0..=0, [Broker],
         messages::DescribeTopicPartitionsRequest => messages::DescribeTopicPartitionsResponse;
+    ShareGroupHeartbeat = 76, 1..=1, [Broker],
+        messages::ShareGroupHeartbeatRequest => messages::ShareGroupHeartbeatResponse;
+    ShareGroupDescribe = 77, 1..=1, [Broker],
+        messages::ShareGroupDescribeRequest => messages::ShareGroupDescribeResponse;
     AddRaftVoter = 80, 0..=1, [Broker, Controller] forwarded (Alter),
         messages::AddRaftVoterRequest => messages::AddRaftVoterResponse;
     RemoveRaftVoter = 81, 0..=0, [Broker, Controller] forwarded (Alter),
@@ -380,6 +384,12 @@ apis! {
         messages::DeleteShareGroupStateRequest => messages::DeleteShareGroupStateResponse;
     ReadShareGroupStateSummary = 87, 0..=1, [Broker],
         messages::ReadShareGroupStateSummaryRequest => messages::ReadShareGroupStateSummaryResponse;
+    DescribeShareGroupOffsets = 90, 0..=1, [Broker],
+        messages::DescribeShareGroupOffsetsRequest => messages::DescribeShareGroupOffsetsResponse;
+    AlterShareGroupOffsets = 91, 0..=0, [Broker],
+        messages::AlterShareGroupOffsetsRequest => messages::AlterShareGroupOffsetsResponse;
+    DeleteShareGroupOffsets = 92, 0..=0, [Broker],
+        messages::DeleteShareGroupOffsetsRequest => messages::DeleteShareGroupOffsetsResponse;
     UnregisterController = 94, 0..=0, [Broker, Controller] forwarded (Alter),
         messages::UnregisterControllerRequest => messages::UnregisterControllerResponse;
 }

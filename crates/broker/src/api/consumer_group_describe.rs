@@ -2,16 +2,14 @@
 //!
 //! v1 adds each member's protocol type (KIP-1099). An unknown group or a classic group gets `GROUP_ID_NOT_FOUND`.
 
-use std::collections::BTreeSet;
-
 use chronik_coordinator::group::{DescribeConsumerGroup, GroupError};
 use chronik_types::ErrorCode;
-use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::acl::Operation;
 use chronik_wire::messages::consumer_group_describe_response::DescribedGroup;
 use chronik_wire::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
 use futures_util::future::join_all;
 
-use super::groups::{ask, operations};
+use super::groups::{ask, authorize_described, operations};
 use super::repeats::drop_repeats;
 use crate::context::RequestContext;
 use crate::coordinators::groups;
@@ -45,17 +43,12 @@ async fn handle(
     ConsumerGroupDescribeResponse { groups: groups.collect(), ..Default::default() }
 }
 
-/// A group is only shown to users who may describe all of its topics.
 fn authorize_topics(context: &RequestContext, group: DescribedGroup) -> Result<DescribedGroup, GroupError> {
     let topics = group.members.iter().flat_map(|member| {
         let assigned =
             member.assignment.topic_partitions.iter().chain(&member.target_assignment.topic_partitions);
         assigned.map(|topic| &topic.topic_name).chain(&member.subscribed_topic_names)
     });
-    let topics: BTreeSet<_> = topics.collect();
-    if topics.iter().all(|topic| context.may(Operation::Describe, ResourceType::Topic, topic)) {
-        return Ok(group);
-    }
-    let message = "The group has described topic(s) that the client is not authorized to describe.";
-    Err(GroupError::with_message(ErrorCode::TopicAuthorizationFailed, message))
+    authorize_described(context, topics)?;
+    Ok(group)
 }

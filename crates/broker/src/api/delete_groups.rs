@@ -1,9 +1,10 @@
 //! DeleteGroups (42), versions 0-3.
 //!
-//! Deletes groups without members, and their offsets (KIP-229). v2 is flexible. v3 adds an error message, which
-//! is null for the errors of classic and consumer groups.
+//! Deletes groups without members, and their offsets (KIP-229) or their share state. v2 is flexible. v3 adds
+//! `GROUP_DELETION_FAILED`, which is `UNKNOWN_SERVER_ERROR` before, and an error message, which only that error has.
 
 use chronik_coordinator::group::DeleteGroup;
+use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
 use chronik_wire::messages::delete_groups_response::DeletableGroupResult;
 use chronik_wire::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
@@ -13,16 +14,24 @@ use indexmap::IndexSet;
 use super::groups::ask;
 use crate::context::RequestContext;
 
+const FAILED: &str =
+    "The share coordinator refused to delete the group's state. The group is kept; see the broker's log.";
+
 super::serve!(DeleteGroupsRequest => async handle);
 
 async fn handle(context: RequestContext, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     // A repeated name would fail the second time, because the group is gone by then.
     let groups: IndexSet<_> = request.groups_names.into_iter().collect();
+    let version = context.header.version;
     let asked = groups.into_iter().map(|group_id| {
         let deleted = ask(&context, Operation::Delete, DeleteGroup(group_id.clone()));
-        async {
-            let (Ok(error_code) | Err(error_code)) = deleted.await;
-            DeletableGroupResult { group_id, error_code, ..Default::default() }
+        async move {
+            let (error_code, error_message) = match deleted.await {
+                Ok(ErrorCode::GroupDeletionFailed) if version < 3 => (ErrorCode::UnknownServerError, None),
+                Ok(code @ ErrorCode::GroupDeletionFailed) => (code, Some(FAILED.into())),
+                Ok(code) | Err(code) => (code, None),
+            };
+            DeletableGroupResult { group_id, error_code, error_message }
         }
     });
     DeleteGroupsResponse { results: join_all(asked).await, ..Default::default() }

@@ -1,8 +1,10 @@
 //! What the handlers of group requests share.
 
-use chronik_coordinator::group::{FromMember, GroupCall};
-use chronik_types::ErrorCode;
+use std::collections::BTreeSet;
+
+use chronik_coordinator::group::{FromMember, GroupCall, GroupError};
 use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::{ErrorCode, Name};
 use uuid::Uuid;
 
 use crate::context::RequestContext;
@@ -10,6 +12,19 @@ use crate::context::RequestContext;
 /// Returns the client's permitted operations on a group as a bit field, or `i32::MIN` if it did not ask for them.
 pub(super) fn operations(context: &RequestContext, group: &str, is_asked: bool) -> i32 {
     if is_asked { context.permitted(ResourceType::Group, group) } else { i32::MIN }
+}
+
+/// A group is only shown to users who may describe all of its topics.
+pub(super) fn authorize_described<'a>(
+    context: &RequestContext,
+    topics: impl Iterator<Item = &'a Name>,
+) -> Result<(), GroupError> {
+    let topics: BTreeSet<_> = topics.collect();
+    if topics.iter().all(|topic| context.may(Operation::Describe, ResourceType::Topic, topic)) {
+        return Ok(());
+    }
+    let message = "The group has described topic(s) that the client is not authorized to describe.";
+    Err(GroupError::with_message(ErrorCode::TopicAuthorizationFailed, message))
 }
 
 /// Sends a request to the group's shard if the client is authorized for `operation` on the group. The request is

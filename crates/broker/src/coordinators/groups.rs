@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_coordinator::engine::Shard;
-use chronik_coordinator::group::{GroupReply, GroupRequest, Groups};
-use chronik_state::cluster::GROUP_VERSION;
+use chronik_coordinator::group::{GroupReply, GroupRequest, Groups, ShareJob};
+use chronik_state::cluster::{GROUP_VERSION, SHARE_VERSION};
 use chronik_types::ErrorCode;
 
-use super::{Coordinators, Hosted};
+use super::{Coordinators, Hosted, share_jobs};
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::coordinator_topic::CoordinatorTopic;
@@ -19,8 +19,9 @@ use crate::coordinator_topic::CoordinatorTopic;
 impl Hosted for Groups {
     const TOPIC: CoordinatorTopic = CoordinatorTopic::GROUPS;
 
-    fn act(_: &Arc<Coordinators>, _: &Arc<Shard<Groups>>, action: std::convert::Infallible) {
-        match action {}
+    fn act(coordinators: &Arc<Coordinators>, shard: &Arc<Shard<Groups>>, job: ShareJob) {
+        let (coordinators, of) = (Arc::clone(coordinators), Arc::clone(shard));
+        shard.tasks().spawn(async move { share_jobs::run(&coordinators, &of, job).await });
     }
 }
 
@@ -29,6 +30,15 @@ impl Hosted for Groups {
 pub(crate) fn serves_consumer_protocol(cluster: &Cluster) -> bool {
     cluster.image().state.feature_level(GROUP_VERSION) >= 1
         && cluster.config.load().groups.serves_consumer_protocol
+}
+
+/// Fails with `UNSUPPORTED_VERSION` unless `share.version` enables share groups (KIP-932).
+pub(crate) fn check_share_groups_enabled(cluster: &Cluster) -> Result<(), ErrorCode> {
+    if cluster.image().state.feature_level(SHARE_VERSION) >= 1 {
+        Ok(())
+    } else {
+        Err(ErrorCode::UnsupportedVersion)
+    }
 }
 
 impl Coordinators {

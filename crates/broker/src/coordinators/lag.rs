@@ -1,11 +1,13 @@
-//! Consumer lag metrics for the groups that this broker coordinates.
+//! Metrics of the groups that this broker coordinates: their number, and consumer lag.
 //!
 //! Lag is computed from the high watermark of this broker's own replica; without a replica, only the committed offset
 //! is reported. The number of series is capped to keep a scrape cheap.
 
+use std::collections::BTreeMap;
+
 use chronik_coordinator::group::Groups;
 use chronik_runtime::metrics::Progress;
-use chronik_types::PartitionIndex;
+use chronik_types::{Name, PartitionIndex};
 
 use super::Coordinators;
 
@@ -30,6 +32,17 @@ fn committed(groups: &Groups, named: &mut Vec<Progress>) -> usize {
 }
 
 impl Coordinators {
+    /// Counts the groups by type and state.
+    pub(crate) fn count_groups(&self) -> BTreeMap<(Name, Name), i64> {
+        let mut counts = BTreeMap::new();
+        for shard in self.engine.shards::<Groups>().all() {
+            for group in shard.inspect(Groups::all_groups).unwrap_or_default() {
+                *counts.entry((group.group_type, group.group_state)).or_default() += 1;
+            }
+        }
+        counts
+    }
+
     /// Returns the committed offset and lag per group and partition, and how many were omitted because of the cap.
     pub(crate) fn progress_of_groups(&self) -> (Vec<Progress>, usize) {
         let (mut named, mut count) = (Vec::new(), 0);

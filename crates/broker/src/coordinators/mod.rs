@@ -1,12 +1,14 @@
 //! Hosts the group, transaction and share coordinators: connects their engine ([`chronik_coordinator::engine`]) to the
 //! node, and routes each request to its shard.
 
+pub(crate) mod end_offsets;
 pub(crate) mod groups;
 mod lag;
 pub(crate) mod markers;
 pub(crate) mod membership;
 pub(crate) mod producer_connections;
 pub(crate) mod producer_ids;
+mod share_jobs;
 pub(crate) mod share_state;
 pub(crate) mod table;
 pub(crate) mod transactions;

@@ -4,7 +4,7 @@
 //! it.
 
 use crate::support::{
-    Client, NOW, encode, groups, node, node_and_tasks, requests, share_state, transactions,
+    Client, NOW, encode, groups, node, node_and_tasks, requests, share_groups, share_state, transactions,
 };
 use bytes::Bytes;
 use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
@@ -144,6 +144,13 @@ impl World {
                 self.ask(api, |version| groups::consumer_heartbeat(version, 7));
             }
             ApiKey::ConsumerGroupDescribe => self.ask(api, |_| groups::describe_consumer()),
+            ApiKey::ShareGroupHeartbeat => self.ask(api, |_| share_groups::heartbeat(0, "gone")),
+            ApiKey::ShareGroupDescribe => self.ask(api, |_| share_groups::describe()),
+            ApiKey::DescribeShareGroupOffsets => {
+                self.ask(api, |_| share_groups::describe_offsets(Some("here")));
+            }
+            ApiKey::AlterShareGroupOffsets => self.ask(api, |_| share_groups::alter_offsets("gone", 1)),
+            ApiKey::DeleteShareGroupOffsets => self.ask(api, |_| share_groups::delete_offsets("here")),
             other => self.ask_about_transactions(other),
         }
     }

@@ -16,6 +16,7 @@ mod opening;
 mod order;
 mod records;
 mod rights;
+mod share_groups;
 mod share_state;
 mod stopping;
 mod support;

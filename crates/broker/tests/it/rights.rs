@@ -159,6 +159,42 @@ fn a_refused_search_for_a_coordinator_creates_no_topic() {
     tasks.end_spawned();
 }
 
+#[test]
+fn a_share_group_needs_rights_on_the_group_and_on_its_topics() {
+    use crate::support::share_groups::*;
+    const GROUP_RESOURCE: i8 = 3;
+    const DELETE: i8 = 6;
+    let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let set = [("authorizer.class.name", authorizer), ("allow.everyone.if.no.acl.found", "true")];
+    let (node, tasks) = crate::support::node_and_tasks(&MemoryDisk::new(1), &set);
+    let mut admin = Client::with_tasks(&node, Listener::Broker, &tasks);
+    allow(&mut admin, "127.0.0.1", (GROUP_RESOURCE, "*"), ALL);
+    allow(&mut admin, "127.0.0.1", (TOPIC, "*"), ALL);
+    admin.call(6, &crate::support::groups::find_coordinator(6, 0));
+    (0..3).for_each(|_| tasks.run_spawned());
+    assert_eq!(admin.call(1, &heartbeat(0, "t")).error_code, ErrorCode::None);
+    let mut other = Client::at(&node, Listener::Broker, OTHER);
+    let (group, topic) = (ErrorCode::GroupAuthorizationFailed, ErrorCode::TopicAuthorizationFailed);
+    assert_eq!(other.call(1, &heartbeat(0, "t")).error_code, group);
+    assert_eq!(other.call(1, &describe()).groups[0].error_code, group);
+    assert_eq!(other.call(1, &describe_offsets(None)).groups[0].error_code, group);
+    assert_eq!(other.call(0, &alter_offsets("t", 0)).error_code, group);
+
+    allow(&mut admin, "10.0.0.2", (GROUP_RESOURCE, GROUP), READ);
+    assert_eq!(other.call(1, &heartbeat(0, "t")).error_code, topic);
+    assert_eq!(other.call(1, &describe()).groups[0].error_code, topic);
+    assert_eq!(
+        other.call(1, &describe_offsets(Some("t"))).groups[0].topics[0].partitions[0].error_code,
+        topic
+    );
+    admin.call(1, &heartbeat(-1, "t"));
+    assert_eq!(other.call(0, &alter_offsets("t", 0)).responses[0].partitions[0].error_code, topic);
+    assert_eq!(other.call(0, &delete_offsets("t")).error_code, group);
+    allow(&mut admin, "10.0.0.2", (GROUP_RESOURCE, GROUP), DELETE);
+    assert_eq!(other.call(0, &delete_offsets("t")).responses[0].error_code, topic);
+    tasks.end_spawned();
+}
+
 fn limit(client: &mut Client, key: &str, value: f64) {
     let user = alter_client_quotas_request::EntityData { entity_type: "user".into(), ..Default::default() };
     let op = alter_client_quotas_request::OpData { key: key.into(), value, ..Default::default() };

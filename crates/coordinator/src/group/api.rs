@@ -8,14 +8,16 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use chronik_replica::partition::Verification;
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, PartitionIndex};
 use chronik_wire::messages::list_groups_response::ListedGroup;
 use chronik_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use chronik_wire::messages::offset_fetch_response::OffsetFetchResponseTopics;
 use chronik_wire::messages::*;
 use uuid::Uuid;
 
+use super::share::ShareJob;
 use crate::ledger::{Producer, TransactionResult};
+use crate::view::TopicView;
 
 /// A request to a group shard, paired with the type of its reply.
 pub trait GroupCall: Into<GroupRequest> {
@@ -84,6 +86,16 @@ calls! {
     /// Lists the groups of one shard.
     ListGroups(ListGroupsRequest) -> Vec<ListedGroup>;
     ConsumerHeartbeat(ConsumerHeartbeat) -> Result<ConsumerGroupHeartbeatResponse, GroupError>;
+    /// The reply may wait briefly for the initialization of partitions.
+    ShareHeartbeat(ShareHeartbeat) -> Result<ShareGroupHeartbeatResponse, GroupError>;
+    DescribeShareGroup(DescribeShareGroup) -> Result<share_group_describe_response::DescribedGroup, GroupError>;
+    ListSharePartitions(ListSharePartitions) -> Vec<(TopicView, Vec<PartitionIndex>)>;
+    /// The reply waits for the share coordinator.
+    AlterShareOffsets(AlterShareGroupOffsetsRequest) -> Result<AlterShareGroupOffsetsResponse, GroupError>;
+    /// The reply waits for the share coordinator.
+    DeleteShareOffsets(DeleteShareGroupOffsetsRequest) -> Result<DeleteShareGroupOffsetsResponse, GroupError>;
+    /// A job that the broker has carried out.
+    FinishShareJob(ShareJob) -> ();
     /// A marker of WriteTxnMarkers. The reply is `INVALID_PRODUCER_EPOCH` if the producer's next transaction is open.
     EndTransaction(TransactionResult) -> ErrorCode;
 }
@@ -101,8 +113,14 @@ impl GroupRequest {
             GroupRequest::OffsetDelete(request) => &request.group_id,
             GroupRequest::DeleteGroup(DeleteGroup(group))
             | GroupRequest::DescribeGroup(DescribeGroup(group))
+            | GroupRequest::DescribeShareGroup(DescribeShareGroup(group))
+            | GroupRequest::ListSharePartitions(ListSharePartitions(group))
             | GroupRequest::DescribeConsumerGroup(DescribeConsumerGroup(group)) => group,
             GroupRequest::ConsumerHeartbeat(request) => &request.group_id,
+            GroupRequest::ShareHeartbeat(request) => &request.group_id,
+            GroupRequest::AlterShareOffsets(request) => &request.group_id,
+            GroupRequest::DeleteShareOffsets(request) => &request.group_id,
+            GroupRequest::FinishShareJob(job) => &job.group,
             GroupRequest::ListGroups(_) | GroupRequest::EndTransaction(_) => return None,
         })
     }
@@ -135,6 +153,9 @@ pub type JoinGroup = FromMember<JoinGroupRequest>;
 
 /// ConsumerGroupHeartbeat (68).
 pub type ConsumerHeartbeat = FromMember<ConsumerGroupHeartbeatRequest>;
+
+/// ShareGroupHeartbeat (76).
+pub type ShareHeartbeat = FromMember<ShareGroupHeartbeatRequest>;
 
 /// OffsetCommit (8), or TxnOffsetCommit (28) converted to it.
 #[derive(Clone, Debug)]
@@ -176,6 +197,14 @@ pub struct DescribeGroup(pub Name);
 #[derive(Clone, Debug)]
 pub struct DescribeConsumerGroup(pub Name);
 
+/// One group of ShareGroupDescribe (77).
+#[derive(Clone, Debug)]
+pub struct DescribeShareGroup(pub Name);
+
+/// Asks for the initialized partitions of a share group.
+#[derive(Clone, Debug)]
+pub struct ListSharePartitions(pub Name);
+
 /// The topics that a client may see: a pattern matches no others.
 #[derive(Clone)]
 pub struct Visible(Arc<dyn Fn(&str) -> bool + Send + Sync>);
@@ -209,6 +238,12 @@ impl GroupError {
     /// Creates an error with a message.
     pub fn with_message(code: ErrorCode, message: impl Into<Name>) -> GroupError {
         GroupError { code, message: Some(message.into()) }
+    }
+
+    /// The error for a request that must wait for a share group's job. Clients repeat it.
+    pub(super) fn share_group_busy() -> GroupError {
+        let message = "The state of the share group is being changed. Try again.";
+        GroupError::with_message(ErrorCode::CoordinatorLoadInProgress, message)
     }
 
     /// The error for a decision whose records do not fit in one batch.

@@ -1,13 +1,12 @@
 //! Implements the engine's `Coordinator` trait for groups.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use chronik_config::{BrokerConfig, GroupConfig};
 use chronik_replica::partition::Partition;
 use chronik_types::{ErrorCode, Millis, Name, TopicId};
 
-use super::{GroupReply, GroupRequest, GroupShard, GroupState, OffsetCommit};
+use super::{GroupReply, GroupRequest, GroupShard, GroupState, OffsetCommit, ShareJob};
 use crate::engine::{Coordinator, Settings, Token};
 use crate::ledger::{Ledger, Log};
 use crate::machine::Machine;
@@ -21,8 +20,7 @@ impl Coordinator for Groups {
     type State = GroupState;
     type Request = GroupRequest;
     type Reply = GroupReply;
-    /// The group coordinator has no side effects other than its replies.
-    type Action = Infallible;
+    type Action = ShareJob;
 
     fn settings(config: &BrokerConfig) -> Settings {
         let groups = &config.groups;
@@ -50,6 +48,8 @@ impl Coordinator for Groups {
                 | GroupRequest::OffsetFetch(_)
                 | GroupRequest::ListGroups(_)
                 | GroupRequest::DescribeGroup(_)
+                | GroupRequest::DescribeShareGroup(_)
+                | GroupRequest::ListSharePartitions(_)
                 | GroupRequest::DescribeConsumerGroup(_)
         )
     }
@@ -97,8 +97,8 @@ impl Coordinator for Groups {
         self.refused(at)
     }
 
-    fn actions(&mut self) -> Vec<Infallible> {
-        Vec::new()
+    fn actions(&mut self) -> Vec<ShareJob> {
+        self.share_jobs()
     }
 
     fn resign(self) -> Vec<Token<Self>> {

@@ -16,6 +16,7 @@ use super::{GroupShard, GroupState};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::group) enum ModernKind {
     Consumer,
+    Share,
 }
 
 /// Evaluates an expression with a type alias for the [`Policy`] of a kind.
@@ -26,18 +27,23 @@ macro_rules! with_policy {
                 type $policy = $crate::group::consumer::Consumer;
                 $body
             }
+            $crate::group::kind::ModernKind::Share => {
+                type $policy = $crate::group::share::Share;
+                $body
+            }
         }
     };
 }
 pub(in crate::group) use with_policy;
 
 impl ModernKind {
-    pub(in crate::group) const ALL: &[ModernKind] = &[ModernKind::Consumer];
+    pub(in crate::group) const ALL: &[ModernKind] = &[ModernKind::Consumer, ModernKind::Share];
 
     /// The group type and the protocol type in ListGroups.
     pub(in crate::group) fn name(self) -> &'static str {
         match self {
             ModernKind::Consumer => "consumer",
+            ModernKind::Share => "share",
         }
     }
 
@@ -46,6 +52,7 @@ impl ModernKind {
     pub(in crate::group) fn commits_offsets(self) -> bool {
         match self {
             ModernKind::Consumer => true,
+            ModernKind::Share => false,
         }
     }
 
@@ -53,6 +60,7 @@ impl ModernKind {
     pub(in crate::group) fn of_record_type(record_type: i16) -> Option<ModernKind> {
         match record_type {
             3..=8 | 16 => Some(ModernKind::Consumer),
+            10..=15 => Some(ModernKind::Share),
             _ => None,
         }
     }

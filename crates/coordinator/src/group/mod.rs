@@ -19,6 +19,7 @@ mod kind;
 mod modern;
 pub mod records;
 mod shard;
+mod share;
 mod state;
 mod subscription;
 #[cfg(test)]
@@ -28,5 +29,6 @@ pub use api::*;
 pub use commands::no_offset;
 pub use coordinator::Groups;
 pub use shard::GroupShard;
+pub use share::{JobKind, JobPartition, ShareJob, Start};
 pub use state::{GroupState, Offsets};
 pub use subscription::read_assignment;

@@ -46,7 +46,6 @@ impl Coordinators {
     ///
     /// Errors: `COORDINATOR_NOT_AVAILABLE` after [`RETRY_MAX`], with the outcome unknown. `UNKNOWN_TOPIC_OR_PARTITION`,
     /// `FENCED_STATE_EPOCH`, `FENCED_LEADER_EPOCH`, or `INVALID_REQUEST` if the state is not initialized.
-    #[allow(dead_code)]
     pub(crate) fn ask_share_state<C: StateCall>(
         self: &Arc<Self>,
         client: Option<&Client>,

@@ -4,6 +4,7 @@
 pub mod groups;
 pub mod records;
 pub mod requests;
+pub mod share_groups;
 pub mod share_state;
 pub mod transactions;
 

@@ -1,6 +1,7 @@
-//! Server-side assignors of consumer groups: one file each, pure.
+//! Server-side assignors of consumer and share groups: one file each, pure.
 
 mod range;
+mod simple;
 mod uniform;
 
 use std::collections::BTreeMap;
@@ -9,6 +10,7 @@ use chronik_types::Name;
 use chronik_types::{PartitionIndex, TopicId};
 
 pub(in crate::group) use range::range;
+pub(in crate::group) use simple::simple;
 pub(in crate::group) use uniform::uniform;
 
 /// Partitions by topic, sorted.

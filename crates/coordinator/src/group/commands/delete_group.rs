@@ -10,9 +10,13 @@ use crate::group::api::GroupReply;
 use crate::group::kind::Existing;
 use crate::group::records::{Change, GroupKey};
 use crate::group::shard::Timer;
+use crate::view::EventContext;
 
 impl<T> GroupShard<T> {
-    pub(in crate::group) fn delete_group(&mut self, name: &Name, token: T) {
+    pub(in crate::group) fn delete_group(&mut self, at: &EventContext<'_>, name: &Name, token: T) {
+        if self.state().share.contains_key(name) {
+            return self.delete_share_group(at, name, token);
+        }
         let outcome = self.check_delete(name);
         if outcome.is_ok() {
             let mut partitions = self.pending_partitions(name);

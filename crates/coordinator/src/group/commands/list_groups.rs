@@ -23,7 +23,8 @@ impl<T> GroupShard<T> {
         self.reply(token, GroupReply::ListGroups(groups));
     }
 
-    fn all_groups(&self) -> Vec<ListedGroup> {
+    /// Lists every group of the shard.
+    pub fn all_groups(&self) -> Vec<ListedGroup> {
         let listed = |group_id: Name| {
             let (protocol_type, state, kind) = match self.existing(&group_id) {
                 Existing::Missing | Existing::Simple => (None, ClassicState::Empty.name(), "classic"),

@@ -5,6 +5,7 @@ mod consumer_heartbeat;
 mod delete_group;
 mod describe_consumer_group;
 mod describe_group;
+mod describe_share_group;
 mod expire_offsets;
 mod heartbeat;
 mod join_group;
@@ -15,6 +16,8 @@ mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod rebalance;
+mod share_heartbeat;
+mod share_offsets;
 mod sync_group;
 mod too_long;
 

@@ -72,6 +72,7 @@ impl<T> GroupShard<T> {
 
     /// Deletes all groups' offsets for deleted topics. Offsets of a newer topic with the same name are kept.
     pub fn topics_deleted(&mut self, topics: &[(TopicId, Name)]) {
+        self.forget_share_topics(topics);
         // Offsets written by older brokers have no topic id.
         let is_in =
             |id: &TopicId, value: &OffsetValue| value.topic_id == *id || value.topic_id == TopicId::ZERO;

@@ -26,6 +26,9 @@ pub(in crate::group) fn too_long(request: &GroupRequest) -> bool {
                 any(&[Some(&request.member_id), request.subscribed_topic_regex.as_ref()])
                     || any(&[request.instance_id.as_ref(), Some(&request.client_id)])
             }
+            GroupRequest::ShareHeartbeat(request) => {
+                any(&[Some(&request.member_id), Some(&request.client_id)])
+            }
             _ => false,
         }
 }

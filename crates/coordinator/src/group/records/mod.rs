@@ -108,6 +108,18 @@ changes! {
     Target(MemberKey, TargetValue) = 7;
     /// A member's current assignment.
     Current(MemberKey, CurrentValue) = 8;
+    /// A member of a share group.
+    ShareMember(MemberKey, ShareMemberValue) = 10;
+    /// A share group's epoch.
+    ShareEpoch(GroupKey, ShareEpochValue) = 11;
+    /// The epoch of a share group's target assignment.
+    ShareTargetEpoch(GroupKey, TargetEpochValue) = 12;
+    /// The target assignment of a share group's member.
+    ShareTarget(MemberKey, TargetValue) = 13;
+    /// The current assignment of a share group's member.
+    ShareCurrent(MemberKey, ShareCurrentValue) = 14;
+    /// The partitions for which a share group has state.
+    SharePartitions(GroupKey, SharePartitionsValue) = 15;
     /// The topics that a regex matches.
     Pattern(PatternKey, PatternValue) = 16;
 }

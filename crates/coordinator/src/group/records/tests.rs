@@ -30,8 +30,8 @@ fn every_record_of_kafka_is_read_and_written_again_byte_for_byte() {
     }
     assert_eq!(
         kinds.len(),
-        5 + 5 + 7 + 9,
-        "five versions of two kinds, one of seven, and a tombstone of each"
+        4 + 4 + 2 * (RECORD_TYPES.len() - 1),
+        "a value and a tombstone of each kind, and four more versions of two"
     );
 }
 
@@ -53,7 +53,7 @@ fn a_key_of_the_oldest_kind_is_an_offsets_key() {
 
 #[test]
 fn unknown_records_are_skipped_or_refused() {
-    assert_eq!(Change::decode(&Bytes::from_static(b"\0\x0f\0\0"), None), Ok(None));
+    assert_eq!(Change::decode(&Bytes::from_static(b"\0\x7f\0\0"), None), Ok(None));
     let key = Change::Group(GroupKey::default(), None).encode().key;
     assert!(Change::decode(&key, Some(&Bytes::from_static(b"\0\x05"))).is_err());
     assert!(Change::decode(&Bytes::new(), None).is_err());
@@ -83,7 +83,7 @@ proptest! {
     }
 
     #[test]
-    fn damage_does_not_panic(line in 0usize..111, at: prop::sample::Index, byte: u8) {
+    fn damage_does_not_panic(line in 0..golden().count(), at: prop::sample::Index, byte: u8) {
         let (_, _, key, value) = golden().nth(line).unwrap();
         if let Some(value) = value {
             let mut damaged = value.to_vec();

@@ -23,6 +23,7 @@ use chronik_types::{Name, PartitionIndex};
 use super::commands::{after, too_long};
 use super::kind::with_policy;
 use super::records::{Change, OffsetKey, OffsetValue};
+use super::share::ShareJobs;
 use super::state::GroupState;
 use crate::group::api::{GroupReply, GroupRequest};
 use crate::ledger::{Ledger, Log, Producer, TransactionResult};
@@ -47,6 +48,7 @@ pub struct GroupShard<T> {
     pub(super) classic: BTreeMap<Name, ClassicGroup<T>>,
     /// The groups that are in their initial rebalance delay.
     pub(super) initial: BTreeMap<Name, Initial>,
+    pub(super) shares: ShareJobs<T>,
     pub(super) timers: Timers,
     /// The version of the metadata image at which each modern group's metadata hash was last checked.
     pub(super) hashed: BTreeMap<Name, i64>,
@@ -67,6 +69,7 @@ impl<T> GroupShard<T> {
             ledger: Ledger::new(machine, log),
             classic: BTreeMap::new(),
             initial: BTreeMap::new(),
+            shares: ShareJobs::new(),
             timers: Timers::default(),
             hashed: BTreeMap::new(),
             #[cfg(debug_assertions)]
@@ -154,11 +157,17 @@ impl<T> GroupShard<T> {
             GroupRequest::OffsetCommit(request) => self.offset_commit(at, request, token),
             GroupRequest::OffsetFetch(request) => self.offset_fetch(at, &request, token),
             GroupRequest::OffsetDelete(request) => self.offset_delete(&request, token),
-            GroupRequest::DeleteGroup(group) => self.delete_group(&group.0, token),
+            GroupRequest::DeleteGroup(group) => self.delete_group(at, &group.0, token),
             GroupRequest::DescribeGroup(group) => self.describe_group(&group.0, token),
             GroupRequest::ListGroups(request) => self.list_groups(&request, token),
             GroupRequest::DescribeConsumerGroup(group) => self.describe_consumer_group(at, &group.0, token),
             GroupRequest::ConsumerHeartbeat(request) => self.consumer_heartbeat(at, request, token),
+            GroupRequest::ShareHeartbeat(request) => self.share_heartbeat(at, &request, token),
+            GroupRequest::DescribeShareGroup(group) => self.describe_share_group(at, &group.0, token),
+            GroupRequest::ListSharePartitions(group) => self.list_share_partitions(at, &group.0, token),
+            GroupRequest::AlterShareOffsets(request) => self.alter_share_offsets(at, &request, token),
+            GroupRequest::DeleteShareOffsets(request) => self.delete_share_offsets(at, &request, token),
+            GroupRequest::FinishShareJob(job) => self.finish_job(at, &job, token),
             // This is a retried marker, and the producer's next transaction has written since.
             GroupRequest::EndTransaction(TransactionResult { producer, raises_epoch: true, .. })
                 if self.ledger.machine().has_transaction(producer) =>
@@ -186,6 +195,7 @@ impl<T> GroupShard<T> {
                 Timer::MemberSession(group, member)
                 | Timer::MemberRevocation(group, member)
                 | Timer::ConsumerRejoin(group, member) => self.member_timed_out(at, &group, &member),
+                Timer::ShareHold(group) => self.resume_held(at, &group, false),
                 Timer::Expiry => self.expire_offsets(at),
             }
         }
@@ -215,6 +225,7 @@ impl<T> GroupShard<T> {
         // Offset commits have no derived state, so only the other changes need their group rebuilt.
         let undone = undone.iter().filter(|change| !matches!(change, Change::Offset(..)));
         let groups: BTreeSet<Name> = undone.map(|change| change.group().clone()).collect();
+        callers.extend(self.shares.refused(self.ledger.end(), &groups));
         for name in &groups {
             callers
                 .extend(self.classic.remove(name).into_iter().flat_map(ClassicGroup::into_waiting_callers));
@@ -230,7 +241,7 @@ impl<T> GroupShard<T> {
     #[must_use = "each token is a waiting caller"]
     pub fn resign(self) -> Vec<T> {
         let waiting = self.classic.into_values().flat_map(ClassicGroup::into_waiting_callers);
-        self.ledger.resign().into_iter().chain(waiting).collect()
+        self.ledger.resign().into_iter().chain(waiting).chain(self.shares.into_waiting_callers()).collect()
     }
 
     /// Writes changes as one batch, and answers once they are committed.

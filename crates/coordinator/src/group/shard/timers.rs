@@ -20,6 +20,8 @@ pub(in crate::group) enum Timer {
     MemberRevocation(Name, Name),
     /// The time that a classic member of a consumer group has to join or sync again.
     ConsumerRejoin(Name, Name),
+    /// The end of the time that a share group's heartbeats wait for its initialization.
+    ShareHold(Name),
     /// The next check for expired offsets.
     Expiry,
 }
@@ -52,6 +54,7 @@ impl Timers {
             Timer::Session(group, _)
             | Timer::Join(group)
             | Timer::Sync(group)
+            | Timer::ShareHold(group)
             | Timer::MemberSession(group, _)
             | Timer::MemberRevocation(group, _)
             | Timer::ConsumerRejoin(group, _) => group == of,

@@ -15,6 +15,7 @@ use chronik_types::codec::DecodeError;
 
 use crate::group::consumer::ConsumerGroup;
 use crate::group::records::{Change, GroupValue};
+use crate::group::share::ShareGroup;
 use crate::machine::State;
 use crate::record::Encoded;
 
@@ -29,6 +30,8 @@ pub struct GroupState {
     pub(super) classic: BTreeMap<Name, GroupValue>,
     /// The consumer groups.
     pub(super) consumer: BTreeMap<Name, ConsumerGroup>,
+    /// The share groups.
+    pub(super) share: BTreeMap<Name, ShareGroup>,
 }
 
 impl GroupState {

@@ -6,6 +6,8 @@ mod consumer;
 mod migration;
 mod offsets;
 mod random;
+mod share;
+mod share_random;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,0 +1,56 @@
+//! AlterShareGroupOffsets (91), version 0 (KIP-932).
+//!
+//! Sets the start offsets of a share group without members, and discards its delivery state. Needs Read on the group
+//! and on each topic.
+
+use chronik_coordinator::group::GroupError;
+use chronik_types::ErrorCode;
+use chronik_types::acl::{Operation, ResourceType};
+use chronik_wire::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
+use chronik_wire::messages::alter_share_group_offsets_response::{
+    AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
+};
+use chronik_wire::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
+
+use super::groups::ask;
+use crate::context::RequestContext;
+use crate::coordinators::groups::check_share_groups_enabled;
+
+super::serve!(AlterShareGroupOffsetsRequest => async handle);
+
+async fn handle(
+    context: RequestContext,
+    request: AlterShareGroupOffsetsRequest,
+) -> AlterShareGroupOffsetsResponse {
+    alter(&context, request).await.unwrap_or_else(|GroupError { code, message }| {
+        AlterShareGroupOffsetsResponse { error_code: code, error_message: message, ..Default::default() }
+    })
+}
+
+async fn alter(
+    context: &RequestContext,
+    mut request: AlterShareGroupOffsetsRequest,
+) -> Result<AlterShareGroupOffsetsResponse, GroupError> {
+    check_share_groups_enabled(context.cluster())?;
+    context.authorize(Operation::Read, ResourceType::Group, &request.group_id)?;
+    let forbidden = request
+        .topics
+        .extract_if(.., |topic| context.authorize_topic(Operation::Read, &topic.topic_name).is_err());
+    let forbidden: Vec<_> = forbidden.map(refused).collect();
+    let mut response = ask(context, Operation::Read, request).await??;
+    response.responses.extend(forbidden);
+    Ok(response)
+}
+
+fn refused(topic: AlterShareGroupOffsetsRequestTopic) -> AlterShareGroupOffsetsResponseTopic {
+    let partitions = topic.partitions.iter().map(|one| AlterShareGroupOffsetsResponsePartition {
+        partition_index: one.partition_index,
+        error_code: ErrorCode::TopicAuthorizationFailed,
+        error_message: None,
+    });
+    AlterShareGroupOffsetsResponseTopic {
+        partitions: partitions.collect(),
+        topic_name: topic.topic_name,
+        ..Default::default()
+    }
+}

@@ -1,0 +1,45 @@
+//! DeleteShareGroupOffsets (92), version 0 (KIP-932).
+//!
+//! Deletes the state that a share group without members has for some topics. Needs Delete on the group and Read on each
+//! topic.
+
+use chronik_coordinator::group::GroupError;
+use chronik_types::ErrorCode;
+use chronik_types::acl::{Operation, ResourceType};
+use chronik_wire::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
+use chronik_wire::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
+
+use super::groups::ask;
+use crate::context::RequestContext;
+use crate::coordinators::groups::check_share_groups_enabled;
+
+super::serve!(DeleteShareGroupOffsetsRequest => async handle);
+
+async fn handle(
+    context: RequestContext,
+    request: DeleteShareGroupOffsetsRequest,
+) -> DeleteShareGroupOffsetsResponse {
+    delete(&context, request).await.unwrap_or_else(|GroupError { code, message }| {
+        DeleteShareGroupOffsetsResponse { error_code: code, error_message: message, ..Default::default() }
+    })
+}
+
+async fn delete(
+    context: &RequestContext,
+    mut request: DeleteShareGroupOffsetsRequest,
+) -> Result<DeleteShareGroupOffsetsResponse, GroupError> {
+    check_share_groups_enabled(context.cluster())?;
+    context.authorize(Operation::Delete, ResourceType::Group, &request.group_id)?;
+    let forbidden = request
+        .topics
+        .extract_if(.., |topic| context.authorize_topic(Operation::Read, &topic.topic_name).is_err());
+    let forbidden = forbidden.map(|topic| DeleteShareGroupOffsetsResponseTopic {
+        topic_name: topic.topic_name,
+        error_code: ErrorCode::TopicAuthorizationFailed,
+        ..Default::default()
+    });
+    let forbidden: Vec<_> = forbidden.collect();
+    let mut response = ask(context, Operation::Delete, request).await??;
+    response.responses.extend(forbidden);
+    Ok(response)
+}

@@ -1,0 +1,40 @@
+//! ShareGroupHeartbeat (76), version 1 (KIP-932).
+//!
+//! Without `share.version` 1 the response is `UNSUPPORTED_VERSION`. The client chooses its member id, of at most 36
+//! characters.
+
+use chronik_coordinator::group::GroupError;
+use chronik_types::ErrorCode;
+use chronik_types::acl::{Operation, ResourceType};
+use chronik_wire::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+
+use super::groups::{ask, from_member};
+use crate::context::RequestContext;
+use crate::coordinators::groups::check_share_groups_enabled;
+
+/// The length of a UUID as text.
+const MEMBER_ID_MAX: usize = 36;
+
+super::serve!(ShareGroupHeartbeatRequest => async handle);
+
+async fn handle(context: RequestContext, request: ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
+    heartbeat(&context, request).await.unwrap_or_else(|GroupError { code, message }| {
+        ShareGroupHeartbeatResponse { error_code: code, error_message: message, ..Default::default() }
+    })
+}
+
+async fn heartbeat(
+    context: &RequestContext,
+    request: ShareGroupHeartbeatRequest,
+) -> Result<ShareGroupHeartbeatResponse, GroupError> {
+    check_share_groups_enabled(context.cluster())?;
+    context.authorize(Operation::Read, ResourceType::Group, &request.group_id)?;
+    if !(1..=MEMBER_ID_MAX).contains(&request.member_id.encode_utf16().count()) {
+        return Err(ErrorCode::InvalidRequest.into());
+    }
+    // As in Kafka, one topic that the user may not describe fails the whole request.
+    for topic in request.subscribed_topic_names.iter().flatten() {
+        context.authorize_topic(Operation::Describe, topic)?;
+    }
+    ask(context, Operation::Read, from_member(context, request)).await?
+}

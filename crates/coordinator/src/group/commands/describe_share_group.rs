@@ -1,0 +1,57 @@
+//! ShareGroupDescribe (77), and the partitions that DescribeShareGroupOffsets (90) reports. Topics that are gone are
+//! left out.
+
+use chronik_types::{ErrorCode, Name, PartitionIndex};
+use chronik_wire::messages::share_group_describe_response::{
+    Assignment, DescribedGroup, Member, TopicPartitions,
+};
+
+use crate::group::GroupShard;
+use crate::group::api::GroupReply;
+use crate::group::modern::Policy;
+use crate::group::share::{Share, ShareMember};
+use crate::view::{EventContext, TopicView};
+
+impl<T> GroupShard<T> {
+    pub(in crate::group) fn describe_share_group(&mut self, at: &EventContext<'_>, name: &Name, token: T) {
+        let group =
+            if name.is_empty() { Err(ErrorCode::InvalidGroupId.into()) } else { self.group::<Share>(name) };
+        let described = group.map(|group| DescribedGroup {
+            group_state: Share::state_name(group).into(),
+            group_epoch: group.epoch,
+            assignment_epoch: group.target_epoch,
+            assignor_name: "simple".into(),
+            members: group.members.iter().map(|(id, member)| described(at, id, member)).collect(),
+            ..Default::default()
+        });
+        self.reply(token, GroupReply::DescribeShareGroup(described));
+    }
+
+    /// Answers with the group's initialized partitions. As in Kafka, an unknown group has none.
+    pub(in crate::group) fn list_share_partitions(&mut self, at: &EventContext<'_>, name: &Name, token: T) {
+        let mut topics: Vec<(TopicView, Vec<PartitionIndex>)> = Vec::new();
+        if let Some(group) = self.state().share.get(name) {
+            let known = &group.own.partitions;
+            let existing = known.topics().into_iter().filter_map(|id| at.view.topic_by_id(id));
+            topics.extend(existing.map(|topic| (topic.clone(), known.initialized(topic.id).collect())));
+            topics.retain(|(_, partitions)| !partitions.is_empty());
+        }
+        self.reply(token, GroupReply::ListSharePartitions(topics));
+    }
+}
+
+fn described(at: &EventContext<'_>, id: &Name, member: &ShareMember) -> Member {
+    let topics = member.partitions().into_iter().filter_map(|(topic_id, partitions)| {
+        Some(TopicPartitions { topic_id, topic_name: at.view.topic_by_id(topic_id)?.name, partitions })
+    });
+    let metadata = &member.metadata;
+    Member {
+        member_id: id.clone(),
+        rack_id: metadata.rack_id.clone(),
+        member_epoch: member.epoch,
+        client_id: metadata.client_id.clone(),
+        client_host: metadata.client_host.clone(),
+        subscribed_topic_names: metadata.subscribed_topic_names.clone(),
+        assignment: Assignment { topic_partitions: topics.collect() },
+    }
+}

@@ -1,0 +1,216 @@
+//! The work that a share group needs from the share coordinator. The shard decides a [`ShareJob`] and records its
+//! intent; once that is committed, the broker carries the job out and sends it back with each partition's result.
+//!
+//! A group runs one job at a time, and each job that writes state has a group epoch of its own as its state epoch. So
+//! the share coordinator fences the late requests of an earlier job, also those of a previous group coordinator. Jobs
+//! are not durable: after a coordinator change, the next heartbeat or the client's retry starts a new one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_types::{ErrorCode, Millis, Name, Offset, PartitionIndex, TopicId};
+use chronik_wire::messages::{AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponse};
+
+use super::Share;
+use crate::group::GroupShard;
+use crate::group::api::GroupReply;
+use crate::group::commands::after;
+use crate::group::modern::Draft;
+use crate::view::EventContext;
+
+/// The pause after a failed initialization.
+const RETRY_MS: i32 = 1_000;
+
+/// Requests to the share coordinator for some partitions of one group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareJob {
+    /// Unique within the shard.
+    pub id: u64,
+    pub group: Name,
+    pub kind: JobKind,
+    pub partitions: Vec<JobPartition>,
+}
+
+/// What a [`ShareJob`] does to each partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JobKind {
+    /// Creates the state. A start offset that an interrupted job has stored is kept.
+    Initialize { state_epoch: i32 },
+    /// Replaces the state.
+    Reset { state_epoch: i32 },
+    /// Deletes the state.
+    Delete,
+}
+
+/// A partition of a [`ShareJob`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JobPartition {
+    pub topic: TopicId,
+    pub index: PartitionIndex,
+    pub start: Start,
+    /// The result, which the broker fills in.
+    pub error: ErrorCode,
+}
+
+/// Where the group starts in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    At(Offset),
+    /// As `share.auto.offset.reset` says. The broker fills in the partition's end offset at the first attempt.
+    ByPolicy {
+        end: Option<Offset>,
+    },
+}
+
+impl JobPartition {
+    pub(in crate::group) fn new(topic: TopicId, index: PartitionIndex, start: Start) -> JobPartition {
+        JobPartition { topic, index, start, error: ErrorCode::CoordinatorNotAvailable }
+    }
+}
+
+/// The admin request that waits for a job, with the part of its response that is already known.
+pub(in crate::group) enum ShareRequester {
+    AlterOffsets(AlterShareGroupOffsetsResponse),
+    DeleteOffsets(DeleteShareGroupOffsetsResponse),
+    DeleteGroup,
+}
+
+/// The in-memory state of a shard's share groups.
+pub(in crate::group) struct ShareJobs<T> {
+    last_id: u64,
+    /// The jobs that start once the log is committed up to an offset.
+    waiting: Vec<(Offset, ShareJob)>,
+    /// The id of each group's job, and the admin request that waits for it.
+    running: BTreeMap<Name, (u64, Option<(T, ShareRequester)>)>,
+    /// The groups whose partitions a heartbeat must check again, and from when on.
+    recheck: BTreeMap<Name, Recheck>,
+    /// The heartbeats that wait for their group's initialization, with their member ids.
+    pub(in crate::group) held: BTreeMap<Name, Vec<(T, Name)>>,
+}
+
+struct Recheck {
+    from: Millis,
+    /// Where the partitions of a failed initialization were to start.
+    starts: BTreeMap<(TopicId, PartitionIndex), Start>,
+}
+
+impl<T> ShareJobs<T> {
+    pub(in crate::group) fn new() -> Self {
+        let (running, recheck, held) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        ShareJobs { last_id: 0, waiting: Vec::new(), running, recheck, held }
+    }
+
+    pub(in crate::group) fn is_running(&self, group: &str) -> bool {
+        self.running.contains_key(group)
+    }
+
+    pub(in crate::group) fn serves_admin(&self, group: &str) -> bool {
+        self.running.get(group).is_some_and(|(_, requester)| requester.is_some())
+    }
+
+    /// When a heartbeat may next start an initialization, if the last one has ended and none has checked since.
+    pub(in crate::group) fn recheck_from(&self, group: &str) -> Option<Millis> {
+        self.recheck.get(group).map(|recheck| recheck.from)
+    }
+
+    /// Where a failed initialization was to start the partition.
+    pub(in crate::group) fn former_start(
+        &self,
+        group: &str,
+        topic: TopicId,
+        index: PartitionIndex,
+    ) -> Option<Start> {
+        self.recheck.get(group)?.starts.get(&(topic, index)).copied()
+    }
+
+    pub(in crate::group) fn checked(&mut self, group: &str) {
+        self.recheck.remove(group);
+    }
+
+    /// Drops the jobs whose records were rolled back because the log now ends at `end`, and the held heartbeats of
+    /// `groups`. Returns their callers.
+    pub(in crate::group) fn refused(&mut self, end: Offset, groups: &BTreeSet<Name>) -> Vec<T> {
+        let mut callers = Vec::new();
+        let dropped: BTreeSet<Name> =
+            self.waiting.extract_if(.., |(until, _)| *until > end).map(|(_, job)| job.group).collect();
+        for group in &dropped {
+            callers.extend(
+                self.running.remove(group).and_then(|(_, requester)| requester).map(|(token, _)| token),
+            );
+        }
+        for group in groups.union(&dropped) {
+            callers.extend(self.held.remove(group).into_iter().flatten().map(|(token, _)| token));
+        }
+        callers
+    }
+
+    pub(in crate::group) fn into_waiting_callers(self) -> impl Iterator<Item = T> {
+        let requesters = self.running.into_values().filter_map(|(_, requester)| Some(requester?.0));
+        requesters.chain(self.held.into_values().flatten().map(|(token, _)| token))
+    }
+}
+
+impl<T> GroupShard<T> {
+    /// Queues a job, which starts once all decisions so far are committed.
+    pub(in crate::group) fn start_job(
+        &mut self,
+        group: &Name,
+        kind: JobKind,
+        partitions: Vec<JobPartition>,
+        requester: Option<(T, ShareRequester)>,
+    ) {
+        self.shares.last_id += 1;
+        let (id, until) = (self.shares.last_id, self.ledger().end());
+        let before = self.shares.running.insert(group.clone(), (id, requester));
+        assert!(before.is_none(), "a group runs one job at a time");
+        self.shares.checked(group);
+        self.shares.waiting.push((until, ShareJob { id, group: group.clone(), kind, partitions }));
+    }
+
+    /// Removes and returns the jobs whose decisions are committed.
+    pub fn share_jobs(&mut self) -> Vec<ShareJob> {
+        let mut waiting = std::mem::take(&mut self.shares.waiting);
+        let ready = waiting.extract_if(.., |(until, _)| self.ledger().is_committed(*until));
+        let ready = ready.map(|(_, job)| job).collect();
+        self.shares.waiting = waiting;
+        ready
+    }
+
+    /// Records a job's results and answers the requests that waited for it. A job that comes back twice is ignored.
+    pub(in crate::group) fn finish_job(&mut self, at: &EventContext<'_>, job: &ShareJob, token: T) {
+        let name = &job.group;
+        if self.shares.running.get(name).is_some_and(|(id, _)| *id == job.id) {
+            let requester = self.shares.running.remove(name).and_then(|(_, requester)| requester);
+            let is_success = self.record_results(at, job);
+            match requester {
+                Some((caller, requester)) => self.answer_requester(job, caller, requester),
+                None => {
+                    let failed = job.partitions.iter().filter(|_| !is_success);
+                    let starts = failed.map(|one| ((one.topic, one.index), one.start)).collect();
+                    let from = after(at, if is_success { 0 } else { RETRY_MS });
+                    self.shares.recheck.insert(name.clone(), Recheck { from, starts });
+                    self.resume_held(at, name, true);
+                }
+            }
+        }
+        self.reply(token, GroupReply::FinishShareJob(()));
+    }
+
+    /// A topic counts as done only if all of its partitions are. Otherwise the others would later be taken for
+    /// partitions that were added to a known topic. Returns whether all topics are done.
+    fn record_results(&mut self, at: &EventContext<'_>, job: &ShareJob) -> bool {
+        let failed: BTreeSet<TopicId> =
+            job.partitions.iter().filter(|one| !one.error.is_none()).map(|one| one.topic).collect();
+        let mut draft = Draft::<Share>::new(self.state(), &job.group);
+        draft.edit_partitions(at.view, |partitions| {
+            for done in job.partitions.iter().filter(|one| !failed.contains(&one.topic)) {
+                match job.kind {
+                    JobKind::Delete => partitions.end_deleting(done.topic),
+                    _ => partitions.end_initializing(done.topic, done.index),
+                }
+            }
+        });
+        let changes = draft.changes;
+        self.write(&changes);
+        failed.is_empty()
+    }
+}
