@@ -15,6 +15,7 @@ pub mod partition;
 pub mod partitions;
 pub mod removal;
 pub mod settings;
+pub mod share;
 pub mod sync_rounds;
 pub mod view;
 pub mod watch;

@@ -94,7 +94,7 @@ impl Watch {
     }
 
     /// Takes the slots of the partitions that have changed.
-    pub(crate) fn take(&self) -> IndexSet<u32, FixedState> {
+    pub fn take(&self) -> IndexSet<u32, FixedState> {
         let mut marks = self.marks.lock();
         marks.is_urgent = false;
         std::mem::take(&mut marks.slots)

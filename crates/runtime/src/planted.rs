@@ -78,4 +78,12 @@ faults! {
     SkipVerification,
     /// An offset expires although an open transaction is about to replace it.
     ExpirePendingOffsets,
+    /// A share partition finishes a record before its dead letter is durable.
+    FinishBeforeDeadLetter,
+    /// A share partition answers an acknowledgement before its state is durable.
+    AcknowledgeBeforeDurable,
+    /// A share partition delivers a record that another member holds.
+    DeliverTwice,
+    /// A share fetch that is throttled acquires records and does not send them, as in Kafka.
+    SpendAttemptWhenThrottled,
 }

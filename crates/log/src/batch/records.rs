@@ -152,6 +152,11 @@ impl<'a> Records<'a> {
         }
     }
 
+    /// Returns the size of the records that have not been read yet.
+    pub fn bytes_left(&self) -> usize {
+        self.rest.len()
+    }
+
     fn read(&mut self) -> Result<Record<'a>, &'static str> {
         const CUT: &str = "it ends within a field";
         let len = varint::read_i32(&mut self.rest).ok_or("the batch ends before it")?;

@@ -1,0 +1,336 @@
+//! Chooses the records of a fetch and locks them for its member.
+//!
+//! Records go out in the order of their offsets, so those that came back go first. The choice is planned without
+//! changing a record. If the plan needs a batch that is not at hand, the shell gets it and asks again; records are
+//! locked only together with the bytes that deliver them.
+//!
+//! As in Kafka, records that have used half of their attempts are throttled: they go out without others and in ever
+//! smaller portions, and alone on their last attempt. A record that crashes its consumer then takes no others with it.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_log::batch::HEADER_LEN;
+use chronik_types::{Millis, Name, Offset};
+use smallvec::SmallVec;
+
+use super::batches::{Content, LogBatch, Packed, Unpacked};
+use super::runs::{Run, State, len};
+use super::{Rules, SharePartition};
+
+/// How far the rest of a batch may reach beyond the window. It bounds the number of runs, and so the size of a write.
+const OVERSHOOT_MAX: i64 = 10_000;
+/// The size of a read if the size of the records is unknown, and the least that is read.
+const READ_BYTES_MIN: usize = 32 << 10;
+
+/// What a fetch may take.
+#[derive(Clone, Debug)]
+pub struct Demand {
+    pub member: Name,
+    pub records_max: u64,
+    /// Whether `records_max` is a hard limit (`record_limit`, KIP-1206). Otherwise the last batch is completed.
+    pub is_record_limit: bool,
+    /// The number of offsets after which a new acquired range begins, at the next batch.
+    pub batch_size: u64,
+    pub bytes_max: usize,
+    /// Whether the first batch is delivered even if it is larger than `bytes_max`.
+    pub at_least_one: bool,
+}
+
+/// What the shell has to get before records can be chosen.
+#[derive(Debug)]
+pub enum Need {
+    /// The batches from the one that has `from`, at least one, for [`SharePartition::supply`].
+    Read { from: Offset, bytes: usize },
+    /// The index of a batch, for [`SharePartition::supply_index`].
+    Unpack(Packed),
+}
+
+/// Offsets that were acquired together.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AcquiredRange {
+    pub offsets: Range<Offset>,
+    pub delivery_count: i16,
+}
+
+/// The records that a fetch has acquired.
+#[derive(Debug, Default)]
+pub struct Delivery {
+    pub ranges: Vec<AcquiredRange>,
+    pub batches: SmallVec<[Bytes; 4]>,
+    pub records: u64,
+}
+
+/// Consecutive acquirable offsets with the same history.
+struct Stretch {
+    offsets: Range<Offset>,
+    delivery_count: i16,
+    cohort: u32,
+}
+
+/// The records that a plan takes from one stretch in one batch.
+struct Take {
+    offsets: Range<Offset>,
+    delivery_count: i16,
+    /// The end offset of the batch.
+    batch: Offset,
+    timestamp: Millis,
+}
+
+#[derive(Default)]
+struct Plan {
+    takes: SmallVec<[Take; 4]>,
+    /// Offsets without records, each range with the end offset of the batch that proves it.
+    gaps: Vec<(Range<Offset>, Offset)>,
+    records: u64,
+    bytes: usize,
+    need: Option<Need>,
+}
+
+/// What a batch has at the beginning of a range.
+enum Portion {
+    Gap { end: Offset },
+    Records { end: Offset, count: u64, bytes: usize },
+    Packed,
+}
+
+impl SharePartition {
+    /// Returns the lowest offset that a fetch could acquire.
+    pub fn first_acquirable(&self) -> Option<Offset> {
+        self.next_stretch(self.runs.start(), self.window_end()).map(|stretch| stretch.offsets.start)
+    }
+
+    /// Acquires records. Offsets that turn out to have no record are finished on the way, so the delivery may be empty
+    /// although more can be acquired.
+    ///
+    /// Errors: what is needed to meet the demand; nothing has been acquired. Only if `may_need`: otherwise the fetch
+    /// gets what is at hand.
+    pub fn acquire(&mut self, demand: &Demand, now: Duration, may_need: bool) -> Result<Delivery, Need> {
+        self.expire(now);
+        let mut plan = self.plan(demand);
+        for (gap, batch) in std::mem::take(&mut plan.gaps) {
+            self.runs.update(gap, |_, run| run.decide(State::Archived));
+            self.drop_if_spent(batch);
+        }
+        match plan.need.take().filter(|_| may_need) {
+            Some(need) => Err(need),
+            None => Ok(self.carry_out(&plan, demand, now)),
+        }
+    }
+
+    /// Takes the result of a [`Need::Read`] that was made under the isolation level `read_committed`.
+    pub fn supply(&mut self, read: Vec<LogBatch>, read_committed: bool) {
+        if read_committed != self.rules.read_committed {
+            return;
+        }
+        self.batches.measure(&read);
+        for batch in read {
+            if self.has_undelivered(&batch) {
+                self.batches.insert(batch);
+            }
+        }
+    }
+
+    /// Takes the result of a [`Need::Unpack`].
+    pub fn supply_index(&mut self, unpacked: Unpacked) {
+        self.batches.set_content(unpacked);
+    }
+
+    /// Whether batches are kept for later fetches.
+    pub fn has_batches(&self) -> bool {
+        !self.batches.is_empty()
+    }
+
+    pub fn drop_batches(&mut self) {
+        self.batches.clear();
+    }
+
+    /// The first offset that must not begin a first delivery.
+    ///
+    /// The window moves with an acknowledgement and not with its write, so that other members read while that is made
+    /// durable. It stays within two windows of the durable start, which stops delivery while writes fail.
+    fn window_end(&self) -> Offset {
+        let window = i64::from(self.rules.window);
+        let ahead = |from: Offset, by: i64| Offset(from.max(self.log.start).0.saturating_add(by));
+        ahead(self.first_unfinished(), window).min(ahead(self.runs.start(), 2 * window))
+    }
+
+    fn next_stretch(&self, from: Offset, window_end: Offset) -> Option<Stretch> {
+        let has_acquirable = self.runs.totals().acquirable > 0;
+        let is_acquirable = |run: &Run| run.is_acquirable();
+        #[cfg(debug_assertions)]
+        let (has_acquirable, is_acquirable) = {
+            let twice = self.rules.planted == Some(chronik_runtime::PlantedFault::DeliverTwice);
+            let is_fresh = |run: &Run| matches!(run.state, State::Acquired { .. }) && run.delivery_count == 1;
+            (has_acquirable || twice, move |run: &Run| is_acquirable(run) || twice && is_fresh(run))
+        };
+        if has_acquirable
+            && let Some((offsets, run)) =
+                self.runs.within(from..self.readable_end()).find(|(_, run)| is_acquirable(run))
+        {
+            return Some(Stretch { offsets, delivery_count: run.delivery_count, cohort: run.cohort });
+        }
+        let offsets = from.max(self.runs.end())..self.readable_end();
+        let is_open = !offsets.is_empty() && offsets.start < window_end;
+        is_open.then_some(Stretch { offsets, delivery_count: 0, cohort: 0 })
+    }
+
+    fn plan(&self, demand: &Demand) -> Plan {
+        let (mut plan, mut cursor, window_end) = (Plan::default(), self.runs.start(), self.window_end());
+        // Once a throttled record is taken: where its stretch ends, and how many records may be taken in all.
+        let mut throttle: Option<(Offset, u64)> = None;
+        while plan.records < demand.records_max
+            && let Some(stretch) = self.next_stretch(cursor, window_end)
+        {
+            cursor = stretch.offsets.start;
+            let portion_max = self.rules.throttled_portion(&stretch);
+            let is_complete = match throttle {
+                Some((end, records_max)) => cursor >= end || plan.records >= records_max,
+                None => portion_max.is_some() && plan.records > 0,
+            };
+            let bytes_left = demand.bytes_max.saturating_sub(plan.bytes);
+            let may_exceed = demand.at_least_one && plan.records == 0;
+            if is_complete || (bytes_left == 0 && !may_exceed) {
+                break;
+            }
+            let is_unread = cursor >= self.runs.end();
+            let reach = if is_unread { window_end } else { stretch.offsets.end };
+            let Some(batch) = self.batches.covering(cursor) else {
+                let records = len(&(cursor..reach)).min(demand.records_max - plan.records);
+                let bytes = self.batches.bytes_for(records).unwrap_or(0).max(READ_BYTES_MIN).min(bytes_left);
+                plan.need = Some(Need::Read { from: cursor, bytes });
+                break;
+            };
+            let overshoot = if is_unread && !demand.is_record_limit { OVERSHOOT_MAX } else { 0 };
+            let reach = Offset(reach.0.saturating_add(overshoot));
+            let hard_limit = demand.is_record_limit.then_some(demand.records_max);
+            let records_max = portion_max.into_iter().chain(hard_limit).min().unwrap_or(u64::MAX);
+            match batch.portion(cursor..stretch.offsets.end, reach, records_max - plan.records) {
+                Portion::Gap { end } => {
+                    plan.gaps.push((cursor..end, batch.offsets.end));
+                    cursor = end;
+                }
+                Portion::Packed => {
+                    plan.need = Some(Need::Unpack(Packed { end: batch.offsets.end, bytes: batch.bytes.clone() }));
+                    break;
+                }
+                Portion::Records { bytes, .. } if bytes > bytes_left && !may_exceed => break,
+                Portion::Records { end, count, bytes } => {
+                    let (delivery_count, timestamp) = (stretch.delivery_count, batch.timestamp);
+                    plan.takes.push(Take { offsets: cursor..end, delivery_count, batch: batch.offsets.end, timestamp });
+                    (plan.records, plan.bytes, cursor) = (plan.records + count, plan.bytes + bytes, end);
+                    throttle = portion_max.map(|records_max| (stretch.offsets.end, records_max));
+                }
+            }
+        }
+        plan
+    }
+
+    fn carry_out(&mut self, plan: &Plan, demand: &Demand, now: Duration) -> Delivery {
+        let mut delivery = Delivery { records: plan.records, ..Delivery::default() };
+        let Some(last) = plan.takes.last() else { return delivery };
+        for takes in plan.takes.chunk_by(|a, b| a.batch == b.batch) {
+            let batch = self.batches.get(takes[0].batch).expect("a batch stays while it has records to deliver");
+            delivery.batches.push(batch.part(takes.iter().map(|take| take.offsets.clone())));
+        }
+        let until = now + self.rules.lock_duration;
+        let mut takes = plan.takes.iter().peekable();
+        while let Some(first) = takes.next() {
+            let mut offsets = first.offsets.clone();
+            while let Some(next) = takes.next_if(|next| {
+                (next.offsets.start, next.delivery_count) == (offsets.end, first.delivery_count)
+                    && (demand.is_record_limit || len(&offsets) < demand.batch_size)
+            }) {
+                offsets.end = next.offsets.end;
+            }
+            let delivery_count = first.delivery_count.saturating_add(1);
+            self.runs.update(offsets.clone(), |_, run| {
+                assert!(run.is_acquirable() || self.rules.is_planted(), "a record has at most one holder");
+                run.state = State::Acquired { member: demand.member.clone(), until };
+                (run.delivery_count, run.timestamp) = (delivery_count, first.timestamp);
+                if run.cohort == 0 {
+                    run.cohort = u32::try_from(len(&offsets)).unwrap_or(u32::MAX);
+                }
+            });
+            delivery.ranges.push(AcquiredRange { offsets, delivery_count });
+        }
+        self.expire_by(until);
+        if last.delivery_count == 0 {
+            let has_more = self.runs.end() < self.readable_end();
+            self.unread_since = has_more.then_some(last.timestamp).filter(|timestamp| *timestamp != Millis::NONE);
+        }
+        for take in &plan.takes {
+            self.drop_if_spent(take.batch);
+        }
+        delivery
+    }
+
+    fn has_undelivered(&self, batch: &LogBatch) -> bool {
+        #[cfg(debug_assertions)]
+        if self.rules.planted == Some(chronik_runtime::PlantedFault::DeliverTwice) {
+            return batch.offsets.end > self.runs.start();
+        }
+        let mut runs = self.runs.within(batch.gap_from..batch.offsets.end);
+        batch.offsets.end > self.runs.end() || runs.any(|(_, run)| run.state == State::Available)
+    }
+
+    fn drop_if_spent(&mut self, end: Offset) {
+        if self.batches.get(end).is_some_and(|batch| !self.has_undelivered(batch)) {
+            self.batches.remove(end);
+        }
+    }
+}
+
+impl LogBatch {
+    /// Returns what the batch has at the beginning of `range`: at most `records_max` records, all below `reach`.
+    fn portion(&self, range: Range<Offset>, reach: Offset, records_max: u64) -> Portion {
+        let (base, end) = (self.offsets.start, range.end.min(self.offsets.end));
+        if self.records == 0 {
+            return Portion::Gap { end };
+        }
+        if range.start < base {
+            return Portion::Gap { end: end.min(base) };
+        }
+        let range = range.start..end.min(reach);
+        if range == self.offsets && u64::from(self.records) <= records_max {
+            return Portion::Records { end, count: self.records.into(), bytes: self.bytes.len() };
+        }
+        let index = match &self.content {
+            Content::Packed => return Portion::Packed,
+            Content::Indexed(index) => index,
+            Content::Opaque => {
+                let count = len(&range).min(records_max);
+                return Portion::Records { end: range.start.plus(count as i64), count, bytes: self.bytes.len() };
+            }
+        };
+        let mut span = index.span(base, &range);
+        let first = if span.is_empty() { range.end } else { index.offset(base, span.start) };
+        if first > range.start {
+            return Portion::Gap { end: first };
+        }
+        let count = records_max.min(span.len() as u64);
+        span.end = span.start + count as usize;
+        let bytes = self.bytes.len().min(HEADER_LEN + index.bytes(&span));
+        Portion::Records { end: index.offset(base, span.end - 1).plus(1), count, bytes }
+    }
+}
+
+impl Rules {
+    /// Returns how many records of a stretch go out together, if it is throttled.
+    fn throttled_portion(&self, stretch: &Stretch) -> Option<u64> {
+        let threshold = ((self.delivery_count_limit + 1) / 2).max(2);
+        let halvings = u32::try_from(stretch.delivery_count - threshold).ok()? + 1;
+        let is_last_attempt = stretch.delivery_count >= self.delivery_count_limit - 1;
+        let portion = if is_last_attempt { 1 } else { stretch.cohort.checked_shr(halvings).unwrap_or(0) };
+        Some(portion.max(1).into())
+    }
+
+    fn is_planted(&self) -> bool {
+        #[cfg(debug_assertions)]
+        if self.planted.is_some() {
+            return true;
+        }
+        false
+    }
+}

@@ -1,0 +1,255 @@
+//! A share partition (KIP-932): which records of one partition a share group has finished, which its members hold, and
+//! which can be delivered. It is a pure state machine. Its shell reads the log for it, stores its state with the share
+//! coordinator, writes its dead letters, and tells it the time.
+//!
+//! ```text
+//! Available --acquire--> Acquired --accept--------------------------> Acknowledged
+//!     ^                   |  |------reject, or no attempt left--> Archiving --dead letter--> Archived
+//!     +--release, timeout-+
+//! ```
+//!
+//! Invariants: a record has at most one holder. A record that came back is not delivered again, and its dead letter is
+//! not written, until that state is durable. The start offset moves only over records that are durably finished. A
+//! record is finished without a member's word only if it has used up its attempts or is not in the log.
+
+mod acknowledge;
+mod acquire;
+mod batches;
+mod persist;
+mod runs;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use chronik_types::share::{DeliveryState, StateBatch};
+use chronik_types::{Millis, Offset};
+
+pub use acknowledge::{AcknowledgeType, Acknowledgements, Refusal};
+pub use acquire::{AcquiredRange, Delivery, Demand, Need};
+pub use batches::{LogBatch, Packed, Unpacked};
+pub use persist::StateChange;
+
+use batches::Batches;
+use runs::{Runs, State, len};
+
+/// The group's settings that a share partition follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rules {
+    /// `share.record.lock.duration.ms`.
+    pub lock_duration: Duration,
+    /// `share.delivery.count.limit`.
+    pub delivery_count_limit: i16,
+    /// `share.partition.max.record.locks`: how far delivery may run ahead of the oldest unfinished record.
+    pub window: u32,
+    /// Whether `share.isolation.level` is `read_committed`.
+    pub read_committed: bool,
+    /// `share.renew.acknowledge.enable`.
+    pub renew_enabled: bool,
+    /// Whether the group has a dead-letter topic (KIP-1191).
+    pub has_dead_letters: bool,
+    #[cfg(debug_assertions)]
+    pub planted: Option<chronik_runtime::PlantedFault>,
+}
+
+/// The offsets of the partition's log that bound delivery.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogOffsets {
+    pub start: Offset,
+    pub last_stable: Offset,
+    pub high_watermark: Offset,
+}
+
+/// Why a record is not delivered again although no member has accepted it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// A member has rejected it.
+    Rejected,
+    /// It has reached the delivery count limit.
+    Exhausted,
+}
+
+/// Consecutive offsets that need dead letters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeadRange {
+    pub first: Offset,
+    /// The last offset, inclusive.
+    pub last: Offset,
+    pub delivery_count: i16,
+    pub cause: Cause,
+}
+
+/// How many offsets of a share partition are in which state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// The share partition's start offset.
+    pub start: Offset,
+    /// Offsets that wait for delivery, for the first time or again.
+    pub waiting: u64,
+    /// Offsets that members hold.
+    pub acquired: u64,
+    /// Those of the waiting and acquired offsets that have come back at least once.
+    pub redelivered: u64,
+    /// Offsets whose dead letter is not durable yet.
+    pub archiving: u64,
+    /// Finished offsets at or above the start offset.
+    pub finished: u64,
+    /// Offsets that were rejected or used up their attempts since the share partition was loaded.
+    pub dead: u64,
+    /// An estimate of the timestamp of the oldest unfinished record.
+    pub oldest: Option<Millis>,
+}
+
+/// What has happened to how many offsets, for the node's counters.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    pub accepted: u64,
+    pub released: u64,
+    pub rejected: u64,
+    pub renewed: u64,
+    pub timed_out: u64,
+    /// Offsets that the log start passed before they were finished.
+    pub removed: u64,
+}
+
+/// One share group's progress in one partition.
+pub struct SharePartition {
+    rules: Rules,
+    runs: Runs,
+    log: LogOffsets,
+    batches: Batches,
+    /// No lock ends before this time.
+    next_expiry: Option<Duration>,
+    is_writing: bool,
+    /// Whether an unwritten change has to be written at once. Offsets without records can wait for the next one.
+    is_write_urgent: bool,
+    /// An estimate of the timestamp of the first record that was never delivered, if there is one.
+    unread_since: Option<Millis>,
+    dead: u64,
+    tally: Tally,
+}
+
+impl SharePartition {
+    /// Restores a share partition from its stored state. `stored` need not line up with the log's batches, and offsets
+    /// that it leaves out were never delivered.
+    pub fn load(start: Offset, stored: &[StateBatch], rules: Rules) -> SharePartition {
+        let mut runs = Runs::new(start);
+        for batch in stored {
+            let range = batch.first.max(runs.end())..Offset(batch.last.0.saturating_add(1));
+            let is_exhausted = batch.delivery_count >= rules.delivery_count_limit;
+            let state = match batch.state {
+                DeliveryState::Available | DeliveryState::Acquired => State::Available,
+                DeliveryState::Acknowledged => State::Acknowledged,
+                DeliveryState::Archiving if is_exhausted => State::Archiving(Cause::Exhausted),
+                DeliveryState::Archiving => State::Archiving(Cause::Rejected),
+                DeliveryState::Archived => State::Archived,
+            };
+            runs.update(range, |offsets, run| {
+                (run.state, run.delivery_count) = (state.clone(), batch.delivery_count.max(0));
+                if state == State::Available {
+                    run.cohort = u32::try_from(offsets).unwrap_or(u32::MAX);
+                }
+            });
+        }
+        runs.advance();
+        SharePartition {
+            rules,
+            runs,
+            log: LogOffsets::default(),
+            batches: Batches::default(),
+            next_expiry: None,
+            is_writing: false,
+            is_write_urgent: false,
+            unread_since: None,
+            dead: 0,
+            tally: Tally::default(),
+        }
+    }
+
+    pub fn rules(&self) -> &Rules {
+        &self.rules
+    }
+
+    /// Applies changed settings. Existing locks keep their end.
+    pub fn set_rules(&mut self, rules: Rules) {
+        if rules.read_committed != self.rules.read_committed {
+            self.drop_batches();
+        }
+        self.rules = rules;
+    }
+
+    /// Takes note of the log's offsets, which never move back. Returns whether more has become readable.
+    pub fn observe(&mut self, log: LogOffsets, now: Millis) -> bool {
+        let before = self.readable_end();
+        self.log.last_stable = self.log.last_stable.max(log.last_stable);
+        self.log.high_watermark = self.log.high_watermark.max(log.high_watermark);
+        if log.start > self.log.start {
+            self.log.start = log.start;
+            self.finish_removed();
+        }
+        if self.readable_end() > self.runs.end() {
+            self.unread_since.get_or_insert(now);
+        }
+        self.readable_end() > before
+    }
+
+    /// Every offset below this one is durably finished.
+    pub fn start(&self) -> Offset {
+        self.runs.start()
+    }
+
+    /// Whether no lock is held, and nothing is left to write.
+    pub fn is_at_rest(&self) -> bool {
+        let totals = self.runs.totals();
+        !self.is_writing && totals.acquired + totals.unwritten + totals.dead_letters == 0
+    }
+
+    pub fn counts(&self) -> Counts {
+        let unread = len(&(self.runs.end()..self.readable_end()));
+        let mut counts = Counts { start: self.start(), waiting: unread, dead: self.dead, ..Counts::default() };
+        for (range, run) in self.runs.iter() {
+            let (count, first_delivery) = match run.state {
+                State::Available => (&mut counts.waiting, 0),
+                State::Acquired { .. } => (&mut counts.acquired, 1),
+                State::Archiving(_) => (&mut counts.archiving, i16::MAX),
+                State::Acknowledged | State::Archived => (&mut counts.finished, i16::MAX),
+            };
+            *count += len(&range);
+            if run.delivery_count > first_delivery {
+                counts.redelivered += len(&range);
+            }
+            if !run.is_finished() && run.timestamp != Millis::NONE {
+                counts.oldest.get_or_insert(run.timestamp);
+            }
+        }
+        counts.oldest = counts.oldest.or(self.unread_since.filter(|_| unread > 0));
+        counts
+    }
+
+    /// Returns what has happened since the last call.
+    pub fn take_tally(&mut self) -> Tally {
+        std::mem::take(&mut self.tally)
+    }
+
+    /// The end of what the group's isolation level lets it read.
+    fn readable_end(&self) -> Offset {
+        if self.rules.read_committed { self.log.last_stable } else { self.log.high_watermark }
+    }
+
+    /// The first offset that is not finished, counting changes that are not durable yet.
+    fn first_unfinished(&self) -> Offset {
+        let mut unfinished = self.runs.iter().filter(|(_, run)| !run.is_finished());
+        unfinished.next().map_or(self.runs.end(), |(range, _)| range.start)
+    }
+
+    /// Finishes the available offsets below the log start. A member that holds such a record may still acknowledge it.
+    fn finish_removed(&mut self) {
+        self.runs.update(self.runs.start()..self.log.start, |offsets, run| {
+            if run.state == State::Available {
+                run.decide(State::Archived);
+                self.tally.removed += offsets;
+            }
+        });
+        self.batches.remove_below(self.log.start);
+    }
+}

@@ -1,0 +1,112 @@
+//! What a share partition stores: its state with the share coordinator, and its dead letters.
+//!
+//! One write is in flight at a time, and the next one carries all that was decided meanwhile. A write that fails may
+//! still have taken effect, so its changes are not undone but written again. That is safe because the coordinator keeps
+//! the higher delivery count and then the higher state of an offset, and every change here raises one of the two.
+
+use chronik_types::Offset;
+use chronik_types::share::{DeliveryState, StateBatch};
+
+use super::runs::{State, Storage, len};
+use super::{DeadRange, SharePartition};
+
+/// The content of one WriteShareGroupState.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StateChange {
+    pub start_offset: Offset,
+    /// The number of finished offsets at or above `start_offset` (KIP-1226).
+    pub delivery_complete_count: i32,
+    /// The changed offsets at or above `start_offset`.
+    pub batches: Vec<StateBatch>,
+}
+
+impl SharePartition {
+    /// Whether [`SharePartition::begin_write`] has something to return.
+    pub fn wants_write(&self) -> bool {
+        let totals = self.runs.totals();
+        !self.is_writing && totals.unwritten > 0 && (self.is_write_urgent || totals.acquired == 0)
+    }
+
+    /// Returns the next write, unless one is in flight. [`SharePartition::end_write`] must follow.
+    pub fn begin_write(&mut self) -> Option<StateChange> {
+        if !self.wants_write() {
+            return None;
+        }
+        let start_offset = self.first_unfinished();
+        let (mut finished, mut batches) = (0, Vec::<StateBatch>::new());
+        for (range, run) in self.runs.within(start_offset..self.runs.end()) {
+            finished += if run.is_finished() { len(&range) } else { 0 };
+            if run.storage != Storage::Unwritten {
+                continue;
+            }
+            let state = match run.state {
+                State::Available => DeliveryState::Available,
+                State::Acquired { .. } => unreachable!("acquiring is never stored"),
+                State::Acknowledged => DeliveryState::Acknowledged,
+                State::Archiving(_) => DeliveryState::Archiving,
+                State::Archived => DeliveryState::Archived,
+            };
+            let (first, last, delivery_count) = (range.start, range.end.plus(-1), run.delivery_count);
+            batches.push(StateBatch { first, last, state, delivery_count });
+        }
+        self.move_storage(Storage::Unwritten, Storage::Writing);
+        (self.is_writing, self.is_write_urgent) = (true, false);
+        let delivery_complete_count = i32::try_from(finished).unwrap_or(i32::MAX);
+        Some(StateChange { start_offset, delivery_complete_count, batches })
+    }
+
+    /// Takes the outcome of the write in flight.
+    pub fn end_write(&mut self, is_durable: bool) {
+        assert!(self.is_writing, "only a write that has begun ends");
+        self.is_writing = false;
+        self.is_write_urgent |= !is_durable;
+        self.move_storage(Storage::Writing, if is_durable { Storage::Durable } else { Storage::Unwritten });
+        self.runs.advance();
+    }
+
+    /// Whether [`SharePartition::dead_letters`] has something to return.
+    pub fn has_dead_letters(&self) -> bool {
+        self.runs.totals().dead_letters > 0
+    }
+
+    /// Returns the offsets that wait for their dead letters, in ascending order.
+    pub fn dead_letters(&mut self) -> Vec<DeadRange> {
+        let dead = self.runs.iter().filter_map(|(range, run)| match (&run.state, run.storage) {
+            (State::Archiving(cause), Storage::Durable) => Some(DeadRange {
+                first: range.start,
+                last: range.end.plus(-1),
+                delivery_count: run.delivery_count,
+                cause: *cause,
+            }),
+            _ => None,
+        });
+        let dead: Vec<DeadRange> = dead.collect();
+        #[cfg(debug_assertions)]
+        if self.rules.planted == Some(chronik_runtime::PlantedFault::FinishBeforeDeadLetter) {
+            for range in &dead {
+                self.archive(range, range.first, range.last);
+            }
+        }
+        dead
+    }
+
+    /// Finishes those offsets of `range` that lie from `first` to `last`, whose dead letters are durable.
+    pub fn archive(&mut self, range: &DeadRange, first: Offset, last: Offset) {
+        let first = first.max(range.first).max(self.runs.start());
+        self.runs.update(first..last.min(range.last).plus(1), |_, run| {
+            if !run.is_finished() {
+                assert!(matches!(run.state, State::Archiving(_)), "only a dead record has a dead letter");
+                run.decide(State::Archived);
+                self.is_write_urgent = true;
+            }
+        });
+    }
+
+    fn move_storage(&mut self, from: Storage, to: Storage) {
+        self.runs.update_all(|_, run| {
+            if run.storage == from {
+                run.storage = to;
+            }
+        });
+    }
+}
