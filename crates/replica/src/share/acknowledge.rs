@@ -47,7 +47,13 @@ impl Acknowledgements {
     /// Adds an acknowledgement batch as it is on the wire: one type for all its offsets, or one for each.
     ///
     /// Errors: `INVALID_REQUEST`.
-    pub fn push(&mut self, first: Offset, last: Offset, types: &[i8], may_renew: bool) -> Result<(), Refusal> {
+    pub fn push(
+        &mut self,
+        first: Offset,
+        last: Offset,
+        types: &[i8],
+        may_renew: bool,
+    ) -> Result<(), Refusal> {
         use AcknowledgeType::{Accept, Gap, Reject, Release, Renew};
         let after = self.0.last().map_or(Offset::ZERO, |(range, _)| range.end);
         if first < after || last < first || last.0 == i64::MAX {
@@ -165,7 +171,9 @@ impl SharePartition {
 
     fn check_held(&self, member: &str, range: &Range<Offset>) -> Result<(), Refusal> {
         if range.end > self.runs.end() && self.runs.start() < self.runs.end() {
-            return Err(Refusal::invalid("The acknowledgement is for an offset that has not been delivered."));
+            return Err(Refusal::invalid(
+                "The acknowledgement is for an offset that has not been delivered.",
+            ));
         }
         let held = self.runs.within(range.clone()).take_while(|(_, run)| run.is_held_by(member));
         let held: u64 = held.map(|(range, _)| len(&range)).sum();

@@ -119,11 +119,8 @@ impl SharePartition {
         }
     }
 
-    /// Takes the result of a [`Need::Read`] that was made under the isolation level `read_committed`.
-    pub fn supply(&mut self, read: Vec<LogBatch>, read_committed: bool) {
-        if read_committed != self.rules.read_committed {
-            return;
-        }
+    /// Takes the result of a [`Need::Read`] that was made under the present isolation level.
+    pub fn supply(&mut self, read: Vec<LogBatch>) {
         self.batches.measure(&read);
         for batch in read {
             if self.has_undelivered(&batch) {
@@ -212,13 +209,19 @@ impl SharePartition {
                     cursor = end;
                 }
                 Portion::Packed => {
-                    plan.need = Some(Need::Unpack(Packed { end: batch.offsets.end, bytes: batch.bytes.clone() }));
+                    plan.need =
+                        Some(Need::Unpack(Packed { end: batch.offsets.end, bytes: batch.bytes.clone() }));
                     break;
                 }
                 Portion::Records { bytes, .. } if bytes > bytes_left && !may_exceed => break,
                 Portion::Records { end, count, bytes } => {
                     let (delivery_count, timestamp) = (stretch.delivery_count, batch.timestamp);
-                    plan.takes.push(Take { offsets: cursor..end, delivery_count, batch: batch.offsets.end, timestamp });
+                    plan.takes.push(Take {
+                        offsets: cursor..end,
+                        delivery_count,
+                        batch: batch.offsets.end,
+                        timestamp,
+                    });
                     (plan.records, plan.bytes, cursor) = (plan.records + count, plan.bytes + bytes, end);
                     throttle = portion_max.map(|records_max| (stretch.offsets.end, records_max));
                 }
@@ -231,7 +234,8 @@ impl SharePartition {
         let mut delivery = Delivery { records: plan.records, ..Delivery::default() };
         let Some(last) = plan.takes.last() else { return delivery };
         for takes in plan.takes.chunk_by(|a, b| a.batch == b.batch) {
-            let batch = self.batches.get(takes[0].batch).expect("a batch stays while it has records to deliver");
+            let batch =
+                self.batches.get(takes[0].batch).expect("a batch stays while it has records to deliver");
             delivery.batches.push(batch.part(takes.iter().map(|take| take.offsets.clone())));
         }
         let until = now + self.rules.lock_duration;
@@ -258,7 +262,8 @@ impl SharePartition {
         self.expire_by(until);
         if last.delivery_count == 0 {
             let has_more = self.runs.end() < self.readable_end();
-            self.unread_since = has_more.then_some(last.timestamp).filter(|timestamp| *timestamp != Millis::NONE);
+            self.unread_since =
+                has_more.then_some(last.timestamp).filter(|timestamp| *timestamp != Millis::NONE);
         }
         for take in &plan.takes {
             self.drop_if_spent(take.batch);
@@ -301,7 +306,11 @@ impl LogBatch {
             Content::Indexed(index) => index,
             Content::Opaque => {
                 let count = len(&range).min(records_max);
-                return Portion::Records { end: range.start.plus(count as i64), count, bytes: self.bytes.len() };
+                return Portion::Records {
+                    end: range.start.plus(count as i64),
+                    count,
+                    bytes: self.bytes.len(),
+                };
             }
         };
         let mut span = index.span(base, &range);

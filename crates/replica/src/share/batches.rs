@@ -134,7 +134,8 @@ fn is_aborted(header: Header<'_>, aborted: &[AbortedTxn]) -> bool {
 impl Index {
     /// Returns the numbers of the records in `range`, in a batch that begins at `base`.
     pub(super) fn span(&self, base: Offset, range: &Range<Offset>) -> Range<usize> {
-        let before = |at: Offset| self.records.partition_point(|(delta, _)| i64::from(*delta) < at.0 - base.0);
+        let before =
+            |at: Offset| self.records.partition_point(|(delta, _)| i64::from(*delta) < at.0 - base.0);
         before(range.start)..before(range.end)
     }
 
@@ -170,11 +171,13 @@ impl Packed {
             Cow::Borrowed(body) => self.bytes.slice_ref(body),
             Cow::Owned(body) => hold(body),
         };
-        let (mut records, mut reader, mut next) = (Vec::new(), Records::new(header, &body), header.base_offset());
+        let (mut records, mut reader, mut next) =
+            (Vec::new(), Records::new(header, &body), header.base_offset());
         loop {
             let position = (body.len() - reader.bytes_left()) as u32;
             let Some(record) = reader.next() else { break };
-            let offset = record.ok().map(|record| record.offset).filter(|at| (next..self.end).contains(at))?;
+            let offset =
+                record.ok().map(|record| record.offset).filter(|at| (next..self.end).contains(at))?;
             records.push(((offset.0 - header.base_offset().0) as u32, position));
             next = offset.plus(1);
         }

@@ -206,7 +206,8 @@ impl SharePartition {
 
     pub fn counts(&self) -> Counts {
         let unread = len(&(self.runs.end()..self.readable_end()));
-        let mut counts = Counts { start: self.start(), waiting: unread, dead: self.dead, ..Counts::default() };
+        let mut counts =
+            Counts { start: self.start(), waiting: unread, dead: self.dead, ..Counts::default() };
         for (range, run) in self.runs.iter() {
             let (count, first_delivery) = match run.state {
                 State::Available => (&mut counts.waiting, 0),

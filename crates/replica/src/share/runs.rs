@@ -69,7 +69,8 @@ impl Run {
     }
 
     fn is_like(&self, other: &Run) -> bool {
-        (self.storage, self.delivery_count, self.cohort) == (other.storage, other.delivery_count, other.cohort)
+        (self.storage, self.delivery_count, self.cohort)
+            == (other.storage, other.delivery_count, other.cohort)
             && self.state == other.state
     }
 }

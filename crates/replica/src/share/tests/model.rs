@@ -1,0 +1,320 @@
+//! Random scripts against a model that keeps each record by itself, and a coordinator that combines writes as Kafka's.
+//!
+//! The model does not say which records a fetch gets, only which it may get. Writes fail before or after they took
+//! effect, and the leader is replaced at any moment.
+
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::share::runs::Storage;
+
+const MEMBERS: [&str; 3] = ["a", "b", "c"];
+
+#[derive(Clone, Debug)]
+enum Step {
+    Append(Piece),
+    Fetch {
+        member: usize,
+        records_max: u64,
+        is_record_limit: bool,
+        bytes_max: usize,
+    },
+    /// Acknowledges the member's first offsets, one with each type.
+    Acknowledge {
+        member: usize,
+        types: Vec<i8>,
+    },
+    Close {
+        member: usize,
+    },
+    Pass {
+        seconds: u64,
+    },
+    BeginWrite,
+    EndWrite {
+        takes_effect: bool,
+        is_answered: bool,
+    },
+    WriteDeadLetters,
+    DeleteRecords {
+        count: i64,
+    },
+    DropBatches,
+    Reload,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct Record {
+    state: State,
+    count: i16,
+    storage: Storage,
+}
+
+struct Model {
+    world: World,
+    rules: Rules,
+    /// The offsets that have a record for members.
+    records: BTreeMap<i64, Record>,
+    writing: Option<StateChange>,
+    stored_start: i64,
+    stored: BTreeMap<i64, (i16, DeliveryState)>,
+}
+
+fn is_finished(state: &State) -> bool {
+    matches!(state, State::Acknowledged | State::Archived)
+}
+
+impl Record {
+    const NEW: Record = Record { state: State::Available, count: 0, storage: Storage::Durable };
+
+    fn decide(&mut self, state: State) {
+        (self.state, self.storage) = (state, Storage::Unwritten);
+    }
+
+    fn end_attempt(&mut self, rules: &Rules, is_rejected: bool) {
+        let cause = if is_rejected { Cause::Rejected } else { Cause::Exhausted };
+        self.decide(match is_rejected || self.count >= rules.delivery_count_limit {
+            false => State::Available,
+            true if rules.has_dead_letters => State::Archiving(cause),
+            true => State::Archived,
+        });
+    }
+}
+
+impl Model {
+    fn step(&mut self, step: Step) {
+        match step {
+            Step::Append(piece) => {
+                let known = self.world.log.len();
+                self.world.append(piece);
+                if !(matches!(piece, Piece::Aborted(_)) && self.rules.read_committed) {
+                    self.records
+                        .extend(offsets_in(&self.world.log[known..]).into_iter().map(|at| (at, Record::NEW)));
+                }
+            }
+            Step::Fetch { member, records_max, is_record_limit, bytes_max } => {
+                self.fetch(&Demand { bytes_max, ..demand(MEMBERS[member], records_max, is_record_limit) });
+            }
+            Step::Acknowledge { member, types } => self.acknowledge(MEMBERS[member], &types),
+            Step::Close { member } => {
+                self.world.machine.release(MEMBERS[member]);
+                self.end_locks(|holder, _| holder == MEMBERS[member]);
+            }
+            Step::Pass { seconds } => {
+                let now = self.world.now + Duration::from_secs(seconds);
+                self.world.now = now;
+                self.world.machine.expire(now);
+                self.end_locks(|_, until| until <= now);
+            }
+            Step::BeginWrite => {
+                if let Some(change) = self.world.machine.begin_write() {
+                    assert!(self.writing.replace(change).is_none());
+                    self.move_storage(Storage::Unwritten, Storage::Writing);
+                }
+            }
+            Step::EndWrite { takes_effect, is_answered } => {
+                let Some(change) = self.writing.take() else { return };
+                if takes_effect {
+                    self.store(&change);
+                }
+                let is_durable = takes_effect && is_answered;
+                self.world.machine.end_write(is_durable);
+                self.move_storage(
+                    Storage::Writing,
+                    if is_durable { Storage::Durable } else { Storage::Unwritten },
+                );
+            }
+            Step::WriteDeadLetters => {
+                for dead in self.world.machine.dead_letters() {
+                    self.world.machine.archive(&dead, dead.first, dead.last);
+                    for (_, record) in self.records.range_mut(dead.first.0..=dead.last.0) {
+                        let (state, count) = (State::Archiving(dead.cause), dead.delivery_count);
+                        assert_eq!(*record, Record { state, count, storage: Storage::Durable });
+                        record.decide(State::Archived);
+                    }
+                }
+            }
+            Step::DeleteRecords { count } => {
+                let offsets = &mut self.world.offsets;
+                offsets.start = offsets.start.plus(count).min(offsets.high_watermark);
+                self.world.machine.observe(*offsets, Millis(0));
+            }
+            Step::DropBatches => self.world.machine.drop_batches(),
+            Step::Reload => self.reload(),
+        }
+        let removed = self.records.range_mut(..self.world.offsets.start.0).map(|(_, record)| record);
+        removed.filter(|record| record.state == State::Available).for_each(|it| it.decide(State::Archived));
+        self.compare();
+    }
+
+    fn fetch(&mut self, demand: &Demand) {
+        let delivery = self.world.acquire(demand);
+        let sent = offsets_in(&delivery.batches);
+        assert!(sent.is_sorted_by(|a, b| a < b), "no record is sent twice");
+        let (mut count, until) = (0, self.world.now + LOCK);
+        for range in &delivery.ranges {
+            for (offset, record) in self.records.range_mut(range.offsets.start.0..range.offsets.end.0) {
+                assert_eq!((&record.state, record.storage), (&State::Available, Storage::Durable));
+                assert!(sent.contains(offset), "an acquired record is in the response");
+                (record.state, record.count) =
+                    (State::Acquired { member: demand.member.clone(), until }, record.count + 1);
+                assert_eq!(record.count, range.delivery_count);
+                assert!(record.count < self.rules.delivery_count_limit || delivery.records == 1);
+                count += 1;
+            }
+        }
+        assert_eq!(count, delivery.records);
+        assert!(!demand.is_record_limit || count <= demand.records_max);
+        let end = delivery.ranges.last().map_or(0, |range| range.offsets.end.0);
+        let is_left =
+            |record: &Record| record.state == State::Available && record.storage == Storage::Durable;
+        assert!(!self.records.range(..end).any(|(_, record)| is_left(record)), "lower offsets go first");
+    }
+
+    fn acknowledge(&mut self, member: &str, types: &[i8]) {
+        let held = self.world.machine.runs.iter().filter(|(_, run)| run.is_held_by(member));
+        let held: Vec<i64> = held.flat_map(|(range, _)| range.start.0..range.end.0).collect();
+        let mut acknowledgements = Acknowledgements::default();
+        for (offset, kind) in held.into_iter().zip(types) {
+            let record = self.records.get_mut(&offset);
+            let kind = if record.is_some() { *kind } else { 0 };
+            acknowledgements.push(Offset(offset), Offset(offset), &[kind], true).unwrap();
+            match (record, kind) {
+                (Some(record), 1) => record.decide(State::Acknowledged),
+                (Some(record), 2 | 3) => record.end_attempt(&self.rules, kind == 3),
+                (Some(record), _) => {
+                    record.state = State::Acquired { member: member.into(), until: self.world.now + LOCK };
+                }
+                (None, _) => {}
+            }
+        }
+        let stranger = self.world.machine.acknowledge("z", &acknowledgements, self.world.now);
+        assert!(stranger.is_err() || acknowledgements.is_empty());
+        self.world.machine.acknowledge(member, &acknowledgements, self.world.now).unwrap();
+    }
+
+    fn end_locks(&mut self, has_ended: impl Fn(&str, Duration) -> bool) {
+        for record in self.records.values_mut() {
+            if matches!(&record.state, State::Acquired { member, until } if has_ended(member, *until)) {
+                record.end_attempt(&self.rules, false);
+            }
+        }
+    }
+
+    fn move_storage(&mut self, from: Storage, to: Storage) {
+        self.records.values_mut().filter(|record| record.storage == from).for_each(|it| it.storage = to);
+    }
+
+    fn store(&mut self, change: &StateChange) {
+        assert!(change.start_offset.0 >= self.stored_start, "the start offset never moves back");
+        self.stored_start = change.start_offset.0;
+        for batch in &change.batches {
+            for offset in batch.first.0..=batch.last.0 {
+                let new = (batch.delivery_count, batch.state);
+                let old = self.stored.insert(offset, new);
+                assert!(old <= Some(new), "the coordinator would keep the older state");
+            }
+        }
+        let kept = self.stored.range(self.stored_start..);
+        let finished = kept
+            .filter(|(_, (_, state))| matches!(state, DeliveryState::Acknowledged | DeliveryState::Archived));
+        assert_eq!(finished.count(), change.delivery_complete_count as usize);
+    }
+
+    fn reload(&mut self) {
+        let batches = self
+            .stored
+            .range(self.stored_start..)
+            .map(|(at, (count, state))| stored(*at, *at, *state, *count));
+        self.world.load(self.stored_start, &batches.collect::<Vec<_>>());
+        self.writing = None;
+        for (offset, record) in &mut self.records {
+            let (count, state) = self.stored.get(offset).copied().unwrap_or((0, DeliveryState::Available));
+            let is_exhausted = count >= self.rules.delivery_count_limit;
+            let state = match state {
+                _ if *offset < self.stored_start => State::Archived,
+                DeliveryState::Available | DeliveryState::Acquired => State::Available,
+                DeliveryState::Acknowledged => State::Acknowledged,
+                DeliveryState::Archiving => {
+                    State::Archiving(if is_exhausted { Cause::Exhausted } else { Cause::Rejected })
+                }
+                DeliveryState::Archived => State::Archived,
+            };
+            let was_finished = is_finished(&record.state);
+            assert!(was_finished || !is_finished(&state), "a load finishes no record");
+            assert!(is_finished(&state) || !was_finished || record.storage != Storage::Durable);
+            *record = Record { state, count, storage: Storage::Durable };
+        }
+    }
+
+    fn compare(&self) {
+        let runs = &self.world.machine.runs;
+        runs.assert_consistent();
+        assert!(runs.start().0 <= self.stored_start, "the start offset moves only when that is durable");
+        for (offset, record) in &self.records {
+            match runs.within(Offset(*offset)..Offset(offset + 1)).next() {
+                Some((_, run)) => {
+                    let found =
+                        Record { state: run.state.clone(), count: run.delivery_count, storage: run.storage };
+                    assert_eq!(found, *record, "offset {offset}");
+                }
+                None if *offset < runs.start().0 => {
+                    assert!(is_finished(&record.state), "offset {offset} is lost")
+                }
+                None => assert_eq!(*record, Record::NEW),
+            }
+        }
+    }
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let pieces = [Piece::Plain, Piece::Compressed, Piece::Sparse, Piece::Removed, Piece::Aborted];
+    let fetch = (0..3usize, 1..12u64, any::<bool>(), prop_oneof![1..2000usize, Just(1 << 20)]);
+    let outcome = (prop::bool::weighted(0.85), prop::bool::weighted(0.85));
+    prop_oneof![
+        6 => (0..5usize, 1..9i64).prop_map(move |(kind, count)| Step::Append(pieces[kind](count))),
+        12 => fetch.prop_map(|(member, records_max, is_record_limit, bytes_max)| {
+            Step::Fetch { member, records_max, is_record_limit, bytes_max }
+        }),
+        8 => (0..3usize, prop::collection::vec(1..5i8, 1..9))
+            .prop_map(|(member, types)| Step::Acknowledge { member, types }),
+        3 => (0..3usize).prop_map(|member| Step::Close { member }),
+        3 => (1..40u64).prop_map(|seconds| Step::Pass { seconds }),
+        10 => Just(Step::BeginWrite),
+        10 => outcome.prop_map(|(takes_effect, is_answered)| Step::EndWrite { takes_effect, is_answered }),
+        2 => Just(Step::WriteDeadLetters),
+        1 => (1..12i64).prop_map(|count| Step::DeleteRecords { count }),
+        1 => Just(Step::DropBatches),
+        1 => Just(Step::Reload),
+    ]
+}
+
+proptest! {
+    #[test]
+    fn every_record_follows_the_model_and_is_finished_in_the_end(
+        (delivery_count_limit, window) in (3..6i16, 4..40u32),
+        (read_committed, has_dead_letters) in any::<(bool, bool)>(),
+        steps in prop::collection::vec(step(), 1..150),
+    ) {
+        let rules = Rules { delivery_count_limit, window, read_committed, has_dead_letters, ..RULES };
+        let (records, stored) = Default::default();
+        let mut model = Model { world: World::new(rules, &[]), rules, records, writing: None, stored_start: 0, stored };
+        for step in steps {
+            model.step(step);
+        }
+        let end = model.world.offsets.high_watermark.0;
+        model.step(Step::Pass { seconds: 30 });
+        for _ in 0..2 * end + 4 {
+            if model.stored_start < end {
+                model.step(Step::Fetch { member: 0, records_max: 99, is_record_limit: false, bytes_max: 1 << 20 });
+                model.step(Step::Acknowledge { member: 0, types: vec![1; 200] });
+                model.step(Step::WriteDeadLetters);
+                model.step(Step::BeginWrite);
+                model.step(Step::EndWrite { takes_effect: true, is_answered: true });
+            }
+        }
+        prop_assert_eq!(model.stored_start, end);
+    }
+}
