@@ -484,6 +484,7 @@ impl Drop for Connection {
         self.services.in_flight.release(self.bytes + self.arriving);
         // Drop the parked requests first, so that a running sync does not leave the next sync to this connection.
         self.in_progress.clear();
+        self.services.shares.sessions.disconnected(self.client.number);
         self.settle();
         let broker = self.client.broker.lock().take();
         if let Some((id, epoch)) = broker {

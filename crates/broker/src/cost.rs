@@ -6,6 +6,8 @@
 use chronik_wire::ApiKey;
 use chronik_wire::api::Quota;
 
+/// The most bytes read on the connection's thread (a few milliseconds of work). Larger reads go to a blocking thread.
+pub(crate) const INLINE_READ_BYTES_MAX: usize = 4 << 20;
 /// The largest request that counts as cheap. A larger one can name thousands of partitions.
 const CHEAP_BYTES_MAX: usize = 32 << 10;
 /// The largest cheap Produce request. Nearly all of it is records, which cost little for their size.
@@ -37,6 +39,7 @@ fn is_routine(api: ApiKey) -> bool {
         | WriteTxnMarkers => true,
         // The payload of a push is read on another thread.
         ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry => true,
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => true,
         Envelope => false,
         _ => api.info().quota == Quota::Exempt,
     }

@@ -79,9 +79,14 @@ impl Unread {
         Bytes::from_owner(Counted { bytes, of: self.clone() })
     }
 
+    /// Returns the size of the buffers that are counted.
+    pub(crate) fn held(&self) -> usize {
+        self.own.bytes.load(Ordering::Relaxed)
+    }
+
     /// Returns the byte limit for the next response. The limit doubles, up to `BYTES_MAX`, while the client keeps up.
     pub(crate) fn room(&self) -> usize {
-        let held = self.own.bytes.load(Ordering::Relaxed);
+        let held = self.held();
         let last = self.own.last.swap(0, Ordering::Relaxed);
         let mut bytes_max = self.own.bytes_max.load(Ordering::Relaxed);
         if held == 0 && last > bytes_max / 2 {

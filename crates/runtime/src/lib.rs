@@ -14,6 +14,7 @@ pub mod pending_reply;
 mod planted;
 pub mod requests;
 pub mod share_state;
+pub mod shares;
 pub mod suspects;
 pub mod tasks;
 #[cfg(test)]

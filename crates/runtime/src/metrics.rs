@@ -16,6 +16,7 @@ use prometheus_client::registry::Registry;
 
 use crate::requests::Requests;
 use crate::share_state::ShareStateMetrics;
+use crate::shares::ShareMetrics;
 use crate::usage::Usage;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -59,6 +60,8 @@ pub struct Metrics {
     pub usage: Arc<Usage>,
     /// Metrics of the share coordinator and of dead letters.
     pub share_state: Arc<ShareStateMetrics>,
+    /// The share sessions and share partitions.
+    pub shares: Arc<ShareMetrics>,
     /// Bytes of records appended.
     pub bytes_in: Counter,
     /// Batches appended.
@@ -145,6 +148,7 @@ impl Default for Metrics {
             requests,
             usage,
             share_state,
+            shares: Arc::default(),
             bytes_in: Counter::default(),
             batches_in: Counter::default(),
             records_in: Counter::default(),
@@ -195,6 +199,7 @@ impl Default for Metrics {
         };
         metrics.register(&mut registry);
         metrics.register_groups(&mut registry);
+        metrics.shares.register(&mut registry);
         *metrics.registry.lock() = registry;
         metrics
     }

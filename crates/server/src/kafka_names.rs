@@ -32,6 +32,7 @@ const OF_BROKERS: &[(Read<i64>, &str)] = &[
         "kafka_server_replicamanager_underminisrpartitioncount",
     ),
     (|metrics| metrics.partitions_offline.get(), "kafka_server_replicamanager_offlinereplicacount"),
+    (|metrics| metrics.shares.sessions.get(), "kafka_server_sharesessioncache_sharesessionscount"),
 ];
 /// Controller gauges: how to read each, and Kafka's name for it.
 const OF_CONTROLLERS: &[(Read<i64>, &str)] = &[

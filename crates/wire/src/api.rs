@@ -368,6 +368,9 @@ apis! {
         messages::ShareGroupHeartbeatRequest => messages::ShareGroupHeartbeatResponse;
     ShareGroupDescribe = 77, 1..=1, [Broker],
         messages::ShareGroupDescribeRequest => messages::ShareGroupDescribeResponse;
+    ShareFetch = 78, 1..=2, [Broker] {Fetch}, messages::ShareFetchRequest => messages::ShareFetchResponse;
+    ShareAcknowledge = 79, 1..=2, [Broker],
+        messages::ShareAcknowledgeRequest => messages::ShareAcknowledgeResponse;
     AddRaftVoter = 80, 0..=1, [Broker, Controller] forwarded (Alter),
         messages::AddRaftVoterRequest => messages::AddRaftVoterResponse;
     RemoveRaftVoter = 81, 0..=0, [Broker, Controller] forwarded (Alter),

@@ -13,6 +13,7 @@ use crate::liveness_probe::LivenessProbes;
 use crate::login::Logins;
 use crate::recently_fenced::RecentlyFenced;
 use crate::replicas::Replicas;
+use crate::shares::Shares;
 use crate::telemetry::Telemetry;
 use crate::unsent::Unsent;
 
@@ -21,6 +22,7 @@ pub(crate) struct Services {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) coordinators: Arc<Coordinators>,
+    pub(crate) shares: Arc<Shares>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) recently_fenced: Arc<RecentlyFenced>,
     pub(crate) liveness_probes: Arc<LivenessProbes>,

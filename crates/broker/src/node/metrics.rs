@@ -28,6 +28,7 @@ impl Node {
         self.measure_usage();
         self.services.coordinators.measure_share_state();
         self.metrics.set_group_counts(self.services.coordinators.count_groups());
+        self.services.shares.measure();
         let (groups, left_out) = self.services.coordinators.progress_of_groups();
         self.metrics.page(&groups, left_out)
     }

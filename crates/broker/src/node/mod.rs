@@ -68,6 +68,7 @@ use crate::replicas::reconcile::Reconcile;
 use crate::replicas::replication::{self, Replication};
 use crate::replicas::unserved::Unserved;
 use crate::replicas::{LogsWithoutPartition, Replicas, damage};
+use crate::shares::Shares;
 use crate::start_error::StartError;
 use crate::storage;
 use crate::telemetry::Telemetry;
@@ -282,6 +283,7 @@ impl Node {
         });
         let services = Arc::new(Services {
             liveness_probes: LivenessProbes::new(&cluster),
+            shares: Shares::new(&coordinators),
             telemetry: Telemetry::new(&cluster, &metrics),
             cluster,
             replicas,

@@ -4,7 +4,8 @@
 //! it.
 
 use crate::support::{
-    Client, NOW, encode, groups, node, node_and_tasks, requests, share_groups, share_state, transactions,
+    Client, NOW, encode, groups, node, node_and_tasks, requests, share_groups, share_state, shares,
+    transactions,
 };
 use bytes::Bytes;
 use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
@@ -180,6 +181,10 @@ impl World {
     fn ask_about_share_state(&mut self, api: ApiKey) {
         for topic in [TopicId(self.topic_id), TopicId::ZERO] {
             match api {
+                ApiKey::ShareFetch => self.ask(api, |_| shares::fetch(topic, "m", 0, &[])),
+                ApiKey::ShareAcknowledge => {
+                    self.ask(api, |version| shares::acknowledge(topic, "m", version.into(), &[(0, 0, 1)]));
+                }
                 ApiKey::InitializeShareGroupState => self.ask(api, |_| share_state::initialize(topic, 1, 0)),
                 ApiKey::ReadShareGroupState => self.ask(api, |_| share_state::read(topic, 0)),
                 ApiKey::WriteShareGroupState => self.ask(api, |_| share_state::write(topic, 0, &[(1, 2, 4)])),

@@ -18,6 +18,7 @@ mod records;
 mod rights;
 mod share_groups;
 mod share_state;
+mod shares;
 mod stopping;
 mod support;
 mod telemetry;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::support::records::{
     batch, create, create_request, fetch, fetch_request, produce, produce_request,
 };
-use crate::support::{Client, TestEnv, node, options, share_state};
+use crate::support::{Client, TestEnv, node, options, share_state, shares};
 use chronik_broker::Node;
 use chronik_log::disk::memory::MemoryDisk;
 use chronik_types::{ErrorCode, NodeId, TopicId};
@@ -95,6 +95,25 @@ fn the_right_to_read_all_topics_does_not_include_the_change_feed() {
     allow(&mut admin, "10.0.0.2", (CLUSTER, "kafka-cluster"), DESCRIBE_CONFIGS);
     allow(&mut admin, "10.0.0.3", (TOPIC, "__meta"), READ);
     assert_eq!([OTHER, [10, 0, 0, 3], [10, 0, 0, 4]].map(may_read), [true, true, false]);
+}
+
+#[test]
+fn a_share_consumer_needs_to_read_its_group_and_its_topics() {
+    const GROUP: i8 = 3;
+    let (node, mut admin) = guarded();
+    let topic = admin.call(7, &create_request("work", &[])).topics[0].topic_id;
+    allow(&mut admin, "127.0.0.1", (GROUP, "*"), ALL);
+    let mut other = Client::at(&node, Listener::Broker, OTHER);
+    let (fetch, acknowledge) =
+        (shares::fetch(topic, "m", 0, &[]), shares::acknowledge(topic, "m", 1, &[(0, 0, 1)]));
+    assert_eq!(other.call(2, &fetch).error_code, ErrorCode::GroupAuthorizationFailed);
+    assert_eq!(other.call(2, &acknowledge).error_code, ErrorCode::GroupAuthorizationFailed);
+    assert!(node.metrics_page().contains("chronik_share_sessions 0"));
+    allow(&mut admin, "10.0.0.2", (GROUP, "g"), READ);
+    let forbidden = ErrorCode::TopicAuthorizationFailed;
+    assert_eq!(other.call(2, &fetch).responses[0].partitions[0].error_code, forbidden);
+    assert_eq!(other.call(2, &acknowledge).responses[0].partitions[0].error_code, forbidden);
+    assert!(node.metrics_page().contains("chronik_share_partitions 0"));
 }
 
 #[test]
@@ -195,7 +214,7 @@ fn a_share_group_needs_rights_on_the_group_and_on_its_topics() {
     tasks.end_spawned();
 }
 
-fn limit(client: &mut Client, key: &str, value: f64) {
+pub fn limit(client: &mut Client, key: &str, value: f64) {
     let user = alter_client_quotas_request::EntityData { entity_type: "user".into(), ..Default::default() };
     let op = alter_client_quotas_request::OpData { key: key.into(), value, ..Default::default() };
     let entry = alter_client_quotas_request::EntryData {

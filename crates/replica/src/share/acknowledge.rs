@@ -88,8 +88,7 @@ impl Acknowledgements {
 impl SharePartition {
     /// Applies all of a member's acknowledgements, or none. Returns whether the response has to wait for the next write.
     ///
-    /// Errors: `INVALID_RECORD_STATE` if the member does not hold one of the offsets or may not renew its lock;
-    /// `INVALID_REQUEST` for an offset beyond those that were delivered.
+    /// Errors: `INVALID_RECORD_STATE` if the member does not hold one of the offsets or may not renew its lock.
     pub fn acknowledge(
         &mut self,
         member: &str,
@@ -170,11 +169,6 @@ impl SharePartition {
     }
 
     fn check_held(&self, member: &str, range: &Range<Offset>) -> Result<(), Refusal> {
-        if range.end > self.runs.end() && self.runs.start() < self.runs.end() {
-            return Err(Refusal::invalid(
-                "The acknowledgement is for an offset that has not been delivered.",
-            ));
-        }
         let held = self.runs.within(range.clone()).take_while(|(_, run)| run.is_held_by(member));
         let held: u64 = held.map(|(range, _)| len(&range)).sum();
         if held == len(range) { Ok(()) } else { Err(Refusal::NOT_HELD) }

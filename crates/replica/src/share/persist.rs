@@ -64,6 +64,23 @@ impl SharePartition {
         self.runs.advance();
     }
 
+    /// Returns the start offset plus the number of durably finished offsets above it. No write lowers that sum.
+    pub fn durable_progress(&self) -> u64 {
+        let finished =
+            self.runs.iter().filter(|(_, run)| run.is_finished() && run.storage == Storage::Durable);
+        len(&(Offset::ZERO..self.start())) + finished.map(|(range, _)| len(&range)).sum::<u64>()
+    }
+
+    /// Whether a stored state may stem from this share partition, which had `progress` before that was read.
+    pub fn could_have_stored(&self, start: Offset, batches: &[StateBatch], progress: u64) -> bool {
+        let finished = batches
+            .iter()
+            .filter(|it| matches!(it.state, DeliveryState::Acknowledged | DeliveryState::Archived));
+        let finished = finished.map(|it| len(&(it.first.max(start)..Offset(it.last.0.saturating_add(1)))));
+        (Offset::ZERO..=self.first_unfinished()).contains(&start)
+            && finished.fold(start.0.unsigned_abs(), u64::saturating_add) >= progress
+    }
+
     /// Whether [`SharePartition::dead_letters`] has something to return.
     pub fn has_dead_letters(&self) -> bool {
         self.runs.totals().dead_letters > 0

@@ -19,11 +19,9 @@ use smallvec::SmallVec;
 use super::{Limits, response, topic_key};
 use crate::api::topics::endpoints;
 use crate::client::Client;
+use crate::cost::INLINE_READ_BYTES_MAX;
 use crate::replicas::{Replicas, replication};
 use crate::unsent::Unread;
-
-/// The most bytes read on the connection's thread (a few milliseconds of work). Larger reads go to a blocking thread.
-const INLINE_READ_BYTES_MAX: usize = 4 << 20;
 
 /// The result of checking every partition that may have changed.
 #[derive(Default)]

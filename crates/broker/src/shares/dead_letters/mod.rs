@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use chronik_config::ShareGroupConfig;
 use chronik_replica::partition::Partition;
+use chronik_replica::share::DeadRange;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_types::share::SharePartitionKey;
@@ -43,25 +44,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 const WARN_FROM: Duration = Duration::from_millis(800);
 /// How many backoffs a record that the topic cannot hold stays unread while the settings are the same.
 const PAUSES_PER_READ: u32 = 12;
-
-/// Why a record is not delivered again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
-    /// A member rejected it.
-    Rejected,
-    /// It has reached `share.delivery.count.limit`.
-    Exhausted,
-}
-
-/// Consecutive offsets that wait for their dead letters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct DeadRange {
-    pub(crate) first: Offset,
-    /// The last offset, inclusive.
-    pub(crate) last: Offset,
-    pub(crate) delivery_count: i16,
-    pub(crate) cause: Cause,
-}
 
 /// The dead-letter writer of this broker. It has no task of its own.
 pub(crate) struct DeadLetters {

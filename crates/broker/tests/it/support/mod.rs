@@ -6,6 +6,7 @@ pub mod records;
 pub mod requests;
 pub mod share_groups;
 pub mod share_state;
+pub mod shares;
 pub mod transactions;
 
 use std::collections::BTreeMap;

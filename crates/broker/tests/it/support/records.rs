@@ -135,7 +135,7 @@ pub fn fetch(client: &mut Client, topic: &str, at: i64) -> Result<Vec<String>, E
     }
 }
 
-fn values(bytes: &[u8], from: i64) -> Vec<String> {
+pub fn values(bytes: &[u8], from: i64) -> Vec<String> {
     let mut values = Vec::new();
     for batch in BatchIter::new(bytes) {
         let batch = batch.unwrap();

@@ -206,7 +206,7 @@ fn whole_batches_are_acquired_and_one_write_carries_all_acknowledgements() {
         "30-49x1 50-59x1"
     );
     assert_eq!(world.acknowledge("b", 19, 29, Accept), Err(ErrorCode::InvalidRecordState));
-    assert_eq!(world.acknowledge("c", 59, 60, Accept), Err(ErrorCode::InvalidRequest));
+    assert_eq!(world.acknowledge("c", 59, 60, Accept), Err(ErrorCode::InvalidRecordState));
     world.acknowledge("a", 0, 19, Accept).unwrap();
     world.acknowledge("c", 30, 59, Accept).unwrap();
     let batches = vec![stored(30, 59, DeliveryState::Acknowledged, 1)];

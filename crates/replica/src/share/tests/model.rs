@@ -228,7 +228,9 @@ impl Model {
             .stored
             .range(self.stored_start..)
             .map(|(at, (count, state))| stored(*at, *at, *state, *count));
-        self.world.load(self.stored_start, &batches.collect::<Vec<_>>());
+        let (batches, machine) = (batches.collect::<Vec<_>>(), &self.world.machine);
+        assert!(machine.could_have_stored(Offset(self.stored_start), &batches, machine.durable_progress()));
+        self.world.load(self.stored_start, &batches);
         self.writing = None;
         for (offset, record) in &mut self.records {
             let (count, state) = self.stored.get(offset).copied().unwrap_or((0, DeliveryState::Available));
@@ -261,7 +263,7 @@ impl Model {
                     assert_eq!(found, *record, "offset {offset}");
                 }
                 None if *offset < runs.start().0 => {
-                    assert!(is_finished(&record.state), "offset {offset} is lost")
+                    assert!(is_finished(&record.state), "offset {offset} is lost");
                 }
                 None => assert_eq!(*record, Record::NEW),
             }

@@ -11,11 +11,11 @@ use chronik_log::AbortedTxn;
 use chronik_log::batch::{
     BatchBuilder, BatchError, Compression, Entries, Entry, Header, NewRecord, Records, decompress,
 };
+use chronik_replica::share::{Cause, DeadRange};
 use chronik_types::{Millis, Name, Offset, TopicPartition};
 
 use super::obstacle::Obstacle;
 use super::source::Piece;
-use super::{Cause, DeadRange};
 
 /// The maximum size of a decompressed batch, which is what producers may write.
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;

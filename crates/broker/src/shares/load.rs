@@ -1,0 +1,134 @@
+//! Loads a share partition from the share coordinator, and checks later that the stored state is still its own.
+//!
+//! Reading the state stores this leader's epoch, which fences the writes of the former leader. If no start offset is
+//! stored yet, `share.auto.offset.reset` chooses one, and that is durable before the first record is delivered.
+//!
+//! A coordinator that is away is waited for, and fetches come back empty meanwhile: Java's consumer treats a
+//! coordinator's error codes in a partition of a ShareFetch response as fatal.
+
+use std::time::Duration;
+
+use chronik_config::OffsetReset;
+use chronik_coordinator::share_state::{Read, StoredState};
+use chronik_log::TimestampQuery;
+use chronik_replica::share::{Refusal, SharePartition, StateChange};
+use chronik_runtime::blocking;
+use chronik_runtime::env::Urgency;
+use chronik_types::{ErrorCode, Millis, Offset};
+
+use super::queue::{Closure, Queue};
+use super::{refusal, rules};
+
+/// The pause after a call to the share coordinator has failed, its own retries included.
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+const NOT_INITIALIZED: Refusal = Refusal {
+    code: ErrorCode::UnknownServerError,
+    message: "The share group has no state for this partition. Fetch only partitions that it has assigned.",
+};
+
+/// Returns how a share partition closes after the share coordinator's error; `None` if the call is worth repeating.
+pub(super) fn closure_after(code: ErrorCode) -> Option<Closure> {
+    match code {
+        ErrorCode::FencedStateEpoch => Some(Closure::Dropped),
+        ErrorCode::FencedLeaderEpoch => Some(Closure::Refused(refusal(ErrorCode::NotLeaderOrFollower))),
+        ErrorCode::InvalidRequest | ErrorCode::GroupIdNotFound => Some(Closure::Refused(NOT_INITIALIZED)),
+        _ => None,
+    }
+}
+
+impl Queue {
+    pub(super) async fn load(&self) -> Result<(), Closure> {
+        let began = self.env().elapsed();
+        // A write that failed may have taken effect, so a retry must not choose a later offset.
+        let mut chosen = None;
+        let stored = loop {
+            self.look(|state| state.wants_check = false);
+            match self.read_or_initialize(&mut chosen).await {
+                Ok(stored) => break stored,
+                Err(code) => self.pause_after(code).await?,
+            }
+            if self.look(|state| state.waiters.is_empty()) {
+                return Err(Closure::Dropped);
+            }
+        };
+        let log = self.log_offsets().map_err(Closure::Refused)?;
+        let rules = rules(&self.coordinators.cluster, &self.key.group);
+        let machine = SharePartition::load(stored.start_offset, &stored.batches, rules);
+        self.change(|state, now| {
+            (state.machine, state.state_epoch) = (Some(machine), stored.state_epoch);
+            state.observe(log, self.env());
+            let metrics = &self.coordinators.replicas.metrics.shares;
+            metrics.loads.inc();
+            metrics.load_milliseconds.inc_by(now.saturating_sub(began).as_millis() as u64);
+        });
+        tracing::debug!(share_partition = %self.key, start_offset = stored.start_offset.0, "loaded");
+        Ok(())
+    }
+
+    /// Checks that the stored state has not been replaced.
+    pub(super) async fn check(&self) -> Result<(), Closure> {
+        loop {
+            let before =
+                self.look(|state| state.machine.as_ref().map_or(0, SharePartition::durable_progress));
+            match self.read_state().await {
+                Ok(StoredState { state_epoch, start_offset, batches }) => {
+                    // A group that was deleted and created again may have the same state epoch.
+                    let is_own =
+                        |machine: &SharePartition| machine.could_have_stored(start_offset, &batches, before);
+                    let is_own = self
+                        .look(|state| state.state_epoch == state_epoch && state.machine.iter().any(is_own));
+                    return if is_own { Ok(()) } else { Err(Closure::Dropped) };
+                }
+                Err(code) => self.pause_after(code).await?,
+            }
+        }
+    }
+
+    async fn pause_after(&self, code: ErrorCode) -> Result<(), Closure> {
+        if let Some(closure) = closure_after(code) {
+            return Err(closure);
+        }
+        tracing::debug!(share_partition = %self.key, %code, "the state cannot be read yet");
+        self.env().sleep(RETRY_PAUSE).await;
+        Ok(())
+    }
+
+    async fn read_state(&self) -> Result<StoredState, ErrorCode> {
+        self.coordinators.ask_share_state(None, self.key.clone(), Read { leader_epoch: self.epoch() }).await
+    }
+
+    async fn read_or_initialize(&self, chosen: &mut Option<Offset>) -> Result<StoredState, ErrorCode> {
+        let stored = self.read_state().await?;
+        if stored.start_offset >= Offset::ZERO {
+            return Ok(stored);
+        }
+        let start_offset = match *chosen {
+            Some(offset) => offset,
+            None => *chosen.insert(self.choose_start().await?),
+        };
+        let change = StateChange { start_offset, delivery_complete_count: 0, batches: Vec::new() };
+        self.submit(None, (stored.state_epoch, change)).await?;
+        Ok(StoredState { start_offset, ..stored })
+    }
+
+    async fn choose_start(&self) -> Result<Offset, ErrorCode> {
+        let cluster = &self.coordinators.cluster;
+        if let Some(synced) = self.source.sync_acknowledged(&cluster.env) {
+            synced.over().await;
+        }
+        let (log, epoch) = (self.log_offsets().map_err(|refusal| refusal.code)?, self.epoch());
+        match cluster.share_group_config(&self.key.group).offset_reset {
+            OffsetReset::Earliest => Ok(log.start),
+            OffsetReset::Latest => Ok(log.high_watermark),
+            OffsetReset::ByDuration { ms } => {
+                let query = TimestampQuery::AtOrAfter(Millis(cluster.env.now().0.saturating_sub(ms).max(0)));
+                let lookup = self.source.with_log(|log, _| log.lookup(query));
+                let lookup = lookup.ok_or(ErrorCode::NotLeaderOrFollower)?;
+                let found = blocking::run_as(self.env(), Urgency::Heavy, move || lookup.run()).await;
+                let found = found.map_err(|error| self.source.unreadable(epoch, Offset::ZERO, &error))?;
+                Ok(found.map_or(log.high_watermark, |found| found.offset.min(log.high_watermark)))
+            }
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! A fetch's visit to one share partition: gets the batches that the machine needs, and acquires records.
+//!
+//! The log is read outside of the share partition's lock, by one fetch at a time. What that fetch does not acquire is
+//! kept for the next, as long as the node has memory for it.
+
+use bytes::Bytes;
+use chronik_log::ReadSlice;
+use chronik_log::batch::{Entries, Entry};
+use chronik_replica::partition::{Consumer, Reader, ReaderKind};
+use chronik_replica::share::{Delivery, Demand, LogBatch, Need, Refusal, Rules, SharePartition, Unpacked};
+use chronik_replica::watch::PartitionFetch;
+use chronik_runtime::blocking;
+use chronik_runtime::env::Urgency;
+use chronik_types::{ErrorCode, LeaderEpoch, Offset};
+
+use super::queue::Queue;
+use super::session::Session;
+use super::{Shares, refusal};
+use crate::cost::INLINE_READ_BYTES_MAX;
+
+/// The most reads of one visit. Scattered records, or a long aborted transaction, would otherwise keep it from ending.
+const ROUNDS_MAX: usize = 32;
+/// While the buffers of all share partitions are larger than this, batches are not kept for later fetches.
+const BUFFERED_BYTES_MAX: usize = 64 << 20;
+
+/// What was got for a [`Need`].
+enum Supply {
+    Batches(Vec<LogBatch>),
+    Index(Unpacked),
+}
+
+/// Lets other fetches in again, also if this one fails or is dropped while it reads.
+struct Reading<'a> {
+    queue: &'a Queue,
+    is_active: bool,
+}
+
+impl Drop for Reading<'_> {
+    fn drop(&mut self) {
+        if self.is_active {
+            self.queue.change(|state, _| state.is_reading = false);
+        }
+    }
+}
+
+impl Queue {
+    /// Acquires records for a session. If there is nothing more for it, the session is put in line.
+    ///
+    /// Errors: this broker does not lead the partition, or cannot read it.
+    pub(crate) async fn fetch(
+        &self,
+        (shares, session): (&Shares, &Session),
+        demand: &Demand,
+        rules: Rules,
+    ) -> Result<Delivery, Refusal> {
+        let mut reading = Reading { queue: self, is_active: false };
+        let (mut supply, mut rounds) = (None, 0);
+        loop {
+            let log = self.log_offsets()?;
+            rounds += 1;
+            let may_need = rounds <= ROUNDS_MAX;
+            let outcome = self.change(|state, now| {
+                state.is_reading &= !std::mem::take(&mut reading.is_active);
+                state.last_fetch = now;
+                state.waiters.resume();
+                let may_acquire = state.is_open() && state.waiters.has(session.number);
+                let Some(machine) = state.observe(log, self.env()).filter(|_| may_acquire) else {
+                    state.waiters.wait(session.number);
+                    return Ok(Delivery::default());
+                };
+                machine.set_rules(rules);
+                match supply.take() {
+                    Some(Supply::Batches(batches)) => machine.supply(batches),
+                    Some(Supply::Index(index)) => machine.supply_index(index),
+                    None => {}
+                }
+                let delivery = match machine.acquire(demand, now, may_need) {
+                    Ok(delivery) => delivery,
+                    Err(need) => {
+                        (state.is_reading, reading.is_active) = (true, true);
+                        return Err(Some(need));
+                    }
+                };
+                let has_more = machine.first_acquirable().is_some();
+                let is_stuck = has_more && delivery.records == 0 && demand.at_least_one;
+                if is_stuck && may_need {
+                    // Offsets without records were finished, which has moved the window.
+                    return Err(None);
+                }
+                if shares.buffers.held() > BUFFERED_BYTES_MAX {
+                    machine.drop_batches();
+                }
+                if is_stuck {
+                    state.waiters.pause(now);
+                }
+                if is_stuck || !has_more {
+                    state.waiters.wait(session.number);
+                }
+                Ok(delivery)
+            });
+            supply = match outcome {
+                Ok(delivery) => return Ok(delivery),
+                Err(None) => None,
+                Err(Some(need)) => self.get(shares, need, rules).await?,
+            };
+        }
+    }
+
+    /// Estimates how many bytes a fetch could get, without reading. `None` if waiting would add nothing.
+    pub(crate) fn available_bytes(&self, bytes_max: usize, rules: Rules) -> Option<usize> {
+        let log = self.log_offsets().ok()?;
+        let first = self
+            .change(|state, _| state.observe(log, self.env()).and_then(|machine| machine.first_acquirable()));
+        let Some(first) = first else { return Some(0) };
+        let slice = self.plan_read(self.epoch(), first, bytes_max, rules).ok()??;
+        (!slice.is_partial()).then(|| slice.size_hint())
+    }
+
+    /// Leaves the records to others, because they are fewer than the session's fetch waits for.
+    pub(crate) fn decline(&self, session: &Session) {
+        self.change(|state, _| {
+            state.waiters.resume();
+            if state.machine.as_ref().and_then(SharePartition::first_acquirable).is_some() {
+                state.waiters.decline(session.number);
+            } else {
+                state.waiters.wait(session.number);
+            }
+        });
+    }
+
+    /// Returns `None` if the log or the leader epoch has changed meanwhile, which the next round takes note of.
+    async fn get(&self, shares: &Shares, need: Need, rules: Rules) -> Result<Option<Supply>, Refusal> {
+        use ErrorCode::{FencedLeaderEpoch, NotLeaderOrFollower, OffsetOutOfRange};
+        match need {
+            Need::Read { from, bytes } => match self.read(shares, from, bytes, rules).await {
+                Ok(batches) => Ok(Some(Supply::Batches(batches))),
+                Err(FencedLeaderEpoch | NotLeaderOrFollower | OffsetOutOfRange) => Ok(None),
+                Err(code) => Err(refusal(code)),
+            },
+            Need::Unpack(packed) => {
+                let (is_quick, buffers) = (packed.is_quick(), shares.buffers.clone());
+                let index = self.run(is_quick, move || packed.unpack(|bytes| buffers.hold(bytes))).await;
+                Ok(Some(Supply::Index(index)))
+            }
+        }
+    }
+
+    async fn read(
+        &self,
+        shares: &Shares,
+        from: Offset,
+        bytes_max: usize,
+        rules: Rules,
+    ) -> Result<Vec<LogBatch>, ErrorCode> {
+        let epoch = self.epoch();
+        let Some(slice) = self.plan_read(epoch, from, bytes_max, rules)? else { return Ok(Vec::new()) };
+        let is_quick = slice.size_hint() <= INLINE_READ_BYTES_MAX && slice.is_cached();
+        let (source, planned) = (self.source.clone(), slice.clone());
+        let read: Bytes =
+            shares.buffers.hold(self.run(is_quick, move || source.load(epoch, &planned)).await?);
+        // Old messages have to be converted, and precede all batches in a log.
+        let is_quick = !matches!(Entry::parse(&read), Ok(Entry::Message(_)));
+        let last = || Entries::new(&read).map_while(Result::ok).last();
+        let aborted = match rules.read_committed.then(last).flatten() {
+            Some(last) => self.source.aborted_in(epoch, &slice, last.next_offset())?,
+            None => Vec::new(),
+        };
+        let buffers = shares.buffers.clone();
+        Ok(self
+            .run(is_quick, move || LogBatch::split(&read, from, &aborted, |bytes| buffers.hold(bytes)))
+            .await)
+    }
+
+    fn plan_read(
+        &self,
+        epoch: LeaderEpoch,
+        from: Offset,
+        max_bytes: usize,
+        rules: Rules,
+    ) -> Result<Option<ReadSlice>, ErrorCode> {
+        let wanted = PartitionFetch {
+            fetch_offset: from,
+            max_bytes: i32::MAX,
+            current_leader_epoch: epoch,
+            last_fetched_epoch: LeaderEpoch::NONE,
+            log_start_offset: Offset::NONE,
+        };
+        let who = &ReaderKind::Consumer(Consumer { read_committed: rules.read_committed, leader_only: true });
+        let reader = Reader { who, max_bytes, at_least_one: true, held_back: false };
+        Ok(self.source.read(&wanted, reader)?.slice)
+    }
+
+    /// Runs `work` here if it is quick, and otherwise as blocking work.
+    async fn run<T: Send + 'static>(&self, is_quick: bool, work: impl FnOnce() -> T + Send + 'static) -> T {
+        if is_quick { work() } else { blocking::run_as(self.env(), Urgency::Inline, work).await }
+    }
+}

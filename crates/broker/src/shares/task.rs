@@ -1,0 +1,210 @@
+//! The task of a share partition: all that must go on although no request drives it.
+//!
+//! It follows the log, finishes writes, checks the stored state, writes dead letters, and has the one timer. Each of
+//! these is a loop of its own, and the first that ends closes the share partition. A write is always finished here and
+//! never by the request that began it, so that a client that stalls holds up no other.
+
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use chronik_replica::watch::Watch;
+use chronik_runtime::env::Task;
+use chronik_runtime::wait::Wait;
+use chronik_types::ErrorCode;
+
+use super::load::{RETRY_PAUSE, closure_after};
+use super::queue::{Closure, Queue, State};
+use super::{Shares, rules};
+
+/// How long a share partition without sessions is kept, so that its metrics show what piles up.
+const UNUSED_KEPT: Duration = Duration::from_mins(15);
+/// How often the stored state of such a share partition is checked.
+const UNUSED_REVIEW: Duration = Duration::from_mins(1);
+
+pub(super) async fn run(shares: Arc<Shares>, queue: Arc<Queue>) {
+    let watch = Watch::new(false);
+    queue.source.watch(&watch, 0);
+    let serve = async {
+        if let Err(closure) = queue.load().await {
+            return closure;
+        }
+        first([
+            pin!(write_state(&queue)),
+            pin!(check_state(&queue)),
+            pin!(write_dead_letters(&shares, &queue)),
+            pin!(keep_time(&shares, &queue)),
+        ])
+        .await
+    };
+    let closure = first([pin!(follow_log(&queue, &watch)), pin!(serve)]).await;
+    tracing::debug!(share_partition = %queue.key, ?closure, "closed");
+    queue.close(closure);
+    queue.source.unwatch(&watch);
+    shares.remove(&queue);
+}
+
+/// Runs the loops until one ends.
+async fn first<const N: usize>(mut loops: [Pin<&mut (dyn Future<Output = Closure> + Send)>; N]) -> Closure {
+    poll_fn(|cx| {
+        let mut polled = loops.iter_mut().map(|each| each.as_mut().poll(cx));
+        polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
+    })
+    .await
+}
+
+/// Waits until `take` finds work. [`State::settle`] must know the condition.
+async fn until<T>(queue: &Queue, mut take: impl FnMut(&mut State) -> Option<T>) -> T {
+    poll_fn(|cx| {
+        queue.look(|state| {
+            let Some(work) = take(state) else {
+                state.task.get_or_insert_with(|| cx.waker().clone());
+                return Poll::Pending;
+            };
+            Poll::Ready(work)
+        })
+    })
+    .await
+}
+
+async fn follow_log(queue: &Queue, watch: &Watch) -> Closure {
+    loop {
+        watch.take();
+        match queue.log_offsets() {
+            Ok(log) => queue.change(|state, _| state.observe(log, queue.env()).is_some()),
+            Err(refusal) => return Closure::Refused(refusal),
+        };
+        let wait = Wait::new();
+        watch.park(&wait);
+        wait.over().await;
+    }
+}
+
+async fn write_state(queue: &Queue) -> Closure {
+    let mut is_failing = false;
+    loop {
+        let next = |state: &mut State| {
+            let next = state.submitted.take().map(Ok).or_else(|| state.begin_write().map(Err));
+            state.is_writer_idle = next.is_none();
+            next
+        };
+        let written = until(queue, next).await.unwrap_or_else(|write| queue.submit(None, write)).await;
+        if let Some(closure) = written.err().and_then(closure_after) {
+            return closure;
+        }
+        queue.change(|state, _| {
+            let Some(machine) = &mut state.machine else { return };
+            machine.end_write(written.is_ok());
+            // The next write follows in this loop, and a failed one after a pause.
+            state.is_writer_idle = written.is_ok() && !machine.wants_write();
+            if written.is_err() {
+                state.in_this_write.append(&mut state.in_next_write);
+            }
+            for wait in state.in_this_write.drain(..) {
+                wait.complete(if written.is_ok() {
+                    ErrorCode::None
+                } else {
+                    ErrorCode::CoordinatorNotAvailable
+                });
+            }
+        });
+        if let Err(code) = written {
+            queue.coordinators.replicas.metrics.shares.write_failures.inc();
+            if !is_failing {
+                tracing::warn!(group = &*queue.key.group, partition = %queue.source.name, %code,
+                    "the state of a share partition cannot be written; trying again");
+            }
+            queue.env().sleep(RETRY_PAUSE).await;
+        }
+        is_failing = written.is_err();
+    }
+}
+
+async fn check_state(queue: &Queue) -> Closure {
+    loop {
+        let awaiting = until(queue, |state| {
+            state.is_checking = std::mem::take(&mut state.wants_check);
+            state.is_checking.then(|| std::mem::take(&mut state.awaiting_check))
+        });
+        let awaiting = awaiting.await;
+        let checked = queue.check().await;
+        for wait in awaiting {
+            wait.complete(if checked.is_ok() { ErrorCode::None } else { ErrorCode::FencedStateEpoch });
+        }
+        match checked {
+            Ok(()) => queue.change(|state, _| state.is_checking = false),
+            Err(closure) => return closure,
+        }
+    }
+}
+
+async fn write_dead_letters(shares: &Shares, queue: &Queue) -> Closure {
+    loop {
+        let ranges = until(queue, |state| {
+            let machine = state.machine.as_mut().filter(|machine| machine.has_dead_letters());
+            state.is_archiver_idle = machine.is_none();
+            machine.map(|machine| machine.dead_letters())
+        });
+        let ranges = ranges.await;
+        let finished = |first, last| {
+            queue.change(|state, _| {
+                let Some(machine) = &mut state.machine else { return };
+                let from = ranges.partition_point(|range| range.last < first);
+                for range in ranges[from..].iter().take_while(|range| range.first <= last) {
+                    machine.archive(range, first, last);
+                }
+            });
+        };
+        if shares
+            .dead_letters
+            .write(&queue.key, &queue.source, queue.epoch(), &ranges, finished)
+            .await
+            .is_err()
+        {
+            // The share partition closes meanwhile, unless this broker leads in the next epoch too.
+            queue.env().sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+async fn keep_time(shares: &Shares, queue: &Queue) -> Closure {
+    loop {
+        let mut sleep: Option<Task> = None;
+        poll_fn(|cx| {
+            let earlier = queue.look(|state| {
+                state.task.get_or_insert_with(|| cx.waker().clone());
+                let earlier = state.due.filter(|due| state.timer.is_none_or(|timer| *due < timer));
+                state.timer = earlier.or(state.timer);
+                earlier
+            });
+            if let Some(due) = earlier {
+                sleep = Some(queue.env().sleep(due.saturating_sub(queue.env().elapsed())));
+            }
+            sleep.as_mut().map_or(Poll::Pending, |sleep| sleep.as_mut().poll(cx))
+        })
+        .await;
+        let (rules, is_crowded) = (rules(shares.cluster(), &queue.key.group), shares.is_crowded());
+        queue.change(|state, now| {
+            state.timer = None;
+            let drops_batches = state.batches_end().is_some_and(|end| end <= now);
+            let Some(machine) = &mut state.machine else { return };
+            machine.set_rules(rules);
+            machine.expire(now);
+            if drops_batches {
+                machine.drop_batches();
+            }
+            let Some(unused) = state.unused.as_mut().filter(|unused| unused.review_at <= now) else { return };
+            if machine.is_at_rest() && (is_crowded || now >= unused.since + UNUSED_KEPT) {
+                queue.close_locked(state, Closure::Dropped);
+                return;
+            }
+            state.wants_check |= unused.review_at > unused.since;
+            unused.review_at = now + UNUSED_REVIEW;
+        });
+        if queue.is_closed() {
+            return Closure::Dropped;
+        }
+    }
+}
