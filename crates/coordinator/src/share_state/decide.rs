@@ -48,8 +48,12 @@ impl Context<'_> {
         require(stored_epoch <= Some(state_epoch), ErrorCode::FencedStateEpoch)?;
         self.check_exists()?;
         require(bytes_max(self.key, 0) <= self.batch_bytes_max, ErrorCode::UnknownServerError)?;
-        if stored_epoch == Some(state_epoch) && start_offset == Offset::NONE {
-            // The call is a repetition. Erasing the start offset that the leader has chosen since would skip records.
+        let initial_start = self.stored.and_then(|stored| stored.initial_start);
+        if stored_epoch == Some(state_epoch)
+            && (start_offset == Offset::NONE || initial_start == Some(start_offset))
+        {
+            // The call is a repetition, which must not erase what the leader has written since. The epoch alone does
+            // not show that: a Kafka group coordinator resets the offsets of an empty group without raising it.
             return Ok((None, DONE));
         }
         let snapshot = Snapshot {
@@ -58,6 +62,7 @@ impl Context<'_> {
             leader_epoch: self.stored.map_or(LeaderEpoch(0), |stored| stored.leader_epoch),
             start_offset,
             delivery_complete_count: if start_offset == Offset::NONE { -1 } else { 0 },
+            initial_start: Some(start_offset),
             ..Snapshot::default()
         };
         Ok((Some(self.taken_now(snapshot)), DONE))

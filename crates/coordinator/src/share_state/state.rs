@@ -29,6 +29,8 @@ pub struct Snapshot {
     pub(super) updates: u32,
     /// The offset of the snapshot's record, or 0 if it was loaded. Not stored.
     pub(super) at: Offset,
+    /// The start offset with which the state was last initialized, if that is known. Not stored.
+    pub(super) initial_start: Option<Offset>,
 }
 
 /// A change to a [`Snapshot`].
@@ -79,7 +81,11 @@ impl State for ShareState {
             Change::Snapshot(key, None) => drop(self.partitions.remove(key)),
             Change::Snapshot(key, Some(snapshot)) => {
                 let batches = combine(&[], &snapshot.batches, snapshot.start_offset);
-                self.partitions.insert(key.clone(), Snapshot { batches, ..*snapshot });
+                // In a replay, only a new state epoch tells an initialization from another snapshot.
+                let is_new =
+                    self.partitions.get(key).is_none_or(|old| old.state_epoch < snapshot.state_epoch);
+                let initial_start = snapshot.initial_start.or(is_new.then_some(snapshot.start_offset));
+                self.partitions.insert(key.clone(), Snapshot { batches, initial_start, ..*snapshot });
             }
             // The log may begin with updates whose snapshot was pruned. A later snapshot or tombstone replaces them.
             Change::Update(key, update) => self.partitions.entry(key.clone()).or_default().apply(update),

@@ -112,9 +112,12 @@ impl World {
         for Prune(start) in self.shard.actions() {
             self.start = self.start.max(start.0 as usize);
         }
-        let mut state = self.shard.state().clone();
-        state.partitions.values_mut().for_each(|stored| stored.at = Offset::ZERO);
-        assert_eq!(self.replay().state(), &state);
+        let stored = |state: &ShareState| -> Vec<_> {
+            let all = state.partitions.clone().into_iter();
+            all.map(|(key, stored)| (key, Snapshot { at: Offset::ZERO, initial_start: None, ..stored }))
+                .collect()
+        };
+        assert_eq!(stored(self.replay().state()), stored(self.shard.state()));
     }
 
     fn replay(&self) -> Machine<ShareState> {
@@ -184,13 +187,23 @@ fn a_read_fences_earlier_leaders_even_after_a_reset_and_a_load() {
 }
 
 #[test]
-fn a_repeated_initialization_keeps_the_start_offset_that_was_chosen_since() {
+fn a_repeated_initialization_keeps_what_was_written_since() {
     let mut world = World::new();
+    let start_after = |world: &mut World, call| {
+        world.ask(0, call).unwrap();
+        world.ask(0, Summarize).unwrap().start_offset.0
+    };
     world.ask(0, write(10, 0, &[])).unwrap();
-    world.ask(0, initialize(1, -1)).unwrap();
-    assert_eq!(world.ask(0, Summarize).unwrap().start_offset, Offset(10));
-    world.ask(0, initialize(1, 3)).unwrap();
-    assert_eq!(world.ask(0, Summarize).unwrap().start_offset, Offset(3));
+    assert_eq!(start_after(&mut world, initialize(1, -1)), 10);
+    assert_eq!(start_after(&mut world, initialize(2, 3)), 3);
+    world.ask(0, Write { state_epoch: 2, ..write(8, 0, &[]) }).unwrap();
+    assert_eq!(start_after(&mut world, initialize(2, 3)), 8);
+    world.reload();
+    assert_eq!(start_after(&mut world, initialize(2, 3)), 8);
+    // Another start offset in the same epoch is a reset.
+    assert_eq!(start_after(&mut world, initialize(2, 5)), 5);
+    world.reload();
+    assert_eq!(start_after(&mut world, initialize(2, 3)), 3);
 }
 
 #[test]
