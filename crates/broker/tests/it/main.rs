@@ -5,6 +5,7 @@
 
 mod absence;
 mod administration;
+mod dead_letters;
 mod deletion;
 mod every_version;
 mod faults;

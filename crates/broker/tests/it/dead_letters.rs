@@ -1,0 +1,225 @@
+//! Dead letters, from a member's rejection to the dead-letter topic, and every way in which that topic can refuse them.
+
+use std::sync::Arc;
+use std::task::{Context, Waker};
+
+use chronik_broker::Node;
+use chronik_log::batch::{BatchIter, Codec, Compression, Records};
+use chronik_log::disk::memory::MemoryDisk;
+use chronik_types::{ErrorCode, TopicId};
+use chronik_wire::Listener;
+use chronik_wire::messages::*;
+
+use crate::support::records::{
+    batch, compressed, create, create_request, delete_records, fetch_request, produce,
+};
+use crate::support::{Client, TestEnv, encode, node_and_tasks, share_state, shares, transactions};
+
+const REJECT: i8 = 3;
+const ARCHIVING: i8 = 3;
+const ENABLE: &str = "errors.deadletterqueue.group.enable";
+const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
+/// Resources of IncrementalAlterConfigs.
+const GROUP: (i8, &str) = (32, "g");
+const QUEUE: (i8, &str) = (2, "dlq.g");
+const CLUSTER: (i8, &str) = (4, "");
+
+/// A node with the topic `t`, which the group `g` reads from its beginning. The group copies records to `dlq.g`.
+struct World {
+    node: Arc<Node>,
+    env: Arc<TestEnv>,
+    disk: MemoryDisk,
+    client: Client,
+    topic: TopicId,
+}
+
+impl World {
+    fn new() -> World {
+        let mut world = World::start(MemoryDisk::new(1), TopicId::ZERO);
+        world.topic = world.client.call(7, &create_request("t", &[])).topics[0].topic_id;
+        world.client.call(6, &share_state::find(&format!("g:{}:0", world.topic)));
+        world.set(GROUP, "errors.deadletterqueue.topic.name", QUEUE.1);
+        world.set(GROUP, "errors.deadletterqueue.copy.record.enable", "true");
+        world.client.call(0, &share_state::initialize(world.topic, 1, 0));
+        world
+    }
+
+    fn start(disk: MemoryDisk, topic: TopicId) -> World {
+        let settings = [
+            ("share.coordinator.state.topic.num.partitions", "1"),
+            ("transaction.partition.verification.enable", "false"),
+        ];
+        let (node, env) = node_and_tasks(&disk, &settings);
+        let client = Client::with_tasks(&node, Listener::Broker, &env);
+        env.run_spawned();
+        World { node, env, disk, client, topic }
+    }
+
+    fn crash(self) -> World {
+        let World { node, env, disk, client, topic } = self;
+        env.end_spawned();
+        drop((node, client));
+        env.end_spawned();
+        disk.crash();
+        World::start(disk, topic)
+    }
+
+    fn try_set(&mut self, (resource_type, name): (i8, &str), key: &str, value: &str) -> ErrorCode {
+        use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+        let configs =
+            vec![AlterableConfig { name: key.into(), config_operation: 0, value: Some(value.into()) }];
+        let resources = vec![AlterConfigsResource { resource_type, resource_name: name.into(), configs }];
+        self.client.call(1, &IncrementalAlterConfigsRequest { resources, validate_only: false }).responses[0]
+            .error_code
+    }
+
+    fn set(&mut self, resource: (i8, &str), key: &str, value: &str) {
+        assert_eq!(self.try_set(resource, key, value), ErrorCode::None);
+        self.settle();
+    }
+
+    /// Lets a few backoffs pass.
+    fn settle(&self) {
+        for _ in 0..8 {
+            self.env.wake_all();
+        }
+    }
+
+    /// Opens a session, which loads the share partition and acquires what is available.
+    fn fetch(&mut self) {
+        let request =
+            ShareFetchRequest { max_wait_ms: 500, min_bytes: 1, ..shares::fetch(self.topic, "m", 0, &[]) };
+        let mut answer = self.client.raw(encode(2, &request)).unwrap();
+        for round in 0..20 {
+            if round < 10 {
+                self.env.run_spawned()
+            } else {
+                self.env.wake_all()
+            }
+            answer = answer.or_else(|| self.client.poll(&mut Context::from_waker(Waker::noop())));
+        }
+        assert!(answer.is_some(), "the fetch stays parked");
+    }
+
+    fn reject(&mut self, first: i64, last: i64) {
+        self.fetch();
+        let answer = self.client.call(2, &shares::acknowledge(self.topic, "m", 1, &[(first, last, REJECT)]));
+        assert_eq!(answer.responses[0].partitions[0].error_code, ErrorCode::None);
+        self.settle();
+    }
+
+    /// Returns `offset=value` for each dead letter.
+    fn letters(&mut self) -> Vec<String> {
+        let response = self.client.call(11, &fetch_request(QUEUE.1, 0));
+        let batches =
+            BatchIter::new(response.responses[0].partitions[0].records.as_deref().unwrap_or_default());
+        let records =
+            batches.map(Result::unwrap).flat_map(|batch| Records::new(batch.header(), batch.body()));
+        let text = |bytes: Option<&[u8]>| {
+            String::from_utf8_lossy(bytes.unwrap_or(b"-")).chars().take(9).collect::<String>()
+        };
+        let letters = records.map(Result::unwrap);
+        letters
+            .map(|letter| {
+                format!("{}={}", text(letter.headers.iter().nth(2).unwrap().value), text(letter.value))
+            })
+            .collect()
+    }
+
+    /// Returns the stored start offset, and the reasons and values of the gauge of blocked records.
+    fn status(&mut self) -> (i64, String) {
+        let start =
+            self.client.call(1, &share_state::summarize(self.topic)).results[0].partitions[0].start_offset;
+        let page = self.node.metrics_page();
+        let gauge = "chronik_share_dead_letters_blocked{group=\"g\",topic=\"dlq.g\",reason=\"";
+        (
+            start.0,
+            page.lines().filter_map(|line| line.strip_prefix(gauge)).collect::<String>().replace("\"}", ""),
+        )
+    }
+}
+
+#[test]
+fn records_wait_through_every_obstacle_and_arrive_once() {
+    let mut world = World::new();
+    produce(&mut world.client, "t", batch(&["small", &"x".repeat(2000), "last"])).unwrap();
+    world.reject(0, 2);
+    assert_eq!(world.status(), (0, "missing 3".to_owned()));
+    world.set(CLUSTER, PREFIX, "dead.");
+    assert_eq!(world.status(), (0, "invalid_name 3".to_owned()));
+    world.set(CLUSTER, PREFIX, "");
+    create(&mut world.client, QUEUE.1, &[("cleanup.policy", "compact"), ("max.message.bytes", "2100")]);
+    world.settle();
+    assert_eq!(world.status(), (0, "not_enabled 3".to_owned()));
+    world.set(QUEUE, ENABLE, "true");
+    assert_eq!(world.status(), (0, "needs_key 3".to_owned()));
+    world.set(QUEUE, "cleanup.policy", "delete");
+    assert_eq!(world.status(), (1, "too_large 2".to_owned()));
+    world.set(QUEUE, "max.message.bytes", "3000");
+    assert_eq!(world.status(), (3, String::new()));
+    assert_eq!(world.letters(), ["0=small", "1=xxxxxxxxx", "2=last"]);
+}
+
+#[test]
+fn a_name_that_cannot_work_is_refused_when_it_is_set() {
+    let mut world = World::new();
+    for name in ["__consumer_offsets", "dlq.a/b", "orders"] {
+        assert_eq!(world.try_set(GROUP, "errors.deadletterqueue.topic.name", name), ErrorCode::InvalidConfig);
+    }
+}
+
+#[test]
+fn a_waiting_record_outlives_a_power_failure_and_the_topic_is_created_on_request() {
+    let mut world = World::new();
+    produce(&mut world.client, "t", batch(&["a"])).unwrap();
+    world.reject(0, 0);
+    let mut world = world.crash();
+    world.fetch();
+    assert_eq!(world.status(), (0, "missing 1".to_owned()));
+    world.set(CLUSTER, "errors.deadletterqueue.auto.create.topics.enable", "true");
+    assert_eq!(world.status(), (1, String::new()));
+    assert_eq!(world.crash().letters(), ["0=a"]);
+}
+
+#[test]
+fn a_group_that_gives_up_its_topic_is_not_blocked() {
+    let mut world = World::new();
+    produce(&mut world.client, "t", batch(&["a"])).unwrap();
+    world.reject(0, 0);
+    world.set(GROUP, "errors.deadletterqueue.topic.name", "");
+    assert_eq!(world.status(), (1, String::new()));
+}
+
+#[test]
+fn a_copy_depends_neither_on_its_batch_nor_on_a_deleted_first_offset() {
+    let mut world = World::new();
+    create(&mut world.client, QUEUE.1, &[("max.message.bytes", "1000")]);
+    let values = ["a", "b", "c", &"x".repeat(50_000)];
+    produce(&mut world.client, "t", compressed(Compression::of(Codec::Gzip), &values)).unwrap();
+    world.reject(0, 2);
+    delete_records(&mut world.client, "t", 1).unwrap();
+    world.env.hold_work();
+    world.set(QUEUE, ENABLE, "true");
+    assert_eq!(world.letters(), [""; 0], "the letters are made on another thread");
+    world.env.do_work();
+    world.settle();
+    assert_eq!(world.letters(), ["0=-", "1=b", "2=c"]);
+}
+
+#[test]
+fn markers_and_hidden_records_that_another_leader_left_archiving_get_no_letter() {
+    let mut world = World::new();
+    create(&mut world.client, QUEUE.1, &[(ENABLE, "true")]);
+    world.set(GROUP, "share.isolation.level", "read_committed");
+    for (sequence, (value, commit)) in (0..).zip([("aborted", false), ("committed", true)]) {
+        let writer = (7, 0);
+        world
+            .client
+            .call(11, &transactions::produce(11, "t", transactions::batch(writer, sequence, &[value])));
+        world.client.call(1, &transactions::markers(1, "t", writer, commit));
+    }
+    world.client.call(1, &share_state::write(world.topic, 0, &[(0, 3, ARCHIVING)]));
+    world.fetch();
+    assert_eq!(world.letters(), ["2=committed"]);
+    assert_eq!(world.status(), (4, String::new()));
+}
