@@ -91,7 +91,6 @@ impl Shares {
 
     /// Returns the counts of a share partition that is loaded here. Loads nothing. The offsets of one without sessions
     /// may have been altered, so that is checked first.
-    #[allow(dead_code)]
     pub(crate) async fn counts(&self, key: &SharePartitionKey) -> Option<Counts> {
         let queue = self.queue(key)?;
         if let Some(wait) = queue.check_if_unused() {

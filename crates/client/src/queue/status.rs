@@ -169,8 +169,8 @@ fn count_dead(client: &mut Client, group: &str) -> Result<(Dead, ByPartition)> {
     Ok((Dead::Letters { topic: name, is_complete: letters.is_at_end() }, counts))
 }
 
-/// Reads the timestamp of the first record from the start offset on, in the partitions that have lag and whose leader
-/// has not told it.
+/// Reads the timestamp of the first record from the start offset on, in the partitions that have lag. Where that
+/// is not allowed or takes too long, the leader's estimate remains.
 fn find_oldest(client: &mut Client, rows: &mut [Row], wanted: &Wanted) -> Result<(), Error> {
     let firsts = client.offsets_at(wanted, At::Beginning)?;
     let deadline = Instant::now() + READ_TIME;
@@ -179,11 +179,11 @@ fn find_oldest(client: &mut Client, rows: &mut [Row], wanted: &Wanted) -> Result
             break;
         }
         let Ok(topic) = client.topic_now(&rows[0].topic, false) else { continue };
-        for row in rows.iter_mut().filter(|row| row.counts.lag > Some(0) && row.counts.oldest.is_none()) {
+        for row in rows.iter_mut().filter(|row| row.counts.lag > Some(0)) {
             let first = firsts.get(&(row.topic.clone(), row.partition));
             if let (Some(start), Some(first), Some(end)) = (row.start, first, row.end) {
                 let position = Position { partition: row.partition, next: start.max(*first), end };
-                row.counts.oldest = first_timestamp(client, &topic, position, deadline);
+                row.counts.oldest = first_timestamp(client, &topic, position, deadline).or(row.counts.oldest);
             }
         }
     }

@@ -36,7 +36,7 @@ pub struct Start {
     pub archiving: Option<i64>,
     /// Records that were rejected or used up their attempts since the leader loaded the partition.
     pub given_up: Option<i64>,
-    /// The timestamp of the oldest unfinished record.
+    /// An estimate of the timestamp of the oldest unfinished record.
     pub oldest: Option<Millis>,
     /// Why the dead letters cannot be written.
     pub blocked: Option<String>,
