@@ -167,6 +167,21 @@ fn offsets_are_reset_after_a_preview() {
 }
 
 #[test]
+fn a_queue_is_shown_reset_and_deleted() {
+    let (_dir, data) = data_dir();
+    let node = crate::queues::node_with_jobs(&data);
+    let mut visitor = Visitor::of(&node);
+    visitor.see("/groups").says("<td>share</td>");
+    let page = visitor.see("/group?id=workers");
+    page.says("<dt>Waiting</dt><dd>3</dd>");
+    page.says("share.record.lock.duration.ms");
+    visitor.see("/group/reset?id=workers&to=offset&value=2").says("even if it was finished");
+    visitor.send("/group/reset", "id=workers&to=offset&value=2").says("<dt>Waiting</dt><dd>1</dd>");
+    visitor.see("/group/delete?id=workers").says("delivery counts for 1 partition");
+    visitor.send("/group/delete", "id=workers").says("0 groups");
+}
+
+#[test]
 fn foreign_hosts_and_origins_are_rejected() {
     let (_dir, data) = data_dir();
     let node = Node::start(&data, &["chronik.console.hosts=console.example"]);

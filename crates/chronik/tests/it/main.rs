@@ -12,6 +12,7 @@ mod dev_cluster;
 mod history;
 mod mistakes;
 mod node;
+mod queues;
 mod recover;
 mod samples;
 mod security;

@@ -1,0 +1,151 @@
+//! Tests the commands for share groups: consuming, the state of a queue, resets, and dead letters.
+
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+
+use crate::node::{Node, data_dir, wait_until};
+
+const CREATE_DLQ: &str = "topic create dlq.jobs --config errors.deadletterqueue.group.enable=true";
+
+fn run(node: &Node, line: &str) -> String {
+    node.run(&line.split(' ').collect::<Vec<_>>(), "")
+}
+
+/// Runs a command that must fail, and returns all that it has printed.
+fn fails(node: &Node, line: &str) -> String {
+    let output = node.try_run(&line.split(' ').collect::<Vec<_>>(), "");
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(1), "{line}: {said}");
+    said
+}
+
+/// Starts a node with the records `a`, `b` and `c` in topic `jobs`, which the share group `workers` has yet to read.
+pub fn node_with_jobs(data: &Path) -> Node {
+    let node = Node::start(
+        data,
+        &[
+            "offsets.topic.num.partitions=1",
+            "share.coordinator.state.topic.num.partitions=1",
+            "group.share.assignment.interval.ms=0",
+        ],
+    );
+    node.run(&["produce", "jobs", "--header", "trace=1"], "a\nb\nc\n");
+    run(&node, "group alter workers --set share.record.lock.duration.ms=60000");
+    run(&node, "group reset workers --share --topic jobs --to-earliest --execute");
+    node
+}
+
+/// Waits until the only partition of `workers` has the fields of `expected`, and returns it.
+fn shows(node: &Node, expected: Value) -> Value {
+    let mut row = Value::Null;
+    wait_until(&expected.to_string(), || {
+        row = serde_json::from_str::<Value>(&run(node, "group lag workers -o json")).unwrap()[0].take();
+        expected.as_object().unwrap().iter().all(|(name, value)| row[name] == *value)
+    });
+    row
+}
+
+fn spawn_consumer(node: &Node, more: &[&str], stdout: impl Into<Stdio>) -> Child {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_chronik"));
+    command.args(["consume", "jobs", "--share", "workers", "--bootstrap-server", &node.address]).args(more);
+    command.stdout(stdout).spawn().unwrap()
+}
+
+#[test]
+fn records_are_accepted_only_once_printed_and_the_queue_shows_each_step() {
+    let (_dir, data) = data_dir();
+    let node = node_with_jobs(&data);
+    let row = shows(&node, json!({ "start": 0, "waiting": 3, "inFlight": 0 }));
+    assert!(row["oldestAgeMs"].is_i64(), "{row}");
+    assert_eq!(run(&node, "consume jobs --share workers -n 1"), "a\n");
+
+    let mut holder = spawn_consumer(&node, &["--release"], Stdio::piped());
+    let mut lines = BufReader::new(holder.stdout.take().unwrap()).lines();
+    assert_eq!(lines.by_ref().take(2).map(Result::unwrap).collect::<Vec<_>>(), ["b", "c"]);
+    shows(&node, json!({ "start": 1, "lag": 2, "waiting": 0, "inFlight": 2, "redelivered": 0 }));
+    assert!(run(&node, "group describe workers").contains("jobs[0]"));
+    assert!(fails(&node, "group reset workers --to-earliest --execute").contains("stop them first"));
+    kill_process(Pid::from_child(&holder), Signal::INT).unwrap();
+    assert!(holder.wait().unwrap().success());
+    shows(&node, json!({ "waiting": 2, "inFlight": 0, "redelivered": 2 }));
+
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    assert!(spawn_consumer(&node, &[], writer).wait().unwrap().success());
+    assert!(run(&node, "group describe workers").contains("Empty (share"));
+    assert_eq!(
+        run(&node, "consume jobs --share workers -n 2 --reject --print value,delivery-count"),
+        "b\t3\nc\t3\n"
+    );
+    shows(&node, json!({ "start": 3, "lag": 0, "dead": 2, "oldestAgeMs": null }));
+
+    assert!(fails(&node, "consume jobs --group workers").contains("--share"));
+    run(&node, "group reset workers --shift-by -1 --execute");
+    assert_eq!(run(&node, "consume jobs --share workers -n 1 --print value,delivery-count"), "c\t1\n");
+    run(&node, "group delete workers");
+    assert_eq!(run(&node, "group list"), "no groups\n");
+}
+
+#[test]
+fn doctor_names_a_missing_topic_and_its_letters_are_put_back_once() {
+    let (_dir, data) = data_dir();
+    let node = node_with_jobs(&data);
+    run(&node, "group alter workers --set errors.deadletterqueue.topic.name=dlq.jobs");
+    run(&node, "consume jobs --share workers -n 2 --reject");
+    shows(&node, json!({ "waiting": 1, "archiving": 2, "dead": null, "deadLettersBlocked": "missing" }));
+    let said = fails(&node, "doctor");
+    assert!(said.contains(CREATE_DLQ) && said.contains("jobs-0 cannot be written: missing"), "{said}");
+    run(&node, CREATE_DLQ);
+    shows(&node, json!({ "lag": 1, "archiving": 0, "dead": 2, "deadLettersBlocked": null }));
+
+    assert!(run(&node, "group redrive workers --dry-run").starts_with("would put 2 dead letters"));
+    for left in [1, 0] {
+        assert!(
+            run(&node, "group redrive workers -n 1")
+                .starts_with("put 1 dead letter of dlq.jobs back into jobs")
+        );
+        shows(&node, json!({ "dead": left }));
+    }
+    assert!(run(&node, "group redrive workers").starts_with("put no dead letters"));
+    assert_eq!(run(&node, "consume jobs --from 3 --print value,headers"), "a\ttrace=1\nb\ttrace=1\n");
+}
+
+#[test]
+fn a_redrive_uses_copies_and_names_what_it_cannot_put_back() {
+    let (_dir, data) = data_dir();
+    let node = node_with_jobs(&data);
+    run(&node, CREATE_DLQ);
+    run(&node, "topic create payments");
+    let letter = |group: &str, topic: &str, offset: &str, value: Option<&str>| {
+        let headers = [("group", group), ("topic", topic), ("partition", "0"), ("offset", offset)];
+        let headers =
+            headers.map(|(name, value)| json!({ "key": format!("__dlq.errors.{name}"), "value": value }));
+        json!({ "value": value, "headers": headers }).to_string() + "\n"
+    };
+    let letters = [
+        letter("others", "jobs", "0", Some("of another group")),
+        letter("workers", "jobs", "70", Some("copy")),
+        letter("workers", "jobs", "70", Some("copy")),
+        letter("workers", "jobs", "71", None),
+        letter("workers", "payments", "0", Some("forged")),
+    ];
+    node.run(&["produce", "dlq.jobs", "--json"], &letters.concat());
+    let said = fails(&node, "group redrive workers --from dlq.jobs");
+    for words in [
+        "put 1 dead letter of dlq.jobs back into jobs",
+        "1 of them from the copy",
+        "jobs-0 offset 71 (letter dlq.jobs-0 offset 3): the topic no longer has the record",
+        "payments-0 offset 0 (letter dlq.jobs-0 offset 4): the group does not read",
+    ] {
+        assert!(said.contains(words), "{said}");
+    }
+    assert_eq!(
+        run(&node, "consume jobs payments --from 0 --print value,headers --grep copy|forged|group"),
+        "copy\t\n"
+    );
+    assert!(run(&node, "group redrive workers --from dlq.jobs").starts_with("put no dead letters"));
+}
