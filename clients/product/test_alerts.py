@@ -39,6 +39,22 @@ def block_retention(broker):
     command(broker, "produce", "early", "--json", stdin=json.dumps(record) + "\n")
 
 
+def block_dead_letters(broker):
+    """Rejects a record of a group whose dead-letter topic does not exist, and leaves another one waiting."""
+    command(broker, "produce", "jobs", stdin="poison\nnext\n")
+    command(broker, "group", "alter", "workers", "--set", "share.auto.offset.reset=earliest",
+            "--set", "errors.deadletterqueue.topic.name=dlq.jobs")
+    command(broker, "consume", "jobs", "--share", "workers", "--reject", "-n", "1")
+
+
+def test_dead_letters_that_cannot_be_written_are_reported_until_they_are(broker):
+    block_dead_letters(broker)
+    proc.eventually(lambda: assert_contains(
+        metrics(broker), 'chronik_share_dead_letters_blocked{group="workers",topic="dlq.jobs",reason="missing"} 1\n'))
+    command(broker, "topic", "create", "dlq.jobs", "--config", "errors.deadletterqueue.group.enable=true")
+    proc.wait_until("nothing is blocked", lambda: "chronik_share_dead_letters_blocked{" not in metrics(broker))
+
+
 def test_future_timestamp_that_blocks_retention_is_reported(broker):
     block_retention(broker)
     proc.eventually(lambda: assert_contains(
@@ -50,8 +66,9 @@ def test_every_metric_in_the_rules_and_the_dashboard_is_served(broker):
     def check():
         assert named and named <= set(re.findall(r"^\w+", metrics(broker), re.M))
 
-    # Some metrics appear only when there is a blocked topic, a group or an error.
+    # Some metrics appear only when there is a blocked topic, a group, a queue or an error.
     block_retention(broker)
+    block_dead_letters(broker)
     command(broker, "produce", "orders", stdin="coffee\n")
     command(broker, "consume", "orders", "--group", "shop")
     command(broker, "topic", "create", "orders", expect="failure")

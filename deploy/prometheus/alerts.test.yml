@@ -72,3 +72,18 @@ tests:
             exp_annotations:
               summary: "Retention cannot delete old segments of orders: future_timestamp"
               todo: "docs/operate/metrics.md explains the reasons"
+  - name: dead letters wait briefly for one topic, and for changing reasons for another
+    interval: 1m
+    input_series:
+      - { series: 'chronik_share_dead_letters_blocked{instance="a",group="mail",topic="dlq.mail",reason="unavailable"}', values: "_x4 1 1 stale" }
+      - { series: 'chronik_share_dead_letters_blocked{instance="a",group="workers",topic="dlq.jobs",reason="missing"}', values: "2 2 2 stale" }
+      - { series: 'chronik_share_dead_letters_blocked{instance="a",group="workers",topic="dlq.jobs",reason="not_enabled"}', values: "_x3 3x10" }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: ChronikDeadLettersBlocked }
+      - eval_time: 5m
+        alertname: ChronikDeadLettersBlocked
+        exp_alerts:
+          - exp_labels: { severity: page, group: workers, topic: dlq.jobs }
+            exp_annotations:
+              summary: "3 dead letters of group workers cannot be written to dlq.jobs: its queue will stop"
+              todo: "chronik doctor"

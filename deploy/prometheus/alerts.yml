@@ -78,6 +78,13 @@ groups:
         annotations:
           summary: "Retention cannot delete old segments of {{ $labels.topic }}: {{ $labels.reason }}"
           todo: "docs/operate/metrics.md explains the reasons"
+      - alert: ChronikDeadLettersBlocked
+        expr: sum by (group, topic) (chronik_share_dead_letters_blocked) > 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $value }} dead letters of group {{ $labels.group }} cannot be written to {{ $labels.topic }}: its queue will stop"
+          todo: "chronik doctor"
       - alert: ChronikBrokerFenced
         expr: max(chronik_brokers_fenced) > 0
         for: 10m
