@@ -145,6 +145,11 @@ fn counters(more: &mut String, metrics: &Metrics) {
     for (read, name) in COUNTED {
         let _ = writeln!(more, "# TYPE {name} counter\n{name}_total {}", read(metrics));
     }
+    let name = "kafka_server_sharegroupmetrics_recordacknowledgements";
+    let _ = writeln!(more, "# TYPE {name} counter");
+    for (kind, counter) in ["Accept", "Release", "Reject", "Renew"].iter().zip(&metrics.shares.acknowledged) {
+        let _ = writeln!(more, "{name}_total{{ackType=\"{kind}\"}} {}", counter.get());
+    }
 }
 
 /// Returns the latency histograms by request. Like Kafka, reports Fetch three times: in total, for consumers, and for

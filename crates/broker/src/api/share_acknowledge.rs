@@ -4,7 +4,7 @@
 //! and Read on each topic. A partition's acknowledgements apply together or not at all, and are answered when their
 //! state is durable. With the final epoch, the records that the member still holds are then released.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use chronik_replica::share::Refusal;
 use chronik_types::ErrorCode;
@@ -13,7 +13,7 @@ use chronik_wire::messages::share_acknowledge_response::{
 };
 use chronik_wire::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 
-use super::shares::{acknowledge, admit, authorize, leader, lock_timeout_ms, outcome};
+use super::shares::{acknowledge, admit, leader, lock_timeout_ms, outcome};
 use super::topics::endpoints;
 use crate::context::RequestContext;
 use crate::reply::{Started, parked};
@@ -34,22 +34,21 @@ fn begin(context: &RequestContext, request: &ShareAcknowledgeRequest) -> Result<
     let sessions = &context.services.shares.sessions;
     let session = sessions.resume(&sender, request.share_session_epoch).map_err(refusal)?;
     let rules = rules(context.cluster(), &session.group);
-    let partitions = request.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|it| ((topic.topic_id, it.partition_index), &it.acknowledgement_batches))
-    });
-    let batches = partitions.clone().flat_map(|(id, batches)| {
-        batches.iter().map(move |it| (id, it.first_offset, it.last_offset, &it.acknowledge_types[..]))
+    let batches = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().flat_map(|partition| {
+            let id = (topic.topic_id, partition.partition_index);
+            let batches = partition.acknowledgement_batches.iter();
+            batches.map(move |it| (id, it.first_offset, it.last_offset, &it.acknowledge_types[..]))
+        })
     });
     let acknowledged = acknowledge((context, &session), batches, request.is_renew_ack, rules);
     if request.share_session_epoch == FINAL_EPOCH {
         sessions.close(&session);
     }
-    let without_batches = partitions.filter(|(_, batches)| batches.is_empty());
-    let mut results: BTreeMap<_, _> =
-        without_batches.map(|(id, _)| (id, authorize(context, id).map_err(refusal))).collect();
     let context = context.clone();
     Ok(parked(async move {
-        acknowledged.finish(|id, result| _ = results.insert(id, result)).await;
+        let mut results = Vec::new();
+        acknowledged.finish(|id, result| results.push((id, result))).await;
         ShareAcknowledgeResponse {
             acquisition_lock_timeout_ms: lock_timeout_ms(&rules),
             ..answer(&context, results)
@@ -59,7 +58,7 @@ fn begin(context: &RequestContext, request: &ShareAcknowledgeRequest) -> Result<
 
 fn answer(
     context: &RequestContext,
-    results: BTreeMap<PartitionId, Result<(), Refusal>>,
+    results: Vec<(PartitionId, Result<(), Refusal>)>,
 ) -> ShareAcknowledgeResponse {
     let (mut responses, mut leaders) = (Vec::<ShareAcknowledgeTopicResponse>::new(), BTreeSet::new());
     for (id @ (topic_id, partition_index), result) in results {

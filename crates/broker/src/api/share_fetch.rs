@@ -7,7 +7,8 @@
 //!
 //! Records are acquired only for a response that is sent at once. In particular a client that is over its
 //! `consumer_byte_rate` gets an empty response, and no delivery attempt is spent. The response lists the partitions that
-//! the request names, and those with records or an error. Its first batch is sent even if it exceeds `max_bytes`.
+//! the request adds or acknowledges in, and those with records or an error. Its first batch is sent even if it exceeds
+//! `max_bytes`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -97,16 +98,16 @@ fn begin(
         epoch => sessions.resume(&sender, epoch),
     };
     let session = session.map_err(refusal)?;
-    let named = partitions.map(|(id, _)| id);
     let is_final = request.share_session_epoch == FINAL_EPOCH;
-    if !is_final {
+    let added = if is_final {
+        Vec::new()
+    } else {
+        let named = (partitions.map(|(id, _)| id), |id| is_readable(context, id));
         let forgotten = request.forgotten_topics_data.iter();
         let forgotten =
             forgotten.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
-        sessions
-            .update(&session, (named.clone(), |id| is_readable(context, id)), forgotten)
-            .map_err(refusal)?;
-    }
+        sessions.update(&session, named, forgotten).map_err(refusal)?
+    };
     let rules = rules(context.cluster(), &session.group);
     let acknowledged = acknowledge((context, &session), batches, request.is_renew_ack, rules);
     if is_final {
@@ -128,7 +129,7 @@ fn begin(
         min_bytes: size(request.min_bytes).min(demand.bytes_max),
         demand,
         deadline: context.cluster().env.elapsed() + max_wait,
-        answers: named.map(|id| (id, empty(id))).collect(),
+        answers: added.into_iter().map(|id| (id, empty(id))).collect(),
         has_error: false,
     };
     Ok((fetch, acknowledged))

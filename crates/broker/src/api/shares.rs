@@ -1,10 +1,8 @@
 //! What ShareFetch and ShareAcknowledge have in common: who may send them, and how acknowledgements are applied.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use chronik_replica::share::{Acknowledgements, Refusal, Rules};
-use chronik_runtime::wait::Wait;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset};
 use chronik_wire::TopicKey;
@@ -12,6 +10,7 @@ use chronik_wire::TopicKey;
 use crate::context::RequestContext;
 use crate::coordinators::groups::check_share_groups_enabled;
 use crate::shares::session::Session;
+use crate::shares::write::Pending;
 use crate::shares::{PartitionId, refusal};
 
 /// The longest member id, in characters: that of a UUID with hyphens.
@@ -21,10 +20,7 @@ const MEMBER_ID_CHARS_MAX: usize = 36;
 pub(super) type Batch<'a> = (PartitionId, Offset, Offset, &'a [i8]);
 
 /// The acknowledgements of a request, applied but perhaps not durable yet.
-pub(super) struct Acknowledged(Vec<(PartitionId, Applied)>);
-
-/// The write that a partition's acknowledgements wait for, or why they were refused.
-type Applied = Result<Option<Arc<Wait>>, Refusal>;
+pub(super) struct Acknowledged(Vec<(PartitionId, Result<Option<Pending>, Refusal>)>);
 
 pub(super) fn invalid(message: &'static str) -> Refusal {
     Refusal { code: ErrorCode::InvalidRequest, message }
@@ -52,7 +48,7 @@ pub(super) fn admit(
 ) -> Result<(Name, Name), Refusal> {
     let message = "Share groups are switched off. Raise the feature share.version to 1 or more.";
     check_share_groups_enabled(context.cluster()).map_err(|code| Refusal { code, message })?;
-    let group = group.filter(|group| !group.trim().is_empty()).ok_or(invalid("The group id is empty."))?;
+    let group = group.ok_or(invalid("The group id is null."))?;
     context.authorize(Operation::Read, ResourceType::Group, group).map_err(refusal)?;
     let member = member.filter(|member| (1..=MEMBER_ID_CHARS_MAX).contains(&member.chars().count()));
     Ok((group.clone(), member.ok_or(invalid("A member id has 1 to 36 characters."))?.clone()))
@@ -106,14 +102,11 @@ pub(super) fn acknowledge<'a>(
 }
 
 impl Acknowledged {
-    /// Waits for the writes, and passes each partition's result to `answer`.
+    /// Waits for the writes, and passes each partition's result to `answer`, in the order of the partitions.
     pub(super) async fn finish(self, mut answer: impl FnMut(PartitionId, Result<(), Refusal>)) {
         for (id, applied) in self.0 {
             let result = match applied {
-                Ok(Some(write)) => match write.over().await {
-                    ErrorCode::None => Ok(()),
-                    code => Err(refusal(code)),
-                },
+                Ok(Some(pending)) => pending.durable().await.map_err(refusal),
                 applied => applied.map(drop),
             };
             answer(id, result);

@@ -14,6 +14,7 @@ mod read;
 pub(crate) mod session;
 mod task;
 mod waiters;
+pub(crate) mod write;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -6,17 +6,14 @@
 //! An administrator may alter or delete a group's offsets while it has no members, and nobody tells the leader. So
 //! whenever a session adds the partition, nothing is delivered until the stored state has been checked again.
 
-use std::pin::Pin;
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
-use std::task::Waker;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use chronik_coordinator::share_state::Write;
 use chronik_replica::partition::Partition;
-use chronik_replica::share::{
-    Acknowledgements, Counts, LogOffsets, Refusal, Rules, SharePartition, StateChange, Tally,
-};
+use chronik_replica::share::{Counts, LogOffsets, Refusal, SharePartition, Tally};
 use chronik_runtime::critical::Critical;
 use chronik_runtime::env::Env;
 use chronik_runtime::wait::Wait;
@@ -25,14 +22,11 @@ use chronik_types::{ErrorCode, LeaderEpoch};
 
 use super::session::Session;
 use super::waiters::Waiters;
-use crate::client::Client;
+use super::write::Writer;
 use crate::coordinators::Coordinators;
 
 /// How long batches are kept after the last fetch.
 const BATCHES_KEPT: Duration = Duration::from_secs(5);
-
-/// A write that has been submitted to the share coordinator.
-pub(super) type Writing = Pin<Box<dyn Future<Output = Result<(), ErrorCode>> + Send>>;
 
 /// Why a share partition has closed.
 #[derive(Clone, Copy, Debug)]
@@ -64,8 +58,7 @@ pub(super) struct State {
     pub(super) last_fetch: Duration,
     /// Set while there is no session.
     pub(super) unused: Option<Unused>,
-    /// A write that a request has submitted, until the task takes it over.
-    pub(super) submitted: Option<Writing>,
+    pub(super) writer: Writer,
     /// The acknowledgements that wait for the write in flight, and for the one after it.
     pub(super) in_this_write: Vec<Arc<Wait>>,
     pub(super) in_next_write: Vec<Arc<Wait>>,
@@ -73,8 +66,7 @@ pub(super) struct State {
     pub(super) wants_check: bool,
     pub(super) is_checking: bool,
     pub(super) awaiting_check: Vec<Arc<Wait>>,
-    /// Whether the task is free to begin a write, and to write dead letters.
-    pub(super) is_writer_idle: bool,
+    /// Whether the task is free to write dead letters.
     pub(super) is_archiver_idle: bool,
     /// When something is due, and the time that the task's timer is set to.
     pub(super) due: Option<Duration>,
@@ -103,13 +95,12 @@ impl Queue {
             is_reading: false,
             last_fetch: Duration::ZERO,
             unused: None,
-            submitted: None,
+            writer: Writer::Idle,
             in_this_write: Vec::new(),
             in_next_write: Vec::new(),
             wants_check: false,
             is_checking: false,
             awaiting_check: Vec::new(),
-            is_writer_idle: false,
             is_archiver_idle: false,
             due: None,
             timer: None,
@@ -123,31 +114,6 @@ impl Queue {
             is_closed: AtomicBool::new(false),
             state: Critical::new(state),
         })
-    }
-
-    /// Applies a member's acknowledgements while the request of `client` is being started. Returns the wait for their
-    /// write, if they need one. If that ends with an error, they may or may not take effect.
-    ///
-    /// Errors: those of [`SharePartition::acknowledge`].
-    pub(crate) fn acknowledge(
-        &self,
-        (client, session): (&Client, &Session),
-        acknowledgements: &Acknowledgements,
-        rules: Rules,
-    ) -> Result<Option<Arc<Wait>>, Refusal> {
-        let (wait, write) = self.change(|state, now| {
-            let machine = state.machine.as_mut().ok_or(Refusal::NOT_HELD)?;
-            machine.set_rules(rules);
-            let wait = machine.acknowledge(&session.member, acknowledgements, now)?.then(Wait::new);
-            state.in_next_write.extend(wait.clone());
-            Ok::<_, Refusal>((wait, if state.is_writer_idle { state.begin_write() } else { None }))
-        })?;
-        if let Some(write) = write {
-            // The connection syncs it, together with the writes of the request's other partitions.
-            let writing = self.submit(Some(client), write);
-            self.change(|state, _| state.submitted = Some(writing));
-        }
-        Ok(wait)
     }
 
     pub(super) fn subscribe(&self, session: &Session) {
@@ -245,17 +211,6 @@ impl Queue {
         Ok(LogOffsets { start, last_stable, high_watermark: offsets.high_watermark })
     }
 
-    pub(super) fn submit(
-        &self,
-        client: Option<&Client>,
-        (state_epoch, change): (i32, StateChange),
-    ) -> Writing {
-        let StateChange { start_offset, delivery_complete_count, batches } = change;
-        let write =
-            Write { state_epoch, leader_epoch: self.epoch(), start_offset, delivery_complete_count, batches };
-        Box::pin(self.coordinators.ask_share_state(client, self.key.clone(), write))
-    }
-
     /// Calls `change` under the lock, with the monotonic time, and then does what follows from it.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut State, Duration) -> T) -> T {
         let mut state = self.state.lock();
@@ -276,6 +231,16 @@ impl Queue {
     /// Calls `look` under the lock. It must not change what others wait for.
     pub(super) fn look<T>(&self, look: impl FnOnce(&mut State) -> T) -> T {
         look(&mut self.state.lock())
+    }
+
+    /// Lets the task wait until `take` finds work. [`State::settle`] must know the condition.
+    pub(super) async fn until<T>(&self, mut take: impl FnMut(&mut State) -> Option<T>) -> T {
+        poll_fn(|cx| {
+            let mut state = self.state.lock();
+            state.task.get_or_insert_with(|| cx.waker().clone());
+            take(&mut state).map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
     }
 
     fn count(&self, tally: Tally) {
@@ -304,15 +269,6 @@ impl State {
         !self.is_reading && !self.wants_check && !self.is_checking
     }
 
-    /// Begins the next write, if one is due. Returns it with its state epoch.
-    pub(super) fn begin_write(&mut self) -> Option<(i32, StateChange)> {
-        let change = self.machine.as_mut()?.begin_write()?;
-        assert!(self.in_this_write.is_empty(), "one write is in flight at a time");
-        std::mem::swap(&mut self.in_this_write, &mut self.in_next_write);
-        self.is_writer_idle = false;
-        Some((self.state_epoch, change))
-    }
-
     /// When the batches are dropped, unless a fetch comes.
     pub(super) fn batches_end(&self) -> Option<Duration> {
         let has_batches = self.machine.as_ref().is_some_and(SharePartition::has_batches);
@@ -325,9 +281,10 @@ impl State {
         let machine = self.machine.as_ref()?;
         let next_offer = self.waiters.offer(now, || is_open && machine.first_acquirable().is_some());
         let review = self.unused.map(|unused| unused.review_at);
-        self.due = [machine.next_expiry(), next_offer, batches_end, review].into_iter().flatten().min();
-        let has_work = self.submitted.is_some()
-            || (self.is_writer_idle && machine.wants_write())
+        let takeover = if let Writer::Left { until, .. } = self.writer { Some(until) } else { None };
+        self.due =
+            [machine.next_expiry(), next_offer, batches_end, review, takeover].into_iter().flatten().min();
+        let has_work = (matches!(self.writer, Writer::Idle) && machine.wants_write())
             || (self.is_archiver_idle && machine.has_dead_letters())
             || (self.wants_check && !self.is_checking)
             || self.due.is_some_and(|due| self.timer.is_none_or(|timer| due < timer));

@@ -125,16 +125,17 @@ impl Sessions {
     }
 
     /// Adds partitions to a session, then removes the `forgotten` ones. The member keeps the records that it holds.
+    /// Returns the partitions that are new.
     ///
     /// Errors: `SHARE_SESSION_LIMIT_REACHED`; the session is closed.
     pub(crate) fn update(
         &self,
         session: &Session,
-        (added, is_known): (impl Iterator<Item = PartitionId>, impl Fn(PartitionId) -> bool),
+        (named, is_known): (impl Iterator<Item = PartitionId>, impl Fn(PartitionId) -> bool),
         forgotten: impl Iterator<Item = PartitionId>,
-    ) -> Result<(), ErrorCode> {
-        let mut state = session.state.lock();
-        for id in added {
+    ) -> Result<Vec<PartitionId>, ErrorCode> {
+        let (mut state, mut added) = (session.state.lock(), Vec::new());
+        for id in named {
             if state.is_closed || state.partitions.contains_key(&id) {
                 continue;
             }
@@ -149,6 +150,7 @@ impl Sessions {
                 return Err(ErrorCode::ShareSessionLimitReached);
             }
             session.inbox.notify(id);
+            added.push(id);
         }
         for id in forgotten {
             let Some(entry) = state.partitions.remove(&id) else { continue };
@@ -159,7 +161,8 @@ impl Sessions {
             }
             session.inbox.remove(id);
         }
-        Ok(())
+        added.retain(|id| state.partitions.contains_key(id));
+        Ok(added)
     }
 
     /// Closes a session and releases the member's records.

@@ -1,8 +1,7 @@
 //! The task of a share partition: all that must go on although no request drives it.
 //!
 //! It follows the log, finishes writes, checks the stored state, writes dead letters, and has the one timer. Each of
-//! these is a loop of its own, and the first that ends closes the share partition. A write is always finished here and
-//! never by the request that began it, so that a client that stalls holds up no other.
+//! these is a loop of its own, and the first that ends closes the share partition.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -15,8 +14,8 @@ use chronik_runtime::env::Task;
 use chronik_runtime::wait::Wait;
 use chronik_types::ErrorCode;
 
-use super::load::{RETRY_PAUSE, closure_after};
-use super::queue::{Closure, Queue, State};
+use super::load::RETRY_PAUSE;
+use super::queue::{Closure, Queue};
 use super::{Shares, rules};
 
 /// How long a share partition without sessions is kept, so that its metrics show what piles up.
@@ -32,7 +31,7 @@ pub(super) async fn run(shares: Arc<Shares>, queue: Arc<Queue>) {
             return closure;
         }
         first([
-            pin!(write_state(&queue)),
+            pin!(queue.write_state()),
             pin!(check_state(&queue)),
             pin!(write_dead_letters(&shares, &queue)),
             pin!(keep_time(&shares, &queue)),
@@ -55,20 +54,6 @@ async fn first<const N: usize>(mut loops: [Pin<&mut (dyn Future<Output = Closure
     .await
 }
 
-/// Waits until `take` finds work. [`State::settle`] must know the condition.
-async fn until<T>(queue: &Queue, mut take: impl FnMut(&mut State) -> Option<T>) -> T {
-    poll_fn(|cx| {
-        queue.look(|state| {
-            let Some(work) = take(state) else {
-                state.task.get_or_insert_with(|| cx.waker().clone());
-                return Poll::Pending;
-            };
-            Poll::Ready(work)
-        })
-    })
-    .await
-}
-
 async fn follow_log(queue: &Queue, watch: &Watch) -> Closure {
     loop {
         watch.take();
@@ -82,49 +67,9 @@ async fn follow_log(queue: &Queue, watch: &Watch) -> Closure {
     }
 }
 
-async fn write_state(queue: &Queue) -> Closure {
-    let mut is_failing = false;
-    loop {
-        let next = |state: &mut State| {
-            let next = state.submitted.take().map(Ok).or_else(|| state.begin_write().map(Err));
-            state.is_writer_idle = next.is_none();
-            next
-        };
-        let written = until(queue, next).await.unwrap_or_else(|write| queue.submit(None, write)).await;
-        if let Some(closure) = written.err().and_then(closure_after) {
-            return closure;
-        }
-        queue.change(|state, _| {
-            let Some(machine) = &mut state.machine else { return };
-            machine.end_write(written.is_ok());
-            // The next write follows in this loop, and a failed one after a pause.
-            state.is_writer_idle = written.is_ok() && !machine.wants_write();
-            if written.is_err() {
-                state.in_this_write.append(&mut state.in_next_write);
-            }
-            for wait in state.in_this_write.drain(..) {
-                wait.complete(if written.is_ok() {
-                    ErrorCode::None
-                } else {
-                    ErrorCode::CoordinatorNotAvailable
-                });
-            }
-        });
-        if let Err(code) = written {
-            queue.coordinators.replicas.metrics.shares.write_failures.inc();
-            if !is_failing {
-                tracing::warn!(group = &*queue.key.group, partition = %queue.source.name, %code,
-                    "the state of a share partition cannot be written; trying again");
-            }
-            queue.env().sleep(RETRY_PAUSE).await;
-        }
-        is_failing = written.is_err();
-    }
-}
-
 async fn check_state(queue: &Queue) -> Closure {
     loop {
-        let awaiting = until(queue, |state| {
+        let awaiting = queue.until(|state| {
             state.is_checking = std::mem::take(&mut state.wants_check);
             state.is_checking.then(|| std::mem::take(&mut state.awaiting_check))
         });
@@ -142,7 +87,7 @@ async fn check_state(queue: &Queue) -> Closure {
 
 async fn write_dead_letters(shares: &Shares, queue: &Queue) -> Closure {
     loop {
-        let ranges = until(queue, |state| {
+        let ranges = queue.until(|state| {
             let machine = state.machine.as_mut().filter(|machine| machine.has_dead_letters());
             state.is_archiver_idle = machine.is_none();
             machine.map(|machine| machine.dead_letters())

@@ -139,7 +139,8 @@ impl Member {
 fn shown(response: Option<ShareFetchResponse>) -> String {
     let Some(response) = response else { return "parked".to_owned() };
     let Some(partition) = response.responses.first().map(|topic| &topic.partitions[0]) else {
-        return format!("{:?}", response.error_code);
+        let code = response.error_code;
+        return if code == ErrorCode::None { String::new() } else { format!("{code:?}") };
     };
     let errors = [partition.acknowledge_error_code, partition.error_code];
     let errors = errors.iter().filter(|code| **code != ErrorCode::None).map(|code| format!("{code:?}"));
@@ -183,8 +184,10 @@ fn acknowledgements_that_arrive_during_a_write_share_the_next_one() {
         assert!(member.client.poll(&mut cx).is_none(), "no answer before the state is durable");
     }
     members[0].client.settle();
+    // The first member stalls, so the task finishes its write.
+    world.env.pass(50);
     (0..3).for_each(|_| world.env.run_spawned());
-    assert!(members.iter_mut().all(|member| member.client.poll(&mut cx).is_some()));
+    assert!(members.iter_mut().rev().all(|member| member.client.poll(&mut cx).is_some()));
     assert_eq!((world.node.metrics.share_state.writes() - writes, world.stored_start()), (2, 4));
 }
 

@@ -79,10 +79,6 @@ impl Acknowledgements {
         }
         Ok(())
     }
-
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
 }
 
 impl SharePartition {

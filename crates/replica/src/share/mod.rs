@@ -166,10 +166,6 @@ impl SharePartition {
         }
     }
 
-    pub fn rules(&self) -> &Rules {
-        &self.rules
-    }
-
     /// Applies changed settings. Existing locks keep their end.
     pub fn set_rules(&mut self, rules: Rules) {
         if rules.read_committed != self.rules.read_committed {
@@ -181,6 +177,7 @@ impl SharePartition {
     /// Takes note of the log's offsets, which never move back. Returns whether more has become readable.
     pub fn observe(&mut self, log: LogOffsets, now: Millis) -> bool {
         let before = self.readable_end();
+        self.unread_since.take_if(|_| before <= self.runs.end());
         self.log.last_stable = self.log.last_stable.max(log.last_stable);
         self.log.high_watermark = self.log.high_watermark.max(log.high_watermark);
         if log.start > self.log.start {

@@ -191,7 +191,7 @@ impl Model {
             }
         }
         let stranger = self.world.machine.acknowledge("z", &acknowledgements, self.world.now);
-        assert!(stranger.is_err() || acknowledgements.is_empty());
+        assert!(stranger.is_err() || acknowledgements == Acknowledgements::default());
         self.world.machine.acknowledge(member, &acknowledgements, self.world.now).unwrap();
     }
 
