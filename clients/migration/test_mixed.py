@@ -1,16 +1,19 @@
 """Chronik and Apache Kafka nodes in one quorum: either kind can lead, and all nodes agree on its decisions."""
 
+import itertools
 import json
 import re
 
 import pytest
 
-from harness.brokers import NODES
+from harness import client, shares, workers
+from harness.brokers import NODES, REPLICATED
 from harness.client import unique
 from harness.proc import eventually, wait_until
 
 pytestmark = pytest.mark.chronik_only
 TURNS_MAX = 6
+SHARE_STATE = "__share_group_state"
 
 
 def leader(node):
@@ -78,3 +81,31 @@ def test_each_kind_leads(servers, kinds, must_lead):
             return
         replace_leader(cluster, id_)
     pytest.fail(f"only {have_led} led in {TURNS_MAX} elections")
+
+
+@pytest.mark.long
+def test_each_kind_is_the_share_coordinator_of_the_other(servers):
+    """Node 2 is Kafka. Every node leads a partition of the queue, and sends its dead letters to the next node."""
+    def elect(id_):
+        """Makes the node the coordinator, which then loads what the other kind has written."""
+        order = [id_, *(other for other in NODES if other != id_)]
+        client.ask_any(cluster.bootstrap, "AlterPartitionReassignments", 0, timeout_ms=30_000, topics=[
+            {"name": SHARE_STATE, "partitions": [{"partition_index": 0, "replicas": order}]}])
+        client.ask_any(cluster.bootstrap, "ElectLeaders", 2, timeout_ms=30_000,
+                       topic_partitions=[{"topic": SHARE_STATE, "partitions": [0]}])
+        return [one.leader for one in client.partitions_of(cluster.bootstrap, SHARE_STATE).values()] == [id_]
+
+    properties = {**REPLICATED, **shares.PROPERTIES, "share.coordinator.state.topic.num.partitions": 1,
+                  "share.coordinator.snapshot.update.records.per.snapshot": 7,
+                  "share.coordinator.state.topic.prune.interval.ms": 1000,
+                  "share.coordinator.cold.partition.snapshot.interval.ms": 1000}
+    cluster = servers.cluster(properties, kinds=dict(zip(NODES, ("chronik", "kafka", "chronik")))).start()
+    queue = shares.Queue(cluster.bootstrap, assignment=[[1], [2], [3]]).with_dead_letters(assignment=[[2], [3], [1]])
+    worker, values = workers.Worker(servers, "franz-go", queue, limit=5), workers.values()
+    wait_until("the group has share state", queue.offsets)
+    for id_ in (2, 1, 2, 3):
+        wait_until(f"node {id_} is the share coordinator", lambda id_=id_: elect(id_), every=0.5)
+        client.produce(cluster.bootstrap, queue.topic, [
+            {"value": value, "partition": at % 3} for at, value in enumerate(itertools.islice(values, 200))])
+        print(f"node {id_} ({cluster.nodes[id_].kind}) coordinates:", workers.verify(queue, [worker]))
+    worker.leave()
