@@ -1,4 +1,4 @@
-//! Metrics of the share coordinator and of dead letters. A node that has neither shows no samples.
+//! Metrics of the share coordinator and of dead letters.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -61,11 +61,8 @@ impl Collector for ShareStateMetrics {
             ),
         ];
         for (name, help, count) in counters {
-            let count = count.load(Ordering::Relaxed);
             let mut counter = page.encode_descriptor(name, help, None, Counter)?;
-            if count > 0 {
-                counter.encode_counter::<NoLabelSet, _, u64>(&count, None)?;
-            }
+            counter.encode_counter::<NoLabelSet, _, u64>(&count.load(Ordering::Relaxed), None)?;
         }
         let starts: Vec<_> =
             self.log_starts.lock().iter().map(|(index, start)| (index.to_string(), *start)).collect();

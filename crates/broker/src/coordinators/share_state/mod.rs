@@ -17,7 +17,7 @@ use chronik_coordinator::share_state::{
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_types::share::SharePartitionKey;
-use chronik_types::{ErrorCode, NodeId, Offset};
+use chronik_types::{ErrorCode, Offset};
 use futures_util::future::Either;
 
 use super::{Coordinators, Hosted};
@@ -112,11 +112,13 @@ impl Coordinators {
         request: StateRequest,
     ) -> impl Future<Output = Outcome> + Send + use<> {
         let (image, key) = (self.cluster.image(), request.key.to_string());
-        let leader = CoordinatorTopic::SHARE_STATE.leader(&image.state, &key).unwrap_or(NodeId::NONE);
+        let shard = CoordinatorTopic::SHARE_STATE.partition(&image.state, &key);
+        let shard = shard.map(|shard| shard.partition).unwrap_or_default();
+        let leader = remote::coordinator_of(&image.state, shard);
         if leader == self.cluster.node_id() {
             return Either::Left(self.submit_to(self.shard_of(&key), client, request));
         }
-        let reply = remote::queue(self, leader, request);
+        let reply = remote::queue(self, leader, shard, request);
         Either::Right(async move { reply.get().await? })
     }
 

@@ -4,7 +4,7 @@
 //! kind of call, and repeats that until the outbox is empty. Few such rounds are in flight at a time, so the calls of
 //! a busy broker share requests without a timer.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,8 @@ use chronik_coordinator::share_state::{ShareStates, StateRequest};
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::peers::Purpose;
 use chronik_runtime::pending_reply::PendingReply;
-use chronik_types::{ErrorCode, NodeId};
+use chronik_state::cluster::ClusterState;
+use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 use futures_util::future::{join_all, select};
 use parking_lot::Mutex;
 
@@ -47,6 +48,8 @@ struct Outbox {
 /// A call and its caller. Dropping it unanswered makes the caller try again.
 struct Queued {
     request: StateRequest,
+    /// The partition of `__share_group_state` that the call belongs to.
+    shard: PartitionIndex,
     reply: Token<ShareStates>,
 }
 
@@ -56,10 +59,17 @@ impl Drop for Queued {
     }
 }
 
+/// Returns the leader of a partition of `__share_group_state`, or [`NodeId::NONE`].
+pub(super) fn coordinator_of(state: &ClusterState, shard: PartitionIndex) -> NodeId {
+    let topic = state.topic_named(CoordinatorTopic::SHARE_STATE.name);
+    topic.and_then(|topic| topic.partition(shard)).map_or(NodeId::NONE, |partition| partition.leader)
+}
+
 /// Queues a call for the broker `to`.
 pub(super) fn queue(
     coordinators: &Arc<Coordinators>,
     to: NodeId,
+    shard: PartitionIndex,
     request: StateRequest,
 ) -> Token<ShareStates> {
     let reply = PendingReply::new();
@@ -67,7 +77,7 @@ pub(super) fn queue(
     let outbox = outboxes.entry(to).or_default();
     // Whoever queued the first of the waiting calls has seen to a sender.
     let needs_sender = outbox.calls.is_empty() && outbox.senders < ROUNDS_MAX;
-    outbox.calls.push(Queued { request, reply: Arc::clone(&reply) });
+    outbox.calls.push(Queued { request, shard, reply: Arc::clone(&reply) });
     outbox.senders += usize::from(needs_sender);
     drop(outboxes);
     if needs_sender {
@@ -78,7 +88,12 @@ pub(super) fn queue(
 
 async fn send_until_empty(coordinators: Arc<Coordinators>, to: NodeId) {
     while let Some(mut calls) = coordinators.share_state_outboxes.take(to) {
-        calls.retain(|call| Arc::strong_count(&call.reply) > 1);
+        let image = coordinators.cluster.image();
+        // While a call waited, its caller may have gone, or its coordinator may have changed.
+        calls.retain(|call| {
+            Arc::strong_count(&call.reply) > 1 && coordinator_of(&image.state, call.shard) == to
+        });
+        drop(image);
         if to == NodeId::NONE {
             // A failure is logged there. In either case the callers look for their coordinators again.
             let _ = coordinators.topics.ensure(CoordinatorTopic::SHARE_STATE).await;
@@ -150,7 +165,7 @@ fn pass_on(coordinators: &Coordinators, from: NodeId, calls: &[&Queued], mut ans
             "the share coordinator refuses this broker: give the brokers' principal ClusterAction on the cluster"
         );
     }
-    for Queued { request: StateRequest { key, .. }, reply } in calls {
+    for Queued { request: StateRequest { key, .. }, reply, .. } in calls {
         reply.answer(
             answers.remove(&(key.topic, key.partition)).unwrap_or(Err(ErrorCode::UnknownServerError)),
         );
@@ -159,28 +174,22 @@ fn pass_on(coordinators: &Coordinators, from: NodeId, calls: &[&Queued], mut ans
 
 /// Completes when `broker` coordinates none of the calls any more. A frozen one would hold them until the timeout.
 async fn replaced(cluster: &Cluster, broker: NodeId, calls: &[Queued]) {
-    let topic = CoordinatorTopic::SHARE_STATE;
-    let mut partitions: Option<BTreeSet<_>> = None;
-    let mut changed = cluster.quorum.image_changed();
     loop {
-        changed.over().await;
-        changed = cluster.quorum.image_changed();
+        let changed = cluster.quorum.image_changed();
         let image = cluster.image();
-        let partition_of =
-            |call: &Queued| Some(topic.partition(&image.state, &call.request.key.to_string())?.partition);
-        let partitions = partitions.get_or_insert_with(|| calls.iter().filter_map(partition_of).collect());
-        let leader = |index| Some(image.state.topic_named(topic.name)?.partition(index)?.leader);
-        if partitions.iter().all(|index| leader(*index) != Some(broker)) {
+        if calls.iter().all(|call| coordinator_of(&image.state, call.shard) != broker) {
             return;
         }
+        drop(image);
+        changed.over().await;
     }
 }
 
 #[cfg(test)]
 mod tests {
     use chronik_coordinator::share_state::{Call, Delete, Summarize};
+    use chronik_types::TopicId;
     use chronik_types::share::SharePartitionKey;
-    use chronik_types::{PartitionIndex, TopicId};
 
     use super::*;
 
@@ -200,7 +209,11 @@ mod tests {
                 topic: TopicId::METADATA,
                 partition: PartitionIndex(index),
             };
-            Queued { request: StateRequest { key, call: call.clone() }, reply: PendingReply::new() }
+            Queued {
+                request: StateRequest { key, call: call.clone() },
+                shard: PartitionIndex(0),
+                reply: PendingReply::new(),
+            }
         });
         let indexes = |calls: &Vec<&Queued>| calls.iter().map(|call| call.request.key.partition.0).collect();
         let requests: Vec<Vec<i32>> = into_requests(&calls).iter().map(indexes).collect();
