@@ -92,9 +92,9 @@ impl World {
         let mut answer = self.client.raw(encode(2, &request)).unwrap();
         for round in 0..20 {
             if round < 10 {
-                self.env.run_spawned()
+                self.env.run_spawned();
             } else {
-                self.env.wake_all()
+                self.env.wake_all();
             }
             answer = answer.or_else(|| self.client.poll(&mut Context::from_waker(Waker::noop())));
         }
