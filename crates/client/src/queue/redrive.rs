@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result};
 use chronik_log::batch::{Codec, Compression, NewRecord};
+use chronik_types::ErrorCode;
 
 use super::letters::{Letters, Origin, progress_group};
 use super::source::{Owned, Source, look_up};
@@ -133,17 +134,23 @@ impl Redrive {
         for origin in origins {
             wanted.entry((origin.topic.clone(), origin.partition)).or_default().insert(origin.offset);
         }
-        wanted.retain(|key, _| self.partitions.contains_key(key));
         let mut found = BTreeMap::new();
         for ((name, partition), offsets) in wanted {
+            // A topic that the client may not describe is missing from the group's partitions too. That must be an
+            // error, or its letters would be passed over.
             if !self.topics.contains_key(&name) {
                 let topic = match self.client.topic(&name, false) {
-                    Err(Error::MissingTopic { .. }) => None,
+                    Err(
+                        Error::MissingTopic { .. }
+                        | Error::Refused { code: ErrorCode::InvalidTopicException, .. },
+                    ) => None,
                     topic => Some(topic?),
                 };
                 self.topics.insert(name.clone(), topic);
             }
-            if let Some(topic) = &self.topics[&name] {
+            if let Some(topic) = &self.topics[&name]
+                && self.partitions.contains_key(&(name.clone(), partition))
+            {
                 found.insert((name, partition), look_up(&mut self.client, topic, partition, &offsets)?);
             }
         }
