@@ -16,6 +16,7 @@ from confluent_kafka.admin import NewTopic
 
 from harness import client, install, proc
 from harness.brokers import REPLICATED
+from harness.tools import chronik
 
 pytestmark = pytest.mark.chronik_only
 FLAGS = ["--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking"]
@@ -140,6 +141,18 @@ def test_reset_offsets_after_a_preview(page):
     page.locator("main", has_text="About 600 records will be read again").wait_for()
     page.click("button:has-text('Reset offsets')")
     page.wait_for_url("**/group?id=billing")
+
+
+def test_queue_shows_its_records_and_leads_to_its_dead_letters(broker, page):
+    for line in ("topic create dlq.work --config errors.deadletterqueue.group.enable=true",
+                 "group alter packers --set errors.deadletterqueue.topic.name=dlq.work",
+                 "group reset packers --share --topic orders --to-earliest --execute",
+                 "consume orders --share packers --reject -n 3"):
+        chronik(*line.split(), "--bootstrap-server", broker.bootstrap)
+    reload_until(page, "/group?id=packers", ".facts", "Dead\n3")
+    screenshot(page, "queue")
+    page.click("text=Read the dead letters")
+    page.locator(".records li").nth(2).wait_for()
 
 
 def test_create_and_delete_a_topic_and_see_it_in_the_history(page):

@@ -1,17 +1,21 @@
 """Runs the commands and the workers of docs/use/queues.md unchanged, but for the broker's address.
 
 The first line of a program names its file. A block of commands that is followed by a block of text must print that
-text.
+text. The long form also runs the commands for queues with transactions, with ACLs, and while a leader is killed.
 """
 
+import json
 import os
 import re
 import sys
 
 import pytest
+from confluent_kafka import Producer
 
-from harness import install, proc
+from harness import client, install, proc, shares
 from harness.asserts import assert_contains
+from harness.brokers import AUTHORIZER, REPLICATED
+from harness.tools import chronik
 
 pytestmark = pytest.mark.chronik_only
 PAGE = install.ROOT / "docs/use/queues.md"
@@ -49,3 +53,88 @@ def test_worker_retries_and_gets_the_dead_letters_back(servers, language):
     worker.wait_for_output("bad.txt: 64")
     worker.wait_for_output("late.txt: 81")
     run(redrive, "put no dead letters")
+
+
+def make_queue(bootstrap, partitions=1):
+    """Creates the page's topics and group, and returns a function that runs a command line."""
+    def command(line, **process):
+        return chronik(*line.split(), "--bootstrap-server", bootstrap, **process)
+
+    command(f"topic create jobs --partitions {partitions}")
+    command("topic create dlq.jobs --config errors.deadletterqueue.group.enable=true")
+    command("group alter workers --set share.auto.offset.reset=earliest "
+            "--set errors.deadletterqueue.topic.name=dlq.jobs --set errors.deadletterqueue.copy.record.enable=true")
+    return command
+
+
+def wait_for_total(command, name, expected):
+    def total():
+        return [row[name] for row in json.loads(command("group lag workers -o json"))]
+
+    proc.wait_until(f"{name} is {expected}", lambda: None not in (found := total()) and sum(found) == expected)
+
+
+@pytest.mark.long
+def test_redrive_does_not_commit_an_aborted_record(servers):
+    broker = servers.broker().start()
+    command = make_queue(broker.bootstrap)
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "writer"})
+    producer.init_transactions()
+    for value, end in (("aborted", producer.abort_transaction), ("committed", producer.commit_transaction)):
+        producer.begin_transaction()
+        producer.produce("jobs", value)
+        producer.flush()
+        end()
+    assert command("consume jobs --share workers --reject -n 2") == "aborted\ncommitted\n"
+    wait_for_total(command, "dead", 2)
+    client.wait_stable(broker.bootstrap, "jobs")
+    assert_contains(command("group redrive workers", expect="failure"), "put 1 dead letter", "transaction was aborted")
+    assert command("consume jobs --read-committed") == "committed\ncommitted\n"
+
+
+@pytest.mark.long
+def test_redrive_needs_the_rights_that_the_page_names(servers):
+    login = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="hers";'
+    broker = servers.broker(AUTHORIZER | {
+        "super.users": "User:ANONYMOUS", "sasl.enabled.mechanisms": "PLAIN",
+        "listener.name.login.plain.sasl.jaas.config": 'x.PlainLoginModule required user_alice="hers";',
+    }, listeners={"LOGIN": "SASL_PLAINTEXT"}).start()
+    command, config = make_queue(broker.bootstrap), servers.directory / "alice.properties"
+    config.write_text(f"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={login}\n")
+
+    def as_alice(line, **process):
+        return chronik(*line.split(), "-b", broker.address("LOGIN"), "--command-config", config, **process)
+
+    command("produce jobs", stdin="a\nb\n")
+    command("consume jobs --share workers --reject -n 1")
+    wait_for_total(command, "dead", 1)
+    for right in ("describe,describe-configs group:workers", "read topic:dlq.jobs", "read group:workers.redrive"):
+        command(f"acl add alice {right}")
+    # The letters of a hidden topic are not passed over.
+    assert_contains(as_alice("group redrive workers", expect="failure"), "TOPIC_AUTHORIZATION_FAILED")
+    command("acl add alice read,write topic:jobs")
+    command("acl delete alice read group:workers.redrive")
+    [row] = json.loads(as_alice("group lag workers -o json"))
+    assert (row["waiting"], row["dead"]) == (1, None)
+    command("acl add alice describe group:workers.redrive")
+    # Nothing is written unless the progress can be stored.
+    assert_contains(as_alice("group redrive workers", expect="failure"), "GROUP_AUTHORIZATION_FAILED")
+    command("acl add alice read group:workers.redrive")
+    as_alice("group redrive workers")
+    assert command("consume jobs") == "a\nb\na\n"
+
+
+@pytest.mark.long
+def test_consume_follows_the_partitions_of_a_killed_leader(servers):
+    def write_and_wait(numbers):
+        client.produce(cluster.bootstrap, "jobs", [{"value": str(n), "partition": n % 3} for n in numbers])
+        consumer.wait_until("all are printed", lambda: set(map(str, numbers)) <= set(consumer.output().split()))
+        wait_for_total(command, "lag", 0)
+
+    cluster = servers.cluster(REPLICATED | shares.PROPERTIES).start()
+    command = make_queue(cluster.bootstrap, partitions=3)
+    consumer = servers.program("consume", [install.chronik_binary(), "consume", "jobs", "--share", "workers",
+                                           "--bootstrap-server", cluster.bootstrap])
+    write_and_wait(range(3000))
+    cluster.nodes[client.coordinator_of(cluster.bootstrap, "workers")].kill()
+    write_and_wait(range(3000, 6000))
