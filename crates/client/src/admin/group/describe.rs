@@ -105,7 +105,8 @@ pub fn describe(client: &mut Client, group: &str) -> Result<Described, Error> {
 pub fn describe_if_exists(client: &mut Client, group: &str) -> Result<Option<Described>, Error> {
     match client.retry(|client| describe(client, group)) {
         Err(Error::Refused { code: ErrorCode::GroupIdNotFound, .. }) => Ok(None),
-        described => described.map(Some),
+        // Before version 6, DescribeGroups calls an unknown group dead.
+        described => described.map(|found| Some(found).filter(|found| found.state != "Dead")),
     }
 }
 
