@@ -69,6 +69,8 @@ faults! {
     AnswerUncommitted,
     /// A new coordinator loads its log only up to the high watermark that it knows.
     LoadCommitted,
+    /// A share coordinator stores the start offset of a write, but not its state batches.
+    DropShareBatches,
     /// A transaction counts as complete after its markers were sent once, whether they arrived or not.
     SendMarkersOnce,
     /// A group coordinator treats abort markers as commits when it loads its log.

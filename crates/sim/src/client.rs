@@ -2,6 +2,7 @@
 //! order, unless the connection breaks or times out.
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use chronik_runtime::env::Link;
 use chronik_wire::client::{decode_response, encode_request};
 use chronik_wire::messages::RequestMessage;
 
-use crate::network::{Host, Network};
+use crate::network::{Host, Lifetime, Network, Socket};
 use crate::world::{CLIENTS, World};
 
 /// How long a client waits for a connection or a response.
@@ -31,7 +32,9 @@ pub struct Address {
 /// A connection to a node.
 pub struct Session {
     world: World,
-    link: Box<dyn Link>,
+    link: Socket,
+    /// The client id of the requests.
+    pub client_id: &'static str,
     correlation: i32,
 }
 
@@ -41,19 +44,24 @@ impl Session {
     /// # Errors
     /// Nothing listens there, or there is no answer.
     pub async fn open(world: &World, network: &Network, from: &Host, to: &Address) -> Result<Session, Lost> {
-        let mut connecting = network.connect(from, CLIENTS, &to.host, to.port);
+        let mut connecting = pin!(network.open(from.clone(), CLIENTS, to.host.clone(), to.port));
         let mut timeout = world.sleep(CLIENTS, TIMEOUT);
         let link = poll_fn(|cx| match connecting.as_mut().poll(cx) {
             Poll::Ready(link) => Poll::Ready(link.map_err(|_| Lost)),
             Poll::Pending => timeout.as_mut().poll(cx).map(|()| Err(Lost)),
         });
-        Ok(Session { world: world.clone(), link: link.await?, correlation: 0 })
+        Ok(Session { world: world.clone(), link: link.await?, client_id: "sim", correlation: 0 })
+    }
+
+    /// The lifetime of the node's end of the connection.
+    pub fn at_node(&self) -> Lifetime {
+        self.link.accepted.clone()
     }
 
     /// Sends a request, without waiting for its answer.
     pub fn send<R: RequestMessage>(&mut self, version: i16, request: &R) -> Result<(), Lost> {
         self.correlation += 1;
-        let frame = encode_request(version, self.correlation, "sim", request).map_err(|_| Lost)?;
+        let frame = encode_request(version, self.correlation, self.client_id, request).map_err(|_| Lost)?;
         self.link.send(frame);
         Ok(())
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use chronik_types::NodeId;
 
+use crate::clients::share::Cases;
 use crate::invariants::Invariants;
 use crate::journal;
 use crate::network::Network;
@@ -53,6 +54,8 @@ pub struct Tally {
     pub refused: u64,
     /// Transactions whose commit was acknowledged.
     pub transactions: u64,
+    /// What happened in share groups.
+    pub shares: Cases,
 }
 
 impl Tally {
@@ -75,6 +78,7 @@ impl Tally {
         self.commits += other.commits;
         self.refused += other.refused;
         self.transactions += other.transactions;
+        self.shares.add(&other.shares);
     }
 }
 
@@ -85,7 +89,7 @@ impl std::fmt::Display for Tally {
             "{} steps, {} elections, {} crashes, {} network partitions, {} disk faults, {} waits for disk space, \
              {} voter changes, {} moves, {} snapshots, {} topics created, {} metadata offsets committed, \
              {} records acknowledged, {} members, {} generations, {} offsets committed, {} late commits refused, \
-             {} transactions",
+             {} transactions{}",
             self.steps,
             self.elections,
             self.crashes,
@@ -102,7 +106,8 @@ impl std::fmt::Display for Tally {
             self.generations,
             self.commits,
             self.refused,
-            self.transactions
+            self.transactions,
+            self.shares
         )
     }
 }

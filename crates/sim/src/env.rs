@@ -13,7 +13,7 @@ use crate::network::{Host, Network};
 use crate::world::{Halted, Life, World};
 
 /// The wall-clock time at which the simulation starts.
-const EPOCH_MS: i64 = 1_700_000_000_000;
+pub const EPOCH_MS: i64 = 1_700_000_000_000;
 
 /// A simulated host, which persists across restarts of its node.
 #[derive(Clone)]

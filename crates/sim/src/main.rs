@@ -23,11 +23,12 @@ use chronik_sim::{journal, search};
 /// One seed in this many is run twice, to detect nondeterminism.
 const TWICE: u64 = 16;
 /// The scenarios by name.
-const SCENARIOS: [(&str, Scenario); 13] = [
+const SCENARIOS: [(&str, Scenario); 14] = [
     ("single-node", scenarios::single_node::run),
     ("cluster", scenarios::cluster::run),
     ("groups", scenarios::groups::run),
     ("transactions", scenarios::transactions::run),
+    ("share", scenarios::share::run),
     ("full-disk", scenarios::full_disk::run),
     ("damage", scenarios::damage::run),
     ("long-full-disk", scenarios::long_full_disk::run),

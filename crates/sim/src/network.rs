@@ -7,7 +7,7 @@
 //! own or those of clients.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -84,6 +84,7 @@ struct End {
     broken: Option<ConnectionError>,
     waker: Option<Waker>,
     is_open: bool,
+    lifetime: Lifetime,
 }
 
 #[derive(Default)]
@@ -104,6 +105,23 @@ pub struct Socket {
     network: Network,
     wire: u64,
     side: usize,
+    /// The lifetime of the end that accepted the connection.
+    pub accepted: Lifetime,
+}
+
+/// Tells when one end of a connection was closed. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct Lifetime(Arc<OnceLock<Duration>>);
+
+impl Lifetime {
+    /// When the end was closed, or [`Duration::MAX`] while it is open.
+    pub fn end(&self) -> Duration {
+        self.0.get().copied().unwrap_or(Duration::MAX)
+    }
+
+    pub(crate) fn close(&self, now: Duration) {
+        self.0.get_or_init(|| now);
+    }
 }
 
 impl Network {
@@ -191,7 +209,7 @@ impl Network {
             .collect();
         for (id, side) in ended {
             let Some(wire) = state.wires.get_mut(&id) else { continue };
-            wire.ends[side].close();
+            wire.ends[side].close(self.world.now());
             if notifies_peers {
                 self.put(&mut state, id, side, None);
             } else {
@@ -222,7 +240,11 @@ impl Network {
         })
     }
 
-    async fn open(&self, from: Host, life: Life, to: Host, port: u16) -> Result<Socket, ConnectionError> {
+    /// Like [`Network::connect`], but returns the socket itself.
+    ///
+    /// # Errors
+    /// Nothing listens there, or there is no answer.
+    pub async fn open(&self, from: Host, life: Life, to: Host, port: u16) -> Result<Socket, ConnectionError> {
         for pause in SYN_AFTER {
             let way = pause + self.delay(&self.lock(), &from, &to);
             self.world.sleep(life, way).await;
@@ -234,7 +256,9 @@ impl Network {
             let accepting = accepting.filter(|(other, _)| self.world.is_alive(*other));
             let socket = accepting.map(|(other, accept)| {
                 let id = self.lock().insert([(Arc::clone(&from), life), (Arc::clone(&to), other)]);
-                let socket = |side| Socket { network: self.clone(), wire: id, side };
+                let accepted = self.lock().wires[&id].ends[1].lifetime.clone();
+                let socket =
+                    |side| Socket { network: self.clone(), wire: id, side, accepted: accepted.clone() };
                 accept(socket(1));
                 socket(0)
             });
@@ -340,6 +364,7 @@ impl State {
             broken: None,
             waker: None,
             is_open: true,
+            lifetime: Lifetime::default(),
         });
         self.next += 1;
         self.wires.insert(self.next, Wire { ends, pipes: Default::default() });
@@ -388,7 +413,8 @@ impl End {
         self.waker.take().into_iter().for_each(Waker::wake);
     }
 
-    fn close(&mut self) {
+    fn close(&mut self, now: Duration) {
+        self.lifetime.close(now);
         self.is_open = false;
         self.inbox.clear();
         self.waker = None;
@@ -431,7 +457,7 @@ impl Drop for Socket {
             return;
         }
         let tells = wire.ends[self.side].broken.is_none();
-        wire.ends[self.side].close();
+        wire.ends[self.side].close(self.network.world.now());
         if tells {
             self.network.put(&mut state, self.wire, self.side, None);
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result};
 use chronik_broker::storage::{Format, format_directories};
@@ -12,7 +12,7 @@ use chronik_log::Files;
 use chronik_log::disk::memory::MemoryDisk;
 use chronik_runtime::env::Env;
 use chronik_state::cluster::InitialLevels;
-use chronik_types::NodeId;
+use chronik_types::{NodeId, TopicId};
 use chronik_wire::Listener;
 
 use crate::env::{Machine, SimEnv};
@@ -54,10 +54,27 @@ pub struct SimNode {
     run: Run,
 }
 
+/// Refers to a node's current run, across restarts.
+#[derive(Clone, Default)]
+pub struct NodeHandle(Arc<Mutex<Option<Arc<Node>>>>);
+
+impl NodeHandle {
+    fn lock(&self) -> MutexGuard<'_, Option<Arc<Node>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the leader epoch of each of the node's replicas of a topic, by partition.
+    pub fn leader_epochs(&self, topic: TopicId) -> BTreeMap<i32, i32> {
+        let replicas = self.lock().as_ref().map(|node| node.replicas()).unwrap_or_default();
+        let of_topic = replicas.iter().filter(|replica| replica.topic_id == topic);
+        of_topic.map(|replica| (replica.name.partition.0, replica.leader_epoch.0)).collect()
+    }
+}
+
 /// The observable state of the node's current run.
 #[derive(Clone, Default)]
 struct Run {
-    node: Arc<Mutex<Option<Arc<Node>>>>,
+    node: NodeHandle,
     has_joined: Arc<AtomicBool>,
     has_left: Arc<AtomicBool>,
     why_not: Arc<Mutex<String>>,
@@ -105,7 +122,12 @@ impl SimNode {
 
     /// Returns the running node, once it has booted.
     pub fn node(&self) -> Option<Arc<Node>> {
-        self.run.node.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.run.node.lock().clone()
+    }
+
+    /// Returns a handle that stays valid when the node restarts.
+    pub fn handle(&self) -> NodeHandle {
+        self.run.node.clone()
     }
 
     /// Whether the node has joined the cluster and accepts clients.
@@ -151,7 +173,7 @@ impl SimNode {
         let life = self.world.begin();
         self.life = Some(life);
         let why_not = Arc::clone(&self.run.why_not);
-        self.run = Run { why_not: Arc::clone(&why_not), ..Run::default() };
+        self.run = Run { node: self.handle(), why_not: Arc::clone(&why_not), ..Run::default() };
         let options = NodeOptions {
             config: NodeConfig::resolve(&self.file)?,
             in_force: in_force(&self.file),
@@ -191,7 +213,7 @@ impl SimNode {
             Death::PowerLoss => self.network.host_goes_down(&self.machine.host, life),
         }
         self.run.has_joined.store(false, Ordering::Relaxed);
-        let node = self.run.node.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let node = self.run.node.lock().take();
         self.is_paused = false;
         self.world.end(life);
         drop(node);
@@ -245,7 +267,7 @@ struct Up {
 impl Up {
     async fn run(self, env: Arc<SimEnv>, options: NodeOptions) -> Result<()> {
         let node = Node::boot(env, options)?;
-        *self.run.node.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&node));
+        *self.run.node.lock() = Some(Arc::clone(&node));
         let host = plan::host(self.plan.id);
         if self.plan.is_controller {
             let at = (&host, CONTROLLER_PORT, Listener::Controller);

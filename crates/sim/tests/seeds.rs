@@ -99,6 +99,11 @@ fn transactions_are_there_as_a_whole_or_not_at_all() {
 }
 
 #[test]
+fn share_groups_finish_every_record() {
+    run_until_seen(scenarios::share::run, 3, |sum| sum.shares.0);
+}
+
+#[test]
 fn a_node_that_hangs_or_cannot_be_reached_is_out_of_the_way_within_seconds() {
     run(scenarios::gray_failure::run, 0);
 }

@@ -31,6 +31,8 @@ pub struct ShareStates {
     next_prune: Millis,
     /// A prune that waits until the log is committed up to the given offset.
     prune: Option<(Offset, Prune)>,
+    #[cfg(debug_assertions)]
+    planted: Option<chronik_runtime::PlantedFault>,
 }
 
 impl ShareStates {
@@ -101,6 +103,8 @@ impl Coordinator for ShareStates {
             cold_below: log.end,
             next_prune: Millis(at.clock.0 + options.prune_interval_ms),
             prune: None,
+            #[cfg(debug_assertions)]
+            planted: None,
         }
     }
 
@@ -121,6 +125,14 @@ impl Coordinator for ShareStates {
             updates_per_snapshot: self.options.updates_per_snapshot,
             batch_bytes_max: self.batch_bytes_max,
         };
+        #[cfg(debug_assertions)]
+        if self.planted == Some(chronik_runtime::PlantedFault::DropShareBatches)
+            && let Call::Write(write) = &request.call
+            && !write.batches.is_empty()
+        {
+            let call = Call::Write(super::Write { batches: Vec::new(), ..write.clone() });
+            return self.handle(at, StateRequest { call, ..request }, token);
+        }
         match context.decide(&request.call) {
             Ok((change, reply)) => self.ledger.write(change.as_slice(), Some((token, Ok(reply)))),
             Err(code) => self.ledger.write(&[], Some((token, Err(code)))),
@@ -171,5 +183,10 @@ impl Coordinator for ShareStates {
 
     fn resign(self) -> Vec<Token<Self>> {
         self.ledger.resign()
+    }
+
+    #[cfg(debug_assertions)]
+    fn plant(&mut self, fault: chronik_runtime::PlantedFault) {
+        self.planted = Some(fault);
     }
 }

@@ -11,6 +11,7 @@ pub mod keyed;
 pub mod moves;
 pub mod produce;
 pub mod records;
+pub mod share;
 pub mod topics;
 pub mod transactions;
 pub mod voters;
@@ -42,6 +43,8 @@ pub struct Clients {
     pub think_time: Duration,
     /// Whether nodes may shut down cleanly, after which they remember only each producer's last batch.
     pub may_stop_cleanly: bool,
+    /// Whether transactional records have keys, which a compacted topic requires.
+    pub has_keys: bool,
     stop: Arc<AtomicBool>,
     busy: Arc<Mutex<BTreeMap<usize, &'static str>>>,
     number: usize,
@@ -63,6 +66,7 @@ impl Clients {
             host: "c".into(),
             think_time: Duration::ZERO,
             may_stop_cleanly: false,
+            has_keys: false,
             stop: Arc::default(),
             busy: Arc::default(),
             number: 0,
@@ -72,6 +76,11 @@ impl Clients {
     /// Adds up to `think_time` of think time, and allows for clean shutdowns of nodes.
     pub fn with_pauses(self, think_time: Duration) -> Clients {
         Clients { think_time, may_stop_cleanly: true, ..self }
+    }
+
+    /// Gives transactional records keys.
+    pub fn with_keys(self) -> Clients {
+        Clients { has_keys: true, ..self }
     }
 
     /// Tells all clients to finish their outstanding work and stop.

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
-use chronik_types::{ErrorCode, Millis, Name, PartitionIndex, ProducerEpoch, ProducerId};
+use chronik_types::{ErrorCode, Millis, Name, NodeId, PartitionIndex, ProducerEpoch, ProducerId};
 use chronik_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use chronik_wire::messages::metadata_request::MetadataRequestTopic;
 use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -42,6 +42,17 @@ impl Clients {
         replication_factor: i16,
         configs: &[(&'static str, &'static str)],
     ) {
+        self.create_named_topic(&topic(), partitions, replication_factor, configs).await;
+    }
+
+    /// Creates a topic with these config overrides, retrying until it exists.
+    pub async fn create_named_topic(
+        &self,
+        name: &Name,
+        partitions: i32,
+        replication_factor: i16,
+        configs: &[(&'static str, &'static str)],
+    ) {
         let config = |&(name, value): &(&'static str, &'static str)| CreatableTopicConfig {
             name: name.into(),
             value: Some(value.into()),
@@ -49,7 +60,7 @@ impl Clients {
         loop {
             let mut session = self.open_any().await;
             let topic = CreatableTopic {
-                name: topic(),
+                name: name.clone(),
                 num_partitions: partitions,
                 replication_factor,
                 configs: configs.iter().map(config).collect(),
@@ -68,9 +79,14 @@ impl Clients {
 
     /// Connects to the broker that leads a partition of the workload's topic.
     pub async fn open_leader(&self, partition: Partition) -> Session {
+        self.open_leader_of(&topic(), partition).await
+    }
+
+    /// Connects to the broker that leads a partition.
+    pub async fn open_leader_of(&self, topic: &Name, partition: Partition) -> Session {
         loop {
             let mut session = self.open_any().await;
-            if let Some(leader) = find_leader(&mut session, partition).await
+            if let Some((_, leader)) = find_leader(&mut session, topic, partition).await
                 && let Ok(session) = self.open(&leader).await
             {
                 return session;
@@ -123,8 +139,12 @@ impl Clients {
     }
 }
 
-async fn find_leader(session: &mut Session, partition: Partition) -> Option<Address> {
-    let wanted = MetadataRequestTopic { name: Some(topic()), ..Default::default() };
+pub(super) async fn find_leader(
+    session: &mut Session,
+    topic: &Name,
+    partition: Partition,
+) -> Option<(NodeId, Address)> {
+    let wanted = MetadataRequestTopic { name: Some(topic.clone()), ..Default::default() };
     let request = MetadataRequest {
         topics: Some(vec![wanted]),
         allow_auto_topic_creation: false,
@@ -138,7 +158,7 @@ async fn find_leader(session: &mut Session, partition: Partition) -> Option<Addr
         .iter()
         .find(|found| found.partition_index == PartitionIndex(partition))?;
     let broker = response.brokers.iter().find(|broker| broker.node_id == found.leader_id)?;
-    Some(Address { host: broker.host.clone(), port: u16::try_from(broker.port).ok()? })
+    Some((broker.node_id, Address { host: broker.host.clone(), port: u16::try_from(broker.port).ok()? }))
 }
 
 /// The producer got a fatal error and must be replaced.

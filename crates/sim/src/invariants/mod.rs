@@ -22,6 +22,7 @@ mod one_partition_leader;
 mod one_time_per_batch;
 mod only_the_leader_proposes;
 mod replicas_agree;
+pub mod share;
 mod votes_are_kept;
 
 use std::collections::BTreeMap;

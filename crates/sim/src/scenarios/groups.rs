@@ -20,7 +20,7 @@ use crate::cluster::{Cluster, Tally};
 use crate::plan::Plan;
 use crate::world::World;
 
-const OFFSETS_TOPIC: &str = "__consumer_offsets";
+pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const PARTITIONS: i32 = 5;
 /// How long the faults go on.
 const FAULT_PHASE: Duration = Duration::from_secs(30);
@@ -28,8 +28,6 @@ const FAULT_PHASE: Duration = Duration::from_secs(30);
 const INSTANCES: [&str; 2] = ["first", "second"];
 /// How long groups may take to stabilize once the cluster has settled: a session timeout, a rebalance, and some slack.
 const STABLE_MAX: Duration = Duration::from_secs(20);
-/// The percentage of faults that are aimed at a coordinator.
-const AT_COORDINATORS: u64 = 40;
 
 /// Runs the scenario.
 ///
@@ -49,7 +47,10 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
     for id in ids {
         cluster.start(id)?;
     }
-    let found = fault_phase(&mut cluster).and_then(|()| rest(&mut cluster, &mut work));
+    let pause_max = Duration::from_millis([600, 1500, 4000, 8000][world.below(4) as usize]);
+    let found = cluster
+        .inject_faults(FAULT_PHASE, pause_max, &[OFFSETS_TOPIC])
+        .and_then(|()| rest(&mut cluster, &mut work));
     *tally = cluster.tally;
     tally.elections = cluster.invariants.elections;
     tally.snapshots = cluster.invariants.snapshots;
@@ -120,29 +121,6 @@ impl Work {
         let groups: Vec<String> = self.groups.iter().map(Group::describe).collect();
         format!("{} {groups:?} {:?}", self.clients.describe(), self.client_violations())
     }
-}
-
-fn fault_phase(cluster: &mut Cluster) -> Result<()> {
-    let most = [600, 1500, 4000, 8000][cluster.world.below(4) as usize];
-    while cluster.world.now() < FAULT_PHASE {
-        let interval = cluster.world.duration(Duration::from_millis(20), Duration::from_millis(most));
-        cluster.run_until(cluster.world.now() + interval, |_| false)?;
-        match coordinator(cluster) {
-            Some(id) if cluster.world.chance(AT_COORDINATORS) => cluster.inject_fault_on(id),
-            _ => cluster.inject_random_fault()?,
-        }
-    }
-    cluster.heal()
-}
-
-/// Returns the leader of a random partition of `__consumer_offsets`, or `None` if that leader is not running.
-fn coordinator(cluster: &Cluster) -> Option<NodeId> {
-    let images = cluster.nodes.values().filter_map(|node| Some(node.node()?.inspect().image));
-    let newest = images.max_by_key(|image| image.end)?;
-    let topic = newest.state.topic_named(OFFSETS_TOPIC)?;
-    let leaders: Vec<NodeId> = topic.partitions.values().map(|partition| partition.leader).collect();
-    let leader = cluster.world.pick(&leaders)?;
-    cluster.alive().contains(&leader).then_some(leader)
 }
 
 fn rest(cluster: &mut Cluster, work: &mut Work) -> Result<Vec<String>> {

@@ -13,6 +13,7 @@ pub mod gray_failure;
 pub mod groups;
 pub mod long_full_disk;
 pub mod lost_writes;
+pub mod share;
 pub mod single_node;
 pub mod topic_client;
 pub mod transactions;

@@ -18,6 +18,8 @@ use crate::node::SimNode;
 
 pub(super) const PARTITIONS: i32 = 3;
 const THINK_TIME: Duration = Duration::from_millis(60);
+/// The percentage of faults that [`Cluster::inject_faults`] aims at a leader.
+const AIMED: u64 = 40;
 
 /// The settings of a topic.
 pub(super) type Configs = &'static [(&'static str, &'static str)];
@@ -84,11 +86,38 @@ impl Cluster {
         self.run_until(self.world.now() + duration, |_| false)
     }
 
+    /// Injects random faults for `duration`, with pauses of up to `pause_max`, and then repairs them all. Some are
+    /// aimed at the leaders of the `targets` topics.
+    pub(super) fn inject_faults(
+        &mut self,
+        duration: Duration,
+        pause_max: Duration,
+        targets: &[&str],
+    ) -> Result<()> {
+        let end = self.world.now() + duration;
+        while self.world.now() < end {
+            let pause = self.world.duration(Duration::from_millis(20), pause_max);
+            self.run_for(pause.min(end.saturating_sub(self.world.now())))?;
+            let partitions = targets.iter().flat_map(|topic| self.partitions_of(topic));
+            let leaders: Vec<NodeId> = partitions.map(|partition| partition.leader).collect();
+            match self.world.pick(&leaders).filter(|id| self.alive().contains(id)) {
+                Some(id) if self.world.chance(AIMED) => self.inject_fault_on(id),
+                _ => self.inject_random_fault()?,
+            }
+        }
+        self.heal()
+    }
+
     /// The partitions of the workload's topic, in the newest image of any node.
     pub(super) fn partitions(&self) -> Vec<Partition> {
+        self.partitions_of(TOPIC)
+    }
+
+    /// The partitions of a topic, in the newest image of any node.
+    pub(super) fn partitions_of(&self, topic: &str) -> Vec<Partition> {
         let images = self.nodes.values().filter_map(SimNode::node).map(|node| node.inspect().image);
         let Some(newest) = images.max_by_key(|image| image.end) else { return Vec::new() };
-        let topic = newest.state.topic_named(TOPIC);
+        let topic = newest.state.topic_named(topic);
         topic
             .iter()
             .flat_map(|topic| topic.partitions.values())

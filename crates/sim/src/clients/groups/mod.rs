@@ -215,7 +215,7 @@ impl Clients {
         member.begin_life();
         while !self.is_stopping() {
             self.does("find the coordinator");
-            let Some((mut session, by)) = self.find_coordinator(&member.group).await else {
+            let Some((mut session, by)) = self.find_group_coordinator(&member.group.name).await else {
                 self.pause().await;
                 continue;
             };
@@ -235,10 +235,10 @@ impl Clients {
         self.read_committed(&member.group).await;
     }
 
-    async fn find_coordinator(&self, group: &Group) -> Option<(Session, String)> {
+    /// Connects to a group's coordinator. Also returns its host.
+    pub(super) async fn find_group_coordinator(&self, group: &Name) -> Option<(Session, String)> {
         let mut session = self.open_any().await;
-        let request =
-            FindCoordinatorRequest { coordinator_keys: vec![group.name.clone()], ..Default::default() };
+        let request = FindCoordinatorRequest { coordinator_keys: vec![group.clone()], ..Default::default() };
         let response = session.call(4, &request).await.ok()?;
         let found = response.coordinators.first().filter(|found| found.error_code == ErrorCode::None)?;
         let address = Address { host: found.host.clone(), port: u16::try_from(found.port).ok()? };
@@ -275,7 +275,7 @@ impl Clients {
             CLIENTS,
             Box::pin(async move {
                 here.world.sleep(CLIENTS, nap).await;
-                if let Some((mut session, _)) = here.find_coordinator(&member.group).await {
+                if let Some((mut session, _)) = here.find_group_coordinator(&member.group.name).await {
                     // `commit` checks the response itself.
                     let _ = member.commit(&mut session).await;
                 }

@@ -120,7 +120,7 @@ impl Clients {
     /// commits.
     pub(super) async fn read_committed(&self, group: &Group) {
         loop {
-            if let Some((mut session, _)) = self.find_coordinator(group).await
+            if let Some((mut session, _)) = self.find_group_coordinator(&group.name).await
                 && read(group, &mut session).await.is_some()
             {
                 return;

@@ -13,7 +13,7 @@ impl Clients {
     pub async fn await_stable(&self, group: &Group) {
         loop {
             self.does("describe the group");
-            if let Some((mut session, _)) = self.find_coordinator(group).await {
+            if let Some((mut session, _)) = self.find_group_coordinator(&group.name).await {
                 let members = match group.protocol {
                     Protocol::Classic => classic(group, &mut session).await,
                     Protocol::Consumer => consumer(group, &mut session).await,

@@ -73,6 +73,9 @@ impl Clients {
                 if producer.fill(id, partitions).await.is_none() {
                     break;
                 }
+                if !self.think_time.is_zero() {
+                    self.pause_briefly().await;
+                }
                 if self.world.chance(6) {
                     zombie = Some(producer);
                     break;

@@ -224,7 +224,8 @@ impl Producer {
         for (id, record) in records {
             let value = format!("{}:{}:{record}", id.seat, id.number);
             let timestamp = Millis(1_700_000_000_000);
-            batch.push(NewRecord { timestamp, value: Some(value.as_bytes()), ..NewRecord::default() });
+            let key = self.clients.has_keys.then_some(value.as_bytes());
+            batch.push(NewRecord { timestamp, key, value: Some(value.as_bytes()), ..NewRecord::default() });
         }
         let data = PartitionProduceData { index: PartitionIndex(partition), records: Some(batch.build()) };
         let of_topic = TopicProduceData { name: topic(), partition_data: vec![data], ..Default::default() };

@@ -1,0 +1,104 @@
+//! Counts the situations that the share scenario is meant to cause, so that a test can tell that they occur.
+
+use std::collections::BTreeSet;
+
+use crate::invariants::share::{DeadLetter, Delivery, History, Log, Trail, Verdict};
+
+macro_rules! cases {
+    ($($name:ident = $text:literal,)*) => {
+        /// A situation that is counted.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Case {
+            $(#[doc = concat!("Counts ", $text, ".")] $name,)*
+        }
+
+        const NAMES: &[&str] = &[$($text,)*];
+    };
+}
+
+cases! {
+    Accepted = "records accepted",
+    Released = "records released",
+    Rejected = "records rejected",
+    Exhausted = "records without attempts left",
+    Renewed = "locks renewed",
+    Expired = "records delivered again after their lock",
+    Moved = "records delivered by two leaders",
+    Refused = "late acknowledgements refused",
+    Uncertain = "acknowledgements with an unknown outcome",
+    LostFetch = "fetch responses lost",
+    Throttled = "fetches throttled",
+    Removed = "records removed after a delivery",
+    Hidden = "aborted records hidden",
+    DeadLetter = "dead letters",
+    Obstructed = "records rejected before their queue was ready",
+    ShareCoordinator = "changes of share coordinator",
+    GroupCoordinator = "changes of group coordinator",
+}
+
+/// How often each [`Case`] occurred.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Cases(pub [u64; NAMES.len()]);
+
+impl Cases {
+    /// Counts `times` occurrences.
+    pub fn count(&mut self, case: Case, times: usize) {
+        self.0[case as usize] += times as u64;
+    }
+
+    /// Adds the counts of another group or run.
+    pub fn add(&mut self, other: &Cases) {
+        self.0.iter_mut().zip(other.0).for_each(|(sum, more)| *sum += more);
+    }
+
+    /// Counts the cases that show in a group's history.
+    pub(super) fn of(history: &History, logs: &[Log], letters: &[DeadLetter]) -> Cases {
+        let mut cases = Cases::default();
+        for (&(partition, offset), trail) in &history.trails {
+            let log = &logs[partition as usize];
+            if trail.content().is_some() {
+                cases.count(Case::Removed, log.record(offset).is_none().into());
+                cases.count_record(history, trail);
+            }
+        }
+        for log in logs.iter().filter(|_| history.rules.reads_committed) {
+            let is_aborted = |offset: &i64| log.record(*offset).is_some_and(|it| log.is_aborted(*offset, it));
+            cases.count(Case::Hidden, log.offsets().filter(is_aborted).count());
+        }
+        cases.count(Case::LostFetch, history.lost.len());
+        cases.count(Case::DeadLetter, letters.len());
+        cases
+    }
+
+    fn count_record(&mut self, history: &History, trail: &Trail) {
+        let (deliveries, rules) = (&trail.deliveries, history.rules);
+        let epochs: BTreeSet<i32> = deliveries.iter().map(|delivery| delivery.exchange.epochs.0).collect();
+        let has_expired = |pair: &[Delivery]| {
+            let again = pair[1].exchange.received;
+            let is_open = history.sessions[pair[0].exchange.session] > again;
+            pair[0].given_up.is_none() && is_open && again >= pair[0].locked + rules.lock
+        };
+        let is_last = deliveries.iter().any(|delivery| delivery.count == rules.attempts_max);
+        for (case, has_occurred) in [
+            (Case::Accepted, trail.is(Verdict::Accept)),
+            (Case::Released, trail.is(Verdict::Release)),
+            (Case::Rejected, trail.is(Verdict::Reject)),
+            (Case::Exhausted, is_last && !trail.may_be(Verdict::Accept) && !trail.may_be(Verdict::Reject)),
+            (Case::Expired, deliveries.windows(2).any(has_expired)),
+            (Case::Moved, epochs.len() > 1),
+            (Case::Uncertain, trail.acknowledgements.iter().any(|one| one.confirmed.is_none())),
+        ] {
+            self.count(case, has_occurred.into());
+        }
+    }
+}
+
+impl std::fmt::Display for Cases {
+    /// Writes a comma and a count for each case, or nothing if none occurred.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if *self == Cases::default() {
+            return Ok(());
+        }
+        self.0.iter().zip(NAMES).try_for_each(|(count, name)| write!(f, ", {count} {name}"))
+    }
+}

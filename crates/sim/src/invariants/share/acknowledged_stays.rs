@@ -1,0 +1,31 @@
+//! An acknowledgement that succeeded is never undone (KIP-932). An accepted or rejected record does not come again, and
+//! a released one comes only with a higher delivery count.
+//!
+//! This binds every fetch that is sent after the response, unless it goes to a leader of an older epoch. Such a leader
+//! may still deliver from memory, as in Kafka.
+
+use super::{Acknowledgement, Delivery, History, Verdict, Violation};
+
+pub(super) fn check(history: &History) -> Result<(), Violation> {
+    for (&position, trail) in &history.trails {
+        for acknowledgement in &trail.acknowledgements {
+            if trail.deliveries.iter().any(|delivery| undoes(delivery, acknowledgement)) {
+                let what = format!("came again after {:?}", acknowledgement.verdict);
+                return Err(history.violation("acknowledged stays", position, &what));
+            }
+        }
+        if trail.is(Verdict::Accept) && trail.is(Verdict::Reject) {
+            return Err(history.violation("acknowledged stays", position, "is both accepted and rejected"));
+        }
+    }
+    Ok(())
+}
+
+fn undoes(delivery: &Delivery, acknowledgement: &Acknowledgement) -> bool {
+    let Some(confirmed) = acknowledgement.confirmed else { return false };
+    let fetch = delivery.exchange;
+    let is_bound = fetch.sent > confirmed.received && fetch.epochs.0 >= confirmed.epochs.0;
+    let is_next_attempt =
+        acknowledgement.verdict == Verdict::Release && delivery.count > acknowledgement.count;
+    is_bound && !is_next_attempt
+}

@@ -1,0 +1,36 @@
+//! A record is never held by two members at once (KIP-932).
+//!
+//! A member is sure to hold a record from the response that delivers it until the earliest of three times: its lock
+//! can have run out, the member acknowledges it, or its share session was last known to be open. Locks are not stored,
+//! so only deliveries in the same leader epoch are compared.
+
+use std::time::Duration;
+
+use super::{Delivery, History, Violation};
+
+/// Brokers count locks in whole milliseconds.
+const ROUNDING: Duration = Duration::from_millis(1);
+
+pub(super) fn check(history: &History) -> Result<(), Violation> {
+    let held_until = |delivery: &Delivery| {
+        let open = history.sessions[delivery.exchange.session];
+        let expires = (delivery.locked + history.rules.lock).saturating_sub(ROUNDING);
+        expires.min(open).min(delivery.given_up.unwrap_or(Duration::MAX))
+    };
+    for (&position, trail) in &history.trails {
+        for (at, first) in trail.deliveries.iter().enumerate() {
+            let epochs = first.exchange.epochs;
+            let overlaps = |second: &Delivery| {
+                let both_until = held_until(first).min(held_until(second));
+                epochs.0 == epochs.1
+                    && second.exchange.epochs == epochs
+                    && second.exchange.received < both_until
+            };
+            if trail.deliveries[at + 1..].iter().any(overlaps) {
+                let what = format!("was delivered while session {} held it", first.exchange.session);
+                return Err(history.violation("one holder", position, &what));
+            }
+        }
+    }
+    Ok(())
+}
