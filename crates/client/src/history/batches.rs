@@ -55,7 +55,7 @@ pub fn batches(
 ///
 /// # Errors
 /// A complete batch is corrupt, or `each` failed.
-pub fn batches_so_far(
+pub(super) fn batches_so_far(
     file: File,
     len: u64,
     each: impl FnMut(Batch<'_>, Header<'_>, u64) -> Result<()>,

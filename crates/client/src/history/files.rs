@@ -8,7 +8,8 @@ use chronik_log::batch::{Batch, Header};
 use chronik_state::cluster::ClusterState;
 use chronik_types::{LeaderEpoch, Offset};
 
-use super::{Each, Entry, SnapshotId, batches, batches_so_far, entries};
+use super::batches::batches_so_far;
+use super::{Each, Entry, SnapshotId, batches, entries};
 use crate::admin::quorum::METADATA;
 
 /// The files of a metadata log, oldest first.

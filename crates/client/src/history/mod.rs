@@ -4,6 +4,6 @@ mod batches;
 mod entry;
 mod files;
 
-pub use batches::{batches, batches_so_far};
+pub use batches::batches;
 pub use entry::{Each, Entry, SnapshotId, entries};
 pub use files::{read as read_directory, read_state};
