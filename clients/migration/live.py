@@ -6,6 +6,7 @@ The next node is replaced when all replicas are in sync again. The active contro
 mixed quorum on the way there, and Chronik on the way back. The short form goes back with only one node.
 """
 
+import contextlib
 import json
 import re
 
@@ -113,6 +114,8 @@ class JavaReader(GroupReader):
 class Load:
     """All clients. The short form has one JVM among them, for the transaction protocol that librdkafka lacks."""
 
+    PROPERTIES = {}
+
     def __init__(self, servers, rng, cluster):
         def keyed_record():
             value = None if rng.random() < 0.05 else rng.randbytes(sized(100, 1500))
@@ -147,8 +150,18 @@ class Load:
         self.clients = [*self.writers, self.keyed_writer, *self.transactional, *self.readers]
         load.wait_for_progress(self.clients)
 
-    def take_longest_gaps(self):
-        return ", ".join(f"{type(one).__name__} {one.take_longest_gap():.2f} s" for one in self.clients)
+    @contextlib.contextmanager
+    def replacing(self, cluster, id_):
+        """Surrounds the replacement of a stopped node. The new one leads partitions, accepts a user and compacts."""
+        written = self.last_values.end
+        yield
+        node = cluster.nodes[id_]
+        for topic in (self.topic, self.transfers):
+            prefer(node, topic)
+        self.users.add(node, f"user-{node.kind}-{id_}")
+        self.users.verify()
+        load.wait_for_progress(self.clients)
+        proc.wait_until(f"node {id_} compacts", lambda: compacted.cleaned_to(node, self.keyed) > written, timeout=300)
 
     def stop_and_verify(self):
         for one in [*self.transactional, *self.writers, self.keyed_writer]:
@@ -185,45 +198,43 @@ def active_controller(cluster):
     return proc.eventually(attempt, retry_on=(AssertionError, OSError))
 
 
-def prefer(node, topic):
-    """Makes the node lead partition 0, with two requests that it forwards. Kafka 3 lacks the first's newest version."""
+def prefer(node, topic, index=0):
+    """Makes the node lead a partition, with two requests that it forwards. Kafka 3 lacks the first's newest version."""
     id_ = node.properties["node.id"]
 
     def attempt():
-        order = {"partition_index": 0, "replicas": [id_, *(other for other in NODES if other != id_)]}
+        order = {"partition_index": index, "replicas": [id_, *(other for other in NODES if other != id_)]}
         response = call(node, "AlterPartitionReassignments", timeout_ms=30_000, allow_replication_factor_change=True,
                         topics=[{"name": topic, "partitions": [order]}])
         assert response["error_code"] == 0 and response["responses"][0]["partitions"][0]["error_code"] == 0
-        call(node, "ElectLeaders", timeout_ms=30_000, topic_partitions=[{"topic": topic, "partitions": [0]}])
+        call(node, "ElectLeaders", timeout_ms=30_000, topic_partitions=[{"topic": topic, "partitions": [index]}])
         [found] = call(node, "Metadata", 9, topics=[{"name": topic}])["topics"]
-        assert [one["leader_id"] for one in found["partitions"] if one["partition_index"] == 0] == [id_]
+        assert [one["leader_id"] for one in found["partitions"] if one["partition_index"] == index] == [id_]
 
     proc.eventually(attempt, retry_on=(AssertionError, OSError))
 
 
-def replace_nodes(servers, rng, release):
-    cluster = servers.cluster(PROPERTIES, kinds="kafka", listeners={"SECURED": "SASL_PLAINTEXT"}, release=release)
-    cluster.start()
-    running, have_led = Load(servers, rng, cluster), set()
+def take_longest_gaps(clients):
+    return ", ".join(f"{type(one).__name__} {one.take_longest_gap():.2f} s" for one in clients)
+
+
+def replace_nodes(servers, rng, release, load_class=Load):
+    cluster = servers.cluster(PROPERTIES | load_class.PROPERTIES, kinds="kafka",
+                              listeners={"SECURED": "SASL_PLAINTEXT"}, release=release).start()
+    running, have_led = load_class(servers, rng, cluster), set()
     for kind in ["chronik"] * 3 + ["kafka"] * sized(1, 3):
         leader = active_controller(cluster)
         id_ = min((id_ for id_ in NODES if cluster.nodes[id_].kind != kind), key=lambda id_: id_ == leader)
-        running.take_longest_gaps()
+        take_longest_gaps(running.clients)
         cluster.nodes[id_].stop()
-        written = running.last_values.end
-        node = cluster.nodes[id_] = servers.successor(cluster.nodes[id_], kind).start()
-        client.wait_in_sync(cluster)
-        for topic in (running.topic, running.transfers):
-            prefer(node, topic)
-        running.users.add(node, f"user-{kind}-{id_}")
-        running.users.verify()
-        load.wait_for_progress(running.clients)
-        proc.wait_until(f"node {id_} compacts", lambda: compacted.cleaned_to(node, running.keyed) > written,
-                        timeout=300)
+        with running.replacing(cluster, id_):
+            cluster.nodes[id_] = servers.successor(cluster.nodes[id_], kind).start()
+            client.wait_in_sync(cluster)
         leading = cluster.nodes[active_controller(cluster)].kind
         if len({one.kind for one in cluster.nodes.values()}) == 2:
             have_led.add(leading)
-        print(f"node {id_} became {kind}, {leading} leads the quorum; longest pauses: {running.take_longest_gaps()}")
+        print(f"node {id_} became {kind}, {leading} leads the quorum; longest pauses:",
+              take_longest_gaps(running.clients))
     running.stop_and_verify()
     # On a saturated machine the quorum may elect another leader at any time.
     if options.long:

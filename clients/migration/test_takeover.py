@@ -7,7 +7,7 @@ import pytest
 from confluent_kafka import KafkaException, TopicCollection, TopicPartition
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions
 
-from harness import client, protocol
+from harness import client, shares
 from harness.asserts import assert_contains, assert_same
 from harness.client import CODECS, create_topic, produce, read_topic, results
 from harness.marks import short_form
@@ -16,7 +16,7 @@ from harness.proc import eventually, wait_until
 from harness.tools import chronik, run_tool
 
 PROPERTIES = {"log.segment.bytes": 1 << 20, "log.index.interval.bytes": 1024, "num.partitions": 2,
-              "log.flush.start.offset.checkpoint.interval.ms": 200}
+              "log.flush.start.offset.checkpoint.interval.ms": 200, **shares.PROPERTIES}
 
 
 class Contents:
@@ -75,6 +75,23 @@ class Contents:
                 assert_same(((m.offset(), m.key(), m.value()) for m in found[index]), self.records[topic, index])
 
 
+def work_on(queue, turn):
+    """Takes ten new records and the one that the previous turn released. Rejects one, and releases another."""
+    first, member, taken = 10 * turn, shares.Member(queue), {}
+    queue.write([b"job"] * 10)
+    member.join()
+    while first + 9 not in taken:
+        taken |= member.take().acquired
+    assert taken == ({first - 5: 2} if turn else {}) | dict.fromkeys(range(first, first + 10), 1)
+    special = {first + 2: shares.REJECT, first + 5: shares.RELEASE}
+    member.acknowledge(*((offset, offset, special.get(offset, shares.ACCEPT)) for offset in sorted(taken)))
+    member.leave()
+    # Both steps of the rejection are stored when only the released record is left.
+    wait_until("the lag is one record", lambda: (queue.offsets() or {0: (0, 0)})[0][1] == 1)
+    wait_until("there is a letter from each turn",
+               lambda: {letter.offset for letter in queue.letters()} == set(range(2, first + 3, 10)))
+
+
 def replay(broker, **process):
     return chronik("log", "replay", "--config", broker.write_config(), **process)
 
@@ -85,11 +102,13 @@ def test_four_turns(servers, first, ending):
     kinds = ("kafka", options.kind) if first == "kafka" else (options.kind, "kafka")
     origin = servers.broker(PROPERTIES, kind=kinds[0]).start()
     contents = Contents(origin)
+    queue = shares.Queue(origin.bootstrap, {"share.record.lock.duration.ms": 60_000}).with_dead_letters()
     for turn, broker in enumerate([origin, servers.successor(origin, kinds[1])] * 2):
         if turn:
             broker.start()
             contents.verify()
         contents.change(turn)
+        work_on(queue, turn)
         if (broker.kind, ending) == ("kafka", "kill"):
             # Kafka answers DeleteRecords before it has written the checkpoint.
             checkpoint, line = broker.data / "log-start-offset-checkpoint", f"{contents.truncated} 0 {contents.start}\n"
@@ -122,30 +141,6 @@ def test_kafka_needs_the_journal_replayed_after_a_crash(servers):
                                                                                  expect="failure")
     assert "no journal is left" in replay(broker)
     assert [message.value() for message in read_topic(kafka.start().bootstrap, topic)[0]] == values
-
-
-@pytest.mark.long
-@pytest.mark.chronik_only
-def test_adopt_refuses_share_and_streams_groups_until_they_are_deleted(servers):
-    def heartbeat(api, version, group, epoch, **values):
-        response = connection.call(api, version, group_id=group, member_id="member", member_epoch=epoch, **values)
-        assert response["error_code"] == 0
-
-    kafka = servers.broker({"offsets.topic.num.partitions": 3, "share.coordinator.state.topic.num.partitions": 1},
-                           kind="kafka").start()
-    topic, connection = create_topic(kafka.bootstrap, "read"), protocol.Connection(kafka.bootstrap)
-    connection.call("FindCoordinator", 0, key="creates the topic")
-    topology = {"subtopologies": [{"subtopology_id": "0", "source_topics": [topic]}]}
-    eventually(lambda: heartbeat("ShareGroupHeartbeat", 1, "queue", 0, subscribed_topic_names=[topic]))
-    eventually(lambda: heartbeat("StreamsGroupHeartbeat", 0, "app", 0, topology=topology, rebalance_timeout_ms=60_000,
-                                 process_id="process", active_tasks=[], standby_tasks=[], warmup_tasks=[]))
-    heartbeat("ShareGroupHeartbeat", 1, "queue", -1)
-    heartbeat("StreamsGroupHeartbeat", 0, "app", -1, rebalance_timeout_ms=-1)
-    assert_contains(chronik("adopt", "--config", kafka.write_config(), expect="failure"), "share group queue: ",
-                    "streams group app: ", "2 problems to resolve")
-    kafka.tools("share-groups", "--delete", "--group", "queue")
-    kafka.tools("streams-groups", "--delete", "--group", "app")
-    chronik("adopt", "--config", kafka.write_config())
 
 
 @pytest.mark.chronik_only
