@@ -26,7 +26,8 @@ import org.apache.kafka.coordinator.group.generated.CoordinatorRecordType;
 
 public class GroupRecords {
     static final Set<Short> KINDS = Set.of((short) 1, (short) 2, (short) 3, (short) 4, (short) 5, (short) 6, (short) 7, (short) 8, (short) 16,
-        (short) 10, (short) 11, (short) 12, (short) 13, (short) 14, (short) 15);
+        (short) 10, (short) 11, (short) 12, (short) 13, (short) 14, (short) 15,
+        (short) 17, (short) 19, (short) 20, (short) 21, (short) 22, (short) 23);
     static Random random;
 
     public static void main(String[] args) throws Exception {
@@ -102,6 +103,10 @@ public class GroupRecords {
                 continue;
             }
             if (field.equals("AssignmentEpochs") && random.nextBoolean()) continue;
+            if (field.equals("Port")) {
+                method.invoke(message, random.nextInt(1 << 16));
+                continue;
+            }
             method.invoke(message, value(method.getGenericParameterTypes()[0], version));
         }
     }
@@ -110,7 +115,7 @@ public class GroupRecords {
         if (type == int.class) return random.nextInt();
         if (type == long.class) return random.nextLong();
         if (type == byte.class) return (byte) random.nextInt(3);
-        if (type == short.class) return (short) random.nextInt();
+        if (type == short.class || type == Short.class) return (short) random.nextInt();
         if (type == Integer.class) return random.nextInt();
         if (type == String.class) return "text" + random.nextInt(1000) + (random.nextBoolean() ? "\u00e9" : "");
         if (type == Uuid.class) return new Uuid(random.nextLong(), random.nextLong());

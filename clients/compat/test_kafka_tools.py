@@ -7,10 +7,11 @@ import time
 import pytest
 
 from harness.asserts import assert_contains
-from harness.client import CODECS, create_topic, produce, unique
+from harness.client import CODECS, coordinator_of, create_topic, produce, unique
 from harness.marks import short_form
 from harness.options import sized
 from harness.proc import wait_until
+from harness.protocol import Connection
 
 # The newest version that Kafka 4.4.0 serves, for the APIs that a single node needs.
 NEWEST = {
@@ -254,3 +255,33 @@ def test_recompression_and_log_append_time(tools):
     stamps = re.findall(r"LogAppendTime:(\d+)", consume(tools, topic, 50, "--from-beginning", show=["timestamp"]))
     assert len(stamps) == 50
     assert min(map(int, stamps)) > (began - 600) * 1000
+
+
+def test_streams_groups(broker, tools, topic):
+    def beat(epoch, **values):
+        response = connection.call("StreamsGroupHeartbeat", 1, group_id=group, member_id="thread", member_epoch=epoch,
+                                   rebalance_timeout_ms=60_000, process_id="process", **values)
+        return response["active_tasks"] and response["member_epoch"]
+
+    def join():
+        subtopology = {"subtopology_id": "0", "source_topics": [topic], "state_changelog_topics": [{"name": changelog}]}
+        return beat(0, topology={"subtopologies": [subtopology]}, active_tasks=[], standby_tasks=[], warmup_tasks=[])
+
+    group, connection = unique("app"), Connection(broker.bootstrap)
+    changelog = f"{group}-store-changelog"
+    produce(broker.bootstrap, topic, [{"value": b"word"}] * 10)
+    coordinator_of(broker.bootstrap, group)
+    epoch = wait_until("the member has its task", join, every=0.5)
+    offsets = [{"name": topic, "partitions": [{"committed_offset": 7}]}]
+    connection.call("OffsetCommit", 9, group_id=group, member_id="thread", generation_id_or_member_epoch=epoch, topics=offsets)
+    assert re.search(rf"{group} +Stable", tools("streams-groups", "--list", "--state", "stable"))
+    assert re.search(rf"{topic} +0 +3\b", tools("streams-groups", "--describe", "--group", group))
+    assert_contains(tools("streams-groups", "--describe", "--group", group, "--members"), "thread", "ACTIVE: 0:[0]")
+    assert group not in tools("consumer-groups", "--list")
+    beat(-1)
+    out = tools("streams-groups", "--reset-offsets", "--group", group, "--all-input-topics", "--to-offset", 2, "--execute")
+    assert re.search(rf"{topic} +0 +2\b", out)
+    assert re.search(rf"{topic} +0 +8\b", tools("streams-groups", "--describe", "--group", group))
+    assert "was successful" in tools("streams-groups", "--delete", "--group", group, "--delete-all-internal-topics")
+    tools.shows("topics --list", topic, without=changelog)
+    assert group not in tools("groups", "--list")

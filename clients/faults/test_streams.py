@@ -1,4 +1,4 @@
-"""Kafka Streams with `exactly_once_v2`, while brokers and application instances are killed."""
+"""Kafka Streams with `exactly_once_v2`, while brokers and application instances are killed or replaced."""
 
 import os
 import re
@@ -11,8 +11,16 @@ from confluent_kafka.admin import NewTopic
 from harness import client, install
 from harness.brokers import REPLICATED, write_properties
 from harness.options import options, sized
+from harness.proc import eventually, wait_until
+from harness.protocol import Connection
 
-PROPERTIES = {**REPLICATED, "transaction.abort.timed.out.transaction.cleanup.interval.ms": 1000}
+STREAMS_GROUPS = {
+    "group.streams.min.session.timeout.ms": 6000, "group.streams.session.timeout.ms": 6000,
+    "group.streams.min.heartbeat.interval.ms": 500, "group.streams.heartbeat.interval.ms": 500,
+    "group.streams.initial.rebalance.delay.ms": 0, "group.streams.num.standby.replicas": 1,
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms": 1000,
+}
+PROPERTIES = {**REPLICATED, **STREAMS_GROUPS, "group.streams.rack.aware.assignment.tags": "zone"}
 SECONDS = float(os.environ.get("CHRONIK_STREAMS_SECONDS", sized(0, 1800)))
 
 
@@ -21,25 +29,110 @@ def cluster(servers):
     return servers.cluster(PROPERTIES).start()
 
 
-def test_word_count(servers, cluster, rng):
-    """Each word's committed counts must be 1, 2, 3 and so on, up to the number of times that it was written."""
-    def word_count(*args):
-        return install.java("WordCount", cluster.bootstrap, "words", *args, level="WARN")
+class WordCount:
+    """Instances of `WordCount.java` in two zones, and its judge.
 
-    verifier = servers.program("verifier", word_count("judge", options.seed, sized(50, 200)), stdin=subprocess.PIPE)
-    verifier.wait_for_output("topics are there")
-    instances = [servers.program(f"instance-{number}", word_count("count", servers.directory / f"state-{number}"))
-                 for number in range(sized(2, 3))]
-    verifier.wait_for_output("counting")
-    end, kills = time.monotonic() + SECONDS, 0
-    while (kills < 2 or time.monotonic() < end) and verifier.alive:
+    Each word's committed counts must be 1, 2, 3 and so on, up to the number of times that it was written.
+    """
+
+    def __init__(self, servers, bootstrap, protocol, instances):
+        def command(*args):
+            return install.java("WordCount", bootstrap, "words", *args, level="WARN")
+
+        self.bootstrap = bootstrap
+        self.judge = servers.program("judge", command("judge", options.seed, sized(50, 200)), stdin=subprocess.PIPE)
+        self.judge.wait_for_output("topics are there")
+        self.instances = [
+            servers.program(f"instance-{at}", command("count", servers.directory / f"state-{at}", protocol, f"zone{at % 2}"))
+            for at in range(instances)]
+        self.judge.wait_for_output("counting")
+
+    def wait_stable(self):
+        """Waits until every instance is in the streams group and every task has a standby. Returns the group."""
+        def stable():
+            group = describe(self.bootstrap, "words")
+            is_stable = group and group["group_state"] == "Stable" and len(group["members"]) == len(self.instances)
+            return is_stable and len(zones(group, "standby_tasks")) == 4 and group
+
+        return self.judge.wait_until("the group is stable", stable, every=0.5)
+
+    def verify(self):
+        self.judge.assert_alive()
+        self.judge.process.communicate(b"enough\n", timeout=900)
+        assert self.judge.process.returncode == 0, "\n".join(one.output()[-1500:] for one in (self.judge, *self.instances))
+        return self.judge.output().splitlines()[-1]
+
+
+def describe(bootstrap, group):
+    """Describes a streams group, or returns None if the broker that was asked is not its coordinator."""
+    response = client.ask_any(bootstrap, "StreamsGroupDescribe", 1, group_ids=[group], include_topology_description=True)
+    return response["groups"][0] if response and not response["groups"][0]["error_code"] else None
+
+
+def zones(group, role):
+    """Returns the zone of each counting task that is in this role."""
+    return {partition: member["client_tags"][0]["value"] for member in group["members"]
+            for tasks in member["assignment"][role] if tasks["subtopology_id"] == "1" for partition in tasks["partitions"]}
+
+
+@pytest.mark.parametrize("protocol", ["streams", pytest.param("classic", marks=pytest.mark.long)])
+def test_word_count(servers, cluster, rng, protocol):
+    count = WordCount(servers, cluster.bootstrap, protocol, sized(2, 3))
+    end, kills = time.monotonic() + SECONDS / 2, 0
+    while (kills < 2 or time.monotonic() < end) and count.judge.alive:
         time.sleep(rng.uniform(1, 6))
-        rng.choice(instances if kills % 2 else list(cluster.nodes.values())).restart(rng.uniform(0, 3))
+        rng.choice(count.instances if kills % 2 else list(cluster.nodes.values())).restart(rng.uniform(0, 3))
         kills += 1
-    verifier.assert_alive()
-    verifier.process.communicate(b"enough\n", timeout=900)
-    assert verifier.process.returncode == 0, "\n".join(one.output()[-1500:] for one in (verifier, *instances))
-    print(f"{verifier.output().splitlines()[-1]}; {kills} kills")
+    if protocol == "streams" and options.kind == "chronik":
+        group = count.wait_stable()
+        active, standby = zones(group, "active_tasks"), zones(group, "standby_tasks")
+        assert all(active[task] != zone for task, zone in standby.items()), (active, standby)
+    print(f"{count.verify()}; {kills} kills")
+
+
+@pytest.mark.long
+@pytest.mark.chronik_only
+def test_kafka_and_chronik_continue_each_others_streams_groups(servers):
+    """They take turns on one directory. The word count keeps running, and a quiet group must not notice the changes."""
+    def beat(member, epoch, **values):
+        def attempt():
+            response = Connection(kafka.bootstrap).call(
+                "StreamsGroupHeartbeat", 1, group_id="quiet", member_id=member, member_epoch=epoch, instance_id=member,
+                rebalance_timeout_ms=60_000, **values)
+            assert response["error_code"] == 0, response
+            return response["member_epoch"]
+
+        return eventually(attempt)
+
+    def quiet():
+        """Lets the members give up whatever they must, and returns the group once it is stable."""
+        for member, epoch in epochs.items():
+            epochs[member] = beat(member, epoch, **nothing)
+        group = describe(kafka.bootstrap, "quiet")
+        members = sorted(group["members"], key=lambda member: member["member_id"])
+        return group["group_state"] == "Stable" and members[0]["assignment"]["active_tasks"] and {**group, "members": members}
+
+    kafka = servers.broker({**STREAMS_GROUPS, "offsets.topic.num.partitions": 2}, kind="kafka").start()
+    count = WordCount(servers, kafka.bootstrap, "streams", 2)
+    kafka.tools("configs", "--alter", "--group", "quiet", "--add-config", "streams.session.timeout.ms=60000")
+    nothing, epochs = {"active_tasks": [], "standby_tasks": [], "warmup_tasks": []}, {}
+    topology = {"subtopologies": [
+        {"subtopology_id": "0", "source_topics": ["words-lines"], "state_changelog_topics": [{"name": "quiet-log"}]}]}
+    left = None
+    for turn, broker in enumerate([kafka, servers.successor(kafka, "chronik")] * 2):
+        if turn:
+            broker.start()
+            assert wait_until("the quiet group is stable", quiet) == left
+        epochs[f"m{turn}"] = beat(f"m{turn}", 0, topology=topology, process_id=f"p{turn}", **nothing)
+        count.wait_stable()
+        count.instances[turn % 2].restart()
+        if broker.kind == "chronik":
+            wait_until("there is a description", lambda: count.wait_stable()["topology_description_status"] == 3)
+            broker.tools.shows("streams-groups --describe --group words --topology", "KSTREAM-AGGREGATE")
+        left = wait_until("the quiet group is stable", quiet)
+        if turn < 3:
+            broker.stop()
+    print(count.verify())
 
 
 @pytest.mark.long

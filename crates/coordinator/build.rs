@@ -7,6 +7,7 @@ fn main() {
         "records/groups.txt",
         "records/transactions.txt",
         "records/share_state.txt",
+        "records/streams_groups.txt",
         "records/consumer_protocol.txt",
     ] {
         chronik_codegen::records(file, Options { ordered: true, ..Options::default() });

@@ -27,7 +27,7 @@ import org.apache.kafka.streams.kstream.Produced;
 
 /**
  * Words are counted by Kafka Streams, exactly once. Arguments: bootstrap address, name of the application, then
- * "count" and a folder for its state (an instance, until it is killed), or
+ * "count", a folder for its state and optionally "streams" for that group protocol and a zone (an instance, until it is killed), or
  * "judge", a seed and lines a second: writes lines until a line comes on its standard input, and reads the counts all the while.
  * Exits with 1 if a word's counts are not 1, 2, 3 and so on up to the number of times that it was written.
  */
@@ -40,11 +40,11 @@ public final class WordCount {
         boot = args[0];
         lines = args[1] + "-lines";
         counts = args[1] + "-counts";
-        if (args[2].equals("count")) count(args[1], args[3]);
+        if (args[2].equals("count")) count(args[1], args[3], Arrays.copyOfRange(args, 4, args.length));
         else judge(Long.parseLong(args[3]), Integer.parseInt(args[4]));
     }
 
-    static void count(String name, String state) {
+    static void count(String name, String state, String[] more) {
         StreamsBuilder builder = new StreamsBuilder();
         KStream<String, String> written = builder.stream(lines);
         written.flatMapValues(line -> Arrays.asList(line.split(" "))).groupBy((key, word) -> word).count().toStream()
@@ -54,8 +54,12 @@ public final class WordCount {
             "default.key.serde", Serdes.StringSerde.class, "default.value.serde", Serdes.StringSerde.class,
             // Each count is passed on, not the last one of several.
             "statestore.cache.max.bytes", 0,
-            // Who was killed is missed soon, and its transaction given up.
-            "session.timeout.ms", 6000, "heartbeat.interval.ms", 1500, "producer.transaction.timeout.ms", 8000));
+            // The transaction of a killed instance is soon aborted.
+            "producer.transaction.timeout.ms", 8000));
+        // In a streams group, the brokers set the session timeout and the number of standby tasks.
+        if (more.length > 0 && more[0].equals("streams")) config.put("group.protocol", "streams");
+        else config.putAll(Map.of("session.timeout.ms", 6000, "heartbeat.interval.ms", 1500));
+        if (more.length > 1) config.putAll(Map.of("client.tag.zone", more[1], "application.server", more[1] + ":1"));
         KafkaStreams streams = new KafkaStreams(builder.build(), config);
         streams.setUncaughtExceptionHandler(error -> {
             System.out.println("a thread is replaced: " + error);

@@ -37,6 +37,7 @@ fn is_routine(api: ApiKey) -> bool {
         JoinGroup | SyncGroup | Heartbeat | LeaveGroup | ConsumerGroupHeartbeat => true,
         InitProducerId | AddPartitionsToTxn | AddOffsetsToTxn | TxnOffsetCommit | EndTxn
         | WriteTxnMarkers => true,
+        ApiKey::StreamsGroupHeartbeat => true,
         // The payload of a push is read on another thread.
         ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry => true,
         ApiKey::ShareFetch | ApiKey::ShareAcknowledge => true,

@@ -25,6 +25,7 @@ pub(crate) fn begins_early(listener: Listener, api: ApiKey) -> bool {
             | ApiKey::OffsetCommit
             | ApiKey::OffsetDelete
             | ApiKey::ConsumerGroupHeartbeat
+            | ApiKey::StreamsGroupHeartbeat
             | ApiKey::AddPartitionsToTxn
             | ApiKey::AddOffsetsToTxn
             | ApiKey::EndTxn

@@ -145,6 +145,7 @@ pub fn check_change<'a>(
             check_each(resource, &set)?;
             GROUP_BOUNDS.iter().try_for_each(|bounds| check_group_bounds(*bounds, &set, layers))?;
             check_dead_letter_topic(&set, layers)?;
+            super::streams::check_streams_group(&set)?;
             check_combinations()
         }
         Resource::ClientMetrics => {
@@ -329,6 +330,8 @@ const GROUP_BOUNDS: &[Bounds] = &[
         "group.streams.max.session.timeout.ms",
     ),
     ("streams.num.standby.replicas", "", "group.streams.max.standby.replicas"),
+    ("streams.num.warmup.replicas", "", "group.streams.max.warmup.replicas"),
+    ("streams.task.offset.interval.ms", "group.streams.min.task.offset.interval.ms", ""),
 ];
 
 fn check_group_bounds(

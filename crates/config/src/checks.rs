@@ -52,6 +52,7 @@ pub(super) fn violations<'a>(layers: &'a Layers<'_>) -> impl Iterator<Item = Con
         check_addresses,
         check_groups,
         check_shares,
+        super::streams::check_streams,
     ];
     rules.into_iter().filter_map(|rule| rule(layers).err())
 }

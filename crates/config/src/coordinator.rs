@@ -4,6 +4,7 @@ use super::Layers;
 use super::broker::Reader;
 use super::checks::assignor;
 use super::groups::{Bounded, GroupConfig, MigrationPolicy};
+use super::streams::StreamsConfig;
 
 /// The settings of the group coordinator and of `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,6 +23,8 @@ pub struct CoordinatorConfig {
     pub load_bytes: u32,
     /// `group.coordinator.rebalance.protocols` contains `consumer`.
     pub serves_consumer_protocol: bool,
+    /// `group.coordinator.rebalance.protocols` contains `streams`.
+    pub serves_streams_protocol: bool,
     /// The settings used by the group state machines.
     pub groups: GroupConfig,
 }
@@ -30,6 +33,8 @@ impl CoordinatorConfig {
     /// Resolves the effective coordinator configuration from `layers`.
     pub(super) fn resolve(layers: &Layers<'_>) -> CoordinatorConfig {
         let read = Reader(layers);
+        let protocols = elements(&read, "group.coordinator.rebalance.protocols");
+        let serves = |name: &str| protocols.iter().any(|protocol| protocol == name);
         CoordinatorConfig {
             topic_partitions: read.size("offsets.topic.num.partitions") as u32,
             topic_replication_factor: read.size("offsets.topic.replication.factor") as u16,
@@ -37,9 +42,8 @@ impl CoordinatorConfig {
             compression_codec: read.size("offsets.topic.compression.codec") as u8,
             commit_timeout_ms: read.size("offsets.commit.timeout.ms"),
             load_bytes: read.size("offsets.load.buffer.size") as u32,
-            serves_consumer_protocol: elements(&read, "group.coordinator.rebalance.protocols")
-                .iter()
-                .any(|protocol| protocol == "consumer"),
+            serves_consumer_protocol: serves("consumer"),
+            serves_streams_protocol: serves("streams"),
             groups: groups(&read),
         }
     }
@@ -68,6 +72,7 @@ fn groups(read: &Reader<'_>) -> GroupConfig {
             .collect(),
         migration_policy: MigrationPolicy::named(&policy).unwrap_or(MigrationPolicy::Bidirectional),
         regex_refresh_interval_ms: read.size("group.consumer.regex.refresh.interval.ms") as i64,
+        streams: StreamsConfig::resolve(read),
         offset_metadata_max_bytes: read.size("offset.metadata.max.bytes") as usize,
         offsets_retention_ms: read.size("offsets.retention.minutes") as i64 * 60_000,
         offsets_retention_check_interval_ms: read.size("offsets.retention.check.interval.ms") as i64,

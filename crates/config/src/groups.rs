@@ -1,5 +1,7 @@
 //! The broker settings for groups (`group.*`, `offset*`), with Kafka's defaults.
 
+use super::streams::StreamsConfig;
+
 /// Between which protocols a group may be converted while it is in use (`group.consumer.migration.policy`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MigrationPolicy {
@@ -78,6 +80,8 @@ pub struct GroupConfig {
     pub migration_policy: MigrationPolicy,
     /// `group.consumer.regex.refresh.interval.ms`.
     pub regex_refresh_interval_ms: i64,
+    /// `group.streams.*`.
+    pub streams: StreamsConfig,
     /// `offset.metadata.max.bytes`.
     pub offset_metadata_max_bytes: usize,
     /// `offsets.retention.minutes`, in milliseconds.
@@ -105,6 +109,7 @@ impl Default for GroupConfig {
             consumer_assignors: vec!["uniform".to_owned(), "range".to_owned()],
             migration_policy: MigrationPolicy::Bidirectional,
             regex_refresh_interval_ms: 600_000,
+            streams: StreamsConfig::default(),
             offset_metadata_max_bytes: 4_096,
             offsets_retention_ms: 10_080 * 60_000,
             offsets_retention_check_interval_ms: 600_000,

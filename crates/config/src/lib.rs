@@ -27,6 +27,7 @@ mod quorum;
 mod reference;
 mod security;
 mod shares;
+mod streams;
 mod synonyms;
 mod table;
 mod telemetry;
@@ -62,6 +63,7 @@ pub use security::{
     SecurityConfig, StoreSource, TlsConfig, TokenConfig, jaas_section_key,
 };
 pub use shares::{DeadLetterConfig, OffsetReset, ShareConfig, ShareGroupConfig, ShareStateConfig};
+pub use streams::{STREAMS_ASSIGNOR, StreamsConfig, StreamsGroupConfig};
 pub use table::{find, keys, nearest};
 pub use telemetry::{OtlpConfig, Selector, Subscription, TelemetryConfig};
 pub use topic::{CompressionType, TimestampType, TopicConfig};

@@ -131,6 +131,8 @@ pub struct Metrics {
     group_left_out: Gauge,
     /// The number of groups by protocol and state, rebuilt on each scrape.
     group_counts: Family<[(&'static str, String); 2], Gauge>,
+    /// Times that the epoch of a streams group was bumped.
+    pub streams_rebalances: Counter,
 }
 
 impl Default for Metrics {
@@ -196,6 +198,7 @@ impl Default for Metrics {
             group_lag: Family::default(),
             group_left_out: Gauge::default(),
             group_counts: Family::default(),
+            streams_rebalances: Counter::default(),
         };
         metrics.register(&mut registry);
         metrics.register_groups(&mut registry);
@@ -293,6 +296,8 @@ impl Metrics {
         let left_out = "Committed offsets that the page leaves out because there are too many";
         registry.register("group_partitions_left_out", left_out, self.group_left_out.clone());
         registry.register("groups", "Groups that this node coordinates", self.group_counts.clone());
+        let rebalances = "Times that a streams group needed a new assignment";
+        registry.register("streams_group_rebalances", rebalances, self.streams_rebalances.clone());
     }
 
     /// Replaces the numbers of groups by protocol and state.

@@ -387,12 +387,19 @@ apis! {
         messages::DeleteShareGroupStateRequest => messages::DeleteShareGroupStateResponse;
     ReadShareGroupStateSummary = 87, 0..=1, [Broker],
         messages::ReadShareGroupStateSummaryRequest => messages::ReadShareGroupStateSummaryResponse;
+    StreamsGroupHeartbeat = 88, 0..=1, [Broker],
+        messages::StreamsGroupHeartbeatRequest => messages::StreamsGroupHeartbeatResponse;
+    StreamsGroupDescribe = 89, 0..=1, [Broker],
+        messages::StreamsGroupDescribeRequest => messages::StreamsGroupDescribeResponse;
     DescribeShareGroupOffsets = 90, 0..=1, [Broker],
         messages::DescribeShareGroupOffsetsRequest => messages::DescribeShareGroupOffsetsResponse;
     AlterShareGroupOffsets = 91, 0..=0, [Broker],
         messages::AlterShareGroupOffsetsRequest => messages::AlterShareGroupOffsetsResponse;
     DeleteShareGroupOffsets = 92, 0..=0, [Broker],
         messages::DeleteShareGroupOffsetsRequest => messages::DeleteShareGroupOffsetsResponse;
+    StreamsGroupTopologyDescriptionUpdate = 93, 0..=0, [Broker],
+        messages::StreamsGroupTopologyDescriptionUpdateRequest
+        => messages::StreamsGroupTopologyDescriptionUpdateResponse;
     UnregisterController = 94, 0..=0, [Broker, Controller] forwarded (Alter),
         messages::UnregisterControllerRequest => messages::UnregisterControllerResponse;
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use chronik_coordinator::engine::Shard;
 use chronik_coordinator::group::{GroupReply, GroupRequest, Groups, ShareJob};
-use chronik_state::cluster::{GROUP_VERSION, SHARE_VERSION};
+use chronik_state::cluster::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use chronik_types::ErrorCode;
 
 use super::{Coordinators, Hosted, share_jobs};
@@ -39,6 +39,13 @@ pub(crate) fn check_share_groups_enabled(cluster: &Cluster) -> Result<(), ErrorC
     } else {
         Err(ErrorCode::UnsupportedVersion)
     }
+}
+
+/// Whether streams groups (KIP-1071) are enabled by both `streams.version` and
+/// `group.coordinator.rebalance.protocols`.
+pub(crate) fn serves_streams_protocol(cluster: &Cluster) -> bool {
+    cluster.image().state.feature_level(STREAMS_VERSION) >= 1
+        && cluster.config.load().groups.serves_streams_protocol
 }
 
 impl Coordinators {

@@ -32,6 +32,12 @@ fn committed(groups: &Groups, named: &mut Vec<Progress>) -> usize {
 }
 
 impl Coordinators {
+    /// Returns how often the epoch of a streams group was bumped since the last call.
+    pub(crate) fn take_streams_rebalances(&self) -> u64 {
+        let shards = self.engine.shards::<Groups>().all();
+        shards.iter().filter_map(|shard| shard.inspect(Groups::take_streams_rebalances)).sum()
+    }
+
     /// Counts the groups by type and state.
     pub(crate) fn count_groups(&self) -> BTreeMap<(Name, Name), i64> {
         let mut counts = BTreeMap::new();

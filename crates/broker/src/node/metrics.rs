@@ -29,6 +29,7 @@ impl Node {
         self.services.coordinators.measure_share_state();
         self.metrics.set_group_counts(self.services.coordinators.count_groups());
         self.services.shares.measure();
+        self.metrics.streams_rebalances.inc_by(self.services.coordinators.take_streams_rebalances());
         let (groups, left_out) = self.services.coordinators.progress_of_groups();
         self.metrics.page(&groups, left_out)
     }

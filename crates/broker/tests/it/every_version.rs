@@ -152,6 +152,14 @@ impl World {
             }
             ApiKey::AlterShareGroupOffsets => self.ask(api, |_| share_groups::alter_offsets("gone", 1)),
             ApiKey::DeleteShareGroupOffsets => self.ask(api, |_| share_groups::delete_offsets("here")),
+            ApiKey::StreamsGroupHeartbeat => {
+                self.ask(api, |_| crate::streams::join("here", 0));
+                self.ask(api, |_| crate::streams::join("a b", 0));
+            }
+            ApiKey::StreamsGroupDescribe => self.ask(api, crate::streams::describe),
+            ApiKey::StreamsGroupTopologyDescriptionUpdate => {
+                self.ask(api, |_| crate::streams::update_description());
+            }
             other => self.ask_about_transactions(other),
         }
     }

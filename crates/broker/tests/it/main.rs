@@ -21,6 +21,7 @@ mod share_groups;
 mod share_state;
 mod shares;
 mod stopping;
+mod streams;
 mod support;
 mod telemetry;
 mod transactions;

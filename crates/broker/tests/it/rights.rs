@@ -19,7 +19,7 @@ const READ: i8 = 3;
 const OTHER: [u8; 4] = [10, 0, 0, 2];
 
 /// Creates an ACL that allows `operation` on `resource` for all users from `host`.
-fn allow(client: &mut Client, host: &str, resource: (i8, &str), operation: i8) {
+pub fn allow(client: &mut Client, host: &str, resource: (i8, &str), operation: i8) {
     assert_eq!(try_allow(client, host, resource, operation), ErrorCode::None);
 }
 

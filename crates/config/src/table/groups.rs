@@ -130,59 +130,51 @@ keys! { GROUPS, Broker;
         "How long a delivered record stays locked.";
     "group.share.session.timeout.ms", Int = "45000", Min(1), Medium, ReadOnly, public, Acts,
         "A member of a share group without a heartbeat for this long is removed.";
-    "group.streams.acceptable.recovery.lag", Long = "10000", Min(0), Medium, ReadOnly, internal,
-        NotYet(STREAMS),
-        "Lag in records up to which the state of a task counts as caught up.";
-    "group.streams.assignment.interval.ms", Int = "1000", Min(0), Medium, ClusterWide, public,
-        NotYet(STREAMS),
+    "group.streams.acceptable.recovery.lag", Long = "10000", Min(0), Medium, ReadOnly, internal, Acts,
+        "Lag in records up to which members count the state of a task as caught up.";
+    "group.streams.assignment.interval.ms", Int = "1000", Min(0), Medium, ClusterWide, public, Acts,
         "Minimum time between two assignments of a streams group.";
     "group.streams.assignor.offload.enable", Boolean = "true", Any, Medium, ClusterWide, internal,
-        NotYet(STREAMS),
+        NoMeaning(THREADS),
         "Whether the assignments of a streams group are computed on a background thread.";
-    "group.streams.assignors", List = "sticky", SomeTexts, Medium, ReadOnly, public, NotYet(STREAMS),
-        "Assignors of streams groups; the first is the default.";
-    "group.streams.heartbeat.interval.ms", Int = "5000", Min(1), Medium, ReadOnly, public, NotYet(STREAMS),
+    "group.streams.assignors", List = "sticky", SomeTexts, Medium, ReadOnly, public, Acts,
+        "Assignors of streams groups; there is only sticky.";
+    "group.streams.heartbeat.interval.ms", Int = "5000", Min(1), Medium, ReadOnly, public, Acts,
         "Heartbeat interval of members of streams groups.";
-    "group.streams.initial.rebalance.delay.ms", Int = "3000", Min(0), Medium, ReadOnly, public,
-        NotYet(STREAMS),
+    "group.streams.initial.rebalance.delay.ms", Int = "3000", Min(0), Medium, ReadOnly, public, Acts,
         "How long a streams group waits for more members before its first assignment.";
-    "group.streams.max.assignment.interval.ms", Int = "15000", Min(0), Medium, ReadOnly, public,
-        NotYet(STREAMS),
+    "group.streams.max.assignment.interval.ms", Int = "15000", Min(0), Medium, ReadOnly, public, Acts,
         "Upper bound of streams.assignment.interval.ms.";
-    "group.streams.max.heartbeat.interval.ms", Int = "15000", Min(1), Medium, ReadOnly, public,
-        NotYet(STREAMS),
+    "group.streams.max.heartbeat.interval.ms", Int = "15000", Min(1), Medium, ReadOnly, public, Acts,
         "Upper bound of streams.heartbeat.interval.ms.";
-    "group.streams.max.session.timeout.ms", Int = "60000", Min(1), Medium, ReadOnly, public, NotYet(STREAMS),
+    "group.streams.max.session.timeout.ms", Int = "60000", Min(1), Medium, ReadOnly, public, Acts,
         "Upper bound of streams.session.timeout.ms.";
-    "group.streams.max.size", Int = "2147483647", Min(1), Medium, ReadOnly, public, NotYet(STREAMS),
+    "group.streams.max.size", Int = "2147483647", Min(1), Medium, ReadOnly, public, Acts,
         "Maximum size of a streams group.";
-    "group.streams.max.standby.replicas", Int = "2", Min(0), Medium, ReadOnly, public, NotYet(STREAMS),
+    "group.streams.max.standby.replicas", Int = "2", Min(0), Medium, ReadOnly, public, Acts,
         "Upper bound of streams.num.standby.replicas.";
-    "group.streams.max.warmup.replicas", Int = "20", Min(0), Medium, ReadOnly, internal, NotYet(STREAMS),
+    "group.streams.max.warmup.replicas", Int = "20", Min(0), Medium, ReadOnly, internal, NoMeaning(NO_WARMUP),
         "Upper bound of streams.num.warmup.replicas.";
-    "group.streams.min.assignment.interval.ms", Int = "0", Min(0), Medium, ReadOnly, public, NotYet(STREAMS),
+    "group.streams.min.assignment.interval.ms", Int = "0", Min(0), Medium, ReadOnly, public, Acts,
         "Lower bound of streams.assignment.interval.ms.";
-    "group.streams.min.heartbeat.interval.ms", Int = "5000", Min(1), Medium, ReadOnly, public,
-        NotYet(STREAMS),
+    "group.streams.min.heartbeat.interval.ms", Int = "5000", Min(1), Medium, ReadOnly, public, Acts,
         "Lower bound of streams.heartbeat.interval.ms.";
-    "group.streams.min.session.timeout.ms", Int = "45000", Min(1), Medium, ReadOnly, public, NotYet(STREAMS),
+    "group.streams.min.session.timeout.ms", Int = "45000", Min(1), Medium, ReadOnly, public, Acts,
         "Lower bound of streams.session.timeout.ms.";
-    "group.streams.min.task.offset.interval.ms", Int = "15000", Min(1), Medium, ReadOnly, internal,
-        NotYet(STREAMS),
+    "group.streams.min.task.offset.interval.ms", Int = "15000", Min(1), Medium, ReadOnly, internal, Acts,
         "Lower bound of streams.task.offset.interval.ms.";
-    "group.streams.num.standby.replicas", Int = "0", Min(0), Medium, ReadOnly, public, NotYet(STREAMS),
+    "group.streams.num.standby.replicas", Int = "0", Min(0), Medium, ReadOnly, public, Acts,
         "Standby replicas of each task.";
-    "group.streams.num.warmup.replicas", Int = "2", Min(0), Medium, ReadOnly, internal, NotYet(STREAMS),
+    "group.streams.num.warmup.replicas", Int = "2", Min(0), Medium, ReadOnly, internal, NoMeaning(NO_WARMUP),
         "Extra replicas of tasks that may restore their state before a task is moved.";
-    "group.streams.rack.aware.assignment.tags", List = "", Texts, Low, ReadOnly, public, NotYet(STREAMS),
+    "group.streams.rack.aware.assignment.tags", List = "", Texts, Low, ReadOnly, public, Acts,
         "Client tags over whose values the replicas of a task are spread.";
-    "group.streams.session.timeout.ms", Int = "45000", Min(1), Medium, ReadOnly, public, NotYet(STREAMS),
+    "group.streams.session.timeout.ms", Int = "45000", Min(1), Medium, ReadOnly, public, Acts,
         "A member of a streams group without a heartbeat for this long is removed.";
-    "group.streams.task.offset.interval.ms", Int = "60000", Min(1), Medium, ReadOnly, internal,
-        NotYet(STREAMS),
+    "group.streams.task.offset.interval.ms", Int = "60000", Min(1), Medium, ReadOnly, internal, Acts,
         "How often members report the offsets of their tasks.";
     "group.streams.topology.description.plugin.class", Class = null, Any, Medium, ReadOnly, public,
-        NotYet(STREAMS),
+        NoMeaning("descriptions are kept in __consumer_offsets, without a plugin"),
         "Java class that stores the topology descriptions of streams groups.";
     "offset.metadata.max.bytes", Int = "4096", Any, High, ReadOnly, public, Acts,
         "Largest metadata text of a committed offset.";

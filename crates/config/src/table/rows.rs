@@ -44,5 +44,5 @@ pub(super) const NO_KINIT: &str = "Chronik renews Kerberos tickets itself, witho
 pub(super) const ASSERTIONS: &str = "getting a token with a signed assertion (KIP-1139)";
 pub(super) const TIERED: &str = "tiered storage";
 pub(super) const GATHERED: &str = "records that arrive while a batch is being committed go into the next one";
-pub(super) const STREAMS: &str = "streams groups";
+pub(super) const NO_WARMUP: &str = "no warm-up tasks are assigned, as in Kafka";
 pub(super) const TRANSACTIONAL: &str = "transactions that another coordinator completes";

@@ -42,27 +42,27 @@ keys! { GROUP, Group;
         "Whether a member may prolong its lock.";
     "share.session.timeout.ms", Int = "45000", Min(1), Medium, ClusterWide, public, Acts,
         "A member of the share group without a heartbeat for this long is removed.";
-    "streams.acceptable.recovery.lag", Long = "10000", Min(0), Medium, ClusterWide, internal, NotYet(STREAMS),
-        "Lag in records up to which the state of a task counts as caught up.";
-    "streams.assignment.interval.ms", Int = "1000", Min(0), Medium, ClusterWide, public, NotYet(STREAMS),
+    "streams.acceptable.recovery.lag", Long = "10000", Min(0), Medium, ClusterWide, internal, Acts,
+        "Lag in records up to which members count the state of a task as caught up.";
+    "streams.assignment.interval.ms", Int = "1000", Min(0), Medium, ClusterWide, public, Acts,
         "Minimum time between two assignments of this streams group.";
-    "streams.assignor.name", String = null, Any, Medium, ClusterWide, public, NotYet(STREAMS),
+    "streams.assignor.name", String = null, Any, Medium, ClusterWide, public, Acts,
         "Assignor of this streams group, out of group.streams.assignors.";
-    "streams.assignor.offload.enable", Boolean = "true", Any, Medium, ClusterWide, internal, NotYet(STREAMS),
+    "streams.assignor.offload.enable", Boolean = "true", Any, Medium, ClusterWide, internal, NoMeaning(THREADS),
         "Whether the assignments of a streams group are computed on a background thread.";
-    "streams.heartbeat.interval.ms", Int = "5000", Min(1), Medium, ClusterWide, public, NotYet(STREAMS),
+    "streams.heartbeat.interval.ms", Int = "5000", Min(1), Medium, ClusterWide, public, Acts,
         "Heartbeat interval of the streams group's members.";
-    "streams.initial.rebalance.delay.ms", Int = "3000", Min(0), Medium, ClusterWide, public, NotYet(STREAMS),
+    "streams.initial.rebalance.delay.ms", Int = "3000", Min(0), Medium, ClusterWide, public, Acts,
         "How long the group waits for more members before its first assignment.";
-    "streams.num.standby.replicas", Int = "0", Min(0), Medium, ClusterWide, public, NotYet(STREAMS),
+    "streams.num.standby.replicas", Int = "0", Min(0), Medium, ClusterWide, public, Acts,
         "Standby replicas of each task.";
-    "streams.num.warmup.replicas", Int = "2", Min(0), Medium, ClusterWide, internal, NotYet(STREAMS),
+    "streams.num.warmup.replicas", Int = "2", Min(0), Medium, ClusterWide, internal, NoMeaning(NO_WARMUP),
         "Extra replicas of tasks that may restore their state before a task is moved.";
-    "streams.rack.aware.assignment.tags", List = "", Texts, Low, ClusterWide, public, NotYet(STREAMS),
+    "streams.rack.aware.assignment.tags", List = "", Texts, Low, ClusterWide, public, Acts,
         "Client tags over whose values the replicas of a task are spread.";
-    "streams.session.timeout.ms", Int = "45000", Min(1), Medium, ClusterWide, public, NotYet(STREAMS),
+    "streams.session.timeout.ms", Int = "45000", Min(1), Medium, ClusterWide, public, Acts,
         "A member of the streams group without a heartbeat for this long is removed.";
-    "streams.task.offset.interval.ms", Int = "60000", Min(1), Medium, ClusterWide, internal, NotYet(STREAMS),
+    "streams.task.offset.interval.ms", Int = "60000", Min(1), Medium, ClusterWide, internal, Acts,
         "How often members report the offsets of their tasks.";
 }
 

@@ -96,6 +96,9 @@ calls! {
     DeleteShareOffsets(DeleteShareGroupOffsetsRequest) -> Result<DeleteShareGroupOffsetsResponse, GroupError>;
     /// A job that the broker has carried out.
     FinishShareJob(ShareJob) -> ();
+    StreamsHeartbeat(StreamsHeartbeat) -> Result<StreamsHeartbeatReply, GroupError>;
+    DescribeStreamsGroup(DescribeStreamsGroup) -> Result<streams_group_describe_response::DescribedGroup, GroupError>;
+    UpdateDescription(StreamsGroupTopologyDescriptionUpdateRequest) -> Result<(), GroupError>;
     /// A marker of WriteTxnMarkers. The reply is `INVALID_PRODUCER_EPOCH` if the producer's next transaction is open.
     EndTransaction(TransactionResult) -> ErrorCode;
 }
@@ -121,6 +124,9 @@ impl GroupRequest {
             GroupRequest::AlterShareOffsets(request) => &request.group_id,
             GroupRequest::DeleteShareOffsets(request) => &request.group_id,
             GroupRequest::FinishShareJob(job) => &job.group,
+            GroupRequest::StreamsHeartbeat(request) => &request.group_id,
+            GroupRequest::DescribeStreamsGroup(request) => &request.group_id,
+            GroupRequest::UpdateDescription(request) => &request.group_id,
             GroupRequest::ListGroups(_) | GroupRequest::EndTransaction(_) => return None,
         })
     }
@@ -204,6 +210,25 @@ pub struct DescribeShareGroup(pub Name);
 /// Asks for the initialized partitions of a share group.
 #[derive(Clone, Debug)]
 pub struct ListSharePartitions(pub Name);
+
+/// StreamsGroupHeartbeat (88).
+pub type StreamsHeartbeat = FromMember<StreamsGroupHeartbeatRequest>;
+
+/// The reply to a [`StreamsHeartbeat`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamsHeartbeatReply {
+    pub response: StreamsGroupHeartbeatResponse,
+    /// The topology's internal topics that do not exist yet.
+    pub missing_topics: Vec<create_topics_request::CreatableTopic>,
+}
+
+/// One group of StreamsGroupDescribe (89).
+#[derive(Clone, Debug)]
+pub struct DescribeStreamsGroup {
+    pub group_id: Name,
+    /// Whether the reply includes the topology description.
+    pub with_description: bool,
+}
 
 /// The topics that a client may see: a pattern matches no others.
 #[derive(Clone)]

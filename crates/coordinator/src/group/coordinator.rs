@@ -50,6 +50,7 @@ impl Coordinator for Groups {
                 | GroupRequest::DescribeGroup(_)
                 | GroupRequest::DescribeShareGroup(_)
                 | GroupRequest::ListSharePartitions(_)
+                | GroupRequest::DescribeStreamsGroup(_)
                 | GroupRequest::DescribeConsumerGroup(_)
         )
     }

@@ -17,6 +17,7 @@ use super::{GroupShard, GroupState};
 pub(in crate::group) enum ModernKind {
     Consumer,
     Share,
+    Streams,
 }
 
 /// Evaluates an expression with a type alias for the [`Policy`] of a kind.
@@ -31,19 +32,25 @@ macro_rules! with_policy {
                 type $policy = $crate::group::share::Share;
                 $body
             }
+            $crate::group::kind::ModernKind::Streams => {
+                type $policy = $crate::group::streams::Streams;
+                $body
+            }
         }
     };
 }
 pub(in crate::group) use with_policy;
 
 impl ModernKind {
-    pub(in crate::group) const ALL: &[ModernKind] = &[ModernKind::Consumer, ModernKind::Share];
+    pub(in crate::group) const ALL: &[ModernKind] =
+        &[ModernKind::Consumer, ModernKind::Share, ModernKind::Streams];
 
     /// The group type and the protocol type in ListGroups.
     pub(in crate::group) fn name(self) -> &'static str {
         match self {
             ModernKind::Consumer => "consumer",
             ModernKind::Share => "share",
+            ModernKind::Streams => "streams",
         }
     }
 
@@ -51,7 +58,7 @@ impl ModernKind {
     /// it and a classic group can replace each other.
     pub(in crate::group) fn commits_offsets(self) -> bool {
         match self {
-            ModernKind::Consumer => true,
+            ModernKind::Consumer | ModernKind::Streams => true,
             ModernKind::Share => false,
         }
     }
@@ -61,6 +68,7 @@ impl ModernKind {
         match record_type {
             3..=8 | 16 => Some(ModernKind::Consumer),
             10..=15 => Some(ModernKind::Share),
+            17 | 19..=23 => Some(ModernKind::Streams),
             _ => None,
         }
     }

@@ -21,6 +21,7 @@ pub mod records;
 mod shard;
 mod share;
 mod state;
+mod streams;
 mod subscription;
 #[cfg(test)]
 mod tests;
@@ -31,4 +32,5 @@ pub use coordinator::Groups;
 pub use shard::GroupShard;
 pub use share::{JobKind, JobPartition, ShareJob, Start};
 pub use state::{GroupState, Offsets};
+pub use streams::{StreamsStatus, summarize};
 pub use subscription::read_assignment;

@@ -270,7 +270,12 @@ impl Client {
 
     /// Like [`Client::new`], but also runs the node's background tasks while waiting.
     pub fn with_tasks(node: &Arc<Node>, listener: Listener, world: &Arc<TestEnv>) -> Client {
-        Client { world: Some(Arc::clone(world)), ..Client::new(node, listener) }
+        Client::new(node, listener).running(world)
+    }
+
+    /// Makes the client run the node's background tasks while it waits.
+    pub fn running(self, world: &Arc<TestEnv>) -> Client {
+        Client { world: Some(Arc::clone(world)), ..self }
     }
 
     /// Sends a request frame without its size prefix. Returns the response frame, or `None` if it is not ready.

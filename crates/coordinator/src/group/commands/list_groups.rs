@@ -13,7 +13,8 @@ use crate::group::shard::ClassicState;
 impl<T> GroupShard<T> {
     pub(in crate::group) fn list_groups(&mut self, request: &ListGroupsRequest, token: T) {
         let is_asked = |filter: &[Name], value: &str| {
-            filter.is_empty() || filter.iter().any(|one| one.eq_ignore_ascii_case(value))
+            // Kafka knows the state `NotReady` as `not_ready`.
+            filter.is_empty() || filter.iter().any(|one| one.replace('_', "").eq_ignore_ascii_case(value))
         };
         let mut groups = self.all_groups();
         groups.retain(|group| {

@@ -29,6 +29,7 @@ pub(in crate::group) fn too_long(request: &GroupRequest) -> bool {
             GroupRequest::ShareHeartbeat(request) => {
                 any(&[Some(&request.member_id), Some(&request.client_id)])
             }
+            GroupRequest::StreamsHeartbeat(request) => is_long(&request.member_id),
             _ => false,
         }
 }

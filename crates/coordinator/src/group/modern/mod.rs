@@ -62,6 +62,12 @@ pub(in crate::group) trait Policy: Clone + Debug + Default + PartialEq + 'static
     /// Whether a partition under this key has at most one owner.
     fn is_exclusive(key: &Self::Key) -> bool;
 
+    /// The key of a lesser role for the same partitions, which a member keeps while it waits for one under `key`, and
+    /// gets as soon as it starts to revoke one. A streams member keeps a task's state open that way.
+    fn stand_in(_key: &Self::Key) -> Option<Self::Key> {
+        None
+    }
+
     /// Whether the group uses the topic's committed offsets, so that they neither expire nor may be deleted.
     fn is_subscribed_to(group: &Group<Self>, topic: &str) -> bool {
         Self::topics(group).contains(topic)

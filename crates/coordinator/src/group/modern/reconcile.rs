@@ -74,9 +74,23 @@ fn next<P: Policy>(
             }
         }
     }
+    for (key, partition) in &missing {
+        if let Some(lesser) = P::stand_in(key)
+            && let Some(since) = revoked.get_mut(&lesser).and_then(|of| of.remove(partition))
+        {
+            kept.entry(lesser).or_default().insert(*partition, since);
+        }
+    }
     revoked.retain(|_, partitions| !partitions.is_empty());
     let mut updated = member.clone();
     if !revoked.is_empty() && owns_any(input.owned, &revoked) {
+        for (key, partitions) in &revoked {
+            let Some(lesser) = P::stand_in(key) else { continue };
+            let wanted = group.target.get(id).and_then(|target| target.get(&lesser)).into_iter().flatten();
+            for partition in wanted.filter(|partition| partitions.contains_key(partition)) {
+                kept.entry(lesser.clone()).or_default().insert(*partition, group.target_epoch);
+            }
+        }
         updated.state = MemberState::UnrevokedPartitions;
         updated.assigned = kept;
         updated.pending_revocation = revoked;
@@ -89,8 +103,12 @@ fn next<P: Policy>(
             updated.state = MemberState::UnreleasedPartitions;
         } else {
             kept.entry(key.clone()).or_default().insert(partition, group.target_epoch);
+            if let Some(lesser) = P::stand_in(key).and_then(|lesser| kept.get_mut(&lesser)) {
+                lesser.remove(&partition);
+            }
         }
     }
+    kept.retain(|_, partitions| !partitions.is_empty());
     updated.assigned = kept;
     updated.pending_revocation = Epochs::new();
     if updated.epoch != group.target_epoch {

@@ -16,6 +16,11 @@ use crate::record::{Encoded, encode_key};
 
 include!(concat!(env!("OUT_DIR"), "/groups.rs"));
 
+mod streams {
+    include!(concat!(env!("OUT_DIR"), "/streams_groups.rs"));
+}
+pub use streams::*;
+
 macro_rules! changes {
     ($($(#[$doc:meta])* $variant:ident($key:ident, $value:ty) = $kind:literal;)*) => {
         /// One record of the group coordinator: a key and its new value, or `None` for a tombstone.
@@ -122,6 +127,18 @@ changes! {
     SharePartitions(GroupKey, SharePartitionsValue) = 15;
     /// The topics that a regex matches.
     Pattern(PatternKey, PatternValue) = 16;
+    /// A streams group's epoch.
+    StreamsEpoch(GroupKey, StreamsEpochValue) = 17;
+    /// A member of a streams group.
+    StreamsMember(MemberKey, StreamsMemberValue) = 19;
+    /// The epoch of a streams group's target assignment.
+    StreamsTargetEpoch(GroupKey, TargetEpochValue) = 20;
+    /// A member's target tasks.
+    StreamsTarget(MemberKey, StreamsTargetValue) = 21;
+    /// A member's current tasks.
+    StreamsCurrent(MemberKey, StreamsCurrentValue) = 22;
+    /// A streams group's topology.
+    StreamsTopology(GroupKey, TopologyValue) = 23;
 }
 
 impl Change {

@@ -8,6 +8,7 @@
 mod classic;
 mod timers;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -25,6 +26,7 @@ use super::kind::with_policy;
 use super::records::{Change, OffsetKey, OffsetValue};
 use super::share::ShareJobs;
 use super::state::GroupState;
+use super::streams::Live;
 use crate::group::api::{GroupReply, GroupRequest};
 use crate::ledger::{Ledger, Log, Producer, TransactionResult};
 use crate::machine::Machine;
@@ -52,6 +54,10 @@ pub struct GroupShard<T> {
     pub(super) timers: Timers,
     /// The version of the metadata image at which each modern group's metadata hash was last checked.
     pub(super) hashed: BTreeMap<Name, i64>,
+    /// The in-memory state of the streams groups that have members.
+    pub(super) streams: BTreeMap<Name, Live>,
+    /// The epoch bumps of streams groups that the metrics have not counted yet.
+    pub(super) streams_rebalances: Cell<u64>,
     #[cfg(debug_assertions)]
     pub(super) planted: Option<chronik_runtime::PlantedFault>,
 }
@@ -72,6 +78,8 @@ impl<T> GroupShard<T> {
             shares: ShareJobs::new(),
             timers: Timers::default(),
             hashed: BTreeMap::new(),
+            streams: BTreeMap::new(),
+            streams_rebalances: Cell::new(0),
             #[cfg(debug_assertions)]
             planted: None,
         };
@@ -168,6 +176,9 @@ impl<T> GroupShard<T> {
             GroupRequest::AlterShareOffsets(request) => self.alter_share_offsets(at, &request, token),
             GroupRequest::DeleteShareOffsets(request) => self.delete_share_offsets(at, &request, token),
             GroupRequest::FinishShareJob(job) => self.finish_job(at, &job, token),
+            GroupRequest::StreamsHeartbeat(request) => self.streams_heartbeat(at, &request, token),
+            GroupRequest::DescribeStreamsGroup(request) => self.describe_streams_group(&request, token),
+            GroupRequest::UpdateDescription(request) => self.update_description(&request, token),
             // This is a retried marker, and the producer's next transaction has written since.
             GroupRequest::EndTransaction(TransactionResult { producer, raises_epoch: true, .. })
                 if self.ledger.machine().has_transaction(producer) =>
@@ -231,6 +242,7 @@ impl<T> GroupShard<T> {
                 .extend(self.classic.remove(name).into_iter().flat_map(ClassicGroup::into_waiting_callers));
             self.initial.remove(name);
             self.hashed.remove(name);
+            self.streams.remove(name);
             self.timers.cancel_all(name);
             self.load_group(at, name);
         }

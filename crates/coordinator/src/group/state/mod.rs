@@ -16,6 +16,7 @@ use chronik_types::codec::DecodeError;
 use crate::group::consumer::ConsumerGroup;
 use crate::group::records::{Change, GroupValue};
 use crate::group::share::ShareGroup;
+use crate::group::streams::StreamsGroup;
 use crate::machine::State;
 use crate::record::Encoded;
 
@@ -32,6 +33,8 @@ pub struct GroupState {
     pub(super) consumer: BTreeMap<Name, ConsumerGroup>,
     /// The share groups.
     pub(super) share: BTreeMap<Name, ShareGroup>,
+    /// The streams groups.
+    pub(super) streams: BTreeMap<Name, StreamsGroup>,
 }
 
 impl GroupState {

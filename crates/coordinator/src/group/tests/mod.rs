@@ -8,6 +8,7 @@ mod offsets;
 mod random;
 mod share;
 mod share_random;
+mod streams;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

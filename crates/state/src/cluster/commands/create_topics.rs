@@ -18,7 +18,7 @@ use crate::cluster::{Random, Seed, check_topic_name};
 use crate::records::{ConfigRecord, Name, TopicRecord};
 
 /// How many partitions one request may create, since they are one batch of the metadata log.
-pub(super) const PARTITIONS_MAX: i64 = 10_000;
+pub const PARTITIONS_MAX: i64 = 10_000;
 
 /// Creates topics.
 #[derive(Clone, Debug, PartialEq, Eq)]

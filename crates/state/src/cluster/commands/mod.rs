@@ -53,7 +53,7 @@ pub use create_acls::CreateAcls;
 pub use create_meta_topic::{CreateMetaTopic, CreatedMetaTopic};
 pub use create_partitions::{CreatePartitions, MorePartitions};
 pub use create_token::CreateToken;
-pub use create_topics::{CreateTopics, CreatedTopic, NewTopic};
+pub use create_topics::{CreateTopics, CreatedTopic, NewTopic, PARTITIONS_MAX};
 pub use delete_acls::{DeleteAcls, DeletedAcls};
 pub use delete_topics::{DeleteTopics, DeletedTopic, TopicRef};
 pub use elect_leaders::{ElectLeaders, Election, ElectionResults};

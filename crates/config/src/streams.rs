@@ -1,0 +1,210 @@
+//! The settings of streams groups (KIP-1071): the broker's `group.streams.*`, and a group's own `streams.*`.
+
+use std::collections::BTreeSet;
+
+use chronik_types::Name;
+
+use super::broker::Reader;
+use super::groups::Bounded;
+use super::synonyms::effective;
+use super::{ConfigError, Layers, Lookup, NoOverrides, Scope};
+
+/// The name of the only assignor of streams groups.
+pub const STREAMS_ASSIGNOR: &str = "sticky";
+const ASSIGNOR_CLASS: &str = "org.apache.kafka.coordinator.group.streams.assignor.StickyTaskAssignor";
+
+const TAGS: &str = "streams.rack.aware.assignment.tags";
+const BROKER_TAGS: &str = "group.streams.rack.aware.assignment.tags";
+
+/// The broker's defaults and bounds for streams groups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamsConfig {
+    /// `group.streams.session.timeout.ms`.
+    pub session_timeout_ms: Bounded,
+    /// `group.streams.heartbeat.interval.ms`.
+    pub heartbeat_interval_ms: Bounded,
+    /// `group.streams.assignment.interval.ms` (KIP-1263).
+    pub assignment_interval_ms: Bounded,
+    /// `group.streams.initial.rebalance.delay.ms`.
+    pub initial_rebalance_delay_ms: Bounded,
+    /// `group.streams.task.offset.interval.ms`.
+    pub task_offset_interval_ms: Bounded,
+    /// `group.streams.num.standby.replicas`.
+    pub standby_replicas: Bounded,
+    /// `group.streams.acceptable.recovery.lag`.
+    pub acceptable_recovery_lag: i64,
+    /// `group.streams.rack.aware.assignment.tags`.
+    pub rack_tags: Vec<Name>,
+    /// `group.streams.max.size`.
+    pub max_size: usize,
+}
+
+/// The settings in force for one streams group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamsGroupConfig {
+    /// `streams.session.timeout.ms`.
+    pub session_timeout_ms: i32,
+    /// `streams.heartbeat.interval.ms`.
+    pub heartbeat_interval_ms: i32,
+    /// `streams.assignment.interval.ms`.
+    pub assignment_interval_ms: i32,
+    /// `streams.initial.rebalance.delay.ms`.
+    pub initial_rebalance_delay_ms: i32,
+    /// `streams.task.offset.interval.ms`.
+    pub task_offset_interval_ms: i32,
+    /// `streams.num.standby.replicas`.
+    pub standby_replicas: usize,
+    /// `streams.acceptable.recovery.lag`.
+    pub acceptable_recovery_lag: i64,
+    /// `streams.rack.aware.assignment.tags`, the most important first.
+    pub rack_tags: Vec<Name>,
+}
+
+impl Default for StreamsConfig {
+    fn default() -> Self {
+        StreamsConfig::resolve(&Reader(&Layers::none()))
+    }
+}
+
+impl StreamsConfig {
+    pub(super) fn resolve(read: &Reader<'_>) -> StreamsConfig {
+        let number = |key: &str| read.size(&format!("group.streams.{key}")) as i32;
+        let bounded = |key: &str| Bounded {
+            default: number(key),
+            min: number(&format!("min.{key}")),
+            max: number(&format!("max.{key}")),
+        };
+        let at_least = |key: &str, min| Bounded { default: number(key), min, max: i32::MAX };
+        StreamsConfig {
+            session_timeout_ms: bounded("session.timeout.ms"),
+            heartbeat_interval_ms: bounded("heartbeat.interval.ms"),
+            assignment_interval_ms: bounded("assignment.interval.ms"),
+            initial_rebalance_delay_ms: at_least("initial.rebalance.delay.ms", 0),
+            task_offset_interval_ms: at_least(
+                "task.offset.interval.ms",
+                number("min.task.offset.interval.ms"),
+            ),
+            standby_replicas: Bounded {
+                max: number("max.standby.replicas"),
+                ..at_least("num.standby.replicas", 0)
+            },
+            acceptable_recovery_lag: read.size("group.streams.acceptable.recovery.lag") as i64,
+            rack_tags: tags(&read.text(BROKER_TAGS)).map(Name::from).collect(),
+            max_size: number("max.size") as usize,
+        }
+    }
+
+    /// Returns the settings of a group. `get` returns the group's own value of a key, which is clamped to the broker's
+    /// bounds.
+    pub fn of_group(&self, get: impl Fn(&str) -> Option<Name>) -> StreamsGroupConfig {
+        let choose = |bounded: Bounded, key| bounded.choose(get(key).as_deref());
+        let lag = get("streams.acceptable.recovery.lag").and_then(|text| text.trim().parse().ok());
+        StreamsGroupConfig {
+            session_timeout_ms: choose(self.session_timeout_ms, "streams.session.timeout.ms"),
+            heartbeat_interval_ms: choose(self.heartbeat_interval_ms, "streams.heartbeat.interval.ms"),
+            assignment_interval_ms: choose(self.assignment_interval_ms, "streams.assignment.interval.ms"),
+            initial_rebalance_delay_ms: choose(
+                self.initial_rebalance_delay_ms,
+                "streams.initial.rebalance.delay.ms",
+            ),
+            task_offset_interval_ms: choose(self.task_offset_interval_ms, "streams.task.offset.interval.ms"),
+            standby_replicas: choose(self.standby_replicas, "streams.num.standby.replicas") as usize,
+            acceptable_recovery_lag: lag.unwrap_or(self.acceptable_recovery_lag),
+            rack_tags: match get(TAGS) {
+                Some(own) => tags(&own).map(Name::from).collect(),
+                None => self.rack_tags.clone(),
+            },
+        }
+    }
+}
+
+fn tags(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|tag| !tag.is_empty())
+}
+
+fn check_tags(name: &str, list: Option<&str>) -> Result<(), ConfigError> {
+    let mut seen = BTreeSet::new();
+    if tags(list.unwrap_or_default()).all(|tag| seen.insert(tag)) {
+        return Ok(());
+    }
+    Err(ConfigError::Conflict(format!("{name} must not contain duplicate tag keys.")))
+}
+
+/// Checks the broker's settings that the key table and the rules for all group types do not cover.
+pub(super) fn check_streams(layers: &Layers<'_>) -> Result<(), ConfigError> {
+    let value = |name: &str| effective(Scope::Broker, name, &NoOverrides, layers);
+    let number = |key: &str| value(&format!("group.streams.{key}")).and_then(|value| value.as_integer());
+    let is_sticky = |name: &str| name == STREAMS_ASSIGNOR || name == ASSIGNOR_CLASS;
+    if let Some(assignors) = value("group.streams.assignors")
+        && let Some(unknown) = assignors.elements().iter().find(|name| !is_sticky(name))
+    {
+        return Err(ConfigError::Conflict(format!(
+            "group.streams.assignors: there is no assignor {unknown}; there is sticky, and no Java classes are loaded"
+        )));
+    }
+    for (low, high) in [
+        ("num.standby.replicas", "max.standby.replicas"),
+        ("num.warmup.replicas", "max.warmup.replicas"),
+        ("min.task.offset.interval.ms", "task.offset.interval.ms"),
+    ] {
+        if number(low) > number(high) {
+            let message = format!("group.streams.{low} must be less than or equal to group.streams.{high}");
+            return Err(ConfigError::Conflict(message));
+        }
+    }
+    check_tags(BROKER_TAGS, layers.file.get(BROKER_TAGS))
+}
+
+/// Checks the assignor and the tags among the keys that are being set on a group.
+pub(super) fn check_streams_group(set: &dyn Lookup) -> Result<(), ConfigError> {
+    if let Some(name) = set.get("streams.assignor.name").filter(|name| name.trim() != STREAMS_ASSIGNOR) {
+        return Err(ConfigError::Conflict(format!(
+            "streams.assignor.name '{name}' is not a registered task assignor. Registered assignors are: [sticky]."
+        )));
+    }
+    check_tags(TAGS, set.get(TAGS))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::{Resource, check_overrides, check_values};
+
+    #[test]
+    fn a_groups_own_values_are_clamped_to_the_brokers_bounds() {
+        let own = BTreeMap::from([
+            ("streams.num.standby.replicas", "7"),
+            ("streams.session.timeout.ms", "50000"),
+            ("streams.task.offset.interval.ms", "1"),
+            (TAGS, "zone, host"),
+        ]);
+        let group = StreamsConfig::default().of_group(|key| own.get(key).copied().map(Name::from));
+        assert_eq!((group.standby_replicas, group.session_timeout_ms), (2, 50_000));
+        assert_eq!((group.task_offset_interval_ms, group.heartbeat_interval_ms), (15_000, 5_000));
+        assert_eq!(group.rack_tags, ["zone".into(), "host".into()]);
+    }
+
+    #[test]
+    fn what_cannot_work_is_refused() {
+        for (key, value, why) in [
+            ("streams.assignor.name", "range", "not a registered task assignor"),
+            ("streams.num.warmup.replicas", "21", "less than or equal"),
+            ("streams.task.offset.interval.ms", "1", "greater than or equal"),
+            (TAGS, "zone,zone", "duplicate"),
+        ] {
+            let error = check_overrides(Resource::Group, [(key, value)], &Layers::none()).unwrap_err();
+            assert!(error.to_string().to_lowercase().contains(why), "{error}");
+        }
+        for (key, value, why) in [
+            ("group.streams.assignors", "sticky,com.example.Mine", "no assignor com.example.Mine"),
+            ("group.streams.num.standby.replicas", "3", "less than or equal"),
+            (BROKER_TAGS, "zone, zone", "duplicate"),
+        ] {
+            let file = BTreeMap::from([(key, value)]);
+            let error = check_values(&Layers { file: &file, ..Layers::none() }).unwrap_err();
+            assert!(error.to_string().contains(why), "{error}");
+        }
+    }
+}

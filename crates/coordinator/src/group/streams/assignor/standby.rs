@@ -1,0 +1,152 @@
+//! Places standby tasks on processes.
+//!
+//! Each replica starts in a process that has the task's state, or else in the best one. It is then moved for as long as
+//! a move spreads the task over more values of the rack tags, or keeps the spread and evens out the load. A placement
+//! that cannot be improved therefore stays as it is.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_types::Name;
+
+use super::active::Bin;
+use super::{Task, Tie};
+
+/// How often all replicas are considered for a move.
+const PASSES_MAX: usize = 8;
+/// How many zones one pass may compare in all. Beyond that, each replica is compared with some of the zones in turn.
+const COMPARISONS_MAX: usize = 1 << 20;
+
+/// The processes that have the same value for every rack tag.
+struct Zone {
+    /// The values, each as a number; `None` if the tag is missing.
+    tags: Vec<Option<usize>>,
+    /// The processes, by the cost of one more task.
+    by_cost: BTreeSet<(u64, usize)>,
+}
+
+struct Processes {
+    bins: Vec<Bin>,
+    zone_of: Vec<usize>,
+    zones: Vec<Zone>,
+    /// How many zones are compared for one replica, and the first of them.
+    window: usize,
+    cursor: usize,
+}
+
+/// How good a process is for one more replica of a task; the least is the best.
+type Rank = (Reverse<u64>, u64);
+
+/// Returns the processes that have a standby task of each task. `owners` has those of the active tasks, which are
+/// already counted in `bins`.
+pub(super) fn place(
+    tasks: &[Task],
+    owners: &[usize],
+    bins: Vec<Bin>,
+    tags: &[&[Option<Name>]],
+    standbys: usize,
+) -> Vec<Vec<usize>> {
+    let standbys = standbys.min(bins.len() - 1);
+    let wanted = |task: &Task| if task.is_stateful { standbys } else { 0 };
+    let mut processes = Processes::new(bins, tags, tasks.iter().map(wanted).sum());
+    // For each task, the process of the active task and then those of its standby tasks.
+    let mut holders: Vec<Vec<usize>> = owners.iter().map(|owner| vec![*owner]).collect();
+    for (task, holders) in tasks.iter().zip(&mut holders) {
+        let with_tie = |tie| task.claims.iter().filter(move |claim| claim.tie == tie);
+        for claim in [Tie::Standby, Tie::Active, Tie::State].into_iter().flat_map(with_tie) {
+            if holders.len() <= wanted(task) && !holders.contains(&claim.by) {
+                holders.push(claim.by);
+                processes.count(claim.by, 1);
+            }
+        }
+    }
+    for (task, holders) in tasks.iter().zip(&mut holders) {
+        while holders.len() <= wanted(task) {
+            let (_, process) = processes.best(holders);
+            holders.push(process);
+            processes.count(process, 1);
+        }
+    }
+    // The first pass takes only from the fullest processes, so that no replica moves to make room for another.
+    let weight: usize = processes.bins.iter().map(|bin| bin.weight).sum();
+    let total: usize = processes.bins.iter().map(|bin| bin.load).sum();
+    processes.improve(&mut holders, |bin| bin.load > (total * bin.weight).div_ceil(weight));
+    for _ in 1..PASSES_MAX {
+        if !processes.improve(&mut holders, |_| true) {
+            break;
+        }
+    }
+    holders.into_iter().map(|mut holders| holders.split_off(1)).collect()
+}
+
+impl Processes {
+    fn new(bins: Vec<Bin>, tags: &[&[Option<Name>]], replicas: usize) -> Processes {
+        let mut numbers: BTreeMap<&Name, usize> = BTreeMap::new();
+        let mut known = BTreeMap::new();
+        let (mut zones, mut zone_of) = (Vec::new(), Vec::new());
+        for (process, values) in tags.iter().enumerate() {
+            let zone = *known.entry(*values).or_insert_with(|| {
+                let tags = values.iter().take(u64::BITS as usize).map(|value| {
+                    let next = numbers.len();
+                    value.as_ref().map(|value| *numbers.entry(value).or_insert(next))
+                });
+                zones.push(Zone { tags: tags.collect(), by_cost: BTreeSet::new() });
+                zones.len() - 1
+            });
+            zones[zone].by_cost.insert((bins[process].cost(), process));
+            zone_of.push(zone);
+        }
+        let window = (COMPARISONS_MAX / replicas.max(1)).max(1);
+        Processes { bins, zone_of, zones, window, cursor: 0 }
+    }
+
+    /// Changes the number of tasks of a process.
+    fn count(&mut self, process: usize, change: isize) {
+        let (bin, zone) = (&mut self.bins[process], &mut self.zones[self.zone_of[process]]);
+        zone.by_cost.remove(&(bin.cost(), process));
+        bin.load = bin.load.checked_add_signed(change).expect("only a counted task is taken away");
+        zone.by_cost.insert((bin.cost(), process));
+    }
+
+    /// Returns one bit for each tag, the first tag's highest: whether the zone has a value that no holder has.
+    fn spread(&self, zone: &Zone, holders: &[usize]) -> Reverse<u64> {
+        let bits = zone.tags.iter().enumerate().fold(0, |bits, (tag, value)| {
+            let differs = |holder: &usize| self.zones[self.zone_of[*holder]].tags[tag] != *value;
+            bits << 1 | u64::from(value.is_some() && holders.iter().all(differs))
+        });
+        Reverse(bits)
+    }
+
+    /// Returns the best process that is not among `holders`, of which there must be one.
+    fn best(&mut self, holders: &[usize]) -> (Rank, usize) {
+        let first = self.cursor;
+        self.cursor = (first + self.window) % self.zones.len();
+        let candidates = self.zones[first..].iter().chain(&self.zones[..first]).filter_map(|zone| {
+            let (cost, process) = zone.by_cost.iter().find(|(_, process)| !holders.contains(process))?;
+            Some(((self.spread(zone, holders), *cost), *process))
+        });
+        candidates.take(self.window).min().expect("there are more processes than replicas of a task")
+    }
+
+    /// Moves each standby task of the processes that `may_give` to a better process, if there is one. Returns whether
+    /// any has moved.
+    fn improve(&mut self, all: &mut [Vec<usize>], may_give: impl Fn(Bin) -> bool) -> bool {
+        let mut has_moved = false;
+        for holders in all {
+            for position in 1..holders.len() {
+                if !may_give(self.bins[holders[position]]) {
+                    continue;
+                }
+                let from = holders.remove(position);
+                self.count(from, -1);
+                let rank = (self.spread(&self.zones[self.zone_of[from]], holders), self.bins[from].cost());
+                let (best_rank, best) = self.best(holders);
+                let to = if best_rank < rank { best } else { from };
+                has_moved |= to != from;
+                holders.insert(position, to);
+                self.count(to, 1);
+            }
+        }
+        has_moved
+    }
+}

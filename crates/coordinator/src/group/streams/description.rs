@@ -1,0 +1,123 @@
+//! StreamsGroupTopologyDescriptionUpdate (93, KIP-1331): the graph of an application's processors, for tools to show.
+//!
+//! Kafka needs a plugin to keep it. Here it is a field of the topology's record that Kafka ignores, so it survives a
+//! coordinator change and is deleted with the group. Heartbeats ask for it while there is none, and when a member
+//! joins, because new code may have other processors for the same topics.
+
+use bytes::Bytes;
+use chronik_types::ErrorCode;
+use chronik_types::codec::{Reader, Value, Writer};
+use chronik_wire::messages::StreamsGroupTopologyDescriptionUpdateRequest as Update;
+use chronik_wire::messages::streams_group_describe_response as described;
+use chronik_wire::messages::streams_group_topology_description_update_request::TopologyDescription;
+
+use super::request::invalid;
+use super::{Live, Streams, StreamsGroup, StreamsMember};
+use crate::group::GroupShard;
+use crate::group::api::{GroupError, GroupReply, StreamsHeartbeat};
+use crate::group::modern::JOIN_EPOCH;
+use crate::group::records::{Change, TopologyValue};
+use crate::view::EventContext;
+
+/// The largest encoded description. That of a thousand processors has about 100 kB.
+const BYTES_MAX: usize = 512 * 1024;
+/// The least time between two requests for a group's description.
+const ASK_INTERVAL_MS: i64 = 30_000;
+
+const SOURCE: i8 = 1;
+const PROCESSOR: i8 = 2;
+const SINK: i8 = 3;
+
+impl<T> GroupShard<T> {
+    pub(in crate::group) fn update_description(&mut self, request: &Update, token: T) {
+        let updated = self.description_change(request).map(|change| self.write(change.as_slice()));
+        if let Err(GroupError { code: ErrorCode::StreamsTopologyDescriptionUpdateFailed, .. }) = updated {
+            self.streams.entry(request.group_id.clone()).or_default().description_refused = true;
+        }
+        self.reply(token, GroupReply::UpdateDescription(updated));
+    }
+
+    /// Returns the topology's new record, unless it has this description already.
+    fn description_change(&self, request: &Update) -> Result<Option<Change>, GroupError> {
+        for (field, text) in [("MemberId", &request.member_id), ("GroupId", &request.group_id)] {
+            if text.trim().is_empty() {
+                return invalid(format!("{field} can't be empty."));
+            }
+        }
+        let draft = self.draft::<Streams>(&request.group_id, false)?;
+        draft.known_member(&request.member_id, None)?;
+        let (pushed, own) = (request.topology_epoch, &draft.group().own);
+        let Some(topology) = own.topology.as_ref().filter(|topology| topology.value.epoch == pushed) else {
+            let current = own.topology_epoch();
+            return invalid(format!(
+                "Topology epoch {pushed} does not match the group's current topology epoch {current}."
+            ));
+        };
+        check(&request.topology_description)?;
+        let description = encode(&request.topology_description);
+        if description == topology.value.description {
+            return Ok(None);
+        }
+        let bytes = description.len();
+        let change = Change::StreamsTopology(
+            draft.key(),
+            Some(TopologyValue { description, ..topology.value.clone() }),
+        );
+        if bytes > BYTES_MAX || !self.fits(std::slice::from_ref(&change)) {
+            let message = format!(
+                "The topology description has {bytes} bytes. It may have {BYTES_MAX}, and must fit into a batch of \
+                 __consumer_offsets with the topology."
+            );
+            return Err(GroupError::with_message(ErrorCode::StreamsTopologyDescriptionUpdateFailed, message));
+        }
+        Ok(Some(change))
+    }
+}
+
+impl Live {
+    /// Decides whether this heartbeat's response asks for the description.
+    pub(super) fn asks_for_description(
+        &mut self,
+        at: &EventContext<'_>,
+        request: &StreamsHeartbeat,
+        group: &StreamsGroup,
+        member: &StreamsMember,
+    ) -> bool {
+        let is_missing = group.own.topology.as_ref().is_some_and(|of| of.value.description.is_empty());
+        let asks = request.version >= 1
+            && member.metadata.topology_epoch == group.own.topology_epoch()
+            && (request.member_epoch == JOIN_EPOCH || is_missing && !self.description_refused)
+            && self.description_asked.is_none_or(|asked| at.clock.0 - asked.0 >= ASK_INTERVAL_MS);
+        if asks {
+            self.description_asked = Some(at.clock);
+        }
+        asks
+    }
+}
+
+fn check(description: &TopologyDescription) -> Result<(), GroupError> {
+    let mut nodes = description.subtopologies.iter().flat_map(|of| &of.nodes);
+    if let Some(node) = nodes.find(|node| ![SOURCE, PROCESSOR, SINK].contains(&node.node_type)) {
+        return invalid(format!("Unknown topology node type: {}", node.node_type));
+    }
+    let mut stores = description.global_stores.iter();
+    if stores.any(|store| store.source.node_type != SOURCE || store.processor.node_type != PROCESSOR) {
+        return invalid("Global store must be composed of a source and a processor node.");
+    }
+    Ok(())
+}
+
+fn encode(description: &TopologyDescription) -> Bytes {
+    let mut to = Writer::of_record();
+    to.set_version(0, true);
+    description.write(&mut to);
+    // The writer's buffer may be much larger than its content, and this stays in memory.
+    Bytes::copy_from_slice(&to.into_record())
+}
+
+/// Decodes a stored description. Version 1 of StreamsGroupDescribe encodes it as version 0 of the update does.
+pub(super) fn decode(stored: &Bytes) -> Option<described::TopologyDescription> {
+    let mut from = Reader::of_record(stored.clone());
+    from.set_version(1, true);
+    Value::read(&mut from, "topology description").ok()
+}

@@ -1,0 +1,347 @@
+//! StreamsGroupHeartbeat (88), versions 0 and 1 (`GroupMetadataManager.streamsGroupHeartbeat`). A member joins with its
+//! topology, reports its tasks and their offsets, and receives its epoch, its tasks and the group's statuses.
+//!
+//! The first member's topology becomes the group's, and cannot be changed. While a topic is missing or has the wrong
+//! number of partitions, the target assignment is empty. The reply names the internal topics that the broker must
+//! create.
+
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use chronik_config::StreamsGroupConfig;
+use chronik_types::{ErrorCode, Name, PartitionIndex};
+use chronik_wire::messages::StreamsGroupHeartbeatResponse;
+use chronik_wire::messages::streams_group_heartbeat_response::{Status, TaskIds};
+
+use super::endpoints::Endpoints;
+use super::request::{self, invalid};
+use super::target::{assign, assignment_configs, tag};
+use super::topology::{self, Topology};
+use super::{Live, Role, Streams, StreamsGroup, StreamsMember, StreamsStatus, TaskKey, in_role};
+use crate::group::GroupShard;
+use crate::group::api::{GroupError, GroupReply, StreamsHeartbeat, StreamsHeartbeatReply};
+use crate::group::commands::after;
+use crate::group::modern::{
+    Draft, GroupEpoch, JOIN_EPOCH, Owned, ReconcileInput, Record, Sender, StepOutcome,
+};
+use crate::group::records::{Change, StreamsEpochValue, TargetEpochValue};
+use crate::view::EventContext;
+
+/// A heartbeat with what is derived from it once.
+struct Beat<'a> {
+    request: &'a StreamsHeartbeat,
+    owned: Owned<'a, TaskKey>,
+    config: StreamsGroupConfig,
+}
+
+fn sender<'a>(request: &'a StreamsHeartbeat, owned: Owned<'a, TaskKey>) -> Sender<'a, TaskKey> {
+    Sender {
+        id: &request.member_id,
+        instance: request.instance_id.as_ref(),
+        epoch: request.member_epoch,
+        owned,
+    }
+}
+
+impl<T> GroupShard<T> {
+    pub(in crate::group) fn streams_heartbeat(
+        &mut self,
+        at: &EventContext<'_>,
+        request: &StreamsHeartbeat,
+        token: T,
+    ) {
+        let name = &request.group_id;
+        let reply = request::check(request).and_then(|()| {
+            let mut live = self.streams.remove(name).unwrap_or_default();
+            let reply = match request.member_epoch {
+                ..JOIN_EPOCH => self.leave_streams(at, request, &mut live),
+                _ => self.beat_streams(at, request, &mut live),
+            };
+            if reply.is_ok() && request.shutdown_application {
+                live.shutdown_by.get_or_insert_with(|| request.member_id.clone());
+            }
+            let reply = reply.map(|reply| with_shutdown(reply, &live));
+            self.keep_live(name, live);
+            reply
+        });
+        self.reply(token, GroupReply::StreamsHeartbeat(reply));
+    }
+
+    /// Puts a group's in-memory state back, unless it has no members.
+    fn keep_live(&mut self, name: &Name, live: Live) {
+        if self.state().streams.get(name).is_some_and(|group| !group.members.is_empty()) {
+            self.streams.insert(name.clone(), live);
+        }
+    }
+
+    fn leave_streams(
+        &mut self,
+        at: &EventContext<'_>,
+        request: &StreamsHeartbeat,
+        live: &mut Live,
+    ) -> Result<StreamsHeartbeatReply, GroupError> {
+        self.leave_member::<Streams>(at, &request.group_id, &sender(request, None))?;
+        live.group_changed(&self.state().streams[&request.group_id]);
+        let (member_id, member_epoch) = (request.member_id.clone(), request.member_epoch);
+        let response = StreamsGroupHeartbeatResponse { member_id, member_epoch, ..Default::default() };
+        Ok(StreamsHeartbeatReply { response, missing_topics: Vec::new() })
+    }
+
+    /// Removes members and bumps the group epoch. With the last one, the empty target assignment is current.
+    pub(super) fn fence_streams(&mut self, at: &EventContext<'_>, name: &Name, ids: &[Name]) {
+        let mut draft = Draft::<Streams>::new(self.state(), name);
+        for id in ids {
+            draft.remove(id);
+        }
+        self.raise_epoch(at, &mut draft, true);
+        if draft.group().members.is_empty() {
+            set_empty_target(draft.group().epoch, &mut draft);
+        }
+        let changes = draft.changes;
+        self.count_rebalance(&changes);
+        self.write(&changes);
+        self.cancel_member_timers(name, ids);
+        if let Some(mut live) = self.streams.remove(name) {
+            live.group_changed(&self.state().streams[name]);
+            self.keep_live(name, live);
+        }
+    }
+
+    fn count_rebalance(&self, changes: &[Change]) {
+        let is_raised = changes.iter().any(|change| matches!(change, Change::StreamsEpoch(..)));
+        self.streams_rebalances.update(|count| count + u64::from(is_raised));
+    }
+
+    /// Returns how often the epoch of a streams group was bumped since the last call.
+    pub fn take_streams_rebalances(&self) -> u64 {
+        self.streams_rebalances.take()
+    }
+
+    fn beat_streams(
+        &mut self,
+        at: &EventContext<'_>,
+        request: &StreamsHeartbeat,
+        live: &mut Live,
+    ) -> Result<StreamsHeartbeatReply, GroupError> {
+        let name = &request.group_id;
+        let owned = request::owned_tasks(request);
+        let config = self.options.streams.of_group(|key| at.view.group_config(name, key));
+        let beat = Beat { request, owned: owned.as_ref(), config };
+        let stepped = self.step_streams(at, &beat, live)?;
+        self.count_rebalance(&stepped.changes);
+        self.take_step(at, name, &stepped, None);
+        let group = &self.state().streams[name];
+        if !stepped.changes.is_empty() {
+            live.group_changed(group);
+        }
+        let mut response = response(&beat, &stepped);
+        response.status = Some(statuses(&beat, group, &stepped.after, live));
+        response.topology_description_required =
+            live.asks_for_description(at, request, group, &stepped.after);
+        let endpoints = live.endpoints.get_or_insert_with(|| Endpoints::new(group, &live.layout));
+        response.endpoint_information_epoch = endpoints.epoch;
+        response.partitions_by_user_endpoint =
+            (request.endpoint_information_epoch != endpoints.epoch).then(|| endpoints.list.clone());
+        Ok(StreamsHeartbeatReply { response, missing_topics: live.layout.missing.clone() })
+    }
+
+    /// Updates the member, the group epoch and the target assignment as needed, then reconciles the member.
+    fn step_streams(
+        &self,
+        at: &EventContext<'_>,
+        beat: &Beat<'_>,
+        live: &mut Live,
+    ) -> Result<StepOutcome<Streams>, GroupError> {
+        let Beat { request, owned, config } = beat;
+        let id = &request.member_id;
+        let mut draft = self.draft::<Streams>(&request.group_id, request.member_epoch == JOIN_EPOCH)?;
+        if draft.group().members.is_empty() {
+            live.delayed_until = Some(after(at, config.initial_rebalance_delay_ms));
+        }
+        live.delayed_until.take_if(|until| *until <= at.clock);
+        let before = draft.find_member(&sender(request, *owned))?;
+        self.check_capacity(&draft, id)?;
+        let topology = self.agree_on_topology(&mut draft, request)?;
+        let metadata = request::updated_metadata(&before.metadata, request);
+        let is_new = !draft.group().members.contains_key(id);
+        let is_due = is_new || request::affects_assignment(&before.metadata, &metadata);
+        draft.set_metadata(id, metadata);
+        self.raise_streams_epoch(at, &mut draft, (&topology, config), live, is_due);
+
+        if let Some(owned) = owned.filter(|_| live.layout.is_ready()) {
+            request::check_tasks(owned, &before, &live.layout)?;
+        }
+        let convert = |offsets: &Vec<_>| request::task_offsets(offsets, &live.layout);
+        let offsets = request.task_offsets.as_ref().map(convert).transpose()?;
+        let end_offsets = request.task_end_offsets.as_ref().map(convert).transpose()?;
+        live.report(id, offsets, end_offsets);
+
+        if live.delayed_until.is_none() && self.is_target_due(at, &draft) {
+            draft.set_target(at, |group| assign(group, live, config));
+        } else if draft.group().target_epoch == 0 {
+            // A member with epoch 0 would look as if it were still joining.
+            set_empty_target(1, &mut draft);
+        }
+        let siblings = OnceCell::new();
+        let must_wait =
+            |group: &StreamsGroup, member: &StreamsMember, (_, subtopology): &TaskKey, partition| {
+                siblings
+                    .get_or_init(|| tasks_of_siblings(group, id, member))
+                    .contains(&(subtopology.clone(), partition))
+            };
+        let input = ReconcileInput {
+            owned: *owned,
+            resubscribed: false,
+            is_subscribed: &|_, _, _| true,
+            must_wait: &must_wait,
+        };
+        // Nothing may stay of a member that was not admitted.
+        self.reconcile(draft, id, before, &input).inspect_err(|_| _ = live.reported.remove(id))
+    }
+
+    /// Stores the topology of the group's first member, and checks that of each later one against it.
+    fn agree_on_topology(
+        &self,
+        draft: &mut Draft<'_, Streams>,
+        request: &StreamsHeartbeat,
+    ) -> Result<Arc<Topology>, GroupError> {
+        if let Some(offered) = &request.topology {
+            let offered = topology::from_request(offered)?;
+            let change = [Change::StreamsTopology(draft.key(), Some(offered.clone()))];
+            if !self.fits(&change) {
+                let message = "The topology is larger than a batch of __consumer_offsets may be.";
+                return Err(GroupError::with_message(ErrorCode::StreamsInvalidTopology, message));
+            }
+            topology::check(&offered)
+                .map_err(|why| GroupError::with_message(ErrorCode::StreamsInvalidTopology, why))?;
+            match &draft.group().own.topology {
+                None => change.into_iter().for_each(|change| draft.push(change)),
+                Some(known) if known.value.epoch > offered.epoch || known.is_same(&offered) => {}
+                Some(_) => {
+                    return invalid(
+                        "Topology updates are not supported yet. Use a new application.id, or stop all instances and \
+                         delete the group.",
+                    );
+                }
+            }
+        }
+        draft.group().own.topology.clone().ok_or_else(|| {
+            let message = "The group has no topology. The member must abandon all its tasks and rejoin.";
+            GroupError::with_message(ErrorCode::FencedMemberEpoch, message)
+        })
+    }
+
+    /// Brings the layout up to date, and bumps the group epoch if `is_due`, or if the topics or the settings that the
+    /// assignment depends on have changed.
+    fn raise_streams_epoch(
+        &self,
+        at: &EventContext<'_>,
+        draft: &mut Draft<'_, Streams>,
+        (topology, config): (&Topology, &StreamsGroupConfig),
+        live: &mut Live,
+        is_due: bool,
+    ) {
+        let group = draft.group();
+        // Epoch 1 is reserved for the empty assignment before the first computed one.
+        let next = self.next_epoch(at, draft, is_due || group.epoch == 1);
+        live.refresh_layout(
+            topology,
+            next.as_ref().map_or(group.metadata_hash, |next| next.metadata_hash),
+            at.view,
+        );
+        let extra = StreamsEpochValue {
+            validated_topology_epoch: if live.layout.is_ready() { topology.value.epoch } else { -1 },
+            assignment_configs: Some(assignment_configs(config)),
+            ..group.extra.clone()
+        };
+        let next =
+            if next.is_none() && extra != group.extra { self.next_epoch(at, draft, true) } else { next };
+        if let Some(next) = next {
+            draft.set(Record::Epoch(Some(GroupEpoch { extra, ..next })));
+        }
+    }
+}
+
+fn set_empty_target(assignment_epoch: i32, draft: &mut Draft<'_, Streams>) {
+    draft.set(Record::TargetEpoch(Some(TargetEpochValue { assignment_epoch, assignment_timestamp: 0 })));
+}
+
+/// Returns the tasks that the other threads of the member's process have, in any role. A task's state directory can be
+/// used by only one thread at a time.
+fn tasks_of_siblings(
+    group: &StreamsGroup,
+    id: &Name,
+    member: &StreamsMember,
+) -> BTreeSet<(Name, PartitionIndex)> {
+    let others = group.members.iter().filter(|(other, _)| *other != id).map(|(_, other)| other);
+    let siblings = others.filter(|other| other.metadata.process_id == member.metadata.process_id);
+    let held = siblings.flat_map(|sibling| sibling.assigned.iter().chain(&sibling.pending_revocation));
+    held.flat_map(|((_, id), tasks)| tasks.keys().map(|partition| (id.clone(), *partition))).collect()
+}
+
+fn response(
+    Beat { request, owned, config }: &Beat<'_>,
+    stepped: &StepOutcome<Streams>,
+) -> StreamsGroupHeartbeatResponse {
+    let assigned = stepped.after.partitions();
+    // A member that has missed a response reports its tasks again, and needs the assignment again.
+    let sends_tasks = request.member_epoch == JOIN_EPOCH
+        || stepped.before.assigned != stepped.after.assigned
+        || owned.is_some_and(|owned| *owned != assigned);
+    let tasks = |role| {
+        let tasks = in_role(&assigned, role)
+            .map(|(subtopology_id, partitions)| TaskIds { subtopology_id, partitions });
+        sends_tasks.then(|| tasks.collect())
+    };
+    StreamsGroupHeartbeatResponse {
+        member_id: stepped.id.clone(),
+        member_epoch: stepped.after.epoch,
+        heartbeat_interval_ms: config.heartbeat_interval_ms,
+        task_offset_interval_ms: config.task_offset_interval_ms,
+        acceptable_recovery_lag: config.acceptable_recovery_lag,
+        active_tasks: tasks(Role::Active),
+        standby_tasks: tasks(Role::Standby),
+        warmup_tasks: tasks(Role::Warmup),
+        ..Default::default()
+    }
+}
+
+fn statuses(beat: &Beat<'_>, group: &StreamsGroup, member: &StreamsMember, live: &Live) -> Vec<Status> {
+    let mut all = Vec::new();
+    let (own, current) = (member.metadata.topology_epoch, group.own.topology_epoch());
+    if own < current {
+        let detail =
+            format!("The member's topology epoch {own} is behind the group's topology epoch {current}.");
+        all.push(StreamsStatus::StaleTopology.with(detail));
+    }
+    if group.epoch > group.target_epoch {
+        let cause =
+            if live.delayed_until.is_some() { "initial rebalance delay" } else { "assignment interval" };
+        all.push(
+            StreamsStatus::AssignmentDelayed
+                .with(format!("Assignment delayed due to the configured {cause}.")),
+        );
+    }
+    all.extend(live.layout.problem.clone());
+    let missing = beat.config.rack_tags.iter().filter(|key| tag(&member.metadata, key).is_none());
+    let missing: Vec<Name> = missing.cloned().collect();
+    if beat.request.version >= 1 && !missing.is_empty() {
+        all.push(StreamsStatus::MissingClientTags.with(format!(
+            "Missing required client tags for rack-aware standby assignment: [{}]. Configure them via \
+             'client.tag.<tagKey>' in your Streams config.",
+            missing.join(", ")
+        )));
+    }
+    all
+}
+
+/// Tells a member that stays in the group if the application is to shut down.
+fn with_shutdown(mut reply: StreamsHeartbeatReply, live: &Live) -> StreamsHeartbeatReply {
+    if let Some(by) = live.shutdown_by.as_ref().filter(|_| reply.response.member_epoch > JOIN_EPOCH) {
+        reply.response.status.get_or_insert_default().push(StreamsStatus::ShutdownApplication.with(format!(
+            "Streams group member {by} encountered a fatal error and requested a shutdown for the entire application."
+        )));
+    }
+    reply
+}

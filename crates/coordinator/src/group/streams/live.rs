@@ -1,0 +1,71 @@
+//! What the coordinator knows about a streams group only in memory. It exists while the group has members, and their
+//! heartbeats fill it again after a coordinator change.
+
+use std::collections::BTreeMap;
+
+use chronik_types::{Millis, Name, PartitionIndex};
+
+use super::StreamsGroup;
+use super::endpoints::Endpoints;
+use super::layout::Layout;
+use super::topology::Topology;
+use crate::view::View;
+
+/// For each task, the sum of the offsets of its changelogs.
+pub(super) type TaskOffsets = BTreeMap<(Name, PartitionIndex), i64>;
+
+/// What a member has last reported about the state on its disk.
+#[derive(Debug, Default)]
+pub(super) struct Reported {
+    pub(super) offsets: TaskOffsets,
+    pub(super) end_offsets: TaskOffsets,
+}
+
+/// The in-memory state of one streams group.
+#[derive(Debug, Default)]
+pub(in crate::group) struct Live {
+    pub(super) layout: Layout,
+    /// The metadata hash that the layout was derived for.
+    layout_hash: Option<i64>,
+    /// The end of the initial rebalance delay, on the monotonic clock.
+    pub(super) delayed_until: Option<Millis>,
+    /// The first member that asked the application to shut down.
+    pub(super) shutdown_by: Option<Name>,
+    pub(super) reported: BTreeMap<Name, Reported>,
+    /// `None` after a change of the group.
+    pub(super) endpoints: Option<Endpoints>,
+    /// When a member was last asked for the topology description, on the monotonic clock.
+    pub(super) description_asked: Option<Millis>,
+    /// Whether a description was refused for its size, so that asking again is of no use.
+    pub(super) description_refused: bool,
+}
+
+impl Live {
+    /// Derives the layout again if the metadata of the topology's topics has changed.
+    pub(super) fn refresh_layout(&mut self, topology: &Topology, metadata_hash: i64, view: &dyn View) {
+        if self.layout_hash.replace(metadata_hash) != Some(metadata_hash) {
+            self.layout = Layout::new(&topology.value, view);
+        }
+    }
+
+    /// Keeps the offsets that a member has reported; `None` leaves the earlier ones.
+    pub(super) fn report(
+        &mut self,
+        id: &Name,
+        offsets: Option<TaskOffsets>,
+        end_offsets: Option<TaskOffsets>,
+    ) {
+        if let Some(offsets) = offsets {
+            self.reported.entry(id.clone()).or_default().offsets = offsets;
+        }
+        if let Some(end_offsets) = end_offsets {
+            self.reported.entry(id.clone()).or_default().end_offsets = end_offsets;
+        }
+    }
+
+    /// Drops what a change of the group has made obsolete.
+    pub(super) fn group_changed(&mut self, group: &StreamsGroup) {
+        self.endpoints = None;
+        self.reported.retain(|id, _| group.members.contains_key(id));
+    }
+}

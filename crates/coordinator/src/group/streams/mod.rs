@@ -1,0 +1,165 @@
+//! Streams groups (KIP-1071) as a policy over [`modern`](super::modern). Members are the threads of a Kafka Streams
+//! application. They share one topology, from which the coordinator derives tasks and internal topics.
+//!
+//! A task is active in at most one member, and a process has at most one replica of it, active or standby.
+
+mod assignor;
+mod describe;
+mod description;
+mod endpoints;
+mod heartbeat;
+mod layout;
+mod live;
+mod records;
+mod request;
+mod status;
+mod target;
+mod topology;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use chronik_config::GroupConfig;
+use chronik_types::{Name, PartitionIndex, TopicId};
+
+pub(in crate::group) use live::Live;
+pub use status::{StreamsStatus, summarize};
+
+use self::topology::Topology;
+use super::kind::ModernKind;
+use super::modern::{Group, Limits, Member, Partitions, Policy, Record, Setting};
+use super::records::{Change, GroupKey, StreamsEpochValue, StreamsMemberValue};
+use super::{GroupShard, GroupState};
+use crate::view::EventContext;
+
+pub(in crate::group) type StreamsGroup = Group<Streams>;
+type StreamsMember = Member<Streams>;
+
+/// What a member does with a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::group) enum Role {
+    /// It processes the task's input.
+    Active,
+    /// It keeps a copy of the task's state.
+    Standby,
+    /// It restores the task's state before it takes the task over. Never assigned, but part of the protocol.
+    Warmup,
+}
+
+/// The role and the subtopology of some tasks. The tasks of a subtopology are numbered like its input partitions.
+pub(in crate::group) type TaskKey = (Role, Name);
+
+/// Returns the subtopologies and partitions of the tasks that have this role.
+fn in_role(tasks: &Partitions<TaskKey>, role: Role) -> impl Iterator<Item = (Name, Vec<PartitionIndex>)> {
+    let tasks = tasks.iter().filter(move |((of, _), _)| *of == role);
+    tasks.map(|((_, subtopology), partitions)| (subtopology.clone(), partitions.clone()))
+}
+
+/// The state that only streams groups have.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(in crate::group) struct Streams {
+    /// Missing only if its record was lost.
+    topology: Option<Arc<Topology>>,
+}
+
+impl Streams {
+    /// The epoch of the group's topology; -1 without one.
+    fn topology_epoch(&self) -> i32 {
+        self.topology.as_ref().map_or(-1, |topology| topology.value.epoch)
+    }
+}
+
+impl Policy for Streams {
+    const KIND: ModernKind = ModernKind::Streams;
+    type Metadata = StreamsMemberValue;
+    type Key = TaskKey;
+    /// The epoch record, with 0 for the epoch and the hash.
+    type Extra = StreamsEpochValue;
+
+    fn groups(state: &GroupState) -> &BTreeMap<Name, StreamsGroup> {
+        &state.streams
+    }
+
+    fn groups_mut(state: &mut GroupState) -> &mut BTreeMap<Name, StreamsGroup> {
+        &mut state.streams
+    }
+
+    fn change(group: &Name, record: Record<Self>) -> Change {
+        records::change(group, record)
+    }
+
+    fn record(change: &Change) -> Option<Record<Self>> {
+        records::record(change)
+    }
+
+    fn apply(&mut self, change: &Change) {
+        if let Change::StreamsTopology(_, value) = change {
+            self.topology = value.clone().map(|value| Arc::new(Topology::new(value)));
+        }
+    }
+
+    fn snapshot(&self, group: &Name) -> Vec<Change> {
+        let key = || GroupKey { group: group.clone() };
+        self.topology
+            .iter()
+            .map(|topology| Change::StreamsTopology(key(), Some(topology.value.clone())))
+            .collect()
+    }
+
+    fn limits(options: &GroupConfig) -> Limits {
+        let streams = &options.streams;
+        Limits {
+            max_size: streams.max_size,
+            session_timeout_ms: Setting("streams.session.timeout.ms", streams.session_timeout_ms),
+            heartbeat_interval_ms: Setting("streams.heartbeat.interval.ms", streams.heartbeat_interval_ms),
+            assignment_interval_ms: Setting("streams.assignment.interval.ms", streams.assignment_interval_ms),
+        }
+    }
+
+    fn topics(group: &StreamsGroup) -> BTreeSet<Name> {
+        group.own.topology.as_ref().map(|topology| topology.required_topics()).unwrap_or_default()
+    }
+
+    fn state_name(group: &StreamsGroup) -> &'static str {
+        let epoch = group.own.topology.as_ref().map(|topology| topology.value.epoch);
+        if group.members.is_empty() || epoch == Some(group.extra.validated_topology_epoch) {
+            group.reconciliation_state()
+        } else {
+            "NotReady"
+        }
+    }
+
+    fn is_exclusive((role, _): &TaskKey) -> bool {
+        *role == Role::Active
+    }
+
+    fn stand_in((role, subtopology): &TaskKey) -> Option<TaskKey> {
+        (*role == Role::Active).then(|| (Role::Standby, subtopology.clone()))
+    }
+
+    fn is_subscribed_to(group: &StreamsGroup, topic: &str) -> bool {
+        !group.members.is_empty() && group.own.topology.as_ref().is_some_and(|of| of.reader(topic).is_some())
+    }
+
+    fn instance_id(metadata: &StreamsMemberValue) -> Option<&Name> {
+        metadata.instance_id.as_ref()
+    }
+
+    fn revocation_timeout_ms(metadata: &StreamsMemberValue) -> Option<i32> {
+        Some(metadata.rebalance_timeout_ms).filter(|ms| *ms >= 0)
+    }
+
+    fn owned_since(
+        group: &StreamsGroup,
+        member: &StreamsMember,
+        (topic, _): (&Name, TopicId),
+        partition: PartitionIndex,
+    ) -> Option<i32> {
+        let subtopology = group.own.topology.as_ref()?.reader(topic)?;
+        member.since(&(Role::Active, subtopology.clone()), partition)
+    }
+
+    fn fence<T>(shard: &mut GroupShard<T>, at: &EventContext<'_>, name: &Name, ids: &[Name]) {
+        shard.fence_streams(at, name, ids);
+    }
+}

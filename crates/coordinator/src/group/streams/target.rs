@@ -1,0 +1,80 @@
+//! Computes a streams group's target assignment: collects the assignor's input, and converts its result.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use chronik_config::StreamsGroupConfig;
+use chronik_types::{Name, PartitionIndex};
+
+use super::assignor::{self, Claim, Task, Thread, Tie};
+use super::{Live, Role, StreamsGroup, TaskKey};
+use crate::group::modern::Partitions;
+use crate::group::records::{KeyValue, StreamsMemberValue};
+
+/// Returns the settings that the assignment depends on, as the epoch record has them.
+pub(super) fn assignment_configs(config: &StreamsGroupConfig) -> Vec<KeyValue> {
+    let entry = |key: &str, value: String| KeyValue { key: key.into(), value: value.into() };
+    let mut configs = vec![entry("num.standby.replicas", config.standby_replicas.to_string())];
+    if !config.rack_tags.is_empty() {
+        configs.push(entry("rack.aware.assignment.tags", config.rack_tags.join(",")));
+    }
+    configs
+}
+
+/// Returns the member's value of a client tag.
+pub(super) fn tag<'a>(member: &'a StreamsMemberValue, key: &Name) -> Option<&'a Name> {
+    member.client_tags.iter().find(|tag| tag.key == *key).map(|tag| &tag.value)
+}
+
+/// Returns every member's target assignment, which is empty unless all topics are in order.
+pub(super) fn assign(
+    group: &StreamsGroup,
+    live: &Live,
+    config: &StreamsGroupConfig,
+) -> BTreeMap<Name, Partitions<TaskKey>> {
+    let mut tasks = Vec::new();
+    let mut subtopologies = Vec::new();
+    // The indexes of each subtopology's tasks.
+    let mut ranges = BTreeMap::new();
+    for (id, set) in live.layout.tasks.iter().filter(|_| live.layout.is_ready()) {
+        ranges.insert(id, tasks.len()..tasks.len() + set.count);
+        let task = |partition| Task { partition, is_stateful: set.is_stateful, claims: Vec::new() };
+        tasks.extend((0..set.count).map(task));
+        subtopologies.resize(tasks.len(), id);
+    }
+    let mut threads = Vec::new();
+    for (by, (id, member)) in group.members.iter().enumerate() {
+        let offsets = live.reported.get(id).map(|reported| &reported.offsets);
+        let mut claim = |tie, subtopology: &Name, partition: PartitionIndex| {
+            let index = ranges.get(subtopology)?.clone().nth(usize::try_from(partition.0).ok()?)?;
+            let offset = offsets.and_then(|offsets| offsets.get(&(subtopology.clone(), partition)));
+            tasks[index].claims.push(Claim { tie, offset: Reverse(offset.copied().unwrap_or(0)), by });
+            Some(())
+        };
+        for ((role, subtopology), partitions) in group.target.get(id).into_iter().flatten() {
+            for partition in partitions {
+                claim(
+                    if *role == Role::Active { Tie::Active } else { Tie::Standby },
+                    subtopology,
+                    *partition,
+                );
+            }
+        }
+        for (subtopology, partition) in offsets.into_iter().flat_map(BTreeMap::keys) {
+            claim(Tie::State, subtopology, *partition);
+        }
+        let tags = config.rack_tags.iter().map(|key| tag(&member.metadata, key).cloned()).collect();
+        threads.push(Thread { process: member.metadata.process_id.clone(), tags });
+    }
+    let assigned = assignor::assign(&tasks, &threads, config.standby_replicas).into_iter().map(|own| {
+        let mut target = Partitions::new();
+        for (role, indexes) in [(Role::Active, own.active), (Role::Standby, own.standby)] {
+            for index in indexes {
+                let partitions = target.entry((role, subtopologies[index].clone())).or_default();
+                partitions.push(PartitionIndex(tasks[index].partition as i32));
+            }
+        }
+        target
+    });
+    group.members.keys().cloned().zip(assigned).collect()
+}

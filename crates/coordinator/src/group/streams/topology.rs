@@ -1,0 +1,165 @@
+//! A streams group's topology as the coordinator knows it: for each subtopology, the topics that it reads, those that
+//! it repartitions into, and the changelogs of its state.
+//!
+//! A topology from a client is checked before it is stored, so that Kafka can load every record that is written here.
+//! One from the log is taken as it is.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_types::{ErrorCode, Name};
+use chronik_wire::messages::streams_group_heartbeat_request as wire;
+
+use super::layout::repartition_counts;
+use crate::group::api::GroupError;
+use crate::group::records::{CopartitionGroup, InternalTopic, Subtopology, TopicConfig, TopologyValue};
+
+/// A stored topology, with the lookups that offset commits need.
+#[derive(Debug, PartialEq)]
+pub(super) struct Topology {
+    /// The topology's record.
+    pub(super) value: TopologyValue,
+    /// For each source and repartition topic, the id of the subtopology that reads it.
+    readers: BTreeMap<Name, Name>,
+}
+
+impl Subtopology {
+    /// The topics that the subtopology reads.
+    pub(super) fn inputs(&self) -> impl Iterator<Item = &Name> {
+        self.source_topics.iter().chain(self.repartition_source_topics.iter().map(|topic| &topic.name))
+    }
+
+    /// The topics of a copartition group. Indexes that are out of range are skipped.
+    pub(super) fn copartitioned<'a>(&'a self, group: &'a CopartitionGroup) -> impl Iterator<Item = &'a Name> {
+        let at = |index: &i16| usize::try_from(*index).ok();
+        let sources = group.source_topics.iter().filter_map(move |index| self.source_topics.get(at(index)?));
+        let repartition = group.repartition_source_topics.iter();
+        sources.chain(
+            repartition.filter_map(move |index| Some(&self.repartition_source_topics.get(at(index)?)?.name)),
+        )
+    }
+}
+
+impl Topology {
+    pub(super) fn new(value: TopologyValue) -> Topology {
+        let readers = value.subtopologies.iter();
+        let readers =
+            readers.flat_map(|of| of.inputs().map(|topic| (topic.clone(), of.id.clone()))).collect();
+        Topology { value, readers }
+    }
+
+    /// The id of the subtopology that reads a topic.
+    pub(super) fn reader(&self, topic: &str) -> Option<&Name> {
+        self.readers.get(topic)
+    }
+
+    /// The topics that must exist before tasks are assigned.
+    pub(super) fn required_topics(&self) -> BTreeSet<Name> {
+        let changelogs = self.value.subtopologies.iter().flat_map(|of| &of.changelog_topics);
+        self.readers.keys().chain(changelogs.map(|topic| &topic.name)).cloned().collect()
+    }
+
+    /// Whether `other` has the same epoch and the same subtopologies, in any order.
+    pub(super) fn is_same(&self, other: &TopologyValue) -> bool {
+        fn by_id(value: &TopologyValue) -> BTreeMap<&Name, &Subtopology> {
+            value.subtopologies.iter().map(|of| (&of.id, of)).collect()
+        }
+        self.value.epoch == other.epoch && by_id(&self.value) == by_id(other)
+    }
+}
+
+/// Converts the topology of a heartbeat into its record.
+///
+/// Errors: `INVALID_REQUEST` for pattern sources.
+pub(super) fn from_request(topology: &wire::Topology) -> Result<TopologyValue, GroupError> {
+    if topology.subtopologies.iter().any(|of| !of.source_topic_regex.is_empty()) {
+        let message = "Regular expressions for source topics are not supported yet.";
+        return Err(GroupError::with_message(ErrorCode::InvalidRequest, message));
+    }
+    let subtopologies = topology.subtopologies.iter().map(subtopology).collect();
+    Ok(TopologyValue { epoch: topology.epoch, subtopologies, ..TopologyValue::default() })
+}
+
+/// Checks that some set of topics could serve the topology.
+pub(super) fn check(value: &TopologyValue) -> Result<(), String> {
+    if value.epoch < 0 {
+        return Err("Topology epoch must be non-negative.".to_owned());
+    }
+    check_distinct("Subtopology", value.subtopologies.iter().map(|of| &of.id))?;
+    value.subtopologies.iter().try_for_each(check_subtopology)?;
+    let counts = repartition_counts(value, |_| 1);
+    let mut repartition = value.subtopologies.iter().flat_map(|of| &of.repartition_source_topics);
+    match repartition.find(|topic| !counts.contains_key(&topic.name)) {
+        Some(topic) => Err(format!(
+            "Failed to compute number of partitions for repartition topic {}: it is never used as a sink topic, or \
+             only in a loop.",
+            topic.name
+        )),
+        None => Ok(()),
+    }
+}
+
+fn check_subtopology(of: &Subtopology) -> Result<(), String> {
+    if of.inputs().next().is_none() {
+        return Err(format!("No source topics found for subtopology {}", of.id));
+    }
+    check_distinct("Source topic", of.inputs())?;
+    check_distinct("Changelog topic", of.changelog_topics.iter().map(|topic| &topic.name))?;
+    if let Some(InternalTopic { name, partitions, .. }) =
+        of.changelog_topics.iter().find(|it| it.partitions != 0)
+    {
+        return Err(format!(
+            "Changelog topic {name} must have an undefined partition count, but it is set to {partitions}."
+        ));
+    }
+    for topic in of.changelog_topics.iter().chain(&of.repartition_source_topics) {
+        if topic.partitions < 0 {
+            return Err(format!("Repartition topic {} has a negative partition count.", topic.name));
+        }
+        check_distinct("Topic configuration", topic.configs.iter().map(|config| &config.key))?;
+    }
+    let is_complete = |group: &CopartitionGroup| {
+        of.copartitioned(group).count() == group.source_topics.len() + group.repartition_source_topics.len()
+    };
+    if !of.copartition_groups.iter().all(is_complete) {
+        return Err(format!(
+            "A copartition group of subtopology {} refers to a topic that it does not read.",
+            of.id
+        ));
+    }
+    Ok(())
+}
+
+fn check_distinct<'a>(what: &str, mut names: impl Iterator<Item = &'a Name>) -> Result<(), String> {
+    let mut seen = BTreeSet::new();
+    names
+        .find(|name| !seen.insert(*name))
+        .map_or(Ok(()), |name| Err(format!("{what} {name} is listed twice.")))
+}
+
+fn subtopology(of: &wire::Subtopology) -> Subtopology {
+    let group = |group: &wire::CopartitionGroup| CopartitionGroup {
+        source_topics: group.source_topics.clone(),
+        source_topic_regex: group.source_topic_regex.clone(),
+        repartition_source_topics: group.repartition_source_topics.clone(),
+    };
+    Subtopology {
+        id: of.subtopology_id.clone(),
+        source_topics: of.source_topics.clone(),
+        source_topic_regex: Vec::new(),
+        changelog_topics: of.state_changelog_topics.iter().map(internal_topic).collect(),
+        repartition_sink_topics: of.repartition_sink_topics.clone(),
+        repartition_source_topics: of.repartition_source_topics.iter().map(internal_topic).collect(),
+        copartition_groups: of.copartition_groups.iter().map(group).collect(),
+    }
+}
+
+fn internal_topic(topic: &wire::TopicInfo) -> InternalTopic {
+    let config =
+        |config: &wire::KeyValue| TopicConfig { key: config.key.clone(), value: config.value.clone() };
+    InternalTopic {
+        name: topic.name.clone(),
+        partitions: topic.partitions,
+        replication_factor: topic.replication_factor,
+        configs: topic.topic_configs.iter().map(config).collect(),
+    }
+}
