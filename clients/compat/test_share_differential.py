@@ -20,12 +20,8 @@ UNKNOWN_ID = bytes(range(16))
 FETCH, ACKNOWLEDGE = "ShareFetch", "ShareAcknowledge"
 # Step -> why Chronik's answer is another.
 INTENDED = {
-    **{f"sessions: {api} with group_id ''": "it is refused before the session is looked up"
-       for api in (FETCH, ACKNOWLEDGE)},
     **{f"acknowledging: {name}": "whatever the member does not hold is INVALID_RECORD_STATE"
        for name in ("not acquired", "before the start", "across the start", "beyond the end")},
-    **dict.fromkeys(("sessions: acknowledge no ranges", "acquiring: at the limit of locks"),
-                    "the partition is listed, without records or an error"),
     "states: initialized again": "the leader epoch stays, so that a former leader remains fenced",
 }
 
