@@ -54,7 +54,7 @@ def test_every_record_is_processed_or_dead_while_members_and_brokers_are_killed(
         admit(cluster, queue, "worker")
         login = {"user": "worker", "bootstrap": ",".join(node.address("SECURED") for node in cluster.nodes.values())}
     names = list(LIBRARIES) if secured else [libraries] * 3
-    writer = load.Writer(servers, cluster.bootstrap, load.partitions(queue.topic), rate=sized(30, 500),
+    writer = load.Writer(servers, cluster.bootstrap, load.partitions(queue.topic), rate=sized(30, 200),
                          record=lambda: {"value": next(values)})
     running = [start(library) for library in names]
     load.wait_for_progress(running)

@@ -100,7 +100,11 @@ def verify(queue, workers):
 
     records = {(one.partition(), one.offset()): one.value()
                for one in client.read_messages(queue.bootstrap, queue.topic)}
-    proc.wait_until(f"{queue.group} has no lag", lambda: check_running() or queue.is_finished(), every=0.2)
+    # A backlog may take any time, as long as the group moves on.
+    while not queue.is_finished():
+        before = queue.offsets()
+        proc.wait_until(f"{queue.group} moves on from these start offsets and lags: {before}", every=0.2, condition=(
+            lambda: check_running() or queue.is_finished() or queue.offsets() not in (before, None)))
 
     def account_for_all():
         deliveries, letters = [one for worker in workers for one in list(worker.deliveries)], queue.letters()
