@@ -273,15 +273,18 @@ def test_streams_groups(broker, tools, topic):
     coordinator_of(broker.bootstrap, group)
     epoch = wait_until("the member has its task", join, every=0.5)
     offsets = [{"name": topic, "partitions": [{"committed_offset": 7}]}]
-    connection.call("OffsetCommit", 9, group_id=group, member_id="thread", generation_id_or_member_epoch=epoch, topics=offsets)
+    connection.call("OffsetCommit", 9, group_id=group, member_id="thread", generation_id_or_member_epoch=epoch,
+                    topics=offsets)
     assert re.search(rf"{group} +Stable", tools("streams-groups", "--list", "--state", "stable"))
     assert re.search(rf"{topic} +0 +3\b", tools("streams-groups", "--describe", "--group", group))
     assert_contains(tools("streams-groups", "--describe", "--group", group, "--members"), "thread", "ACTIVE: 0:[0]")
     assert group not in tools("consumer-groups", "--list")
     beat(-1)
-    out = tools("streams-groups", "--reset-offsets", "--group", group, "--all-input-topics", "--to-offset", 2, "--execute")
+    out = tools("streams-groups", "--reset-offsets", "--group", group, "--all-input-topics", "--to-offset", 2,
+                "--execute")
     assert re.search(rf"{topic} +0 +2\b", out)
-    assert re.search(rf"{topic} +0 +8\b", tools("streams-groups", "--describe", "--group", group))
+    fetched = connection.call("OffsetFetch", 7, group_id=group)
+    assert fetched["topics"][0]["partitions"][0]["committed_offset"] == 2
     assert "was successful" in tools("streams-groups", "--delete", "--group", group, "--delete-all-internal-topics")
     tools.shows("topics --list", topic, without=changelog)
     assert group not in tools("groups", "--list")

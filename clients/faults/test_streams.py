@@ -43,7 +43,7 @@ class WordCount:
         self.judge = servers.program("judge", command("judge", options.seed, sized(50, 200)), stdin=subprocess.PIPE)
         self.judge.wait_for_output("topics are there")
         self.instances = [
-            servers.program(f"instance-{at}", command("count", servers.directory / f"state-{at}", protocol, f"zone{at % 2}"))
+            servers.program(f"instance-{at}", command("count", servers.directory / str(at), protocol, f"zone{at % 2}"))
             for at in range(instances)]
         self.judge.wait_for_output("counting")
 
@@ -59,20 +59,22 @@ class WordCount:
     def verify(self):
         self.judge.assert_alive()
         self.judge.process.communicate(b"enough\n", timeout=900)
-        assert self.judge.process.returncode == 0, "\n".join(one.output()[-1500:] for one in (self.judge, *self.instances))
+        assert self.judge.process.returncode == 0, "\n".join(one.tail() for one in (self.judge, *self.instances))
         return self.judge.output().splitlines()[-1]
 
 
 def describe(bootstrap, group):
     """Describes a streams group, or returns None if the broker that was asked is not its coordinator."""
-    response = client.ask_any(bootstrap, "StreamsGroupDescribe", 1, group_ids=[group], include_topology_description=True)
+    response = client.ask_any(bootstrap, "StreamsGroupDescribe", 1, group_ids=[group],
+                              include_topology_description=True)
     return response["groups"][0] if response and not response["groups"][0]["error_code"] else None
 
 
 def zones(group, role):
     """Returns the zone of each counting task that is in this role."""
     return {partition: member["client_tags"][0]["value"] for member in group["members"]
-            for tasks in member["assignment"][role] if tasks["subtopology_id"] == "1" for partition in tasks["partitions"]}
+            for tasks in member["assignment"][role] if tasks["subtopology_id"] == "1"
+            for partition in tasks["partitions"]}
 
 
 @pytest.mark.parametrize("protocol", ["streams", pytest.param("classic", marks=pytest.mark.long)])
@@ -109,8 +111,12 @@ def test_kafka_and_chronik_continue_each_others_streams_groups(servers):
         for member, epoch in epochs.items():
             epochs[member] = beat(member, epoch, **nothing)
         group = describe(kafka.bootstrap, "quiet")
-        members = sorted(group["members"], key=lambda member: member["member_id"])
-        return group["group_state"] == "Stable" and members[0]["assignment"]["active_tasks"] and {**group, "members": members}
+        group["members"].sort(key=lambda member: member["member_id"])
+        # After a restart, Kafka describes the changelog without its partition count until the group changes.
+        changelog = group.pop("topology")["subtopologies"][0]["state_changelog_topics"][0]
+        is_ready = group["group_state"] == "Stable" and group["members"][0]["assignment"]["active_tasks"]
+        assert not is_ready or broker.kind == "kafka" or changelog["partitions"] == 4
+        return is_ready and group
 
     kafka = servers.broker({**STREAMS_GROUPS, "offsets.topic.num.partitions": 2}, kind="kafka").start()
     count = WordCount(servers, kafka.bootstrap, "streams", 2)
@@ -122,7 +128,7 @@ def test_kafka_and_chronik_continue_each_others_streams_groups(servers):
     for turn, broker in enumerate([kafka, servers.successor(kafka, "chronik")] * 2):
         if turn:
             broker.start()
-            assert wait_until("the quiet group is stable", quiet) == left
+            assert wait_until("the quiet group is stable", quiet) == left, f"turn {turn}"
         epochs[f"m{turn}"] = beat(f"m{turn}", 0, topology=topology, process_id=f"p{turn}", **nothing)
         count.wait_stable()
         count.instances[turn % 2].restart()
