@@ -58,7 +58,7 @@ async fn heartbeat(
         let mut statuses = response.status.iter_mut().flatten();
         if let Some(status) = statuses.find(|it| it.status_code == StreamsStatus::MissingInternalTopics as i8)
         {
-            status.status_detail = format!("{}; {why}.", status.status_detail).into();
+            *status = StreamsStatus::MissingInternalTopics.with(format!("{}; {why}.", status.status_detail));
         }
     }
     Ok(response)

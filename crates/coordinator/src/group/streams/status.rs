@@ -1,6 +1,6 @@
 //! The conditions that a heartbeat's response reports without failing (`StreamsGroupHeartbeatResponse.Status`).
 
-use chronik_types::Name;
+use chronik_types::codec::STRING_BYTES_MAX;
 use chronik_wire::messages::streams_group_heartbeat_response::Status;
 
 /// The status codes.
@@ -24,8 +24,13 @@ pub enum StreamsStatus {
 }
 
 impl StreamsStatus {
-    pub(super) fn with(self, detail: impl Into<Name>) -> Status {
-        Status { status_code: self as i8, status_detail: detail.into() }
+    /// Creates the status. The detail may quote a client, so it is cut to the length that a string can have.
+    pub fn with(self, detail: impl AsRef<str>) -> Status {
+        let detail = detail.as_ref();
+        Status {
+            status_code: self as i8,
+            status_detail: detail[..detail.floor_char_boundary(STRING_BYTES_MAX)].into(),
+        }
     }
 }
 
