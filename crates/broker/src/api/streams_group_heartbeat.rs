@@ -117,7 +117,7 @@ async fn create(context: &RequestContext, mut topics: Vec<CreatableTopic>) -> Re
     {
         match topic.error_code {
             ErrorCode::None => {
-                tracing::info!(topic = %*topic.name, "internal topic of a streams group was created")
+                tracing::info!(topic = %*topic.name, "internal topic of a streams group was created");
             }
             ErrorCode::TopicAlreadyExists => {}
             code => {

@@ -22,7 +22,7 @@ fn a_task_moves_after_its_revocation_and_its_state_stays_open_as_a_standby() {
         world.pass(30_000);
         told += &threads[0].told(&mut world);
     }
-    expect![[r#"
+    expect![[r"
         a: epoch 2, active [0_0 0_1 1_0 1_1], standby []
         b: epoch 3, active [], standby [1_0]
         a: epoch 2, active [0_0 1_0], standby [1_1]
@@ -33,7 +33,7 @@ fn a_task_moves_after_its_revocation_and_its_state_stays_open_as_a_standby() {
         a: epoch 3, active [0_0 1_0], standby [1_1]
         a: epoch 4, active [0_0 0_1 1_0 1_1], standby []
         b: UNKNOWN_MEMBER_ID Member b is not a member of group app.
-    "#]]
+    "]]
     .assert_eq(&(told + &threads[1].told(&mut world)));
 }
 
@@ -52,7 +52,7 @@ fn a_standby_is_kept_until_it_can_become_active() {
     let changes = draft.changes;
     world.shard.write(&changes);
     told += "the targets are swapped\n";
-    expect![[r#"
+    expect![[r"
         a: epoch 3, active [1_0], standby []
         b: epoch 3, active [0_0], standby [1_0]
         the targets are swapped
@@ -62,7 +62,7 @@ fn a_standby_is_kept_until_it_can_become_active() {
         b: epoch 4, active [], standby [1_0]
         a: epoch 4, active [0_0], standby [1_0]
         b: epoch 4, active [1_0], standby []
-    "#]]
+    "]]
     .assert_eq(&(told + &transcript(&mut world, &mut threads, &[1, 1, 0, 1, 0, 1])));
 }
 
@@ -74,14 +74,14 @@ fn standbys_are_in_another_zone_and_a_missing_tag_is_reported() {
     let mut threads = [zoned("a", "east"), zoned("b", "east"), zoned("c", "west"), zoned("d", "west")];
     converge(&mut world, &mut threads);
     let told = transcript(&mut world, &mut threads, &[0, 1, 2, 3]);
-    expect![[r#"
+    expect![[r"
         a: epoch 5, active [0_0 1_0], standby [1_3]
         b: epoch 5, active [0_2 1_2], standby [1_1]
         c: epoch 5, active [0_1 1_3], standby [1_2]
         d: epoch 5, active [0_3 1_1], standby [1_0]
         e: epoch 6, active [], standby []
           status 6: Missing required client tags for rack-aware standby assignment: [zone]. Configure them via 'client.tag.<tagKey>' in your Streams config.
-    "#]].assert_eq(&(told + &Thread::new("e").told(&mut world)));
+    "]].assert_eq(&(told + &Thread::new("e").told(&mut world)));
     let old = from_member(Thread::new("f").request(), 0, 0);
     let response = StreamsHeartbeat::reply(world.ask(old.into())).unwrap().unwrap().response;
     assert_eq!((response.status, response.topology_description_required), (Some(Vec::new()), false));
@@ -109,10 +109,10 @@ fn a_restarted_application_gets_the_tasks_whose_state_it_has() {
         thread.send(&mut world, with_state(thread, &[partition])).unwrap();
     }
     world.pass(3000);
-    expect![[r#"
+    expect![[r"
         a: epoch 3, active [0_0 1_1], standby []
         b: epoch 3, active [0_1 1_0], standby []
-    "#]]
+    "]]
     .assert_eq(&transcript(&mut world, &mut threads, &[0, 1]));
     assert_eq!(describe(&mut world).members[0].task_offsets[0].offset, Offset(70));
 }
@@ -136,14 +136,14 @@ fn a_static_members_tasks_wait_for_its_successor() {
     world.fail_over();
     told += &fixed("new-process", "n").told(&mut world);
     told += &Thread { epoch: 3, ..successor }.told(&mut world);
-    expect![[r#"
+    expect![[r"
         a: epoch 3, active [0_0 1_0], standby [1_1]
         twin: UNRELEASED_INSTANCE_ID Static member twin with instance id i cannot join the group because the instance id is owned by a member.
         b: epoch 3, active [0_1 1_1], standby [1_0]
         same-process: epoch 3, active [0_0 1_0], standby [1_1]
         new-process: epoch 4, active [0_0 1_0], standby [1_1]
         same-process: FENCED_INSTANCE_ID Static member same-process with instance id i was fenced by member new-process.
-    "#]].assert_eq(&told);
+    "]].assert_eq(&told);
 }
 
 #[test]
@@ -164,11 +164,11 @@ fn a_shutdown_request_lasts_until_the_group_is_empty() {
     let told = b.told(&mut world);
     b.leave(&mut world, -1).unwrap();
     assert!(world.shard.streams.is_empty());
-    expect![[r#"
+    expect![[r"
         b: epoch 4, active [0_0 1_0], standby []
           status 4: Streams group member a encountered a fatal error and requested a shutdown for the entire application.
         a: epoch 6, active [0_0 1_0], standby []
-    "#]].assert_eq(&(told + &a.told(&mut world)));
+    "]].assert_eq(&(told + &a.told(&mut world)));
 }
 
 #[test]
@@ -187,10 +187,10 @@ fn endpoints_are_sent_when_they_have_changed() {
         Some(text)
     };
     threads[0].endpoint_epoch = -1;
-    expect![[r#"
+    expect![[r"
         1: active [lines_0 words_0 words_1], standby []
         2: active [lines_1], standby [words_0 words_1]
-    "#]]
+    "]]
     .assert_eq(&sent(&mut threads[0], &mut world).unwrap());
     world.fail_over();
     assert_eq!(sent(&mut threads[0], &mut world), None);
@@ -230,7 +230,7 @@ fn malformed_heartbeats_are_refused() {
         let error = new.clone().send(&mut world, request).unwrap_err();
         format!("{} {}\n", error.code, error.message.unwrap())
     });
-    expect![[r#"
+    expect![[r"
         INVALID_REQUEST MemberId can't be empty.
         INVALID_REQUEST RebalanceTimeoutMs must be provided in first request.
         INVALID_REQUEST StandbyTasks must be empty when (re-)joining.
@@ -244,7 +244,7 @@ fn malformed_heartbeats_are_refused() {
         INVALID_REQUEST Subtopology 7 does not exist in the topology.
         INVALID_REQUEST Task 1 for subtopology 1 is invalid. Number of tasks for this subtopology: 1
         GROUP_ID_NOT_FOUND Group other not found.
-    "#]].assert_eq(&told.concat());
+    "]].assert_eq(&told.concat());
     assert_eq!((world.log.len(), world.shard.streams.len()), (records, 1));
 }
 

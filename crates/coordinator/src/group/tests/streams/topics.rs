@@ -43,7 +43,7 @@ fn an_application_starts_once_its_topics_exist() {
         world.pass(2000);
         told += &thread.told(&mut world);
     }
-    expect![[r#"
+    expect![[r"
         a: epoch 1, active [], standby []
           status 5: Assignment delayed due to the configured initial rebalance delay.
           status 1: Source topics lines are missing.
@@ -62,7 +62,7 @@ fn an_application_starts_once_its_topics_exist() {
         Stable; then lines has 3 partitions
         a: epoch 5, active [], standby []
           status 2: Existing topic words has different number of partitions: expected 3, found 2
-    "#]]
+    "]]
     .assert_eq(&told);
     world.fail_over();
 }
@@ -95,7 +95,7 @@ fn internal_topics_get_the_partition_counts_of_their_inputs_and_joins() {
         vec![writer("0", "six", "r"), fixed(joined(subtopology("1", &["two"], &["r"], &[], &[])), 3)],
         vec![writer("0", "two", "r"), fixed(subtopology("1", &[], &["r"], &[], &[]), i32::MAX)],
     ];
-    expect![[r#"
+    expect![[r"
         a: epoch 2, active [], standby []
           status 3: Internal topics are missing: log, r1, r2
           create log with 6 partitions
@@ -120,7 +120,7 @@ fn internal_topics_get_the_partition_counts_of_their_inputs_and_joins() {
           status 2: Number of partitions [3] of repartition topic [r] doesn't match number of partitions [2] of the source topic.
         a: epoch 2, active [], standby []
           status 2: The topology reads 2147483649 partitions, but a streams group may read at most 100000.
-    "#]].assert_eq(&told.map(first_answer).concat());
+    "]].assert_eq(&told.map(first_answer).concat());
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn a_topology_that_no_topics_could_serve_is_refused() {
         vec![plain(), plain()],
         vec![subtopology("0", &[], &["r1"], &["r2"], &[]), subtopology("1", &[], &["r2"], &["r1"], &[])],
     ];
-    expect![[r#"
+    expect![[r"
         a: INVALID_REQUEST Regular expressions for source topics are not supported yet.
         a: STREAMS_INVALID_TOPOLOGY Changelog topic log must have an undefined partition count, but it is set to 2.
         a: STREAMS_INVALID_TOPOLOGY No source topics found for subtopology 0
@@ -153,7 +153,7 @@ fn a_topology_that_no_topics_could_serve_is_refused() {
         a: STREAMS_INVALID_TOPOLOGY The topology is larger than a batch of __consumer_offsets may be.
         a: STREAMS_INVALID_TOPOLOGY Subtopology 0 is listed twice.
         a: STREAMS_INVALID_TOPOLOGY Failed to compute number of partitions for repartition topic r1: it is never used as a sink topic, or only in a loop.
-    "#]].assert_eq(&told.map(first_answer).concat());
+    "]].assert_eq(&told.map(first_answer).concat());
 }
 
 #[test]
@@ -168,14 +168,14 @@ fn a_topology_cannot_be_changed_and_an_older_one_is_reported() {
         with("d", 1, word_count()[..1].to_vec()),
         with("e", 0, word_count()[..1].to_vec()),
     ];
-    expect![[r#"
+    expect![[r"
         a: epoch 2, active [0_0 1_0], standby []
         b: epoch 3, active [], standby [1_0]
         c: INVALID_REQUEST Topology updates are not supported yet. Use a new application.id, or stop all instances and delete the group.
         d: INVALID_REQUEST Topology updates are not supported yet. Use a new application.id, or stop all instances and delete the group.
         e: epoch 4, active [], standby [1_0]
           status 0: The member's topology epoch 0 is behind the group's topology epoch 1.
-    "#]].assert_eq(&threads.map(|mut thread| thread.told(&mut world)).concat());
+    "]].assert_eq(&threads.map(|mut thread| thread.told(&mut world)).concat());
 }
 
 fn push(world: &mut World, member: &str, topology_epoch: i32, node_type: i8, nodes: usize) -> ErrorCode {
