@@ -1,5 +1,5 @@
-//! Consumer groups of both protocols on a cluster whose nodes, often the coordinators, are killed, frozen,
-//! disconnected, and lose power or disk space; then the faults stop.
+//! A classic group and a consumer or streams group, on a cluster whose nodes, often the coordinators, are killed,
+//! frozen, disconnected, and lose power or disk space; then the faults stop.
 //!
 //! A group's coordinator moves with its partition of `__consumer_offsets`. Within a bounded time after the last fault,
 //! each group is stable, each partition has exactly one owner, and the committed offsets match what the members were
@@ -37,9 +37,10 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
     let plan = draw(world, planted);
     let mut cluster = Cluster::new(world, plan)?;
     let clients = Clients::new(world, &cluster.network, cluster.plan.brokers(), cluster.plan.controllers());
+    let modern = if world.chance(35) { Protocol::Streams } else { Protocol::Consumer };
     let mut work = Work {
         clients,
-        groups: [("readers", Protocol::Classic), ("listeners", Protocol::Consumer)]
+        groups: [("readers", Protocol::Classic), ("listeners", modern)]
             .map(|(name, protocol)| Group::new(name, protocol, PARTITIONS)),
     };
     work.start(&cluster);
@@ -75,7 +76,13 @@ fn draw(world: &World, planted: Option<PlantedFault>) -> Plan {
         ("group.initial.rebalance.delay.ms", "100".to_owned()),
         ("group.min.session.timeout.ms", session_ms.clone()),
         ("group.consumer.min.session.timeout.ms", session_ms.clone()),
-        ("group.consumer.session.timeout.ms", session_ms),
+        ("group.consumer.session.timeout.ms", session_ms.clone()),
+        ("group.streams.min.session.timeout.ms", session_ms.clone()),
+        ("group.streams.session.timeout.ms", session_ms),
+        ("group.streams.min.heartbeat.interval.ms", "200".to_owned()),
+        ("group.streams.heartbeat.interval.ms", "200".to_owned()),
+        ("group.streams.initial.rebalance.delay.ms", "100".to_owned()),
+        ("group.streams.num.standby.replicas", "1".to_owned()),
         ("group.consumer.min.heartbeat.interval.ms", "200".to_owned()),
         ("group.consumer.heartbeat.interval.ms", "200".to_owned()),
         // Make `__consumer_offsets` roll often, so that it is compacted while in use.

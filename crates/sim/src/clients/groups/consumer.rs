@@ -5,20 +5,28 @@
 //! full heartbeat.
 
 use chronik_types::{ErrorCode, PartitionIndex, TopicId};
+use chronik_wire::messages::ConsumerGroupHeartbeatRequest;
 use chronik_wire::messages::consumer_group_heartbeat_request::TopicPartitions;
-use chronik_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use uuid::Uuid;
 
-use super::{Interruption, Member, MemberAction, REBALANCE_TIMEOUT_MS};
+use super::{Interruption, Member, MemberAction, Protocol, REBALANCE_TIMEOUT_MS};
 use crate::client::Session;
 use crate::clients::Clients;
 use crate::clients::produce::topic;
 use crate::invariants::one_owner::Assignment;
 
 const HEARTBEAT: i16 = 1;
-const JOINS: i32 = 0;
+pub(super) const JOINS: i32 = 0;
 const LEAVES: i32 = -1;
 const LEAVES_FOR_A_WHILE: i32 = -2;
+
+/// The response to a heartbeat.
+pub(super) struct Answer {
+    pub(super) code: ErrorCode,
+    pub(super) epoch: i32,
+    /// The partitions or active tasks, unless they are unchanged.
+    pub(super) assignment: Option<Vec<i32>>,
+}
 
 impl Member {
     /// Joins or continues, gets and revokes partitions, and commits until it is interrupted.
@@ -85,12 +93,12 @@ impl Member {
     ) -> Result<(), Interruption> {
         let asked = clients.world.now();
         let response = self.ask(session, self.generation, is_full).await?;
-        if response.error_code == ErrorCode::UnreleasedInstanceId {
+        if response.code == ErrorCode::UnreleasedInstanceId {
             // The previous incarnation of this static member still has a session.
             clients.pause().await;
             return Err(Interruption::Lost);
         }
-        if let Err(turn) = self.check("ConsumerGroupHeartbeat", response.error_code) {
+        if let Err(turn) = self.check("a heartbeat", response.code) {
             if matches!(turn, Interruption::StartOver) {
                 let owner = self.owner();
                 self.group.lock().owners.gives_up(&owner, &[]);
@@ -98,18 +106,8 @@ impl Member {
             return Err(turn);
         }
         let joins = self.generation == JOINS;
-        self.generation = response.member_epoch;
-        let target: Vec<i32> = match &response.assignment {
-            None => self.owned.keys().copied().collect(),
-            Some(assignment) => {
-                let mut target = Vec::new();
-                for topic in &assignment.topic_partitions {
-                    self.topic_id = topic.topic_id.0;
-                    target.extend(topic.partitions.iter().map(|index| index.0));
-                }
-                target
-            }
-        };
+        self.generation = response.epoch;
+        let target = response.assignment.clone().unwrap_or_else(|| self.owned.keys().copied().collect());
         let owner = self.owner();
         let received = Assignment {
             generation: self.generation,
@@ -158,15 +156,18 @@ impl Member {
     }
 
     async fn ask(
-        &self,
+        &mut self,
         session: &mut Session,
         epoch: i32,
         is_full: bool,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Interruption> {
+    ) -> Result<Answer, Interruption> {
         // Partitions that the heartbeat omits may be assigned to other members from now on.
         let keeps: Vec<i32> = if epoch > JOINS { self.owned.keys().copied().collect() } else { Vec::new() };
         if epoch != JOINS {
             self.group.lock().owners.gives_up(&self.owner(), &keeps);
+        }
+        if self.group.protocol == Protocol::Streams {
+            return Ok(self.ask_streams(session, epoch, &keeps).await?);
         }
         let owned = TopicPartitions {
             topic_id: TopicId(self.topic_id),
@@ -189,7 +190,16 @@ impl Member {
                 ..request
             };
         }
-        Ok(session.call(HEARTBEAT, &request).await?)
+        let response = session.call(HEARTBEAT, &request).await?;
+        let assignment = response.assignment.map(|assignment| {
+            let mut target = Vec::new();
+            for topic in &assignment.topic_partitions {
+                self.topic_id = topic.topic_id.0;
+                target.extend(topic.partitions.iter().map(|index| index.0));
+            }
+            target
+        });
+        Ok(Answer { code: response.error_code, epoch: response.member_epoch, assignment })
     }
 
     /// Leaves the group. A static member sometimes leaves only temporarily.

@@ -1,4 +1,5 @@
-//! Simulated consumer group members, of both protocols. They join, commit, leave, crash, freeze and commit late.
+//! Simulated members of classic, consumer and streams groups. They join, commit, leave, crash, freeze and commit
+//! late.
 //!
 //! A seat is a slot that is filled by one member after another until the run ends; with an instance id, it is always
 //! the same static member. A crashed member may leave a zombie, which was only disconnected and commits once more much
@@ -9,6 +10,7 @@ mod classic;
 mod consumer;
 mod offsets;
 mod rest;
+mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -45,6 +47,8 @@ pub enum Protocol {
     Classic,
     /// ConsumerGroupHeartbeat (KIP-848).
     Consumer,
+    /// StreamsGroupHeartbeat (KIP-1071).
+    Streams,
 }
 
 /// A consumer group. Clones share its recorded history.
@@ -194,6 +198,8 @@ struct Member {
     acked_here: BTreeMap<i32, i64>,
     /// The topic id, as given by the coordinator.
     topic_id: Uuid,
+    /// The standby tasks, in a streams group.
+    standby: Vec<i32>,
 }
 
 impl Clients {
@@ -211,6 +217,7 @@ impl Clients {
             owned: BTreeMap::new(),
             acked_here: BTreeMap::new(),
             topic_id: Uuid::nil(),
+            standby: Vec::new(),
         };
         member.begin_life();
         while !self.is_stopping() {
@@ -223,7 +230,7 @@ impl Clients {
             member.acked_here.clear();
             let turn = match member.group.protocol {
                 Protocol::Classic => member.run_classic(&self, &mut session).await,
-                Protocol::Consumer => member.run_consumer(&self, &mut session, &by).await,
+                Protocol::Consumer | Protocol::Streams => member.run_consumer(&self, &mut session, &by).await,
             };
             match turn {
                 Interruption::Lost => self.pause().await,

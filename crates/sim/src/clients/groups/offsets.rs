@@ -1,4 +1,4 @@
-//! Offset commits and fetches, for members of both protocols.
+//! Offset commits and fetches, for members of all protocols.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ impl Member {
             partitions.iter().map(least).collect()
         };
         let mut of_group = wanted(&self.group, partitions);
-        if self.group.protocol == Protocol::Consumer {
+        if self.group.protocol != Protocol::Classic {
             of_group = OffsetFetchRequestGroup {
                 member_id: Some(self.id.clone()),
                 member_epoch: self.generation,
@@ -109,7 +109,7 @@ impl Member {
         let generation = |partition| match self.group.protocol {
             Protocol::Classic => known.owners.newest(),
             // A member may commit with an older epoch if it has owned the partition since then (KIP-1251).
-            Protocol::Consumer => known.owners.newest_other(partition, &owner),
+            Protocol::Consumer | Protocol::Streams => known.owners.newest_other(partition, &owner),
         };
         self.owned.keys().map(|&partition| (partition, (generation(partition), life.unwrap_or(0)))).collect()
     }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use chronik_wire::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
+use chronik_wire::messages::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, StreamsGroupDescribeRequest,
+};
 
 use super::{Group, Protocol};
 use crate::client::Session;
@@ -17,6 +19,7 @@ impl Clients {
                 let members = match group.protocol {
                     Protocol::Classic => classic(group, &mut session).await,
                     Protocol::Consumer => consumer(group, &mut session).await,
+                    Protocol::Streams => streams(group, &mut session).await,
                 };
                 let seats = group.lock().seats.len();
                 if group.is_converged() && members.is_some_and(|members| members.len() == seats) {
@@ -44,4 +47,11 @@ async fn consumer(group: &Group, session: &mut Session) -> Option<BTreeSet<Strin
     let count: usize = owned.map(|topic| topic.partitions.len()).sum();
     (count == group.partitions as usize)
         .then(|| found.members.iter().map(|member| member.member_id.to_string()).collect())
+}
+
+async fn streams(group: &Group, session: &mut Session) -> Option<BTreeSet<String>> {
+    let request = StreamsGroupDescribeRequest { group_ids: vec![group.id()], ..Default::default() };
+    let response = session.call(1, &request).await.ok()?;
+    let found = response.groups.first().filter(|found| &*found.group_state == "Stable")?;
+    Some(found.members.iter().map(|member| member.member_id.to_string()).collect())
 }
