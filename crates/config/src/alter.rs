@@ -533,7 +533,7 @@ mod tests {
     #[test]
     fn a_dead_letter_topic_that_cannot_work_is_refused() {
         for (name, why) in [
-            ("__dlq", "must not start with '__'"),
+            ("__dlq", "are for internal topics"),
             ("dlq.a b", "other than ASCII"),
             ("dead", "start with 'dlq.'"),
         ] {

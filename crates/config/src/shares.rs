@@ -189,7 +189,7 @@ impl DeadLetterConfig {
     /// Why it cannot.
     pub fn check_name(&self, name: &str) -> Result<(), String> {
         if name.starts_with("__") {
-            return Err("DLQ topic name must not start with '__'".to_owned());
+            return Err("names that begin with '__' are for internal topics, not for dead letters".to_owned());
         }
         check_topic_name(name)?;
         let prefix = &self.topic_prefix;

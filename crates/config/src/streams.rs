@@ -127,7 +127,7 @@ fn check_tags(name: &str, list: Option<&str>) -> Result<(), ConfigError> {
     if tags(list.unwrap_or_default()).all(|tag| seen.insert(tag)) {
         return Ok(());
     }
-    Err(ConfigError::Conflict(format!("{name} must not contain duplicate tag keys.")))
+    Err(ConfigError::Conflict(format!("{name} lists a tag twice.")))
 }
 
 /// Checks the broker's settings that the key table and the rules for all group types do not cover.
@@ -159,7 +159,7 @@ pub(super) fn check_streams(layers: &Layers<'_>) -> Result<(), ConfigError> {
 pub(super) fn check_streams_group(set: &dyn Lookup) -> Result<(), ConfigError> {
     if let Some(name) = set.get("streams.assignor.name").filter(|name| name.trim() != STREAMS_ASSIGNOR) {
         return Err(ConfigError::Conflict(format!(
-            "streams.assignor.name '{name}' is not a registered task assignor. Registered assignors are: [sticky]."
+            "streams.assignor.name '{name}' is an unknown assignor. The only one is sticky."
         )));
     }
     check_tags(TAGS, set.get(TAGS))
@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn what_cannot_work_is_refused() {
         for (key, value, why) in [
-            ("streams.assignor.name", "range", "not a registered task assignor"),
+            ("streams.assignor.name", "range", "an unknown assignor"),
             ("streams.num.warmup.replicas", "21", "less than or equal"),
             ("streams.task.offset.interval.ms", "1", "greater than or equal"),
             (TAGS, "zone,zone", "duplicate"),

@@ -60,6 +60,6 @@ fn authorize_topics(context: &RequestContext, group: DescribedGroup) -> Result<D
     if is_permitted {
         return Ok(group);
     }
-    let message = "The described group uses topics that the client is not authorized to describe.";
+    let message = "The client lacks Describe on a topic of the group's topology.";
     Err(GroupError::with_message(ErrorCode::TopicAuthorizationFailed, message))
 }

@@ -74,12 +74,10 @@ fn check_topics(context: &RequestContext, topology: &Topology) -> Result<(), Gro
     let invalid = |message: String| Err(GroupError::with_message(ErrorCode::StreamsInvalidTopology, message));
     // The change feed is internal too, but an application may read it.
     if let Some(name) = topics.iter().find(|name| is_internal_topic(name) && ****name != *META_TOPIC) {
-        return invalid(format!(
-            "Use of Kafka internal topics {name} in a Kafka Streams topology is prohibited."
-        ));
+        return invalid(format!("The topology names {name}, which is an internal topic."));
     }
     if let Some(name) = topics.iter().find(|name| check_topic_name(name).is_err()) {
-        return invalid(format!("Topic names {name} are not valid topic names."));
+        return invalid(format!("The topology names {name}, which is no legal topic name."));
     }
     Ok(topics.iter().try_for_each(|topic| context.authorize_topic(Operation::Describe, topic))?)
 }

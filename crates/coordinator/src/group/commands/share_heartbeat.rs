@@ -214,7 +214,7 @@ fn check(request: &ShareHeartbeat) -> Result<(), GroupError> {
     } else if request.rack_id.as_ref().is_some_and(|rack| rack.trim().is_empty()) {
         "RackId can't be empty."
     } else if request.member_epoch == JOIN_EPOCH && !subscribes {
-        "SubscribedTopicNames must be set in first request."
+        "A join needs SubscribedTopicNames."
     } else if request.member_epoch < LEAVE_EPOCH {
         "MemberEpoch is invalid."
     } else {

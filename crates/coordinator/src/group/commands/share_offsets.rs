@@ -63,11 +63,8 @@ impl<T> GroupShard<T> {
                 match topic {
                     Some(topic) if known.contains(&topic.id) => _ = topics.insert(topic.id, topic),
                     _ => {
-                        let message = if topic.is_some() {
-                            "There is no offset information to delete."
-                        } else {
-                            UNKNOWN
-                        };
+                        let message =
+                            if topic.is_some() { "The group has no offsets in this topic." } else { UNKNOWN };
                         response.error_code = ErrorCode::UnknownTopicOrPartition;
                         response.error_message = Some(message.into());
                     }

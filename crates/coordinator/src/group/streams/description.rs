@@ -50,7 +50,7 @@ impl<T> GroupShard<T> {
         let Some(topology) = own.topology.as_ref().filter(|topology| topology.value.epoch == pushed) else {
             let current = own.topology_epoch();
             return invalid(format!(
-                "Topology epoch {pushed} does not match the group's current topology epoch {current}."
+                "The description is of topology epoch {pushed}, but the group is at {current}."
             ));
         };
         check(&request.topology_description)?;
@@ -102,7 +102,7 @@ fn check(description: &TopologyDescription) -> Result<(), GroupError> {
     }
     let mut stores = description.global_stores.iter();
     if stores.any(|store| store.source.node_type != SOURCE || store.processor.node_type != PROCESSOR) {
-        return invalid("Global store must be composed of a source and a processor node.");
+        return invalid("A global store needs one source node and one processor node.");
     }
     Ok(())
 }

@@ -220,14 +220,14 @@ impl<T> GroupShard<T> {
                 Some(known) if known.value.epoch > offered.epoch || known.is_same(&offered) => {}
                 Some(_) => {
                     return invalid(
-                        "Topology updates are not supported yet. Use a new application.id, or stop all instances and \
+                        "A group's topology cannot be changed. Use a new application.id, or stop all instances and \
                          delete the group.",
                     );
                 }
             }
         }
         draft.group().own.topology.clone().ok_or_else(|| {
-            let message = "The group has no topology. The member must abandon all its tasks and rejoin.";
+            let message = "The group has no topology. Close all tasks and join again.";
             GroupError::with_message(ErrorCode::FencedMemberEpoch, message)
         })
     }
@@ -311,16 +311,14 @@ fn statuses(beat: &Beat<'_>, group: &StreamsGroup, member: &StreamsMember, live:
     let mut all = Vec::new();
     let (own, current) = (member.metadata.topology_epoch, group.own.topology_epoch());
     if own < current {
-        let detail =
-            format!("The member's topology epoch {own} is behind the group's topology epoch {current}.");
+        let detail = format!("This member runs topology epoch {own}, but the group is at {current}.");
         all.push(StreamsStatus::StaleTopology.with(detail));
     }
     if group.epoch > group.target_epoch {
         let cause =
             if live.delayed_until.is_some() { "initial rebalance delay" } else { "assignment interval" };
         all.push(
-            StreamsStatus::AssignmentDelayed
-                .with(format!("Assignment delayed due to the configured {cause}.")),
+            StreamsStatus::AssignmentDelayed.with(format!("Tasks are assigned when the {cause} has passed.")),
         );
     }
     all.extend(live.layout.problem.clone());
@@ -328,8 +326,7 @@ fn statuses(beat: &Beat<'_>, group: &StreamsGroup, member: &StreamsMember, live:
     let missing: Vec<Name> = missing.cloned().collect();
     if beat.request.version >= 1 && !missing.is_empty() {
         all.push(StreamsStatus::MissingClientTags.with(format!(
-            "Missing required client tags for rack-aware standby assignment: [{}]. Configure them via \
-             'client.tag.<tagKey>' in your Streams config.",
+            "Standby tasks are placed by tags that this member lacks: [{}]. Set client.tag.NAME for each.",
             missing.join(", ")
         )));
     }
@@ -339,9 +336,10 @@ fn statuses(beat: &Beat<'_>, group: &StreamsGroup, member: &StreamsMember, live:
 /// Tells a member that stays in the group if the application is to shut down.
 fn with_shutdown(mut reply: StreamsHeartbeatReply, live: &Live) -> StreamsHeartbeatReply {
     if let Some(by) = live.shutdown_by.as_ref().filter(|_| reply.response.member_epoch > JOIN_EPOCH) {
-        reply.response.status.get_or_insert_default().push(StreamsStatus::ShutdownApplication.with(format!(
-            "Streams group member {by} encountered a fatal error and requested a shutdown for the entire application."
-        )));
+        reply.response.status.get_or_insert_default().push(
+            StreamsStatus::ShutdownApplication
+                .with(format!("Member {by} has asked all instances to shut down. Its log has the cause.")),
+        );
     }
     reply
 }

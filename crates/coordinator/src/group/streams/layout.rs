@@ -95,7 +95,7 @@ fn derive(topology: &TopologyValue, view: &dyn View) -> Result<Layout, Status> {
             Some(found) if found == expected => {}
             Some(found) => {
                 return Err(incorrect(format!(
-                    "Existing topic {name} has different number of partitions: expected {expected}, found {found}"
+                    "The topology needs topic {name} with {expected} partitions, but it has {found}."
                 )));
             }
         }
@@ -187,8 +187,7 @@ fn copartition(
             let common = common.or_else(|| internal.iter().map(|(_, count)| *count).max()).unwrap_or(0);
             if let Some((name, count)) = own_fixed().find(|(_, count)| *count != common) {
                 return Err(incorrect(format!(
-                    "Number of partitions [{count}] of repartition topic [{name}] doesn't match number of partitions \
-                     [{common}] of the source topic."
+                    "Repartition topic {name} has {count} partitions, but is copartitioned with topics of {common}."
                 )));
             }
             decided.extend(internal.into_iter().map(|(name, _)| (name.clone(), common)));
@@ -205,10 +204,7 @@ fn same_count<'a>(topics: impl Iterator<Item = (&'a Name, usize)>) -> Result<Opt
         return Ok(first);
     }
     let listed: Vec<String> = topics.iter().take(50).map(|(name, count)| format!("{name}={count}")).collect();
-    Err(incorrect(format!(
-        "Following topics do not have the same number of partitions: [{{{}}}]",
-        listed.join(", ")
-    )))
+    Err(incorrect(format!("Copartitioned topics need equal partition counts: {}", listed.join(", "))))
 }
 
 fn incorrect(detail: String) -> Status {

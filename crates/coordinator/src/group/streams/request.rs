@@ -43,22 +43,18 @@ pub(super) fn check(request: &StreamsHeartbeat) -> Result<(), GroupError> {
         ("Warmup", &request.warmup_tasks),
     ];
     match request.member_epoch {
-        JOIN_EPOCH if request.rebalance_timeout_ms == -1 => {
-            invalid("RebalanceTimeoutMs must be provided in first request.")
-        }
+        JOIN_EPOCH if request.rebalance_timeout_ms == -1 => invalid("A join needs RebalanceTimeoutMs."),
         JOIN_EPOCH => match lists.iter().find(|(_, tasks)| !tasks.as_ref().is_some_and(Vec::is_empty)) {
-            Some((role, _)) => invalid(format!("{role}Tasks must be empty when (re-)joining.")),
-            None if request.topology.is_none() => invalid("Topology must be non-null when (re-)joining."),
+            Some((role, _)) => invalid(format!("A join needs an empty list of {role}Tasks.")),
+            None if request.topology.is_none() => invalid("A join needs a Topology."),
             None => Ok(()),
         },
         STATIC_LEAVE_EPOCH if request.instance_id.is_none() => invalid("InstanceId can't be null."),
-        epoch @ ..STATIC_LEAVE_EPOCH => {
-            invalid(format!("MemberEpoch is {epoch}, but must be greater than or equal to -2."))
-        }
+        epoch @ ..STATIC_LEAVE_EPOCH => invalid(format!("MemberEpoch {epoch} is below -2.")),
         _ if lists.iter().any(|(_, tasks)| tasks.is_some() != request.active_tasks.is_some()) => {
-            invalid("If one task-type is non-null, all must be non-null.")
+            invalid("Send all three lists of tasks, or none.")
         }
-        _ if request.topology.is_some() => invalid("Topology can only be provided when (re-)joining."),
+        _ if request.topology.is_some() => invalid("Only a join may carry a Topology."),
         _ => Ok(()),
     }
 }
@@ -88,13 +84,11 @@ pub(super) fn check_tasks(
 ) -> Result<(), GroupError> {
     for (key @ (_, id), partitions) in owned {
         let Some(count) = layout.tasks.get(id).map(|tasks| tasks.count) else {
-            return invalid(format!("Subtopology {id} does not exist in the topology."));
+            return invalid(format!("The topology has no subtopology {id}."));
         };
         let mut beyond = partitions.iter().filter(|partition| !(0..count as i32).contains(&partition.0));
         if let Some(partition) = beyond.find(|partition| member.since(key, **partition).is_none()) {
-            return invalid(format!(
-                "Task {partition} for subtopology {id} is invalid. Number of tasks for this subtopology: {count}"
-            ));
+            return invalid(format!("Subtopology {id} has no task {partition}: its task count is {count}."));
         }
     }
     Ok(())
@@ -107,9 +101,7 @@ pub(super) fn task_offsets(reported: &[TaskOffset], layout: &Layout) -> Result<T
         reported.iter().filter_map(|task| Some((layout.tasks.get_key_value(&task.subtopology_id)?.0, task)));
     for (id, TaskOffset { partition, offset, .. }) in known.take(TASK_OFFSETS_MAX) {
         if offsets.insert((id.clone(), *partition), offset.0).is_some() {
-            return invalid(format!(
-                "Task offsets contain a duplicate entry for subtopology {id} and partition {partition}."
-            ));
+            return invalid(format!("The offset of task {id}_{partition} is listed twice."));
         }
     }
     Ok(offsets)

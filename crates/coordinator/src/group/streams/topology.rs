@@ -72,7 +72,7 @@ impl Topology {
 /// Errors: `INVALID_REQUEST` for pattern sources.
 pub(super) fn from_request(topology: &wire::Topology) -> Result<TopologyValue, GroupError> {
     if topology.subtopologies.iter().any(|of| !of.source_topic_regex.is_empty()) {
-        let message = "Regular expressions for source topics are not supported yet.";
+        let message = "A source cannot be a pattern. Name its topics, or use group.protocol=classic.";
         return Err(GroupError::with_message(ErrorCode::InvalidRequest, message));
     }
     let subtopologies = topology.subtopologies.iter().map(subtopology).collect();
@@ -90,8 +90,7 @@ pub(super) fn check(value: &TopologyValue) -> Result<(), String> {
     let mut repartition = value.subtopologies.iter().flat_map(|of| &of.repartition_source_topics);
     match repartition.find(|topic| !counts.contains_key(&topic.name)) {
         Some(topic) => Err(format!(
-            "Failed to compute number of partitions for repartition topic {}: it is never used as a sink topic, or \
-             only in a loop.",
+            "Repartition topic {} has no partition count: nothing writes to it, or only a loop does.",
             topic.name
         )),
         None => Ok(()),
@@ -100,7 +99,7 @@ pub(super) fn check(value: &TopologyValue) -> Result<(), String> {
 
 fn check_subtopology(of: &Subtopology) -> Result<(), String> {
     if of.inputs().next().is_none() {
-        return Err(format!("No source topics found for subtopology {}", of.id));
+        return Err(format!("Subtopology {} reads no topic.", of.id));
     }
     check_distinct("Source topic", of.inputs())?;
     check_distinct("Changelog topic", of.changelog_topics.iter().map(|topic| &topic.name))?;
@@ -108,7 +107,7 @@ fn check_subtopology(of: &Subtopology) -> Result<(), String> {
         of.changelog_topics.iter().find(|it| it.partitions != 0)
     {
         return Err(format!(
-            "Changelog topic {name} must have an undefined partition count, but it is set to {partitions}."
+            "Changelog topic {name} asks for {partitions} partitions, but gets one for each task."
         ));
     }
     for topic in of.changelog_topics.iter().chain(&of.repartition_source_topics) {

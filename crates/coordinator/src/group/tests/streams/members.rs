@@ -80,7 +80,7 @@ fn standbys_are_in_another_zone_and_a_missing_tag_is_reported() {
         c: epoch 5, active [0_1 1_3], standby [1_2]
         d: epoch 5, active [0_3 1_1], standby [1_0]
         e: epoch 6, active [], standby []
-          status 6: Missing required client tags for rack-aware standby assignment: [zone]. Configure them via 'client.tag.<tagKey>' in your Streams config.
+          status 6: Standby tasks are placed by tags that this member lacks: [zone]. Set client.tag.NAME for each.
     "]].assert_eq(&(told + &Thread::new("e").told(&mut world)));
     let old = from_member(Thread::new("f").request(), 0, 0);
     let response = StreamsHeartbeat::reply(world.ask(old.into())).unwrap().unwrap().response;
@@ -166,9 +166,10 @@ fn a_shutdown_request_lasts_until_the_group_is_empty() {
     assert!(world.shard.streams.is_empty());
     expect![[r"
         b: epoch 4, active [0_0 1_0], standby []
-          status 4: Streams group member a encountered a fatal error and requested a shutdown for the entire application.
+          status 4: Member a has asked all instances to shut down. Its log has the cause.
         a: epoch 6, active [0_0 1_0], standby []
-    "]].assert_eq(&(told + &a.told(&mut world)));
+    "]]
+    .assert_eq(&(told + &a.told(&mut world)));
 }
 
 #[test]
@@ -232,17 +233,17 @@ fn malformed_heartbeats_are_refused() {
     });
     expect![[r"
         INVALID_REQUEST MemberId can't be empty.
-        INVALID_REQUEST RebalanceTimeoutMs must be provided in first request.
-        INVALID_REQUEST StandbyTasks must be empty when (re-)joining.
-        INVALID_REQUEST Topology must be non-null when (re-)joining.
+        INVALID_REQUEST A join needs RebalanceTimeoutMs.
+        INVALID_REQUEST A join needs an empty list of StandbyTasks.
+        INVALID_REQUEST A join needs a Topology.
         GROUP_MAX_SIZE_REACHED The streams group has reached its maximum capacity of 1 members.
         INVALID_REQUEST InstanceId can't be null.
-        INVALID_REQUEST MemberEpoch is -3, but must be greater than or equal to -2.
+        INVALID_REQUEST MemberEpoch -3 is below -2.
         FENCED_MEMBER_EPOCH The streams group member has a greater member epoch (9) than the one known by the group coordinator (2). The member must abandon all its partitions and rejoin.
-        INVALID_REQUEST If one task-type is non-null, all must be non-null.
-        INVALID_REQUEST Topology can only be provided when (re-)joining.
-        INVALID_REQUEST Subtopology 7 does not exist in the topology.
-        INVALID_REQUEST Task 1 for subtopology 1 is invalid. Number of tasks for this subtopology: 1
+        INVALID_REQUEST Send all three lists of tasks, or none.
+        INVALID_REQUEST Only a join may carry a Topology.
+        INVALID_REQUEST The topology has no subtopology 7.
+        INVALID_REQUEST Subtopology 1 has no task 1: its task count is 1.
         GROUP_ID_NOT_FOUND Group other not found.
     "]].assert_eq(&told.concat());
     assert_eq!((world.log.len(), world.shard.streams.len()), (records, 1));

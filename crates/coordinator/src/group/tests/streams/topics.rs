@@ -45,11 +45,11 @@ fn an_application_starts_once_its_topics_exist() {
     }
     expect![[r"
         a: epoch 1, active [], standby []
-          status 5: Assignment delayed due to the configured initial rebalance delay.
+          status 5: Tasks are assigned when the initial rebalance delay has passed.
           status 1: Source topics lines are missing.
         NotReady; then lines has 2 partitions
         a: epoch 1, active [], standby []
-          status 5: Assignment delayed due to the configured initial rebalance delay.
+          status 5: Tasks are assigned when the initial rebalance delay has passed.
           status 3: Internal topics are missing: counts, words
           create counts with 2 partitions
           create words with 2 partitions
@@ -61,7 +61,7 @@ fn an_application_starts_once_its_topics_exist() {
         a: epoch 5, active [0_0 0_1 1_0 1_1], standby []
         Stable; then lines has 3 partitions
         a: epoch 5, active [], standby []
-          status 2: Existing topic words has different number of partitions: expected 3, found 2
+          status 2: The topology needs topic words with 3 partitions, but it has 2.
     "]]
     .assert_eq(&told);
     world.fail_over();
@@ -115,12 +115,13 @@ fn internal_topics_get_the_partition_counts_of_their_inputs_and_joins() {
           create r2 with 3 partitions
         a: epoch 2, active [0_0 0_1], standby []
         a: epoch 2, active [], standby []
-          status 2: Following topics do not have the same number of partitions: [{four=4, two=2}]
+          status 2: Copartitioned topics need equal partition counts: four=4, two=2
         a: epoch 2, active [], standby []
-          status 2: Number of partitions [3] of repartition topic [r] doesn't match number of partitions [2] of the source topic.
+          status 2: Repartition topic r has 3 partitions, but is copartitioned with topics of 2.
         a: epoch 2, active [], standby []
           status 2: The topology reads 2147483649 partitions, but a streams group may read at most 100000.
-    "]].assert_eq(&told.map(first_answer).concat());
+    "]]
+    .assert_eq(&told.map(first_answer).concat());
 }
 
 #[test]
@@ -145,14 +146,14 @@ fn a_topology_that_no_topics_could_serve_is_refused() {
         vec![subtopology("0", &[], &["r1"], &["r2"], &[]), subtopology("1", &[], &["r2"], &["r1"], &[])],
     ];
     expect![[r"
-        a: INVALID_REQUEST Regular expressions for source topics are not supported yet.
-        a: STREAMS_INVALID_TOPOLOGY Changelog topic log must have an undefined partition count, but it is set to 2.
-        a: STREAMS_INVALID_TOPOLOGY No source topics found for subtopology 0
+        a: INVALID_REQUEST A source cannot be a pattern. Name its topics, or use group.protocol=classic.
+        a: STREAMS_INVALID_TOPOLOGY Changelog topic log asks for 2 partitions, but gets one for each task.
+        a: STREAMS_INVALID_TOPOLOGY Subtopology 0 reads no topic.
         a: STREAMS_INVALID_TOPOLOGY A copartition group of subtopology 0 refers to a topic that it does not read.
         a: STREAMS_INVALID_TOPOLOGY Topic configuration  is listed twice.
         a: STREAMS_INVALID_TOPOLOGY The topology is larger than a batch of __consumer_offsets may be.
         a: STREAMS_INVALID_TOPOLOGY Subtopology 0 is listed twice.
-        a: STREAMS_INVALID_TOPOLOGY Failed to compute number of partitions for repartition topic r1: it is never used as a sink topic, or only in a loop.
+        a: STREAMS_INVALID_TOPOLOGY Repartition topic r1 has no partition count: nothing writes to it, or only a loop does.
     "]].assert_eq(&told.map(first_answer).concat());
 }
 
@@ -171,10 +172,10 @@ fn a_topology_cannot_be_changed_and_an_older_one_is_reported() {
     expect![[r"
         a: epoch 2, active [0_0 1_0], standby []
         b: epoch 3, active [], standby [1_0]
-        c: INVALID_REQUEST Topology updates are not supported yet. Use a new application.id, or stop all instances and delete the group.
-        d: INVALID_REQUEST Topology updates are not supported yet. Use a new application.id, or stop all instances and delete the group.
+        c: INVALID_REQUEST A group's topology cannot be changed. Use a new application.id, or stop all instances and delete the group.
+        d: INVALID_REQUEST A group's topology cannot be changed. Use a new application.id, or stop all instances and delete the group.
         e: epoch 4, active [], standby [1_0]
-          status 0: The member's topology epoch 0 is behind the group's topology epoch 1.
+          status 0: This member runs topology epoch 0, but the group is at 1.
     "]].assert_eq(&threads.map(|mut thread| thread.told(&mut world)).concat());
 }
 
