@@ -276,7 +276,10 @@ def test_streams_groups(broker, tools, topic):
     connection.call("OffsetCommit", 9, group_id=group, member_id="thread", generation_id_or_member_epoch=epoch,
                     topics=offsets)
     assert re.search(rf"{group} +Stable", tools("streams-groups", "--list", "--state", "stable"))
+    # On a saturated machine, the tools together may take longer than the member's session.
+    beat(epoch)
     assert re.search(rf"{topic} +0 +3\b", tools("streams-groups", "--describe", "--group", group))
+    beat(epoch)
     assert_contains(tools("streams-groups", "--describe", "--group", group, "--members"), "thread", "ACTIVE: 0:[0]")
     assert group not in tools("consumer-groups", "--list")
     beat(-1)

@@ -84,8 +84,8 @@ def test_a_few_records_at_a_time_from_batches_of_every_codec(servers, broker, li
         queue.write(itertools.islice(values, 20), **{"compression.type": codec})
     worker = Worker(servers, library, queue, limit=3)
     print(workers.verify(queue, [worker]))
-    assert {one.place for one in worker.deliveries} == {(0, offset) for offset in range(20 * len(client.CODECS))}
     worker.leave()
+    assert {one.place for one in worker.deliveries} == {(0, offset) for offset in range(20 * len(client.CODECS))}
 
 
 def test_kafkas_tools(servers, broker):

@@ -166,6 +166,8 @@ def the_locks_of_two_records_in_transactions_expire(cluster):
         producer.produce(queue.topic, b"data")
         producer.flush(proc.DEADLINE)
         end(proc.DEADLINE)
+    # The last marker may be written after the abort was answered, and must come before the next record.
+    client.wait_stable(queue.bootstrap, queue.topic)
     queue.write([b"last"])
     member = Member(queue).join()
     # Only the last record is accepted, so that the group has no lag when all before it are dead.

@@ -86,7 +86,9 @@ def test_word_count(servers, cluster, rng, protocol):
         rng.choice(count.instances if kills % 2 else list(cluster.nodes.values())).restart(rng.uniform(0, 3))
         kills += 1
     if protocol == "streams" and options.kind == "chronik":
-        group = count.wait_stable()
+        # A killed instance and its successor may be the only members while a starved one has lost its session.
+        group = wait_until("both zones have members", lambda: (found := count.wait_stable()) and len(
+            {member["client_tags"][0]["value"] for member in found["members"]}) == 2 and found, every=0.5)
         active, standby = zones(group, "active_tasks"), zones(group, "standby_tasks")
         assert all(active[task] != zone for task, zone in standby.items()), (active, standby)
     print(f"{count.verify()}; {kills} kills")

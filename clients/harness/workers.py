@@ -111,15 +111,16 @@ def verify(queue, workers):
         processed = {one.place for one in deliveries if one.acknowledgement == "accept"}
         lost = sorted(records.keys() - processed - {letter[:2] for letter in letters})
         assert not lost, f"{len(lost)} records are lost: {[(place, records[place][:12]) for place in lost[:10]]}"
+        # Only a record that was rejected, or has used up its attempts, may be dead.
+        rejected = {one.place for one in deliveries if one.acknowledgement == "reject"}
+        assert [letter for letter in letters
+                if letter[:2] not in rejected and "exceeded" not in letter.headers["message"]] == []
         return deliveries, processed, letters
 
+    # The workers' threads may not have read the last lines yet.
     deliveries, processed, letters = proc.eventually(account_for_all, timeout=60)
     assert [one for one in deliveries if one.crc != zlib.crc32(records[one.place])] == []
     assert [letter for letter in letters if letter.value != records.get(letter[:2])] == []
-    # Only a record that was rejected, or has used up its attempts, may be dead.
-    rejected = {one.place for one in deliveries if one.acknowledgement == "reject"}
-    assert [letter for letter in letters if letter[:2] not in rejected and "exceeded" not in letter.headers["message"]
-            ] == []
     ended = collections.defaultdict(list)
     for one in deliveries:
         if one.confirmed_ms and one.acknowledgement != "release":
