@@ -3,6 +3,8 @@
 //! A member that sends the wrong epoch is fenced. The exception is its previous epoch, which it sends if the last
 //! response was lost.
 
+use std::collections::BTreeMap;
+
 use chronik_types::{ErrorCode, Name};
 
 use super::{Draft, Member, Owned, Policy, Record};
@@ -109,10 +111,13 @@ fn check_epoch<P: Policy>(member: &Member<P>, sender: &Sender<'_, P::Key>) -> Re
 }
 
 fn has_revoked<P: Policy>(owned: Owned<'_, P::Key>, member: &Member<P>) -> bool {
+    // A member that has missed its promotion still reports the lesser role.
+    let promoted: BTreeMap<_, _> =
+        member.assigned.iter().filter_map(|(key, of)| Some((P::stand_in(key)?, of))).collect();
     owned.is_some_and(|owned| {
         owned.iter().all(|(key, partitions)| {
-            let of = member.assigned.get(key);
-            of.is_some_and(|of| partitions.iter().all(|partition| of.contains_key(partition)))
+            let held = [member.assigned.get(key), promoted.get(key).copied()];
+            partitions.iter().all(|partition| held.iter().flatten().any(|of| of.contains_key(partition)))
         })
     })
 }

@@ -23,10 +23,13 @@ use crate::group::GroupShard;
 use crate::group::api::{GroupError, GroupReply, StreamsHeartbeat, StreamsHeartbeatReply};
 use crate::group::commands::after;
 use crate::group::modern::{
-    Draft, GroupEpoch, JOIN_EPOCH, Owned, ReconcileInput, Record, Sender, StepOutcome,
+    Draft, GroupEpoch, JOIN_EPOCH, Owned, ReconcileInput, Record, STATIC_LEAVE_EPOCH, Sender, StepOutcome,
 };
 use crate::group::records::{Change, StreamsEpochValue, TargetEpochValue};
 use crate::view::EventContext;
+
+/// The most internal topics that one heartbeat creates. Later heartbeats create the rest.
+const CREATED_AT_ONCE_MAX: usize = 200;
 
 /// A heartbeat with what is derived from it once.
 struct Beat<'a> {
@@ -69,10 +72,17 @@ impl<T> GroupShard<T> {
     }
 
     /// Puts a group's in-memory state back, unless it has no members.
-    fn keep_live(&mut self, name: &Name, live: Live) {
-        if self.state().streams.get(name).is_some_and(|group| !group.members.is_empty()) {
-            self.streams.insert(name.clone(), live);
+    fn keep_live(&mut self, name: &Name, mut live: Live) {
+        let Some(group) = self.state().streams.get(name).filter(|group| !group.members.is_empty()) else {
+            return;
+        };
+        // Static members stay in the group when they shut down, and their successors must be able to start.
+        if live.shutdown_by.is_some()
+            && group.members.values().all(|member| member.epoch == STATIC_LEAVE_EPOCH)
+        {
+            live.shutdown_by = None;
         }
+        self.streams.insert(name.clone(), live);
     }
 
     fn leave_streams(
@@ -143,7 +153,8 @@ impl<T> GroupShard<T> {
         response.endpoint_information_epoch = endpoints.epoch;
         response.partitions_by_user_endpoint =
             (request.endpoint_information_epoch != endpoints.epoch).then(|| endpoints.list.clone());
-        Ok(StreamsHeartbeatReply { response, missing_topics: live.layout.missing.clone() })
+        let missing_topics = live.layout.missing.iter().take(CREATED_AT_ONCE_MAX).cloned().collect();
+        Ok(StreamsHeartbeatReply { response, missing_topics })
     }
 
     /// Updates the member, the group epoch and the target assignment as needed, then reconciles the member.

@@ -17,8 +17,8 @@ use crate::group::records::{InternalTopic, Subtopology, TopologyValue};
 use crate::view::View;
 
 /// The most partitions that the subtopologies of one group may read. It bounds the number of tasks, and with it the
-/// work and memory of an assignment.
-pub(super) const INPUT_PARTITIONS_MAX: usize = 100_000;
+/// work of an assignment and its size, which must fit into one batch.
+pub(super) const INPUT_PARTITIONS_MAX: usize = 40_000;
 
 /// Partition counts by topic.
 type Counts = BTreeMap<Name, usize>;

@@ -79,10 +79,21 @@ pub(super) fn from_request(topology: &wire::Topology) -> Result<TopologyValue, G
     Ok(TopologyValue { epoch: topology.epoch, subtopologies, ..TopologyValue::default() })
 }
 
+/// Every member's assignment repeats the ids of the subtopologies, which Kafka Streams numbers from 0.
+const SUBTOPOLOGIES_MAX: usize = 2_000;
+const ID_BYTES_MAX: usize = 64;
+
 /// Checks that some set of topics could serve the topology.
 pub(super) fn check(value: &TopologyValue) -> Result<(), String> {
     if value.epoch < 0 {
         return Err("Topology epoch must be non-negative.".to_owned());
+    }
+    if value.subtopologies.len() > SUBTOPOLOGIES_MAX
+        || value.subtopologies.iter().any(|of| of.id.len() > ID_BYTES_MAX)
+    {
+        return Err(format!(
+            "A topology may have {SUBTOPOLOGIES_MAX} subtopologies, with ids of {ID_BYTES_MAX} bytes."
+        ));
     }
     check_distinct("Subtopology", value.subtopologies.iter().map(|of| &of.id))?;
     value.subtopologies.iter().try_for_each(check_subtopology)?;

@@ -173,6 +173,31 @@ fn a_shutdown_request_lasts_until_the_group_is_empty() {
 }
 
 #[test]
+fn a_shutdown_request_ends_when_all_static_members_have_left() {
+    let mut world = world(1);
+    let of_instance = |id| Thread { instance: Some("i".into()), ..Thread::new(id) };
+    let mut a = of_instance("a");
+    a.beat(&mut world).unwrap();
+    let request = StreamsGroupHeartbeatRequest { shutdown_application: true, ..a.request() };
+    a.send(&mut world, request).unwrap();
+    a.leave(&mut world, -2).unwrap();
+    let told = of_instance("b").told(&mut world);
+    assert!(told.contains("active [0_0 1_0]") && !told.contains("status"), "{told}");
+}
+
+#[test]
+fn a_member_that_misses_the_promotion_of_its_standby_is_not_fenced() {
+    let mut world = world(1);
+    let mut threads = [Thread::new("a"), Thread::new("b")];
+    converge(&mut world, &mut threads);
+    let [a, b] = &mut threads;
+    assert!(!b.standby.is_empty());
+    a.leave(&mut world, -1).unwrap();
+    b.clone().beat(&mut world).unwrap();
+    assert_eq!(b.told(&mut world), "b: epoch 4, active [0_0 1_0], standby []\n");
+}
+
+#[test]
 fn endpoints_are_sent_when_they_have_changed() {
     let mut world = world(2);
     let at = |id, port| Thread { port: Some(port), ..Thread::new(id) };

@@ -119,7 +119,7 @@ fn internal_topics_get_the_partition_counts_of_their_inputs_and_joins() {
         a: epoch 2, active [], standby []
           status 2: Repartition topic r has 3 partitions, but is copartitioned with topics of 2.
         a: epoch 2, active [], standby []
-          status 2: The topology reads 2147483649 partitions, but a streams group may read at most 100000.
+          status 2: The topology reads 2147483649 partitions, but a streams group may read at most 40000.
     "]]
     .assert_eq(&told.map(first_answer).concat());
 }
