@@ -69,6 +69,13 @@ async fn look_up_ends(coordinators: &Coordinators, job: &mut ShareJob) {
             }
         }
         if !retries || env.elapsed() >= deadline {
+            let mut open = job.partitions.iter().filter(|one| is_open(one));
+            if let Some((topic, one)) = open.find_map(|one| Some((image.state.topic(one.topic)?, one))) {
+                tracing::warn!(
+                    group = %job.group, topic = %topic.name, partition = %one.index,
+                    "the leader did not tell the end offset; the share group starts at the end as of its first fetch"
+                );
+            }
             return;
         }
         env.sleep(pause).await;

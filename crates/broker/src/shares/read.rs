@@ -20,6 +20,8 @@ use crate::cost::INLINE_READ_BYTES_MAX;
 
 /// The most reads of one visit. Scattered records, or a long aborted transaction, would otherwise keep it from ending.
 const ROUNDS_MAX: usize = 32;
+/// The reads of a visit while memory is short: enough to read a batch and to unpack it.
+const ROUNDS_MIN: usize = 3;
 /// While the buffers of all share partitions are larger than this, batches are not kept for later fetches.
 const BUFFERED_BYTES_MAX: usize = 64 << 20;
 
@@ -58,7 +60,8 @@ impl Queue {
         loop {
             let log = self.log_offsets()?;
             rounds += 1;
-            let may_need = rounds <= ROUNDS_MAX;
+            let has_memory = shares.buffers.held() <= BUFFERED_BYTES_MAX;
+            let may_need = rounds <= if has_memory { ROUNDS_MAX } else { ROUNDS_MIN };
             let outcome = self.change(|state, now| {
                 state.is_reading &= !std::mem::take(&mut reading.is_active);
                 state.last_fetch = now;

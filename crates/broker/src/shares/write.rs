@@ -39,6 +39,12 @@ pub(super) enum Writer {
     },
 }
 
+/// A write for the task: one that a request has left, or one to submit, with its state epoch.
+enum Due {
+    Begun(Writing),
+    New((i32, StateChange)),
+}
+
 /// Acknowledgements that have been applied, and wait for their write.
 pub(crate) struct Pending {
     queue: Arc<Queue>,
@@ -115,9 +121,21 @@ impl Queue {
     pub(super) async fn write_state(&self) -> Closure {
         let (mut next, mut is_failing) = (None, false);
         loop {
-            let writing = match next.take() {
-                Some(write) => self.submit(None, write),
+            let due = match next.take() {
+                Some(write) => Due::New(write),
                 None => self.next_write().await,
+            };
+            let writing = match due {
+                Due::Begun(writing) => writing,
+                Due::New(write) => {
+                    // Without sessions the group may have been reset, which this write would undo.
+                    if self.look(|state| state.unused.is_some())
+                        && let Err(closure) = self.check().await
+                    {
+                        return closure;
+                    }
+                    self.submit(None, write)
+                }
             };
             let Err(code) = writing.await else {
                 is_failing = false;
@@ -152,15 +170,15 @@ impl Queue {
         Box::pin(self.coordinators.ask_share_state(client, self.key.clone(), write))
     }
 
-    async fn next_write(&self) -> Writing {
-        let next = self.until(|state| match std::mem::replace(&mut state.writer, Writer::Busy) {
-            Writer::Left { writing, until, .. } if until <= self.env().elapsed() => Some(Ok(writing)),
+    async fn next_write(&self) -> Due {
+        self.until(|state| match std::mem::replace(&mut state.writer, Writer::Busy) {
+            Writer::Left { writing, until, .. } if until <= self.env().elapsed() => Some(Due::Begun(writing)),
             writer => {
                 state.writer = writer;
-                state.begin_write().map(Err)
+                state.begin_write().map(Due::New)
             }
-        });
-        next.await.unwrap_or_else(|write| self.submit(None, write))
+        })
+        .await
     }
 }
 

@@ -113,6 +113,9 @@ impl SharePartition {
             self.runs.update(gap, |_, run| run.decide(State::Archived));
             self.drop_if_spent(batch);
         }
+        // The window follows the durable start, so a long gap must not wait for the next acknowledgement.
+        self.is_write_urgent |= self.runs.totals().unwritten > 0
+            && len(&(self.runs.start()..self.first_unfinished())) >= u64::from(self.rules.window);
         match plan.need.take().filter(|_| may_need) {
             Some(need) => Err(need),
             None => Ok(self.carry_out(&plan, demand, now)),

@@ -33,10 +33,11 @@ use letters::{Form, Letters};
 use obstacle::{Blocked, Obstacle, Warnings};
 use turns::Turns;
 
-/// The most rounds at a time, of writers whose previous round succeeded and of those whose did not. They are counted
-/// apart, so that a topic that does not answer delays no other.
+/// The most rounds at a time, and the most of writers whose previous round failed only after [`SLOW_ROUND`]. They are
+/// counted apart, so that a topic that does not answer delays no other.
 const ROUNDS_MAX: usize = 16;
 const RETRIES_MAX: usize = 4;
+const SLOW_ROUND: Duration = Duration::from_secs(1);
 /// The initial and maximum retry backoff.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -91,21 +92,24 @@ impl DeadLetters {
         let (replicas, left) = (&*self.replicas, ranges.iter().copied().collect());
         let mut writer = Writer { replicas, key, source, epoch, left, finished, one_by_one: false };
         let (cluster, metrics) = (&replicas.cluster, &*replicas.metrics.share_state);
-        let (mut blocked, mut pause) = (None, PAUSE_MIN);
+        let (mut blocked, mut pause, mut was_slow) = (None, PAUSE_MIN, false);
         while let Some(last) = writer.left.back().map(|range| range.last) {
-            let turn = if blocked.is_some() { &self.retries } else { &self.rounds }.take().await;
+            let turn = if blocked.is_some() && was_slow { &self.retries } else { &self.rounds }.take().await;
             source.check_leads(epoch)?;
             let group = cluster.share_group_config(&key.group);
-            let Some(topic) = group.dead_letter_topic.clone() else {
+            // A record of the dead-letter topic itself is there already, and its letter would be delivered in turn.
+            let Some(topic) = group.dead_letter_topic.clone().filter(|topic| **topic != *source.name.topic)
+            else {
                 writer.finish(last.next());
                 break;
             };
-            let settings = writer.settings();
+            let (settings, began) = (writer.settings(), cluster.env.elapsed());
             let Err(obstacle) = writer.round(&group, &topic).await else {
                 (blocked, pause) = (None, PAUSE_MIN);
                 continue;
             };
             drop(turn);
+            was_slow = cluster.env.elapsed().saturating_sub(began) > SLOW_ROUND;
             source.check_leads(epoch)?;
             metrics.dead_letter_failures.fetch_add(1, Ordering::Relaxed);
             let blockage = (key.group.clone(), topic, obstacle.reason());

@@ -2,8 +2,9 @@
 //! intent; once that is committed, the broker carries the job out and sends it back with each partition's result.
 //!
 //! A group runs one job at a time, and each job that writes state has a group epoch of its own as its state epoch. So
-//! the share coordinator fences the late requests of an earlier job, also those of a previous group coordinator. Jobs
-//! are not durable: after a coordinator change, the next heartbeat or the client's retry starts a new one.
+//! the share coordinator fences the late requests of an earlier job, also those of a previous group coordinator. Only
+//! a deletion has no epoch in the protocol. Jobs are not durable: after a coordinator change, the next heartbeat or the
+//! client's retry starts a new one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
