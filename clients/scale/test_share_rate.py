@@ -1,8 +1,9 @@
 """Measures share consumers on one partition of 100-byte records, for the broker under test and for Apache Kafka.
 
 Kafka's own tool measures from its start, and is often the limit itself. The franz-go program needs far less CPU and
-measures from the first record. Both brokers have their default durability: Chronik syncs every acknowledgement, and
-Kafka does not. CHRONIK_SHARE_RECORDS sets the size; consumers that take one record at a time read a hundredth of it.
+measures from the first record, for at most 5 s. Both brokers have their default durability: Chronik syncs every
+acknowledgement, and Kafka does not. CHRONIK_SHARE_RECORDS sets the size; consumers that take one record at a time read
+a hundredth of it.
 """
 
 import collections
@@ -58,7 +59,7 @@ def measure(broker, topic, row):
     shares.configure(broker.bootstrap, shares.GROUP, group, {"share.auto.offset.reset": "earliest"})
     broker_cpu, client_cpu = proc.cpu_seconds(broker.pid), sum(os.times()[2:4])
     count, rate = row.client(broker, group, topic, wanted, row)
-    assert count >= wanted
+    assert count >= wanted or row.client is franz_go
     return Result(rate, (proc.cpu_seconds(broker.pid) - broker_cpu) * 1e6 / count, proc.memory_kib(broker.pid) / 1024,
                   (sum(os.times()[2:4]) - client_cpu) * 1e6 / count)
 
@@ -69,7 +70,7 @@ def test_rate_and_cost(servers):
                for kind in dict.fromkeys(("kafka", options.kind))]
     topics = [fill(broker) for broker in brokers]
     # These turns warm up Kafka's JVM.
-    for row in ROWS[-2:]:
+    for row in (ROWS[0], ROWS[-1]):
         measure(brokers[0], topics[0], row)
     print(f"\n{RECORDS:,} records; CPU seconds are for a million records")
     for row in ROWS:

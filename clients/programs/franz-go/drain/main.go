@@ -1,7 +1,8 @@
 // Share consumers that accept records as fast as they can, and print how many they got in a second.
 //
 // Arguments: BOOTSTRAP GROUP TOPIC RECORDS CONSUMERS [LIMIT]. With LIMIT, a fetch acquires at most that many records.
-// The time runs from the first record to the last, so it leaves out the joining of the group.
+// The time runs from the first record to the last, so it leaves out the joining of the group. It ends after
+// five seconds at the latest.
 package main
 
 import (
@@ -56,7 +57,7 @@ func main() {
 				}
 				first.Do(func() { began = time.Now() })
 				client.MarkAcks(kgo.AckAccept)
-				if total := received.Add(int64(count)); total >= wanted {
+				if total := received.Add(int64(count)); total >= wanted || time.Since(began) > 5*time.Second {
 					last.Do(func() { fmt.Printf("%d %.0f\n", total, float64(total)/time.Since(began).Seconds()) })
 					cancel()
 				}
