@@ -89,10 +89,11 @@ class Worker(load.Background):
         self._read_lines()
 
 
-def verify(queue, workers):
+def verify(queue, workers, may_be_empty=lambda offset: False):
     """Checks a queue to which nobody writes any more, while at least one worker still runs. Returns a summary.
 
-    Every record is processed or in the dead-letter topic, and none comes again after its end was confirmed.
+    Every record is processed or in the dead-letter topic, and none comes again after its end was confirmed. A dead
+    letter is a copy of its record, unless `may_be_empty` excuses it.
     """
     def check_running():
         for worker in workers:
@@ -120,7 +121,8 @@ def verify(queue, workers):
     # The workers' threads may not have read the last lines yet.
     deliveries, processed, letters = proc.eventually(account_for_all, timeout=60)
     assert [one for one in deliveries if one.crc != zlib.crc32(records[one.place])] == []
-    assert [letter for letter in letters if letter.value != records.get(letter[:2])] == []
+    differing = [letter for letter in letters if letter.value != records.get(letter[:2])]
+    assert [letter for letter in differing if letter.value is not None or not may_be_empty(letter.offset)] == []
     ended = collections.defaultdict(list)
     for one in deliveries:
         if one.confirmed_ms and one.acknowledgement != "release":

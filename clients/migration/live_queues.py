@@ -44,7 +44,7 @@ class Load:
         def word_count(*args):
             return install.java("WordCount", cluster.bootstrap, APPLICATION, *args, level="WARN")
 
-        values = workers.values()
+        self.directory, values = servers.directory, workers.values()
         self.queue = shares.Queue(cluster.bootstrap, {"share.record.lock.duration.ms": 10_000}, replicas=3)
         self.queue.with_dead_letters(replicas=3)
         self.writer = load.Writer(servers, cluster.bootstrap, [(self.queue.topic, 0)], rate=50,
@@ -76,4 +76,9 @@ class Load:
         self.judge.process.communicate(b"enough\n", timeout=600)
         assert self.judge.process.returncode == 0, self.judge.tail() + self.instance.tail()
         print(self.judge.output().splitlines()[-1])
-        print(workers.verify(self.queue, self.workers))
+        print(workers.verify(self.queue, self.workers, self.kafka_could_not_read))
+
+    def kafka_could_not_read(self, offset):
+        """A Kafka broker that has just lost the partition's leadership writes its remaining letters without copies."""
+        logs = self.directory.glob("node-*/kafka.log")
+        return any(f"Unable to read records at offset {offset} " in log.read_text() for log in logs)
