@@ -192,7 +192,7 @@ mod tests {
             ("streams.assignor.name", "range", "an unknown assignor"),
             ("streams.num.warmup.replicas", "21", "less than or equal"),
             ("streams.task.offset.interval.ms", "1", "greater than or equal"),
-            (TAGS, "zone,zone", "duplicate"),
+            (TAGS, "zone,zone", "twice"),
         ] {
             let error = check_overrides(Resource::Group, [(key, value)], &Layers::none()).unwrap_err();
             assert!(error.to_string().to_lowercase().contains(why), "{error}");
@@ -200,7 +200,7 @@ mod tests {
         for (key, value, why) in [
             ("group.streams.assignors", "sticky,com.example.Mine", "no assignor com.example.Mine"),
             ("group.streams.num.standby.replicas", "3", "less than or equal"),
-            (BROKER_TAGS, "zone, zone", "duplicate"),
+            (BROKER_TAGS, "zone, zone", "twice"),
         ] {
             let file = BTreeMap::from([(key, value)]);
             let error = check_values(&Layers { file: &file, ..Layers::none() }).unwrap_err();
