@@ -33,6 +33,9 @@ const THINK_TIME: [Duration; 2] = [Duration::from_millis(600), Duration::from_mi
 const FAULT_PHASE: Duration = Duration::from_secs(20);
 /// How long the cluster may take to settle after the faults have stopped.
 pub(super) const SETTLE_MAX: Duration = Duration::from_mins(1);
+/// How long open transactions may take to end. Their timeouts run on wall clocks, which differ by up to a minute
+/// between the coordinator that began one and its successor.
+pub(super) const TRANSACTIONS_END_MAX: Duration = SETTLE_MAX.saturating_add(Duration::from_mins(1));
 
 /// Runs the scenario.
 ///

@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use chronik_runtime::PlantedFault;
 
-use super::cluster::{SETTLE_MAX, is_settled};
+use super::cluster::{SETTLE_MAX, TRANSACTIONS_END_MAX, is_settled};
 use super::groups::OFFSETS_TOPIC;
 use crate::clients::Clients;
 use crate::clients::keyed::Model;
@@ -229,7 +229,7 @@ impl Work {
             }
             found.get_or_init(|| logs);
         });
-        self.finish(cluster, SETTLE_MAX, "every transaction has ended, and the logs are read")?;
+        self.finish(cluster, TRANSACTIONS_END_MAX, "every transaction has ended, and the logs are read")?;
         logs.get().cloned().context("the reader has finished")
     }
 

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use chronik_runtime::PlantedFault;
 use chronik_types::NodeId;
 
-use super::cluster::{SETTLE_MAX, is_settled};
+use super::cluster::{SETTLE_MAX, TRANSACTIONS_END_MAX, is_settled};
 use crate::clients::Clients;
 use crate::clients::transactions::Transactions;
 use crate::cluster::{Cluster, Tally};
@@ -112,7 +112,8 @@ fn rest(cluster: &mut Cluster, clients: &mut Clients, transactions: &Transaction
         let oracle = transactions.clone();
         clients.run("c2", |here| here.judge_copy(oracle, copied));
     }
-    let judged = cluster.expect_within(SETTLE_MAX, "every transaction has ended", |_| !clients.are_busy());
+    let judged =
+        cluster.expect_within(TRANSACTIONS_END_MAX, "every transaction has ended", |_| !clients.are_busy());
     judged.with_context(|| told(clients))?;
     let mut wrong = transactions.violations();
     wrong.truncate(5);
