@@ -12,7 +12,7 @@ import random
 
 import pytest
 
-pytest.register_assert_rewrite("harness", "auth", "compat", "faults", "migration")
+pytest.register_assert_rewrite("harness", "auth", "compat", "faults", "migration", "scale")
 
 from harness import install, proc  # noqa: E402
 from harness.options import options, sized  # noqa: E402
@@ -34,6 +34,12 @@ def pytest_addoption(parser):
     parser.addoption("--broker", default="chronik", help="chronik, kafka or HOST:PORT")
     parser.addoption("--seed", type=int, help="seed of all random choices (default: 1, random in the long form)")
     parser.addoption("--keep", action="store_true", help="keep the brokers' directories")
+    group = parser.getgroup("partitions", "the suites partitions and million-partitions; lists are separated by commas")
+    group.addoption("--partitions", help="numbers of partitions")
+    group.addoption("--per-topic", help="numbers of partitions in each topic")
+    group.addoption("--with", dest="extras", help="variants, such as plain,idempotent+group")
+    group.addoption("--against", help="paths of other Chronik binaries, and kafka")
+    group.addoption("--step-seconds", type=int, default=200, help="time limit of one step")
 
 
 def pytest_configure(config):

@@ -4,7 +4,6 @@ import collections
 import os
 import random
 import re
-import sys
 import time
 
 import pytest
@@ -12,7 +11,7 @@ import pytest
 from faults import ledger, logs, replicas
 from faults.isolated import IsolatedCluster
 from faults.kinds import FAULTS
-from harness import client, install, load, transactions
+from harness import client, load, transactions
 from harness.brokers import NODES, REPLICATED
 from harness.options import options, sized
 from harness.proc import wait_until
@@ -24,25 +23,6 @@ RATE = float(os.environ.get("CHRONIK_CHAOS_RATE", sized(300, 2000)))
 # After an out-of-sequence error, librdkafka bumps its epoch and resends what has timed out, which may duplicate
 # records whatever the broker does. With one request in flight, that happens only when a leader moves in mid-request.
 WRITER_CONFIG = {**load.SHORT_BACKOFFS, **ledger.TIMEOUTS, "max.in.flight.requests.per.connection": 1}
-
-
-class Probe(load.Background):
-    """Runs `probe.py`, which measures each partition's pauses without a client library's own delays."""
-
-    def __init__(self, servers, bootstrap, topic):
-        script = install.PROGRAMS / "python/probe.py"
-        self.program = servers.program("probe", [sys.executable, script, bootstrap, topic, load.PARTITIONS,
-                                                 sized(0.5, 0.05)])
-        super().__init__(servers, range(load.PARTITIONS))
-
-    def step(self):
-        self.program.assert_alive()
-        for index, at in map(str.split, self.program.new_lines()):
-            self.progressed(int(index), float(at))
-        self.stopping.wait(0.02)
-
-    def finish(self):
-        self.program.kill()
 
 
 class Chaos:
@@ -70,7 +50,7 @@ class Chaos:
             for n in range(1, count + 1))]
         self.committed_readers = [transactions.Reader(servers, ledger.consumer(bootstrap, **config), topic)
                                   for config in ({}, {"max.partition.fetch.bytes": 512})]
-        self.probe = Probe(servers, bootstrap, probe_topic)
+        self.probe = load.Probe(servers, bootstrap, probe_topic)
         self._wait_for_clients()
 
     def _on_ack(self, message):

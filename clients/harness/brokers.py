@@ -76,6 +76,8 @@ class Broker(proc.Program):
         self.format_options = ["--standalone"] if kind == "kafka" else None
         # A command that wraps the broker's, options for Kafka's JVM, and texts of errors that a test provokes.
         self.prefix, self.java_options, self.expected_errors = [], [], []
+        # Another build of Chronik than the one under test.
+        self.binary = None
 
     def address(self, listener):
         return f"{self.host}:{self.ports[listener]}"
@@ -99,6 +101,12 @@ class Broker(proc.Program):
         self.directory.mkdir(parents=True, exist_ok=True)
         return write_properties(self.directory / "server.properties", {"log.dirs": self.data, **self.properties})
 
+    def with_console(self):
+        """Gives the node an HTTP port, whose URL is then `console`."""
+        [port] = proc.free_ports(1)
+        self.properties["chronik.http.listener"], self.console = f"127.0.0.1:{port}", f"http://localhost:{port}"
+        return self
+
     def format(self):
         arguments = ["format", f"--cluster-id={self.cluster_id}", "--config", self.write_config(), *self.format_options]
         if self.kind == "chronik":
@@ -114,7 +122,7 @@ class Broker(proc.Program):
         if self.format_options is not None and not (self.data / "meta.properties").exists():
             self.format()
         if self.kind == "chronik":
-            self.command = [*self.prefix, install.chronik_binary(), "start", "--config", config]
+            self.command = [*self.prefix, self.binary or install.chronik_binary(), "start", "--config", config]
         elif self.release != install.KAFKA_VERSION:
             java = install.java_of_release(self.release, "kafka.Kafka", config, jvm=self.java_options)
             self.command = [*self.prefix, *java]

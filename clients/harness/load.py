@@ -9,13 +9,14 @@ import collections
 import functools
 import struct
 import subprocess
+import sys
 import threading
 import time
 
 from confluent_kafka import Producer
 
 from . import install, proc
-from .client import read_messages
+from .client import read_messages, unique
 from .options import sized
 
 PARTITIONS = 4
@@ -76,6 +77,25 @@ class Background(threading.Thread):
         self.aborted = True
         self.stopping.set()
         self.join(5)
+
+
+class Probe(Background):
+    """Runs `probe.py`, which measures each partition's pauses without a client library's own delays."""
+
+    def __init__(self, servers, bootstrap, topic, partitions=PARTITIONS):
+        script = install.PROGRAMS / "python/probe.py"
+        self.program = servers.program(unique("probe"), [sys.executable, script, bootstrap, topic, partitions,
+                                                         sized(0.5, 0.05)])
+        super().__init__(servers, range(partitions))
+
+    def step(self):
+        self.program.assert_alive()
+        for index, at in map(str.split, self.program.new_lines()):
+            self.progressed(int(index), float(at))
+        self.stopping.wait(0.02)
+
+    def finish(self):
+        self.program.kill()
 
 
 def wait_for_progress(clients, since=None):

@@ -33,12 +33,6 @@ def browser():
         launched.close()
 
 
-def with_console(broker):
-    [port] = proc.free_ports(1)
-    broker.properties["chronik.http.listener"], broker.console = f"127.0.0.1:{port}", f"http://localhost:{port}"
-    return broker
-
-
 def fill(bootstrap):
     """Creates three topics, 2,000 records, and a group that has read 600 of them."""
     admin, consumer = client.admin_client(bootstrap), client.consumer(bootstrap, **{"group.id": "billing"})
@@ -55,7 +49,7 @@ def fill(bootstrap):
 
 @pytest.fixture(scope="module")
 def broker(module_servers):
-    made = with_console(module_servers.broker()).start()
+    made = module_servers.broker().with_console().start()
     fill(made.bootstrap)
     return made
 
@@ -188,7 +182,7 @@ def test_dark_mode_and_small_screen(page):
 
 def test_one_node_shows_the_cluster_and_the_failure_of_another(servers, browser):
     cluster = servers.cluster(REPLICATED | {"min.insync.replicas": 1})
-    page = new_page(browser, with_console(cluster.nodes[1]))
+    page = new_page(browser, cluster.nodes[1].with_console())
     servers.defer(page.close)
     fill(cluster.start().bootstrap)
     reload_until(page, "/", "body", "healthy")
@@ -214,7 +208,7 @@ def test_log_in_and_out(servers, browser):
         "sasl.enabled.mechanisms": "PLAIN",
         "listener.name.login.plain.sasl.jaas.config": 'x.PlainLoginModule required user_alice="hers";',
     }, listeners={"LOGIN": "SASL_PLAINTEXT"})
-    page = new_page(browser, with_console(broker).start())
+    page = new_page(browser, broker.with_console().start())
     servers.defer(page.close)
     page.goto("/topics")
     page.fill("input[name=user]", "alice")
@@ -236,7 +230,7 @@ def load_seconds(url):
 
 @pytest.mark.long
 def test_console_adds_at_most_2_mib_to_an_idle_node(servers):
-    without, broker = servers.broker().start(), with_console(servers.broker()).start()
+    without, broker = servers.broker().start(), servers.broker().with_console().start()
     for path in ("/", "/topics", "/groups"):
         load_seconds(broker.console + path)
     # The allocator returns a page's memory only after some seconds.
@@ -246,7 +240,7 @@ def test_console_adds_at_most_2_mib_to_an_idle_node(servers):
 
 @pytest.mark.long
 def test_pages_load_in_300_ms_with_10_000_topics_and_5_000_groups(servers):
-    broker = with_console(servers.broker()).start()
+    broker = servers.broker().with_console().start()
     admin, offsets = client.admin_client(broker.bootstrap), [TopicPartition("topic-00000", 0, 0)]
     for first in range(0, 10_000, 500):
         client.results(admin.create_topics([NewTopic(f"topic-{n:05}", 1, 1) for n in range(first, first + 500)]))
