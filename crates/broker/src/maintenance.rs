@@ -22,8 +22,8 @@ use crate::replicas::Replicas;
 /// The interval between attempts to open logs that failed on a full disk.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Journals are emptied at least this often.
-const JOURNAL_INTERVAL_MS: u64 = 10_000;
+/// The interval of [`Journal::tick`].
+const JOURNAL_INTERVAL_MS: u64 = 1_000;
 
 /// The interval between checks for long-running transactions.
 const TRANSACTIONS_INTERVAL_MS: u64 = 1_000;
@@ -64,7 +64,7 @@ pub(crate) fn start(lifecycle: &Arc<Lifecycle>) {
         },
     );
     every(replicas, |_| TRANSACTIONS_INTERVAL_MS, measure_transactions);
-    every(replicas, |_| JOURNAL_INTERVAL_MS, flush_journals);
+    every(replicas, |_| JOURNAL_INTERVAL_MS, tick_journals);
     replicas.cleaner.start();
     reopen(replicas);
     watch_dirs(lifecycle);
@@ -93,6 +93,11 @@ fn reopen(replicas: &Arc<Replicas>) {
             }
         }
     });
+}
+
+fn tick_journals(replicas: &Arc<Replicas>) {
+    let usable = replicas.dirs.iter().filter(|dir| !dir.data.is_unusable());
+    usable.for_each(|dir| dir.data.with_journal(Journal::tick));
 }
 
 fn flush_journals(replicas: &Arc<Replicas>) {
@@ -143,9 +148,6 @@ fn flush(replicas: &Arc<Replicas>) {
     let mut due = replicas.partitions.all();
     due.retain(|partition| !partition.dir().is_offline() && (is_crowded || partition.flush_is_due(now)));
     sync_together(due, &replicas.cluster.env);
-    if is_crowded {
-        flush_journals(replicas);
-    }
     if replicas.dirs.iter().any(|dir| dir.data.needs_early_checkpoint()) {
         replicas.checkpoints.take();
     }

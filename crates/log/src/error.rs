@@ -85,6 +85,45 @@ pub enum LogError {
     },
 }
 
+/// Why data did not become durable.
+#[derive(Clone, Debug)]
+pub(crate) enum SyncError {
+    /// A write buffer could not be flushed for lack of disk space or descriptors. Nothing is lost, and the work can be
+    /// repeated.
+    Unflushed(Arc<io::Error>),
+    /// The state on disk is unknown.
+    Failed(Arc<io::Error>),
+}
+
+impl SyncError {
+    pub(crate) fn failed(error: io::Error) -> SyncError {
+        SyncError::Failed(Arc::new(error))
+    }
+
+    /// Classifies an error of [`crate::disk::File::flush`].
+    pub(crate) fn of_flush(error: io::Error) -> SyncError {
+        if is_full(&error) { SyncError::Unflushed(Arc::new(error)) } else { SyncError::failed(error) }
+    }
+
+    /// Adds the operation and its file.
+    pub(crate) fn at(self, what: &'static str, path: &Path) -> LogError {
+        let path = path.to_owned();
+        match self {
+            SyncError::Unflushed(source) if is_exhausted(&source) => {
+                LogError::Exhausted { what, path, source }
+            }
+            SyncError::Unflushed(_) => LogError::DiskFull { what, path },
+            SyncError::Failed(source) => LogError::Io { what, path, source },
+        }
+    }
+}
+
+impl From<io::Error> for SyncError {
+    fn from(error: io::Error) -> SyncError {
+        SyncError::failed(error)
+    }
+}
+
 impl LogError {
     /// Classifies a failed file operation as `DiskFull`, `Exhausted`, `Corrupt` (the read succeeded but returned
     /// invalid data) or `Io`.

@@ -252,6 +252,11 @@ impl Clock {
 }
 
 impl Handle {
+    /// Whether the file is open. Does not wait for a thread that is opening it.
+    pub(crate) fn is_open(&self) -> bool {
+        self.file.try_lock().is_some_and(|file| file.is_some())
+    }
+
     /// Drops the cache's reference to the file, which closes once nobody else holds it.
     pub(crate) fn close(&self) {
         *self.file.lock() = None;

@@ -39,6 +39,8 @@ pub struct DataDir {
     pub file_rounds: SyncRounds<Unsynced>,
     /// Logs that wait for a sync of the journal: a small append does not wait for large ones.
     pub journal_rounds: SyncRounds<Unsynced>,
+    /// New logs that wait for their files and then for a sync of the journal, so that other logs do not wait for that.
+    pub creation_rounds: SyncRounds<Unsynced>,
     /// The last known bounds of the directory's logs.
     pub bounds: Arc<LogBounds>,
     offline: AtomicBool,
@@ -80,6 +82,7 @@ impl DataDir {
             journal: dir.journal().cloned(),
             file_rounds: SyncRounds::default(),
             journal_rounds: SyncRounds::default(),
+            creation_rounds: SyncRounds::default(),
             id,
             disk: Arc::clone(disk),
             bounds: Arc::clone(bounds),
@@ -120,6 +123,19 @@ impl DataDir {
     /// The urgency for a sync here: a degraded disk must not block the thread of a connection.
     pub(crate) fn limit(&self, urgency: Urgency) -> Urgency {
         if self.is_degraded() { Urgency::Background } else { urgency }
+    }
+
+    /// Creates the files of new logs in the background, if there are some that no sync creates.
+    pub(crate) fn create_logs_later(self: &Arc<Self>, env: &dyn Env) {
+        if self.journal.as_deref().is_some_and(Journal::claim_creating) {
+            let this = Arc::clone(self);
+            env.block(Urgency::Maintenance, Box::new(move || this.with_journal(Journal::create_all_logs)));
+        }
+    }
+
+    /// The number of logs here that have batches and no files yet.
+    pub(crate) fn uncreated_count(&self) -> usize {
+        self.journal.as_deref().map_or(0, Journal::uncreated_count)
     }
 
     /// Schedules a journal rotation in the background if the journal needs room. Call this after starting syncs.

@@ -88,6 +88,8 @@ fn a_recreated_topic_keeps_its_records_through_a_crash() {
 #[test]
 fn a_topic_that_is_deleted_before_its_sync_does_not_fail_the_others() {
     let disk = MemoryDisk::new(1);
+    // On a small disk an append creates the files, so that acks=1 is answered before the sync.
+    disk.set_capacity(1 << 30);
     let (node, tasks) = node_and_tasks(&disk, &[]);
     let mut client = Client::with_tasks(&node, Listener::Broker, &tasks);
     let mut request = produce_request("gone", 1, batch(&["a"]));

@@ -27,6 +27,12 @@ pub trait File: Send + Sync + Debug {
     /// Writes all parts, one after the other, at `at`. On an error any prefix of them may have been written.
     fn write_all_at(&self, parts: &mut [IoSlice<'_>], at: u64) -> io::Result<()>;
 
+    /// Passes bytes that are buffered in this process to the operating system. Call this before a sync. If it fails
+    /// for lack of space ([`is_full`]), nothing is lost and it may be repeated.
+    fn flush(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Makes content and length durable (`fdatasync`).
     fn sync_data(&self) -> io::Result<()>;
 
@@ -134,7 +140,8 @@ pub trait Disk: Send + Sync + Debug {
 /// A file system that can be synced as a whole, which takes little longer than syncing one file.
 pub trait FileSystem: Send + Sync + Debug {
     /// Makes `count` files durable by whichever method was cheaper recently: calling `each`, which syncs them one by
-    /// one, or syncing the whole file system. Fails if the latter reports a failed write to any file.
+    /// one, or syncing the whole file system. Fails if the latter reports a failed write to any file. A `count` of
+    /// `usize::MAX` always chooses the latter.
     fn sync(&self, count: usize, each: &mut dyn FnMut()) -> io::Result<()>;
 }
 
@@ -167,6 +174,8 @@ pub struct Space {
     pub available_bytes: u64,
     /// Size of the file system in bytes.
     pub total_bytes: u64,
+    /// Files and directories that can still be created.
+    pub available_inodes: u64,
 }
 
 /// Whether an error means that the disk is full, a quota is exceeded, or file descriptors or memory ran out

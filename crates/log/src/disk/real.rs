@@ -304,6 +304,8 @@ impl Disk for RealDisk {
         Ok(Space {
             available_bytes: stat.f_bavail.saturating_mul(stat.f_frsize),
             total_bytes: stat.f_blocks.saturating_mul(stat.f_frsize),
+            // File systems without a fixed number of inodes report none.
+            available_inodes: if stat.f_files == 0 { u64::MAX } else { stat.f_favail },
         })
     }
 

@@ -4,7 +4,6 @@
 //! buffered entries. Callers that waited meanwhile either find their entries durable or write the next group.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -15,6 +14,8 @@ use smallvec::SmallVec;
 use super::file::JournalFile;
 use super::format::{Entry, FIRST_BLOCK, FRAME_LEN, SECTOR, seal};
 use crate::disk::{Disk, File, FileSystem, ONE_BY_ONE_MAX, is_full, sync_all};
+use crate::error::SyncError;
+use crate::segment::WriteBuffers;
 
 /// Syncs the logs of a directory.
 #[derive(Debug)]
@@ -23,8 +24,9 @@ pub(super) struct SegmentSyncer {
     pub(super) path: Arc<Path>,
     /// A private handle, because the kernel reports a failed write only once per handle.
     pub(super) whole: Option<Arc<dyn FileSystem>>,
+    pub(super) buffers: Arc<WriteBuffers>,
     /// The result of the last sync. A failed sync is never retried.
-    pub(super) synced: Result<(), Arc<io::Error>>,
+    pub(super) synced: Result<(), SyncError>,
 }
 
 /// The entries of a journal file since it was last emptied.
@@ -43,7 +45,9 @@ pub(super) struct Generation {
 struct Written {
     file: JournalFile,
     /// The file position up to which entries are durable, or the error of a failed write, which is never retried.
-    durable: Result<usize, Arc<io::Error>>,
+    durable: Result<usize, SyncError>,
+    /// A block did not fit on the disk, so no more are written.
+    is_out_of_room: bool,
 }
 
 #[derive(Debug)]
@@ -62,7 +66,7 @@ struct UnsyncedLog {
     is_new: bool,
     /// The bytes journaled since the log last synced its own file.
     bytes: usize,
-    /// The log's unsynced files, held open because closing them could lose the error that their sync would report.
+    /// The log's unsynced files and write buffers. Closing a file could lose the error that its sync would report.
     files: SmallVec<[Arc<dyn File>; 2]>,
 }
 
@@ -75,7 +79,7 @@ impl Generation {
             number: file.generation,
             len_max: len_max.max(file.len),
             gathered: Mutex::new(gathered),
-            written: Mutex::new(Written { file, durable: Ok(FIRST_BLOCK) }),
+            written: Mutex::new(Written { file, durable: Ok(FIRST_BLOCK), is_out_of_room: false }),
         })
     }
 
@@ -128,20 +132,27 @@ impl Generation {
     }
 
     /// Makes the entries up to `end` durable. Blocks.
-    pub(super) fn commit(&self, end: usize, syncer: &Mutex<SegmentSyncer>) -> Result<(), Arc<io::Error>> {
-        let Written { file, durable } = &mut *self.written.lock();
+    pub(super) fn commit(&self, end: usize, syncer: &Mutex<SegmentSyncer>) -> Result<(), SyncError> {
+        let Written { file, durable, is_out_of_room } = &mut *self.written.lock();
         if durable.clone()? >= end {
             return Ok(());
         }
-        let (mut block, at) = self.take_block();
-        seal(&mut block, file.generation);
-        let next = at + block.len();
-        *durable = match file.write_block(block, at, self.len_max) {
-            Ok(()) => Ok(next),
-            // The journal cannot grow, so sync the segments instead. Their space is already allocated.
-            Err(error) if is_full(&error) => self.sync_logs(syncer, &|| true).map(|()| usize::MAX),
-            Err(error) => Err(Arc::new(error)),
-        };
+        if !*is_out_of_room {
+            let (mut block, at) = self.take_block();
+            seal(&mut block, file.generation);
+            let next = at + block.len();
+            match file.write_block(block, at, self.len_max) {
+                Err(error) if is_full(&error) => *is_out_of_room = true,
+                written => *durable = written.map(|()| next).map_err(SyncError::failed),
+            }
+        }
+        if *is_out_of_room {
+            // The journal cannot grow, so sync the segments instead. Most of their space is already allocated.
+            match self.sync_logs(syncer, &|| true) {
+                Err(error @ SyncError::Unflushed(_)) => return Err(error),
+                synced => *durable = synced.map(|()| usize::MAX),
+            }
+        }
         durable.clone().map(drop)
     }
 
@@ -157,9 +168,9 @@ impl Generation {
         &self,
         syncer: &Mutex<SegmentSyncer>,
         is_urgent: &dyn Fn() -> bool,
-    ) -> Result<JournalFile, Arc<io::Error>> {
+    ) -> Result<JournalFile, SyncError> {
         self.sync_logs(syncer, is_urgent)?;
-        let Written { file, durable } = &mut *self.written.lock();
+        let Written { file, durable, .. } = &mut *self.written.lock();
         durable.clone()?;
         *durable = Ok(usize::MAX);
         Ok(file.clone())
@@ -169,7 +180,7 @@ impl Generation {
         &self,
         syncer: &Mutex<SegmentSyncer>,
         is_urgent: &dyn Fn() -> bool,
-    ) -> Result<(), Arc<io::Error>> {
+    ) -> Result<(), SyncError> {
         let logs: Vec<_> = {
             let mut gathered = self.gathered.lock();
             gathered.is_closed = true;
@@ -180,19 +191,28 @@ impl Generation {
 }
 
 impl SegmentSyncer {
-    /// Syncs the logs one by one, which leaves the disk free for syncs that clients wait for. Syncs the rest together
-    /// once `is_urgent` returns true, or if there are more than `ONE_BY_ONE_MAX`.
+    /// Flushes the write buffers and syncs the logs one by one, which leaves the disk free for syncs that clients wait
+    /// for. Syncs the rest together once `is_urgent` returns true, or if there are more than `ONE_BY_ONE_MAX`.
     fn sync(
         &mut self,
         logs: &[(Arc<str>, UnsyncedLog)],
         is_urgent: &dyn Fn() -> bool,
-    ) -> Result<(), Arc<io::Error>> {
+    ) -> Result<(), SyncError> {
+        self.synced.clone()?;
+        match self.buffers.flush_all().map_err(SyncError::of_flush) {
+            Err(error @ SyncError::Unflushed(_)) => return Err(error),
+            flushed => self.synced = flushed,
+        }
         self.synced.clone()?;
         let sync = |(name, log): &(Arc<str>, UnsyncedLog)| {
             log.files.iter().try_for_each(|file| file.sync_data())?;
             if log.is_new { self.disk.sync_dir(&self.path.join(&**name)) } else { Ok(()) }
         };
         let (mut files, mut rest) = (Ok(()), logs);
+        if let Some(whole) = self.whole.as_ref().filter(|_| self.buffers.take_closed_unsynced()) {
+            let all = whole.sync(usize::MAX, &mut || files = logs.iter().try_for_each(sync));
+            (files, rest) = (all.and(files), &[]);
+        }
         while files.is_ok() && !rest.is_empty() {
             let (now, later) =
                 rest.split_at(if rest.len() > ONE_BY_ONE_MAX || is_urgent() { rest.len() } else { 1 });
@@ -201,7 +221,7 @@ impl SegmentSyncer {
         }
         let has_new = logs.iter().any(|(_, log)| log.is_new);
         let names = files.and_then(|()| if has_new { self.disk.sync_dir(&self.path) } else { Ok(()) });
-        self.synced = names.map_err(Arc::new);
+        self.synced = names.map_err(SyncError::failed);
         self.synced.clone()
     }
 }

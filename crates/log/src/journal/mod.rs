@@ -1,12 +1,13 @@
 //! The journal of a log directory: small appends to any number of logs become durable with one sync of one file.
 //!
-//! Batches are written to their segment (the page cache) as usual, and a copy goes to the journal. After a crash the
-//! copies are written to the segments again ([`replay`]). Two files alternate: one is filled while the segments that
-//! the other covers are synced.
+//! Batches are written to their segment (the page cache, or a write buffer) as usual, and a copy goes to the journal.
+//! After a crash the copies are written to the segments again ([`replay`]). Two files alternate: one is filled while the
+//! segments that the other covers are flushed and synced.
 //!
 //! - If the journal lacks a file, space or descriptors, an append neither waits nor fails: the log syncs its own files.
 //! - Replay never restores stale data: the journal is emptied before bytes that it covers are truncated, replaced,
 //!   renamed or removed ([`Journal::release`]).
+//! - While a full disk refuses a write buffer, the entries stay, and emptying the journal fails with `DiskFull`.
 //! - After a failure the journal is never emptied again, because it may hold the only good copy.
 //! - Loss of journal data is detected: [`LogBounds`] records which files must exist, and each file has an end marker.
 
@@ -26,9 +27,10 @@ use chronik_types::Offset;
 use parking_lot::Mutex;
 
 use crate::bounds::LogBounds;
-use crate::disk::{File, is_full};
-use crate::error::LogError;
+use crate::disk::{File, Space, is_full};
+use crate::error::{LogError, SyncError};
 use crate::files::Files;
+use crate::segment::WriteBuffers;
 use file::JournalFile;
 use format::{FIRST_BLOCK, SECTOR};
 use generation::{Generation, SegmentSyncer};
@@ -52,6 +54,8 @@ const UNSYNCED_BYTES_MAX: usize = 512 << 10;
 const INITIAL_LEN_DIVISOR: usize = 64;
 /// A file is only made, grown or kept while the disk has this many times its size free.
 const ROOM_FACTOR: u64 = 8;
+/// The journal is emptied at least once in this many calls of [`Journal::tick`].
+const TICKS_MAX: u32 = 10;
 
 /// The redo log that makes the small appends of one log directory durable together.
 #[derive(Debug)]
@@ -59,6 +63,7 @@ pub struct Journal {
     files: Arc<Files>,
     bounds: Arc<LogBounds>,
     folder: PathBuf,
+    buffers: Arc<WriteBuffers>,
     syncer: Mutex<SegmentSyncer>,
     /// Never held during disk I/O.
     state: Mutex<State>,
@@ -77,6 +82,11 @@ struct State {
     wants_room: bool,
     /// [`Journal::make_room`] is about to run, or has found the disk too full since the last flush.
     is_room_claimed: bool,
+    /// [`Journal::create_logs`] is running or about to.
+    is_creation_claimed: bool,
+    /// Calls of [`Journal::tick`] since the last rotation, and whether an entry was added since the last call.
+    ticks: u32,
+    has_added: bool,
 }
 
 #[derive(Debug)]
@@ -100,9 +110,13 @@ pub(crate) struct PendingEntry {
 
 impl PendingEntry {
     /// Makes this entry durable, together with all other buffered entries. Blocks.
-    pub(crate) fn commit(&self) -> io::Result<()> {
-        let committed = self.generation.commit(self.end, &self.journal.syncer);
-        committed.map_err(|error| io::Error::other(format!("{}: {error}", self.generation.path.display())))
+    pub(crate) fn commit(&self) -> Result<(), SyncError> {
+        self.generation.commit(self.end, &self.journal.syncer).map_err(|error| match error {
+            SyncError::Failed(error) => {
+                io::Error::other(format!("{}: {error}", self.generation.path.display())).into()
+            }
+            unflushed @ SyncError::Unflushed(_) => unflushed,
+        })
     }
 }
 
@@ -118,7 +132,11 @@ impl Journal {
         random: u64,
     ) -> Arc<Journal> {
         let disk = Arc::clone(files.disk());
-        let syncer = SegmentSyncer { whole: disk.whole(dir), disk, path: dir.into(), synced: Ok(()) };
+        let whole = disk.whole(dir);
+        let buffers = WriteBuffers::new(files, whole.is_some(), bytes_max);
+        buffers.set_space(disk.space(dir).ok());
+        let syncer =
+            SegmentSyncer { whole, disk, path: dir.into(), buffers: Arc::clone(&buffers), synced: Ok(()) };
         let len_max = bytes_max / FILES.len() / SECTOR * SECTOR;
         let len = first_len(len_max);
         let is_closed = len <= FIRST_BLOCK;
@@ -126,6 +144,7 @@ impl Journal {
             files: Arc::clone(files),
             bounds: Arc::clone(bounds),
             folder: dir.join(FOLDER),
+            buffers,
             syncer: Mutex::new(syncer),
             state: Mutex::default(),
             rotation: Mutex::new(Rotation {
@@ -139,15 +158,29 @@ impl Journal {
         })
     }
 
-    /// Buffers an entry as a substitute for syncing `files`. Does no I/O. Returns `None` if the journal cannot take it
-    /// now, in which case the caller syncs the files.
-    pub(crate) fn add(self: &Arc<Self>, entry: &Entry, files: &[Arc<dyn File>]) -> Option<PendingEntry> {
+    /// The write buffers of the directory's logs.
+    pub(crate) fn buffers(&self) -> &Arc<WriteBuffers> {
+        &self.buffers
+    }
+
+    /// Buffers an entry as a substitute for syncing `files`, of which some are open files if `holds_descriptors`. Does
+    /// no I/O. Returns `None` if the journal cannot take it now, in which case the caller syncs the files.
+    pub(crate) fn add(
+        self: &Arc<Self>,
+        entry: &Entry,
+        files: &[Arc<dyn File>],
+        holds_descriptors: bool,
+    ) -> Option<PendingEntry> {
         let mut state = self.state.lock();
+        state.has_added = true;
         let Some(generation) = state.current.clone() else {
             state.wants_room = true;
             return None;
         };
-        if !self.files.may_hold_more() && !generation.covers(&entry.log, Offset(i64::MAX)) {
+        if holds_descriptors
+            && !self.files.may_hold_more()
+            && !generation.covers(&entry.log, Offset(i64::MAX))
+        {
             return None;
         }
         if generation.take_bytes(&entry.log, UNSYNCED_BYTES_MAX) {
@@ -165,11 +198,46 @@ impl Journal {
         state.wants_room && !std::mem::replace(&mut state.is_room_claimed, true)
     }
 
+    /// The number of logs that wait for their folder and files to be created.
+    pub fn uncreated_count(&self) -> usize {
+        self.buffers.new_count()
+    }
+
+    /// Creates the files of up to `count` logs that have none, oldest first. Blocks.
+    ///
+    /// Errors: as [`Journal::make_room`].
+    pub fn create_logs(&self, count: usize) -> Result<(), LogError> {
+        self.buffers.flush_new(count).map_err(|error| self.unflushed(error))
+    }
+
+    /// Returns true if logs wait for their files and the caller must run [`Journal::create_all_logs`] in the background.
+    #[must_use]
+    pub fn claim_creating(&self) -> bool {
+        self.uncreated_count() > 0 && !std::mem::replace(&mut self.state.lock().is_creation_claimed, true)
+    }
+
+    /// Like [`Journal::create_logs`], until no log waits any more.
+    pub fn create_all_logs(&self) -> Result<(), LogError> {
+        loop {
+            let created = self.create_logs(usize::MAX);
+            self.state.lock().is_creation_claimed = false;
+            if created.is_err() || !self.claim_creating() {
+                return created;
+            }
+        }
+    }
+
+    fn unflushed(&self, error: io::Error) -> LogError {
+        SyncError::of_flush(error).at("write to a log in", self.folder.parent().unwrap_or(&self.folder))
+    }
+
     /// Rotates to an empty file and prepares the next spare. Blocks.
     ///
-    /// Errors: `Io`, after which the directory should go offline. A full disk is not an error.
+    /// Errors: `Io`, after which the directory should go offline. `DiskFull` or `Exhausted` if a write buffer could not
+    /// be flushed; a disk that has no room for the journal itself is not an error.
     pub fn make_room(&self) -> Result<(), LogError> {
         self.rotating(|rotation| {
+            self.empty_previous(rotation)?;
             self.prepare_spare(rotation)?;
             self.rotate(rotation)?;
             self.prepare_spare(rotation)?;
@@ -179,8 +247,23 @@ impl Journal {
         })
     }
 
-    /// Syncs all covered segments and empties the journal, unless a rotation is already running. Call this every few
-    /// seconds, so that idle logs can close their files and the journal frees its space on a nearly full disk. Blocks.
+    /// Call this every second. Notes the free disk space, and calls [`Journal::flush`] every ten seconds, or sooner if
+    /// there are write buffers and the appends have paused or space runs short. Blocks.
+    ///
+    /// Errors: as [`Journal::make_room`].
+    pub fn tick(&self) -> Result<(), LogError> {
+        self.buffers.set_space(self.space());
+        let (is_due, has_paused) = {
+            let mut state = self.state.lock();
+            state.ticks = (state.ticks + 1) % TICKS_MAX;
+            (state.ticks == 0, !std::mem::take(&mut state.has_added))
+        };
+        let frees_buffers = self.buffers.count() > 0 && (has_paused || !self.buffers.has_room(0));
+        if is_due || frees_buffers { self.flush() } else { Ok(()) }
+    }
+
+    /// Syncs all covered segments and empties the journal, unless a rotation is already running. Idle logs can then
+    /// close their files, and the journal frees its space on a nearly full disk. Blocks.
     ///
     /// Errors: as [`Journal::make_room`].
     pub fn flush(&self) -> Result<(), LogError> {
@@ -189,6 +272,10 @@ impl Journal {
             return Ok(());
         }
         self.rotating(|rotation| {
+            if self.state.lock().previous.is_some() {
+                self.empty_previous(rotation)?;
+                self.state.lock().is_room_claimed = false;
+            }
             let current = self.state.lock().current.clone();
             if self.room() < rotation.len {
                 FILES.iter().try_for_each(|_| self.rotate(rotation))?;
@@ -202,11 +289,12 @@ impl Journal {
         })
     }
 
-    /// Ensures that a replay cannot write to the log's segments that start below `below`. The log must not start a sync
-    /// of them meanwhile. Blocks if the journal has entries for them.
+    /// Ensures that neither a replay nor a flush can write to the log's segments that start below `below`. The log must
+    /// not append to them or start a sync of them meanwhile. Blocks if there are entries or a write buffer for them.
     ///
     /// Errors: as [`Journal::make_room`].
     pub fn release(&self, log: &str, below: Offset) -> Result<(), LogError> {
+        self.buffers.flush(log, below).map_err(|error| self.unflushed(error))?;
         let is_covered = || {
             let state = self.state.lock();
             state.current.iter().chain(&state.previous).any(|generation| generation.covers(log, below))
@@ -230,46 +318,43 @@ impl Journal {
         })
     }
 
-    fn urgently(
-        &self,
-        work: impl FnOnce(&mut Rotation) -> Result<(), Arc<io::Error>>,
-    ) -> Result<(), LogError> {
+    fn urgently(&self, work: impl FnOnce(&mut Rotation) -> Result<(), SyncError>) -> Result<(), LogError> {
         self.state.lock().waiting += 1;
         let done = self.rotating(work);
         self.state.lock().waiting -= 1;
         done
     }
 
-    fn rotating(
-        &self,
-        work: impl FnOnce(&mut Rotation) -> Result<(), Arc<io::Error>>,
-    ) -> Result<(), LogError> {
+    fn rotating(&self, work: impl FnOnce(&mut Rotation) -> Result<(), SyncError>) -> Result<(), LogError> {
         let mut rotation = self.rotation.lock();
-        if rotation.failure.is_none()
-            && let Err(source) = work(&mut rotation)
-        {
-            rotation.failure = Some(LogError::Io { what: "flush", path: self.folder.clone(), source });
-        }
-        rotation.failure.clone().map_or(Ok(()), Err)
+        rotation.failure.clone().map_or(Ok(()), Err)?;
+        let done = work(&mut rotation).map_err(|error| error.at("flush", &self.folder));
+        rotation.failure = done.clone().err().filter(|error| !error.is_disk_full());
+        done
     }
 
-    /// Switches to the spare file, or to none if there is no spare. Then syncs the segments that the old file covers,
-    /// and recycles or removes that file.
-    fn rotate(&self, rotation: &mut Rotation) -> Result<(), Arc<io::Error>> {
+    /// Switches to the spare file, or to none if there is no spare, and empties the old one.
+    fn rotate(&self, rotation: &mut Rotation) -> Result<(), SyncError> {
         assert!(rotation.failure.is_none(), "a journal that has failed is never emptied");
         assert!(!rotation.is_closed || rotation.spare.is_none(), "a closed journal takes no more entries");
+        self.empty_previous(rotation)?;
         // Allow only half of the available room, so that growth does not bring the file near the threshold at which it
         // is removed.
         let len_max = rotation.len_max.min(self.room() / 2 / SECTOR * SECTOR);
         let next = rotation.spare.take().map(|file| Generation::new(file, len_max));
-        let previous = {
+        {
             let mut state = self.state.lock();
-            state.wants_room = false;
+            (state.wants_room, state.ticks) = (false, 0);
             assert!(state.previous.is_none(), "only one journal file is emptied at a time");
             state.previous = std::mem::replace(&mut state.current, next);
-            state.previous.clone()
-        };
-        let Some(previous) = previous else { return Ok(()) };
+        }
+        self.empty_previous(rotation)
+    }
+
+    /// Syncs the segments that the previous file covers, if there is one, and recycles or removes it.
+    fn empty_previous(&self, rotation: &mut Rotation) -> Result<(), SyncError> {
+        let Some(previous) = self.state.lock().previous.clone() else { return Ok(()) };
+        assert!(rotation.spare.is_none(), "the file that is emptied becomes the spare");
         let mut file = previous.finish(&self.syncer, &|| {
             let state = self.state.lock();
             state.waiting > 0
@@ -320,8 +405,12 @@ impl Journal {
 
     /// Returns the maximum file length in bytes that the free disk space allows.
     fn room(&self) -> usize {
-        let space = self.folder.parent().and_then(|dir| self.files.disk().space(dir).ok());
-        space.map_or(0, |space| usize::try_from(space.available_bytes / ROOM_FACTOR).unwrap_or(usize::MAX))
+        self.space()
+            .map_or(0, |space| usize::try_from(space.available_bytes / ROOM_FACTOR).unwrap_or(usize::MAX))
+    }
+
+    fn space(&self) -> Option<Space> {
+        self.files.disk().space(self.folder.parent()?).ok()
     }
 }
 

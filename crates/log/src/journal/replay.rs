@@ -15,7 +15,7 @@ use bytes::Bytes;
 use super::format::Entry;
 use super::{FILES, FOLDER, read};
 use crate::bounds::{Bounds, LogBounds};
-use crate::checkpoint::{UNLISTED, clean_shutdown, partition_metadata};
+use crate::checkpoint::{clean_shutdown, partition_metadata};
 use crate::dir_name::DirName;
 use crate::disk::{Disk, File, Mode, is_full, read_file, sync_all};
 use crate::error::{Context, LogError};
@@ -139,18 +139,14 @@ fn rewrite(disk: &dyn Disk, dir: &Path, entries: &[Entry]) -> io::Result<Rewritt
     for of_segment in entries.chunk_by(|a, b| a.segment == b.segment) {
         let first = &of_segment[0];
         let path = dir.join(Kind::Log.name(first.segment));
-        let exists = disk.exists(&path)?;
         if first.is_first {
             disk.create_dir_all(dir)?;
             let (metadata, text) =
                 (dir.join(partition_metadata::NAME), partition_metadata::format(first.topic_id));
             write_again(&*disk.open(&metadata, Mode::Create)?, &[text.as_bytes()], 0)?;
-            if !exists {
-                disk.open(&dir.join(UNLISTED), Mode::Create)?;
-            }
             rewritten.files.push(metadata);
             rewritten.new_dir = Some(dir.to_owned());
-        } else if !exists {
+        } else if !disk.exists(&path)? {
             // The segment was durable and is now missing. Opening the log reports the loss.
             continue;
         }

@@ -1,5 +1,7 @@
 //! Several logs with one journal. Power failures and errors at every step of one log are in `tests/it/model.rs`.
 
+mod buffers;
+
 use std::io::ErrorKind;
 
 use chronik_types::{BrokerEpoch, LeaderEpoch, Millis, PartitionIndex, TopicId, TopicPartition};
@@ -92,12 +94,13 @@ fn thirty_new_logs_cost_one_write_and_one_sync() {
     let disk = MemoryDisk::new(1);
     let (dir, _) = start(&disk);
     let mut logs: Vec<Log> = (0..30).map(|index| open(&dir, index).unwrap()).collect();
+    let before = disk.operations();
     for log in &mut logs {
         append(log, 10);
     }
-    let before = disk.operations();
     let jobs: Vec<_> = logs.iter_mut().map(|log| log.begin_sync().unwrap()).collect();
-    for (log, job) in logs.iter_mut().zip(jobs) {
+    for (log, mut job) in logs.iter_mut().zip(jobs) {
+        job.skip_creation();
         assert_eq!(log.finish_sync(job.run()).unwrap(), Offset(1));
     }
     assert_eq!(disk.operations() - before, 2);

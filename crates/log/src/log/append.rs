@@ -8,6 +8,7 @@ use chronik_types::{LeaderEpoch, Millis, Offset};
 
 use super::{Context, Log};
 use crate::batch::{EndTxnMarker, Entry, Header, Origin, TimestampType, Validated, Verified};
+use crate::disk::File;
 use crate::error::{AppendError, LogError};
 use crate::producers::{Duplicate, marker_in, marker_of};
 use crate::segment::Kind;
@@ -45,7 +46,8 @@ type Fetched<'a> = (Header<'a>, Entry<'a>);
 
 impl Log {
     /// Appends a batch as the leader: checks the producer's epoch and sequence, then assigns the next offsets and
-    /// `epoch` (`UnifiedLog.appendAsLeader`). The batch is only in the page cache afterwards; see [`Log::begin_sync`].
+    /// `epoch` (`UnifiedLog.appendAsLeader`). The batch is only in the page cache or in a write buffer
+    /// afterwards; see [`Log::begin_sync`] and [`Log::write_through`].
     ///
     /// `origin` must be the one that the batch was validated with. `now` is used to roll segments without timestamps.
     ///
@@ -179,12 +181,18 @@ impl Log {
     /// Writes at the end of the active segment, all or nothing.
     fn write(&mut self, parts: &mut [IoSlice<'_>]) -> Result<(), LogError> {
         assert!(!self.sync.poisoned, "a poisoned log is never written to");
+        self.sync.copy(parts, self.journal.is_some() && self.options.durable_first);
+        if let Some(file) = self.buffer(parts) {
+            self.sync.buffered(file);
+            return Ok(());
+        }
         let files = self.files.clone();
         let segment = self.active();
         let position = u64::from(segment.size);
         let shared = segment.files.clone();
-        self.sync.copy(parts, self.journal.is_some() && self.options.durable_first);
-        let written = shared.log(&files).and_then(|file| match file.write_all_at(parts, position) {
+        let file =
+            shared.buffered().map_or(Ok(()), |file| file.flush()).and_then(|()| shared.log_on_disk(&files));
+        let written = file.and_then(|file| match file.write_all_at(parts, position) {
             Ok(()) => Ok(file),
             Err(error) => {
                 // Truncate the partial write, or a shorter next batch would leave garbage after it.
@@ -223,7 +231,7 @@ impl Log {
         if extent.size > segment_bytes as usize {
             return Err(AppendError::TooLarge { size: extent.size, segment_bytes });
         }
-        if self.segments.is_empty() {
+        if self.segments.is_empty() && !self.begin_first_buffered(extent, now) {
             self.begin_first(now)?;
         }
         if self.topic_id_unwritten {

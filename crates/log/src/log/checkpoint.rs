@@ -130,7 +130,7 @@ impl Log {
     pub fn begin_checkpoint(&mut self) -> Result<Option<CheckpointJob>, LogError> {
         self.refuse_if_poisoned()?;
         let behind = self.checkpoint.recovery_point < self.sync.durable;
-        if !(self.checkpoint.changed || behind) || self.segments.is_empty() {
+        if !(self.checkpoint.changed || behind) || self.segments.is_empty() || self.lacks_folder() {
             return Ok(None);
         }
         self.seal_rest()?;

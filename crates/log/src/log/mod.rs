@@ -12,6 +12,7 @@
 
 mod append;
 mod aside;
+mod buffer;
 mod checkpoint;
 mod clean;
 mod damage;

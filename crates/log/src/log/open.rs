@@ -104,9 +104,9 @@ impl Log {
             generation: 0,
         };
         let mut recovery = Recovery::default();
+        // The journal may still have entries and a write buffer from an earlier open.
+        log.leave_journal()?;
         if files.disk().exists(&log.dir).context("stat", &log.dir)? {
-            // The journal may still have entries from an earlier open, and recovery may truncate the log.
-            log.leave_journal()?;
             log.check_topic_id()?;
             let listing = log.tidy()?;
             log.load_epochs()?;
@@ -146,6 +146,7 @@ impl Log {
     /// which is now also the recovery point. Blocks.
     pub fn close(mut self) -> Result<Offset, LogError> {
         self.refuse_if_poisoned()?;
+        self.flush_buffer()?;
         if self.sync()? < self.end || self.sync.needs_files && !self.segments.is_empty() {
             // A sync job was started but never finished, or recovery deferred a sync.
             let durable = self.sync.durable;

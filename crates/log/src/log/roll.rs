@@ -81,10 +81,12 @@ impl Log {
         if self.topic_id != TopicId::ZERO {
             self.write_topic_id()?;
         }
-        self.set_unlisted()?;
+        if self.unlisted {
+            self.create_marker()?;
+        }
         self.begin_segment(self.end, now)?;
-        // Journal replay can recreate all of this, so it does not force a file sync.
-        self.sync.needs_files = needed_files;
+        // Journal replay can recreate all of this but the marker, so it does not force a file sync.
+        self.sync.needs_files = needed_files || self.unlisted;
         Ok(())
     }
 
@@ -93,11 +95,15 @@ impl Log {
     pub(super) fn set_unlisted(&mut self) -> Result<(), LogError> {
         let is_listed_by_name = self.topic_id != TopicId::ZERO && self.topic_id != TopicId::METADATA;
         if is_listed_by_name && !self.unlisted {
-            let path = self.dir.join(UNLISTED);
-            self.files.disk().open(&path, Mode::Create).context("create", &path)?;
+            self.create_marker()?;
             self.unlisted = true;
         }
         Ok(())
+    }
+
+    fn create_marker(&self) -> Result<(), LogError> {
+        let path = self.dir.join(UNLISTED);
+        self.files.disk().open(&path, Mode::Create).map(drop).context("create", &path)
     }
 
     /// Makes an empty segment, the new active one.
@@ -114,6 +120,7 @@ impl Log {
     }
 
     pub(super) fn roll_at(&mut self, base: Offset, now: Millis) -> Result<(), LogError> {
+        self.flush_buffer()?;
         self.write_indexes(true)?;
         self.write_snapshot(base)?;
         self.sync_before_roll()?;

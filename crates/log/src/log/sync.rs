@@ -2,7 +2,8 @@
 //!
 //! A job covers everything appended before it began. Several may be in progress; the durable offset advances only when
 //! all earlier jobs have finished too. A failed sync is never retried, since the kernel drops the dirty pages that it
-//! could not write; it poisons the log instead.
+//! could not write; it poisons the log instead. A job that found no space to flush a write buffer has lost nothing, and
+//! the next job repeats its work.
 //!
 //! A job can use the journal if no other job is in progress and the only changes since the last job are small appends
 //! to one segment or to a new log.
@@ -18,8 +19,9 @@ use smallvec::SmallVec;
 use super::Log;
 use crate::bounds::Bounds;
 use crate::disk::{Disk, File, FileSystem, sync_all};
-use crate::error::LogError;
+use crate::error::{LogError, SyncError};
 use crate::journal::{ENTRY_BYTES_MAX, Entry, PendingEntry};
+use crate::segment::BufferedFile;
 
 /// What has been written and not synced, and the syncs in progress.
 #[derive(Debug, Default)]
@@ -28,8 +30,8 @@ pub(super) struct SyncState {
     pub(super) poisoned: bool,
     /// Files with data that no sync in progress covers. They are held open until a sync job takes them.
     pub(super) dirty: SmallVec<[Arc<dyn File>; 1]>,
-    /// The last of `dirty` is the active segment's.
-    active_is_dirty: bool,
+    /// Whether one of `dirty` is an open file and not a write buffer.
+    holds_descriptors: bool,
     /// The log's directory has new entries.
     dir_is_dirty: bool,
     /// The log's directory is itself new.
@@ -86,24 +88,31 @@ impl SyncState {
 
     /// Marks the active segment's file as dirty.
     pub(super) fn written(&mut self, file: Arc<dyn File>) {
-        if !self.active_is_dirty {
+        self.holds_descriptors = true;
+        self.note_dirty(file);
+    }
+
+    /// Marks the active segment's write buffer as dirty.
+    pub(super) fn buffered(&mut self, file: Arc<BufferedFile>) {
+        self.note_dirty(file);
+    }
+
+    fn note_dirty(&mut self, file: Arc<dyn File>) {
+        if self.dirty.last().is_none_or(|last| !Arc::ptr_eq(last, &file)) {
             self.dirty.push(file);
-            self.active_is_dirty = true;
         }
     }
 
     /// Records that a new, empty active segment was created.
     pub(super) fn new_file(&mut self, file: Arc<dyn File>) {
-        self.dirty.push(file);
-        self.active_is_dirty = true;
+        self.written(file);
         self.dir_is_dirty = true;
         self.needs_files = true;
     }
 
     /// Records that `partition.metadata` was written.
     pub(super) fn new_metadata(&mut self, file: Arc<dyn File>) {
-        // Before the active segment's file, which is the last one if it is dirty.
-        self.dirty.insert(0, file);
+        self.written(file);
         self.needs_files = true;
         self.dir_is_dirty = true;
     }
@@ -120,13 +129,23 @@ impl SyncState {
         for under_way in &mut self.under_way {
             under_way.end = under_way.end.min(end);
         }
-        self.active_is_dirty = false;
         self.needs_files = true;
     }
 
     /// Whether a sync would have something to do.
     pub(super) fn is_dirty(&self) -> bool {
         !self.dirty.is_empty() || self.dir_is_dirty
+    }
+
+    /// Gives the work of a job that has synced nothing to the next one. Jobs that began after it prove nothing either.
+    fn repeat(&mut self, job: SyncJob) {
+        let at = self.under_way.iter().position(|sync| sync.id == job.id).expect("a sync finishes once");
+        let end = at.checked_sub(1).map_or(self.durable, |before| self.under_way[before].end);
+        self.under_way.range_mut(at..).for_each(|sync| sync.end = end);
+        self.dirty.insert_many(0, job.files);
+        (self.holds_descriptors, self.dir_is_dirty) = (true, true);
+        self.defer();
+        self.finish(job.id);
     }
 
     fn finish(&mut self, id: u64) {
@@ -156,14 +175,16 @@ pub struct SyncJob {
     dirs: SmallVec<[Arc<Path>; 2]>,
     /// The journal entry that is committed instead of syncing `files` and `dirs`.
     entry: Option<PendingEntry>,
+    /// The write buffer of a log without files, which the job flushes even if it uses the journal.
+    new_log: Option<Arc<BufferedFile>>,
 }
 
 /// The outcome of a [`SyncJob`].
 #[derive(Debug)]
 #[must_use]
 pub struct Synced {
-    id: u64,
-    result: io::Result<()>,
+    job: SyncJob,
+    result: Result<(), SyncError>,
 }
 
 impl SyncJob {
@@ -177,23 +198,54 @@ impl SyncJob {
         self.entry.is_some()
     }
 
+    /// Whether the job creates the log's folder and files, which takes too long for a network thread.
+    pub fn creates_files(&self) -> bool {
+        self.new_log.is_some()
+    }
+
+    /// Leaves the creation of the log's files to [`crate::Journal::create_logs`], if the job uses the journal.
+    pub fn skip_creation(&mut self) {
+        self.new_log.take_if(|_| self.entry.is_some());
+    }
+
     /// Runs the sync. Blocks, and needs no lock.
     pub fn run(self) -> Synced {
-        Synced { id: self.id, result: self.sync() }
+        Synced { result: self.flush().and_then(|()| self.sync()), job: self }
     }
 
     /// Runs each job like [`SyncJob::run`], in order, but with a single sync of the whole file system where that is
     /// cheaper.
     pub fn run_together(jobs: Vec<SyncJob>, whole: Option<&dyn FileSystem>) -> Vec<Synced> {
         let whole = whole.filter(|_| !jobs.iter().any(SyncJob::is_journaled));
-        let results = sync_all(whole, &jobs, SyncJob::sync, |error| error);
-        jobs.into_iter().zip(results).map(|(job, result)| Synced { id: job.id, result }).collect()
+        let jobs: Vec<_> = jobs.into_iter().map(|job| Synced { result: job.flush(), job }).collect();
+        let sync = |flushed: &Synced| if flushed.result.is_ok() { flushed.job.sync() } else { Ok(()) };
+        let results = sync_all(whole, &jobs, sync, SyncError::failed);
+        let both = |(Synced { job, result }, synced): (Synced, Result<(), SyncError>)| Synced {
+            job,
+            result: synced.and(result),
+        };
+        jobs.into_iter().zip(results).map(both).collect()
     }
 
-    fn sync(&self) -> io::Result<()> {
-        self.entry.iter().try_for_each(PendingEntry::commit)?;
-        self.files.iter().try_for_each(|file| file.sync_data())?;
-        self.dirs.iter().try_for_each(|dir| self.disk.sync_dir(dir))
+    fn flush(&self) -> Result<(), SyncError> {
+        if self.entry.is_none() {
+            return self.files.iter().try_for_each(|file| file.flush()).map_err(SyncError::of_flush);
+        }
+        match self.new_log.iter().try_for_each(|file| file.flush()).map_err(SyncError::of_flush) {
+            // The entry makes the batches durable, and the journal is kept until there is room for them.
+            Err(SyncError::Unflushed(_)) => Ok(()),
+            other => other,
+        }
+    }
+
+    fn sync(&self) -> Result<(), SyncError> {
+        if let Some(entry) = &self.entry {
+            return entry.commit();
+        }
+        let files = self.files.iter().try_for_each(|file| file.sync_data());
+        files
+            .and_then(|()| self.dirs.iter().try_for_each(|dir| self.disk.sync_dir(dir)))
+            .map_err(SyncError::failed)
     }
 }
 
@@ -205,22 +257,21 @@ impl Log {
             return None;
         }
         let entry = self.add_to_journal();
+        let new_log = self.buffered().filter(|file| file.is_missing());
         let sync = &mut self.sync;
         let id = sync.next_id;
         sync.next_id += 1;
         sync.under_way.push_back(UnderWay { id, end: self.end, done: false });
-        sync.active_is_dirty = false;
-        let (mut files, mut dirs) = (std::mem::take(&mut sync.dirty), SmallVec::new());
+        sync.holds_descriptors = false;
+        let (files, mut dirs) = (std::mem::take(&mut sync.dirty), SmallVec::new());
         let dir_is_dirty = std::mem::take(&mut sync.dir_is_dirty);
         sync.dirs_are_deferred |= std::mem::take(&mut sync.dir_is_new);
-        if entry.is_some() {
-            files.clear();
-        } else if std::mem::take(&mut sync.dirs_are_deferred) {
+        if entry.is_none() && std::mem::take(&mut sync.dirs_are_deferred) {
             dirs.extend(self.dir.ancestors().take(2).map(Arc::from));
-        } else if dir_is_dirty {
+        } else if entry.is_none() && dir_is_dirty {
             dirs.push(self.dir.clone());
         }
-        Some(SyncJob { id, end: self.end, disk: self.files.disk().clone(), files, dirs, entry })
+        Some(SyncJob { id, end: self.end, disk: self.files.disk().clone(), files, dirs, entry, new_log })
     }
 
     fn add_to_journal(&mut self) -> Option<PendingEntry> {
@@ -241,11 +292,11 @@ impl Log {
             bounds: Bounds { start: self.start, end: self.end },
             batches: batches.into(),
         };
-        journal.add(&entry, &self.sync.dirty)
+        journal.add(&entry, &self.sync.dirty, self.sync.holds_descriptors)
     }
 
-    /// Removes this log's entries from the journal. Must be called before any segment is changed other than by an
-    /// append. May block.
+    /// Flushes this log's write buffer and removes its entries from the journal. Must be called before any segment is
+    /// changed other than by an append. May block. An error other than a full disk poisons the log.
     pub(super) fn leave_journal(&mut self) -> Result<(), LogError> {
         self.leave_journal_below(Offset(i64::MAX))
     }
@@ -253,17 +304,25 @@ impl Log {
     /// Like [`Log::leave_journal`], for the segments that start below `below`.
     pub(super) fn leave_journal_below(&mut self, below: Offset) -> Result<(), LogError> {
         let Some((journal, name)) = &self.journal else { return Ok(()) };
-        journal.release(name, below).inspect_err(|_| self.sync.poisoned = true)
+        journal.release(name, below).inspect_err(|error| self.sync.poisoned |= !error.is_disk_full())
     }
 
     /// Notes the end of a sync and returns the durable offset.
     ///
-    /// Error: the sync failed; the log is poisoned and the directory should go offline.
+    /// Errors: `DiskFull` or `Exhausted` if a write buffer could not be flushed, in which case another sync must follow.
+    /// Otherwise the sync failed; the log is poisoned and the directory should go offline.
     pub fn finish_sync(&mut self, synced: Synced) -> Result<Offset, LogError> {
-        synced.result.map_err(|error| self.poison(error))?;
+        match synced.result {
+            Ok(()) => {}
+            Err(SyncError::Failed(error)) => return Err(self.poison(error)),
+            Err(error @ SyncError::Unflushed(_)) => {
+                self.sync.repeat(synced.job);
+                return Err(error.at("write to", &self.dir));
+            }
+        }
         // After a failed sync the kernel has dropped the dirty pages, so a later success proves nothing.
         self.refuse_if_poisoned()?;
-        self.sync.finish(synced.id);
+        self.sync.finish(synced.job.id);
         self.assert_offsets();
         Ok(self.sync.durable)
     }
@@ -272,16 +331,15 @@ impl Log {
     /// slowed down and not refused. The durable offset advances with the next job: the directory is marked dirty so
     /// that there is one.
     pub(super) fn release_files(&mut self) -> Result<(), LogError> {
-        self.sync.active_is_dirty = false;
         self.sync.dir_is_dirty = true;
         self.sync.needs_files = true;
         let files = std::mem::take(&mut self.sync.dirty);
-        files.iter().try_for_each(|file| file.sync_data()).map_err(|error| self.poison(error))
+        files.iter().try_for_each(|file| file.sync_data()).map_err(|error| self.poison(error.into()))
     }
 
-    fn poison(&mut self, error: io::Error) -> LogError {
+    fn poison(&mut self, source: Arc<io::Error>) -> LogError {
         self.sync.poisoned = true;
-        LogError::Io { what: "sync", path: self.dir.to_path_buf(), source: Arc::new(error) }
+        LogError::Io { what: "sync", path: self.dir.to_path_buf(), source }
     }
 
     /// Runs a sync job in place and returns the durable offset, for callers that can block. Does not wait for jobs that

@@ -82,7 +82,7 @@ fn files_are_made_at_the_first_append() {
     assert!(log.read(Offset(0), 100, Offset(0), true).unwrap().is_empty());
     let appended = append(&mut log, 2, 5);
     assert_eq!((appended.first_offset, appended.last_offset), (Offset(0), Offset(1)));
-    assert_eq!(names(&disk), ["00000000000000000000.log", "not-in-checkpoints", "partition.metadata"]);
+    assert_eq!(names(&disk), ["00000000000000000000.log", "partition.metadata"]);
     log.close().unwrap();
     let expected = [
         "00000000000000000000.index",
@@ -90,7 +90,6 @@ fn files_are_made_at_the_first_append() {
         "00000000000000000000.timeindex",
         "00000000000000000002.snapshot",
         "leader-epoch-checkpoint",
-        "not-in-checkpoints",
         "partition.metadata",
     ];
     assert_eq!(names(&disk), expected);

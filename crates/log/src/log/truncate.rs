@@ -99,9 +99,10 @@ impl Log {
         &mut self,
         action: impl FnOnce(&mut Log) -> Result<(), LogError>,
     ) -> Result<(), LogError> {
+        self.leave_journal()?;
         let patient = self.files.patient();
         let files = std::mem::replace(&mut self.files, patient);
-        let result = self.leave_journal().and_then(|()| action(self));
+        let result = action(self);
         self.files = files;
         self.sync.poisoned |= result.is_err();
         result.inspect(|()| self.assert_offsets())

@@ -2,13 +2,14 @@
 //!
 //! [`SegmentFiles`] holds what readers need outside of the log's lock and is shared with them. The log owns the rest.
 
+mod buffered;
 mod gauge;
 mod scan;
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use chronik_types::{Millis, Offset};
 use parking_lot::{Mutex, RwLock};
@@ -20,6 +21,7 @@ use crate::error::{Context, LogError};
 use crate::files::{Files, Handle};
 use crate::index::{self, AbortedTxn, TimeEntry};
 
+pub(crate) use buffered::{BUFFER_BYTES_MAX, BufferedFile, WriteBuffers};
 pub(crate) use gauge::{MemoryIndex, Recent};
 pub(crate) use scan::{BatchScan, HeaderScan, ScanError};
 
@@ -81,6 +83,8 @@ pub(crate) struct SegmentFiles {
     base: Offset,
     log: Arc<Handle>,
     offset_index: Arc<Handle>,
+    /// The `.log` file while its last bytes are in memory.
+    buffered: Mutex<Weak<BufferedFile>>,
     /// The open files of a segment that was replaced or deleted. Its file names may now refer to another segment.
     retired: OnceLock<Retired>,
     /// Where the last reads ended: offset and position of the batch that comes next. A reader that continues
@@ -98,6 +102,7 @@ impl SegmentFiles {
             base,
             log: Arc::default(),
             offset_index: Arc::default(),
+            buffered: Mutex::default(),
             retired: OnceLock::new(),
             hints: Mutex::new(([(Offset::NONE, 0); HINTS], 0)),
             verified_to: AtomicU32::new(0),
@@ -136,8 +141,23 @@ impl SegmentFiles {
         self.truncations.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// The `.log` file.
+    /// The `.log` file, including the bytes that are still in its write buffer.
     pub(crate) fn log(&self, files: &Files) -> io::Result<Arc<dyn File>> {
+        self.buffered().map_or_else(|| self.log_on_disk(files), |file| Ok(file))
+    }
+
+    /// The write buffer of the `.log` file, if it has one.
+    pub(crate) fn buffered(&self) -> Option<Arc<BufferedFile>> {
+        self.buffered.lock().upgrade()
+    }
+
+    /// Whether the `.log` file can be used without opening it.
+    pub(crate) fn is_log_open(&self) -> bool {
+        self.log.is_open()
+    }
+
+    /// The `.log` file without its write buffer.
+    pub(crate) fn log_on_disk(&self, files: &Files) -> io::Result<Arc<dyn File>> {
         let file = files.get(&self.log, || self.path(Kind::Log).into());
         // Check `retired` after opening: if it is still unset, the file was opened before any replacement and is the
         // right one.

@@ -243,6 +243,8 @@ impl Partition {
                 return Err(error.into());
             }
         };
+        // Without acks=all the batch must at least outlive this process before it is acknowledged.
+        let awaits_sync = !all && !log.write_through() && log.durable_offset() <= appended.last_offset;
         self.dir().note_room();
         if !appended.duplicate {
             state.dirty_bytes += batch.size() as u64;
@@ -263,8 +265,11 @@ impl Partition {
         }
         state.advance();
         let until = appended.last_offset.next();
-        let committed = (all && state.high_watermark < until).then(|| state.wait_for(until));
-        Ok(AppendOutcome { appended, committed, wants_sync: state.wants_sync(until) })
+        let mut committed = (all && state.high_watermark < until).then(|| state.wait_for(until));
+        if awaits_sync {
+            state.durable.push((until, Arc::clone(committed.insert(Wait::new()))));
+        }
+        Ok(AppendOutcome { appended, committed, wants_sync: awaits_sync || state.wants_sync(until) })
     }
 
     /// Checks that this replica leads in `epoch` and that the ISR is large enough for an append with acks=all.

@@ -89,6 +89,8 @@ struct State {
     /// Set while a follower fills a log that was empty.
     initial_copy: Option<InitialCopy>,
     sync: Sync,
+    /// Whether the last sync found no room to flush the log's write buffer, so that another must follow.
+    is_sync_owed: bool,
     /// Completed when the running sync has ended, after which syncs are held.
     sync_hold: Option<Arc<Wait>>,
     /// Whether the log is being copied to another directory.
@@ -183,6 +185,7 @@ impl Partition {
             durable_start: None,
             initial_copy: None,
             sync: Sync::Idle,
+            is_sync_owed: false,
             sync_hold: None,
             is_moving: false,
             dirty_bytes: 0,

@@ -11,10 +11,14 @@ use parking_lot::MutexGuard;
 
 use super::together::sync_in_rounds;
 use super::{Partition, Role, State};
+use crate::data_dir::DataDir;
 use crate::sync_rounds::Owner;
 
 /// A sync of more bytes than this is left to another thread, so that the connection can go on reading.
 pub(super) const INLINE_SYNC_BYTES: u64 = 256 << 10;
+/// While more logs than this wait for their files, a follower's sync does not: its fetcher would hold up the other
+/// partitions of that leader.
+const UNCREATED_AWAITED_MAX: usize = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sync {
@@ -86,7 +90,7 @@ impl Partition {
         if state.sync != Sync::Idle {
             return state.dirty_bytes > 0;
         }
-        let Some(job) = state.begin_sync(env.now()) else {
+        let Some(job) = state.begin_sync(env.now(), &self.dir()) else {
             state.fail_durability_waits();
             return false;
         };
@@ -98,7 +102,7 @@ impl Partition {
         });
         drop(state);
         let urgency = self.dir().limit(urgency);
-        if job.0.is_journaled() || self.dir().file_rounds.is_crowded() {
+        if job.0.is_journaled() || job.0.creates_files() || self.dir().file_rounds.is_crowded() {
             sync_in_rounds(&self.dir(), vec![(Arc::<Self>::clone(self), job.0)], urgency, env);
             return false;
         }
@@ -133,6 +137,7 @@ impl Partition {
         let now = state.last_sync;
         if let Err(error) = state.log.as_mut()?.finish_sync(synced) {
             self.dir().failed(&error);
+            state.is_sync_owed = error.is_disk_full();
             state.fail(ErrorCode::KafkaStorageError);
             return None;
         }
@@ -144,7 +149,7 @@ impl Partition {
         if hold.is_some() || state.dirty_bytes == 0 || is_left_to_others() {
             return None;
         }
-        let (next, bytes) = state.begin_sync(now)?;
+        let (next, bytes) = state.begin_sync(now, &self.dir())?;
         self.dir().syncs(bytes);
         Some(next)
     }
@@ -155,7 +160,7 @@ impl Partition {
         if state.sync != Sync::Idle {
             return if state.dirty_bytes > 0 { SyncOutcome::Later } else { SyncOutcome::Nothing };
         }
-        let Some((job, bytes)) = state.begin_sync(now) else {
+        let Some((job, bytes)) = state.begin_sync(now, &self.dir()) else {
             state.fail_durability_waits();
             return SyncOutcome::Nothing;
         };
@@ -175,6 +180,7 @@ impl Partition {
         let state = self.state.lock();
         let flush_ms = i64::try_from(state.settings.topic.flush_ms).unwrap_or(i64::MAX);
         state.dirty_bytes > 0 && now.0.saturating_sub(state.last_sync.0) >= flush_ms
+            || state.is_sync_owed
             || state.log.as_ref().is_some_and(chronik_log::Log::has_unsynced_roll)
     }
 }
@@ -190,10 +196,15 @@ impl Owner for Partition {
 }
 
 impl State {
-    fn begin_sync(&mut self, now: Millis) -> Option<(SyncJob, u64)> {
+    fn begin_sync(&mut self, now: Millis, dir: &DataDir) -> Option<(SyncJob, u64)> {
         assert!(self.sync == Sync::Idle, "a partition runs one sync at a time");
         let bytes = std::mem::take(&mut self.dirty_bytes);
-        let job = self.log.as_mut()?.begin_sync()?;
+        let mut job = self.log.as_mut()?.begin_sync()?;
+        let is_follower = matches!(self.role, Role::Follower(_));
+        if is_follower && job.creates_files() && dir.uncreated_count() > UNCREATED_AWAITED_MAX {
+            job.skip_creation();
+        }
+        self.is_sync_owed = false;
         self.sync = Sync::Running;
         self.last_sync = now;
         Some((job, bytes))

@@ -1,8 +1,9 @@
 //! Syncs many partitions together.
 //!
-//! Syncs run in rounds ([`crate::sync_rounds`]), and each log directory has two kinds. Small appends share one sync of
-//! the journal. Large appends sync their own files: individually if there are few, or with one `syncfs` if that is
-//! cheaper, which [`chronik_log::disk::FileSystem`] measures.
+//! Syncs run in rounds ([`crate::sync_rounds`]), and each log directory has three kinds. Small appends share one sync of
+//! the journal. So do the first appends of new logs, once their files are created. Large appends sync their own files:
+//! individually if there are few, or with one `syncfs` if that is cheaper, which [`chronik_log::disk::FileSystem`]
+//! measures.
 
 use std::sync::Arc;
 
@@ -18,6 +19,9 @@ use crate::sync_rounds::{FEW, Owner, SyncRounds, Unsynced};
 /// How many journal rounds a thread runs before it yields. The rounds are short, so switching threads costs a
 /// noticeable part of one.
 const JOURNAL_ROUNDS_IN_A_ROW: u32 = 16;
+/// For each new log that a round waits for, it creates the files of this many, oldest first. Followers do not wait for
+/// theirs, so this slows producers down to the rate at which the disk takes new logs.
+const CREATED_PER_AWAITED: usize = 4;
 
 /// The logs of one directory that are synced together.
 struct Group {
@@ -82,32 +86,65 @@ fn are_better_alone(partitions: &[Arc<Partition>]) -> bool {
     partitions.len() == 1 || partitions.len() <= FEW && partitions.iter().any(is_large)
 }
 
-fn rounds(dir: &DataDir, is_journaled: bool) -> &SyncRounds<Unsynced> {
-    if is_journaled { &dir.journal_rounds } else { &dir.file_rounds }
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Round {
+    Journal,
+    Creation,
+    Files,
 }
 
-/// Queues each log for the directory's next journal or file round. With [`Urgency::Inline`] and no round running, the
-/// sync finishes before this returns.
-pub(super) fn sync_in_rounds(dir: &Arc<DataDir>, logs: Vec<Unsynced>, urgency: Urgency, env: &Arc<dyn Env>) {
-    let (journaled, others): (Vec<_>, Vec<_>) = logs.into_iter().partition(|(_, job)| job.is_journaled());
-    for (is_journaled, logs) in [(true, journaled), (false, others)] {
-        if !logs.is_empty() && rounds(dir, is_journaled).join(logs) {
-            start(dir, is_journaled, urgency, env);
+impl Round {
+    fn of(job: &SyncJob) -> Round {
+        match (job.is_journaled(), job.creates_files()) {
+            (true, false) => Round::Journal,
+            (true, true) => Round::Creation,
+            (false, _) => Round::Files,
+        }
+    }
+
+    fn queue(self, dir: &DataDir) -> &SyncRounds<Unsynced> {
+        match self {
+            Round::Journal => &dir.journal_rounds,
+            Round::Creation => &dir.creation_rounds,
+            Round::Files => &dir.file_rounds,
+        }
+    }
+}
+
+/// Queues each log for the directory's next round of its kind. With [`Urgency::Inline`] and no round running, a sync
+/// that creates no files finishes before this returns.
+pub(super) fn sync_in_rounds(
+    dir: &Arc<DataDir>,
+    mut logs: Vec<Unsynced>,
+    urgency: Urgency,
+    env: &Arc<dyn Env>,
+) {
+    // The journal's round comes last, since it may run inline.
+    for round in [Round::Creation, Round::Files, Round::Journal] {
+        let logs: Vec<_> = logs.extract_if(.., |(_, job)| Round::of(job) == round).collect();
+        let creates_files = logs.iter().any(|(_, job)| job.creates_files());
+        if !logs.is_empty() && round.queue(dir).join(logs) {
+            start(dir, round, if creates_files { Urgency::Background } else { urgency }, env);
         }
     }
 }
 
 /// Runs rounds until nobody waits. A thread that has run its share queues the rest behind other work.
-fn start(dir: &Arc<DataDir>, is_journaled: bool, urgency: Urgency, env: &Arc<dyn Env>) {
+fn start(dir: &Arc<DataDir>, round: Round, urgency: Urgency, env: &Arc<dyn Env>) {
     let (dir, after) = (Arc::clone(dir), Arc::clone(env));
     let run = move || {
-        let in_a_row = if is_journaled && urgency != Urgency::Inline { JOURNAL_ROUNDS_IN_A_ROW } else { 1 };
+        let is_short = round == Round::Journal && urgency != Urgency::Inline;
+        let in_a_row = if is_short { JOURNAL_ROUNDS_IN_A_ROW } else { 1 };
         for done in 1.. {
-            let Some(logs) = rounds(&dir, is_journaled).next() else { return };
+            let Some(logs) = round.queue(&dir).next() else { return };
+            if round == Round::Creation {
+                dir.with_journal(|journal| journal.create_logs(logs.len() * CREATED_PER_AWAITED));
+            }
             sync_in_rounds(&dir, run_round(&dir, logs), Urgency::Background, &after);
             dir.keep_journal_ready(&*after);
-            if done >= in_a_row && rounds(&dir, is_journaled).is_awaited() {
-                return start(&dir, is_journaled, Urgency::Background, &after);
+            dir.create_logs_later(&*after);
+            if done >= in_a_row && round.queue(&dir).is_awaited() {
+                return start(&dir, round, Urgency::Background, &after);
             }
         }
     };

@@ -455,7 +455,7 @@ impl Disk for MemoryDisk {
     fn space(&self, _path: &Path) -> io::Result<Space> {
         let state = self.state.lock();
         let available_bytes = state.capacity.saturating_sub(state.used());
-        Ok(Space { available_bytes, total_bytes: state.capacity })
+        Ok(Space { available_bytes, total_bytes: state.capacity, available_inodes: u64::MAX })
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {

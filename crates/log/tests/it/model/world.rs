@@ -368,6 +368,10 @@ impl World {
         }
         self.durable = self.durable.min(to);
         let truncated = self.now(|log, now| log.truncate_to(to, now));
+        if truncated.is_err() && !self.log().is_poisoned() {
+            // The write buffer could not be flushed, and the log is unchanged.
+            return;
+        }
         self.batches.retain(|batch| header(batch).last_offset() < to);
         if truncated.is_ok() {
             assert_eq!(self.end(), to);
@@ -381,8 +385,11 @@ impl World {
             return;
         }
         self.durable = Offset::ZERO;
-        self.start = at;
         let started = self.now(|log, now| log.truncate_fully_and_start_at(at, now));
+        if started.is_err() && !self.log().is_poisoned() {
+            return;
+        }
+        self.start = at;
         self.batches.clear();
         if started.is_ok() {
             assert_eq!((self.log().start_offset(), self.end()), (at, at));

@@ -67,7 +67,10 @@ fn records_with_acks_1_are_synced_while_others_wait_for_followers() {
 #[test]
 fn a_request_that_waits_for_the_end_syncs_it() {
     for leaves in [false, true] {
-        let (leader, env) = (fresh(), Arc::new(Later::default()));
+        // On a small disk the append creates the files, so that the first sync is like any other.
+        let disk = MemoryDisk::new(1);
+        disk.set_capacity(1 << 30);
+        let (leader, env) = (partition(&disk, settings(1, 1)), Arc::new(Later::default()));
         let later: Arc<dyn Env> = Arc::<Later>::clone(&env);
         lead(&leader, 1, 1, &[1, 2]);
         let first = append(&leader, &["a"], true).unwrap().committed.unwrap();
@@ -89,6 +92,31 @@ fn a_request_that_waits_for_the_end_syncs_it() {
         }
         drop(first);
     }
+}
+
+#[test]
+fn acks_1_waits_for_the_sync_only_while_the_log_has_no_files() {
+    let leader = fresh();
+    lead(&leader, 1, 1, &[1, 2]);
+    let first = append(&leader, &["a"], false).unwrap().committed.unwrap();
+    assert_eq!(first.outcome(), None);
+    leader.sync(&at_once());
+    assert_eq!(first.outcome(), Some(ErrorCode::None));
+    assert!(append(&leader, &["b"], false).unwrap().committed.is_none());
+}
+
+#[test]
+fn a_sync_that_finds_no_room_for_a_new_log_is_repeated() {
+    let disk = MemoryDisk::new(1);
+    let leader = partition(&disk, settings(1, 1));
+    lead(&leader, 1, 1, &[1]);
+    let wait = append(&leader, &["a"], true).unwrap().committed.unwrap();
+    disk.inject(disk_fault(Operation::Create, "t-0", std::io::ErrorKind::StorageFull));
+    leader.sync(&at_once());
+    assert_eq!(wait.outcome(), Some(ErrorCode::KafkaStorageError));
+    assert!(leader.dir().is_full() && !leader.dir().is_offline() && leader.flush_is_due(Millis(0)));
+    leader.sync(&at_once());
+    assert_eq!((durable(&leader), leader.flush_is_due(Millis(0))), (1, false));
 }
 
 fn disk_fault(operation: Operation, path: &str, kind: std::io::ErrorKind) -> Fault {
@@ -223,7 +251,7 @@ fn a_failed_sync_of_the_journal_acknowledges_nothing() {
 
 #[test]
 fn a_full_segment_is_synced_whatever_the_flush_settings_say() {
-    let options = LogOptions { segment_bytes: 100, ..LogOptions::default() };
+    let options = LogOptions { segment_bytes: 100, durable_first: false, ..LogOptions::default() };
     let leader = partition_with(&MemoryDisk::new(1), settings(1, 1000), options);
     lead(&leader, 1, 1, &[1]);
     assert!(!append(&leader, &["a"], false).unwrap().wants_sync);

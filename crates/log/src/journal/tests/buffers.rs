@@ -1,0 +1,185 @@
+//! Write buffers, with more logs than the cache of open files holds.
+
+use super::*;
+
+/// More than the cache of [`start`] holds.
+const LOGS: i32 = 130;
+
+/// Syncs as a follower does when many logs wait for their files.
+fn sync_without_creation(log: &mut Log) -> Result<Offset, LogError> {
+    let mut job = log.begin_sync().unwrap();
+    job.skip_creation();
+    log.finish_sync(job.run())
+}
+
+/// Returns the bytes of the whole log, as a fetch reads them.
+fn content(log: &Log) -> Vec<u8> {
+    log.read(Offset::ZERO, usize::MAX, log.end_offset(), true).unwrap().load().unwrap().to_vec()
+}
+
+/// Logs with one record each in their files, and a full cache.
+fn crowd(disk: &MemoryDisk) -> (LogDir, Vec<Log>) {
+    let (dir, _) = start(disk);
+    let mut logs: Vec<Log> = (0..LOGS).map(|index| open(&dir, index).unwrap()).collect();
+    for log in &mut logs {
+        assert!(write(log, 10));
+    }
+    journal(&dir).flush().unwrap();
+    logs.iter().rev().for_each(|log| drop(content(log)));
+    assert!(dir.files().is_crowded());
+    (dir, logs)
+}
+
+fn file_len(disk: &MemoryDisk, log: &Log) -> u64 {
+    disk.open(&log.dir().join("00000000000000000000.log"), Mode::Read).unwrap().len().unwrap()
+}
+
+/// Appends to each log until one buffers the record, and returns that log with the record unsynced.
+fn buffering<'a>(disk: &MemoryDisk, logs: &'a mut [Log]) -> &'a mut Log {
+    let buffers = |log: &'a mut Log| {
+        append(log, 10);
+        (file_len(disk, log) < log.size_bytes()).then_some(log)
+    };
+    logs.iter_mut().find_map(buffers).unwrap()
+}
+
+#[test]
+fn a_new_log_is_read_from_memory_until_its_files_are_created() {
+    let disk = MemoryDisk::new(1);
+    let (dir, _) = start(&disk);
+    let mut log = open(&dir, 0).unwrap();
+    append(&mut log, 10);
+    append(&mut log, 20);
+    assert!(!log.write_through(), "acks=1 waits for the sync");
+    assert_eq!(sync_without_creation(&mut log).unwrap(), Offset(2));
+    assert!(!disk.exists(log.dir()).unwrap() && log.begin_checkpoint().unwrap().is_none());
+    let buffered = content(&log);
+    assert!(journal(&dir).claim_creating() && !journal(&dir).claim_creating());
+    journal(&dir).create_all_logs().unwrap();
+    assert_eq!(crate::disk::read_file(&disk, Path::new(SEGMENT)).unwrap(), buffered);
+    assert_eq!((content(&log), journal(&dir).buffers().count()), (buffered, 0));
+}
+
+#[test]
+fn a_read_joins_the_file_and_the_buffer() {
+    let disk = MemoryDisk::new(1);
+    let (_dir, mut logs) = crowd(&disk);
+    let log = buffering(&disk, &mut logs);
+    let joined = content(log);
+    assert!(log.write_through());
+    assert_eq!((joined.len() as u64, file_len(&disk, log)), (log.size_bytes(), log.size_bytes()));
+    assert_eq!(content(log), joined);
+}
+
+#[test]
+fn the_journal_takes_more_logs_than_there_are_descriptors() {
+    let disk = MemoryDisk::new(1);
+    let (dir, _) = start(&disk);
+    let mut logs: Vec<Log> = (0..400).map(|index| open(&dir, index).unwrap()).collect();
+    for _ in 0..2 {
+        for log in &mut logs {
+            assert!(write(log, 10));
+        }
+    }
+    journal(&dir).close().unwrap();
+    disk.crash();
+    let (dir, _) = start(&disk);
+    (0..400).for_each(|index| assert_eq!(open(&dir, index).unwrap().end_offset(), Offset(2)));
+}
+
+#[test]
+fn power_may_fail_anywhere_while_buffers_are_flushed() {
+    for at in (0..).step_by(29) {
+        let disk = MemoryDisk::new(at);
+        let (dir, mut logs) = crowd(&disk);
+        logs.extend((LOGS..LOGS + 5).map(|index| open(&dir, index).unwrap()));
+        let sync = |log: &mut Log| {
+            append(log, 10);
+            sync_without_creation(log).unwrap()
+        };
+        let ends: Vec<Offset> = logs.iter_mut().map(sync).collect();
+        assert!(journal(&dir).buffers().count() > 5);
+        disk.power_off_after(at);
+        let is_done = journal(&dir).flush().is_ok();
+        disk.crash();
+        let (dir, _) = start(&disk);
+        for (index, end) in (0..).zip(ends) {
+            assert_eq!(open(&dir, index).unwrap().end_offset(), end, "power failure after {at}");
+        }
+        if is_done {
+            return;
+        }
+    }
+}
+
+#[test]
+fn a_full_disk_keeps_the_journal_until_the_buffers_fit() {
+    for has_room_again in [false, true] {
+        survives(if has_room_again { 2 } else { 3 }, |disk, dir, _| {
+            let mut new = open(dir, 1).unwrap();
+            append(&mut new, 10);
+            fail(disk, Operation::Create, "t-1", ErrorKind::StorageFull);
+            assert_eq!(new.sync().unwrap(), Offset(1), "the journal has it");
+            fail(disk, Operation::Create, "t-1", ErrorKind::StorageFull);
+            assert!(journal(dir).flush().unwrap_err().is_disk_full());
+            fail(disk, Operation::Create, "t-1", ErrorKind::StorageFull);
+            assert!(new.truncate_to(Offset::ZERO, Millis(0)).unwrap_err().is_disk_full());
+            assert!(!new.is_poisoned() && !content(&new).is_empty());
+            if has_room_again {
+                journal(dir).make_room().unwrap();
+                open(dir, 0).unwrap().truncate_to(Offset(2), Millis(0)).unwrap();
+            }
+            disk.crash();
+            assert_eq!(open(&start(disk).0, 1).unwrap().end_offset(), Offset(1));
+        });
+    }
+}
+
+#[test]
+fn a_sync_that_cannot_flush_is_repeated() {
+    let disk = MemoryDisk::new(1);
+    let (dir, _) = start(&disk);
+    let mut log = open(&dir, 0).unwrap();
+    append(&mut log, 2 * ENTRY_BYTES_MAX);
+    let first = log.begin_sync().unwrap();
+    fail(&disk, Operation::Write, SEGMENT, ErrorKind::StorageFull);
+    assert!(log.finish_sync(first.run()).unwrap_err().is_disk_full());
+    assert_eq!((log.durable_offset(), log.is_poisoned()), (Offset::ZERO, false));
+    assert_eq!(log.sync().unwrap(), Offset(1));
+    disk.crash();
+    assert_eq!(open(&start(&disk).0, 0).unwrap().end_offset(), Offset(1));
+}
+
+#[test]
+fn nothing_is_buffered_on_a_disk_with_little_room() {
+    let disk = MemoryDisk::new(1);
+    let (dir, _) = start(&disk);
+    disk.set_capacity(1 << 30);
+    journal(&dir).tick().unwrap();
+    let mut log = open(&dir, 0).unwrap();
+    append(&mut log, 10);
+    assert_eq!(file_len(&disk, &log), log.size_bytes());
+}
+
+#[test]
+fn buffers_are_flushed_when_the_appends_pause() {
+    let disk = MemoryDisk::new(1);
+    let (dir, mut logs) = crowd(&disk);
+    let log = buffering(&disk, &mut logs);
+    log.sync().unwrap();
+    let counts = [(); 2].map(|()| journal(&dir).tick().map(|()| journal(&dir).buffers().count()).unwrap());
+    assert_eq!(counts, [1, 0]);
+}
+
+#[test]
+fn a_late_sync_does_not_bring_a_deleted_log_back() {
+    let disk = MemoryDisk::new(1);
+    let (dir, _) = start(&disk);
+    let mut log = open(&dir, 0).unwrap();
+    append(&mut log, 2 * ENTRY_BYTES_MAX);
+    let late = log.begin_sync().unwrap();
+    drop(log);
+    dir.mark_deleted(&TopicPartition::new("t", 0), Uuid::nil()).unwrap().unwrap();
+    drop(late.run());
+    assert!(!disk.exists(Path::new("/d/t-0")).unwrap());
+}

@@ -1,0 +1,77 @@
+//! Decides which appends go to a [write buffer](crate::segment::BufferedFile) and not to the file.
+//!
+//! An append is buffered if the log has no files yet, or if it is small and the cache of open files is full. The thread
+//! that appends then neither creates nor opens a file. Only logs whose appends are synced before they are committed
+//! use buffers, and only in a directory with a journal.
+
+use std::io::IoSlice;
+use std::sync::Arc;
+
+use chronik_types::{Millis, TopicId};
+
+use super::append::Extent;
+use super::{Context, Log};
+use crate::disk::File;
+use crate::error::LogError;
+use crate::segment::{BUFFER_BYTES_MAX, BufferedFile, Segment, WriteBuffers};
+
+impl Log {
+    /// Passes buffered batches to the operating system, so that they outlive this process. Returns false if they must
+    /// wait for a sync instead, because the log has no files yet or the write failed.
+    #[must_use]
+    pub fn write_through(&mut self) -> bool {
+        self.buffered().is_none_or(|file| !file.is_missing() && file.flush().is_ok())
+    }
+
+    /// Whether the log has batches but no folder yet.
+    pub(super) fn lacks_folder(&self) -> bool {
+        self.buffered().is_some_and(|file| file.is_missing())
+    }
+
+    /// Flushes the write buffer, which creates the log's folder if necessary. Blocks.
+    pub(super) fn flush_buffer(&self) -> Result<(), LogError> {
+        self.buffered().map_or(Ok(()), |file| file.flush()).context("write to", &self.dir)
+    }
+
+    pub(super) fn buffered(&self) -> Option<Arc<BufferedFile>> {
+        self.segments.last()?.files.buffered()
+    }
+
+    /// Like [`Log::begin_first`], but leaves the creation of the files to a flush. Returns false if it may not.
+    pub(super) fn begin_first_buffered(&mut self, extent: Extent, now: Millis) -> bool {
+        let is_near = extent.last.0 - self.end.0 <= i64::from(i32::MAX);
+        let may = is_near && self.topic_id != TopicId::ZERO && !self.topic_id_unwritten && !self.unlisted;
+        let Some((buffers, name)) =
+            self.buffers().filter(|(buffers, _)| may && buffers.has_room(extent.size))
+        else {
+            return false;
+        };
+        let mut segment = Segment::new(&self.dir, self.end, 0, now);
+        segment.gauge = Some(Box::default());
+        let file = buffers.begin(name, (&segment.files, 0), Some(self.topic_id), &[]);
+        self.segments = vec![segment];
+        self.sync.new_directory();
+        self.sync.buffered(file);
+        self.checkpoint.changed = true;
+        true
+    }
+
+    /// Appends to the write buffer and returns it, or returns `None` if the bytes are to be written to the file.
+    pub(super) fn buffer(&self, parts: &[IoSlice<'_>]) -> Option<Arc<BufferedFile>> {
+        let ((buffers, name), active) = (self.buffers()?, self.segments.last()?);
+        if let Some(file) = active.files.buffered() {
+            return buffers.append(&file, active.size, parts).then_some(file);
+        }
+        if !self.files.is_crowded() || active.files.is_log_open() && self.files.may_hold_more() {
+            return None;
+        }
+        let len: usize = parts.iter().map(|part| part.len()).sum();
+        let fits = len <= BUFFER_BYTES_MAX && buffers.has_room(len);
+        fits.then(|| buffers.begin(name, (&active.files, active.size), None, parts))
+    }
+
+    fn buffers(&self) -> Option<(&Arc<WriteBuffers>, &Arc<str>)> {
+        let may = self.options.durable_first && !self.sync.avoids_journal;
+        self.journal.as_ref().filter(|_| may).map(|(journal, name)| (journal.buffers(), name))
+    }
+}
