@@ -1,20 +1,22 @@
 //! Periodic background tasks: retention, time-based flushing, checkpoints, producer expiry, compaction, and monitoring
 //! of failed or full directories and of hanging transactions.
 //!
-//! Each task walks over all partitions and holds each lock only briefly; blocking work runs as a background job.
+//! A task visits only the partitions that have changed or whose deadline has come ([`chronik_replica::schedule`]), and
+//! holds each lock only briefly; blocking work runs as a background job.
 //! Intervals are read again every time, because they can be changed dynamically.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use chronik_log::{Journal, RetentionBlock};
-use chronik_replica::partition::sync_together;
+use chronik_log::{Journal, LogError, RetentionBlock};
+use chronik_replica::partition::{Partition, sync_together};
 use chronik_replica::removal::remove_later;
+use chronik_replica::schedule::{Next, Work};
 use chronik_runtime::env::Urgency;
 use chronik_runtime::usage::BlockedRetention;
 use chronik_runtime::wait::Wait;
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, Millis};
 
 use crate::lifecycle::Lifecycle;
 use crate::replicas::Replicas;
@@ -30,8 +32,6 @@ const TRANSACTIONS_INTERVAL_MS: u64 = 1_000;
 /// A transaction counts as late when it is open this much longer than the maximum transaction timeout
 /// (`ProducerStateManager.LATE_TRANSACTION_BUFFER_MS`).
 const LATE_TRANSACTION_BUFFER: Duration = Duration::from_mins(5);
-
-type Work = fn(&Arc<Replicas>);
 
 /// Starts all maintenance tasks. They end when the node stops.
 pub(crate) fn start(lifecycle: &Arc<Lifecycle>) {
@@ -70,7 +70,7 @@ pub(crate) fn start(lifecycle: &Arc<Lifecycle>) {
     watch_dirs(lifecycle);
 }
 
-fn every(replicas: &Arc<Replicas>, interval_ms: fn(&Replicas) -> u64, work: Work) {
+fn every(replicas: &Arc<Replicas>, interval_ms: fn(&Replicas) -> u64, work: fn(&Arc<Replicas>)) {
     let here = Arc::clone(replicas);
     replicas.cluster.tasks.spawn(async move {
         loop {
@@ -100,43 +100,56 @@ fn tick_journals(replicas: &Arc<Replicas>) {
     usable.for_each(|dir| dir.data.with_journal(Journal::tick));
 }
 
-fn flush_journals(replicas: &Arc<Replicas>) {
-    let usable = replicas.dirs.iter().filter(|dir| !dir.data.is_unusable());
-    usable.for_each(|dir| dir.data.with_journal(Journal::flush));
+fn retention(replicas: &Arc<Replicas>) {
+    let mut blocked = BlockedRetention::new();
+    let now = || replicas.cluster.clocks.now(&*replicas.cluster.env);
+    replicas.partitions.visit(Work::Retention, now(), |partition| {
+        if partition.dir().is_unusable() {
+            return if partition.dir().is_offline() { Next::Idle } else { Next::Again };
+        }
+        let failed = |error: &LogError| partition.dir().failed(error);
+        let removed = remove_expired(replicas, partition, now()).inspect_err(failed);
+        let next = note_blocked(partition, now(), &mut blocked).inspect_err(failed);
+        removed.and(next).unwrap_or(Next::Again)
+    });
+    *replicas.metrics.usage.blocked_retention.lock() = blocked;
 }
 
-fn retention(replicas: &Arc<Replicas>) {
-    // Flush the journals first, or a log would have to do so while holding its partition's lock.
-    flush_journals(replicas);
-    let mut blocked = BlockedRetention::new();
-    for partition in replicas.partitions.all() {
-        if partition.dir().is_unusable() {
-            continue;
-        }
-        let now = replicas.cluster.clocks.now(&*replicas.cluster.env);
-        let removal = partition.with_log(|log, high_watermark| log.apply_retention(now, high_watermark));
-        match removal {
-            None | Some(Ok(None)) => {}
-            Some(Ok(Some(job))) => {
-                tracing::debug!(partition = %partition.name, segments = job.segments().len(), "retention removes segments");
-                remove_later(&replicas.cluster.env, &replicas.cluster.tasks, &partition, job);
-            }
-            Some(Err(error)) => partition.dir().failed(&error),
-        }
-        match partition.with_log(|log, high_watermark| log.retention_block(now, high_watermark)) {
-            None | Some(Ok(None)) => {}
-            Some(Ok(Some((block, age_ms)))) => {
-                let reason = match block {
-                    RetentionBlock::Uncommitted => "uncommitted",
-                    RetentionBlock::FutureTimestamp => "future_timestamp",
-                };
-                let oldest = blocked.entry((partition.name.topic.clone(), reason)).or_default();
-                *oldest = (age_ms.unsigned_abs() / 1000).max(*oldest);
-            }
-            Some(Err(error)) => partition.dir().failed(&error),
-        }
+fn remove_expired(replicas: &Replicas, partition: &Arc<Partition>, now: Millis) -> Result<(), LogError> {
+    let expired = partition.with_log(|log, high_watermark| log.expired_below(now, high_watermark));
+    let Some(below) = expired.transpose()?.flatten() else { return Ok(()) };
+    partition.leave_journal(below);
+    let removal = partition.with_log(|log, high_watermark| log.apply_retention(now, high_watermark));
+    if let Some(job) = removal.transpose()?.flatten() {
+        tracing::debug!(partition = %partition.name, segments = job.segments().len(), "retention removes segments");
+        remove_later(&replicas.cluster.env, &replicas.cluster.tasks, partition, job);
     }
-    *replicas.metrics.usage.blocked_retention.lock() = blocked;
+    Ok(())
+}
+
+/// Adds the partition to `blocked` if retention cannot delete its first segment. Returns when to look again, which for
+/// such a partition is a time that has passed.
+fn note_blocked(
+    partition: &Partition,
+    now: Millis,
+    blocked: &mut BlockedRetention,
+) -> Result<Next, LogError> {
+    let found = partition.with_log(|log, high_watermark| {
+        Ok::<_, LogError>((
+            log.retention_block(now, high_watermark)?,
+            log.retention_deadline(now, high_watermark)?,
+        ))
+    });
+    let (block, deadline) = found.transpose()?.unwrap_or_default();
+    if let Some((block, age_ms)) = block {
+        let reason = match block {
+            RetentionBlock::Uncommitted => "uncommitted",
+            RetentionBlock::FutureTimestamp => "future_timestamp",
+        };
+        let oldest = blocked.entry((partition.name.topic.clone(), reason)).or_default();
+        *oldest = (age_ms.unsigned_abs() / 1000).max(*oldest);
+    }
+    Ok(deadline.into())
 }
 
 fn flush(replicas: &Arc<Replicas>) {
@@ -145,8 +158,17 @@ fn flush(replicas: &Arc<Replicas>) {
     let files = replicas.dirs.first().map(|dir| dir.log_dir.files());
     files.inspect(|files| files.close_idle());
     let is_crowded = files.is_some_and(|files| files.is_crowded());
-    let mut due = replicas.partitions.all();
-    due.retain(|partition| !partition.dir().is_offline() && (is_crowded || partition.flush_is_due(now)));
+    let (until, mut due) = (if is_crowded { Millis(i64::MAX) } else { now }, Vec::new());
+    replicas.partitions.visit(Work::Flush, until, |partition| {
+        match partition.flush_deadline().filter(|_| !partition.dir().is_offline()) {
+            Some(deadline) if deadline <= until => {
+                due.push(Arc::clone(partition));
+                // A sync that is already running may not cover everything.
+                Next::Again
+            }
+            deadline => deadline.into(),
+        }
+    });
     sync_together(due, &replicas.cluster.env);
     if replicas.dirs.iter().any(|dir| dir.data.needs_early_checkpoint()) {
         replicas.checkpoints.take();
@@ -155,9 +177,13 @@ fn flush(replicas: &Arc<Replicas>) {
 
 fn expire_producers(replicas: &Arc<Replicas>) {
     let now = replicas.cluster.clocks.now(&*replicas.cluster.env);
-    for partition in replicas.partitions.all() {
-        partition.with_log(|log, _| log.expire_producers(now));
-    }
+    replicas.partitions.visit(Work::Producers, now, |partition| {
+        let deadline = partition.with_log(|log, _| {
+            log.expire_producers(now);
+            log.producer_deadline()
+        });
+        deadline.flatten().into()
+    });
 }
 
 fn measure_transactions(replicas: &Arc<Replicas>) {
@@ -165,9 +191,12 @@ fn measure_transactions(replicas: &Arc<Replicas>) {
     let longest =
         u64::try_from(replicas.cluster.config.load().transactions.timeout_max_ms).unwrap_or_default();
     let late = Duration::from_millis(longest) + LATE_TRANSACTION_BUFFER;
-    let ages =
-        replicas.partitions.all().into_iter().filter_map(|partition| partition.unstable_for(now, late));
-    let oldest = ages.max().unwrap_or_default().as_secs();
+    let mut oldest = 0;
+    replicas.partitions.visit(Work::Transactions, replicas.cluster.env.now(), |partition| {
+        let Some(age) = partition.unstable_for(now, late) else { return Next::Idle };
+        oldest = age.as_secs().max(oldest);
+        Next::Again
+    });
     replicas.metrics.last_stable_offset_age.set(i64::try_from(oldest).unwrap_or(i64::MAX));
 }
 

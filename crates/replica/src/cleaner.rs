@@ -1,11 +1,12 @@
 //! Schedules log compaction: which log is cleaned next, how many at a time, and how fast (`LogCleaner`,
 //! `LogCleanerManager`).
 //!
-//! The dirtiest log goes first. A job runs in steps on the blocking pool, with pauses that throttle it to
+//! The dirtiest log goes first. A log's dirty ratio is computed again only when the log has changed or one of its
+//! compaction lags has passed. A job runs in steps on the blocking pool, with pauses that throttle it to
 //! `log.cleaner.io.max.bytes.per.second`. It reads without a lock, and its work is discarded if the log is truncated or
 //! closed meanwhile. A corrupt log is reported once and then skipped.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,12 +18,14 @@ use chronik_runtime::clocks::Clocks;
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::tasks::Tasks;
-use chronik_types::{PartitionIndex, TopicId};
+use chronik_types::{Millis, PartitionIndex, TopicId};
 use parking_lot::Mutex;
 
 use crate::checkpoints::Checkpoints;
 use crate::partition::Partition;
+use crate::partitions::Partitions;
 use crate::removal::remove_later;
+use crate::schedule::{Next, Work};
 
 /// The log cleaner, which tracks the logs being cleaned and the uncleanable ones.
 pub struct Cleaner {
@@ -34,7 +37,7 @@ pub struct Cleaner {
     clocks: Arc<Clocks>,
     /// Held while a log is being chosen, until it is marked as being cleaned: two cleaners in one log would
     /// write the same files.
-    choosing: Mutex<()>,
+    choosing: Mutex<DirtyLogs>,
     state: Mutex<State>,
 }
 
@@ -48,6 +51,51 @@ struct State {
 }
 
 type Key = (TopicId, PartitionIndex);
+
+/// A key to complete the bound of a range.
+const NO_KEY: Key = (TopicId(uuid::Uuid::nil()), PartitionIndex(0));
+
+/// Whether a log is due for compaction, and the bits of its dirty ratio, which sort like the ratio.
+type Rank = (bool, u64);
+
+/// The logs that have something to compact and are not being compacted.
+#[derive(Default)]
+struct DirtyLogs {
+    ranks: BTreeMap<Key, Rank>,
+    by_rank: BTreeSet<(Rank, Key)>,
+}
+
+impl DirtyLogs {
+    fn set(&mut self, key: Key, rank: Option<Rank>) {
+        if let Some(before) = self.ranks.remove(&key) {
+            self.by_rank.remove(&(before, key));
+        }
+        if let Some(rank) = rank {
+            self.ranks.insert(key, rank);
+            self.by_rank.insert((rank, key));
+        }
+    }
+
+    /// Returns the dirtiest of the logs that are due, or of those that are not, with its ratio.
+    fn dirtiest(&mut self, is_due: bool, partitions: &Partitions) -> Option<(Arc<Partition>, f64)> {
+        loop {
+            let last = self.by_rank.range(..=((is_due, u64::MAX), NO_KEY)).next_back();
+            let &((_, ratio), key) = last.filter(|(rank, _)| rank.0 == is_due)?;
+            match partitions.get(key.0, key.1) {
+                Some(partition) => return Some((partition, f64::from_bits(ratio))),
+                None => self.set(key, None),
+            }
+        }
+    }
+
+    /// Forgets deleted logs, once it is certain that there are some.
+    fn prune(&mut self, partitions: &Partitions) {
+        if self.ranks.len() > partitions.count() {
+            self.ranks.retain(|key, _| partitions.get(key.0, key.1).is_some());
+            self.by_rank.retain(|(_, key)| self.ranks.contains_key(key));
+        }
+    }
+}
 
 /// The compaction of one partition.
 struct Job {
@@ -101,6 +149,7 @@ impl Cleaner {
             let (partition, generation) = (Arc::clone(&job.partition), job.cleaning.generation());
             let result = self.clean(job).await;
             self.state.lock().in_progress.remove(&key(&partition));
+            partition.mark_rewritten();
             let Err(error) = result else { continue };
             if partition.with_log(|log, _| log.generation()) != Some(generation) {
                 // The log was deleted, truncated or moved while it was read, which explains the error.
@@ -172,49 +221,74 @@ fn key(partition: &Partition) -> Key {
     (partition.topic_id, partition.name.partition)
 }
 
-/// Picks the dirtiest log that is due for compaction and creates its job. Blocks.
-fn pick(cleaner: &Cleaner) -> Option<Job> {
-    let _choosing = cleaner.choosing.lock();
-    let now = cleaner.clocks.now(&*cleaner.env);
-    let config = cleaner.config.load().cleaner.clone();
-    let mut dirtiest: Option<(Arc<Partition>, LogToClean)> = None;
-    let mut ratio_max: f64 = 0.0;
-    for partition in cleaner.checkpoints.partitions().all() {
-        let settings = partition.settings();
+/// Computes how dirty a log is, if it may be compacted now, and when to look again. Blocks.
+fn assess(cleaner: &Cleaner, partition: &Partition, now: Millis) -> (Option<(LogToClean, Rank)>, Next) {
+    let settings = partition.settings();
+    let is_taken = || {
         let state = cleaner.state.lock();
-        let is_free =
-            !state.in_progress.contains(&key(&partition)) && !state.uncleanable.contains(&key(&partition));
-        drop(state);
-        if !settings.topic.cleanup_compact
-            || !is_free
-            || partition.dir().is_unusable()
-            || partition.is_moving()
-        {
-            continue;
+        state.in_progress.contains(&key(partition)) || state.uncleanable.contains(&key(partition))
+    };
+    if !settings.topic.cleanup_compact || partition.dir().is_offline() || is_taken() || partition.is_moving()
+    {
+        return (None, Next::Idle);
+    }
+    if partition.dir().is_hanging() {
+        return (None, Next::Again);
+    }
+    match partition.with_log(|log, high_watermark| log.log_to_clean(high_watermark, now)) {
+        None => (None, Next::Idle),
+        Some(Ok(log)) => {
+            let is_due = log.is_overdue || log.ratio() > settings.topic.min_cleanable_dirty_ratio;
+            (
+                (log.cleanable_bytes > 0).then_some((log, (is_due, log.ratio().to_bits()))),
+                log.changes_at.into(),
+            )
         }
-        let log_to_clean =
-            match partition.with_log(|log, high_watermark| log.log_to_clean(high_watermark, now)) {
-                None => continue,
-                Some(Ok(log_to_clean)) => log_to_clean,
-                Some(Err(error)) => {
-                    failed(cleaner, &partition, &error);
-                    continue;
-                }
-            };
-        ratio_max = ratio_max.max(log_to_clean.ratio());
-        let is_due =
-            log_to_clean.is_overdue || log_to_clean.ratio() > settings.topic.min_cleanable_dirty_ratio;
-        let is_dirtier = dirtiest.as_ref().is_none_or(|(_, other)| log_to_clean.ratio() > other.ratio());
-        if log_to_clean.cleanable_bytes > 0 && is_due && is_dirtier {
-            dirtiest = Some((partition, log_to_clean));
+        Some(Err(error)) => {
+            failed(cleaner, partition, &error);
+            (None, Next::Again)
         }
     }
+}
+
+/// Picks the dirtiest log that is due for compaction and creates its job. Blocks.
+fn pick(cleaner: &Cleaner) -> Option<Job> {
+    let mut dirty = cleaner.choosing.lock();
+    let (now, partitions) = (cleaner.clocks.now(&*cleaner.env), cleaner.checkpoints.partitions());
+    partitions.visit(Work::Compaction, now, |partition| {
+        let (log, next) = assess(cleaner, partition, now);
+        dirty.set(key(partition), log.map(|(_, rank)| rank));
+        next
+    });
+    dirty.prune(partitions);
+    let ratios = [true, false].into_iter().filter_map(|is_due| dirty.dirtiest(is_due, partitions));
+    let ratio_max = ratios.map(|(_, ratio)| ratio).fold(0.0, f64::max);
     cleaner.metrics.max_dirty_percent.set((ratio_max * 100.0) as i64);
-    let (partition, log_to_clean) = dirtiest?;
+    loop {
+        let (partition, _) = dirty.dirtiest(true, partitions)?;
+        dirty.set(key(&partition), None);
+        // The log, the clock or the disk may have changed since the log was ranked.
+        partition.mark(Work::Compaction);
+        if let (Some((log_to_clean, (true, _))), _) = assess(cleaner, &partition, now)
+            && let Some(job) = begin(cleaner, partition, &log_to_clean, now)
+        {
+            return Some(job);
+        }
+    }
+}
+
+/// Creates the job that compacts a log. Blocks.
+fn begin(
+    cleaner: &Cleaner,
+    partition: Arc<Partition>,
+    log_to_clean: &LogToClean,
+    now: Millis,
+) -> Option<Job> {
+    let config = cleaner.config.load().cleaner.clone();
     partition.leave_journal(log_to_clean.first_uncleanable);
     let bytes = config.dedupe_buffer_bytes / u64::from(config.threads.max(1));
     let map = OffsetMap::new(usize::try_from(bytes).unwrap_or(usize::MAX), config.load_factor);
-    let mut cleaning = partition.with_log(|log, _| log.begin_cleaning(&log_to_clean, map, now)).flatten()?;
+    let mut cleaning = partition.with_log(|log, _| log.begin_cleaning(log_to_clean, map, now)).flatten()?;
     let lag_max = Duration::from_millis(cleaner.config.load().replication.lag_max_ms);
     if let Some(offset) = partition.lowest_fetch_offset(cleaner.env.elapsed(), lag_max) {
         cleaning.keep_deletes_from(offset);

@@ -14,6 +14,7 @@ pub mod moves;
 pub mod partition;
 pub mod partitions;
 pub mod removal;
+pub mod schedule;
 pub mod settings;
 pub mod share;
 pub mod sync_rounds;

@@ -1,58 +1,118 @@
 //! The registry of this broker's partitions, by topic id and index. Only reconciliation with the metadata image changes
 //! it.
+//!
+//! Periodic work gets its partitions from [`Partitions::visit`] or [`Partitions::take`], never from
+//! [`Partitions::all`].
 
 use std::sync::Arc;
 
-use chronik_types::{PartitionIndex, TopicId};
+use chronik_types::{Millis, PartitionIndex, TopicId};
 use foldhash::fast::FixedState;
-use indexmap::IndexMap;
 use parking_lot::{Mutex, RwLock};
+use slab::Slab;
 
-use crate::partition::Partition;
+use crate::partition::{Partition, Shared};
+use crate::schedule::{Next, Work};
 
 /// The partitions that this broker has a replica of.
 #[derive(Default)]
 pub struct Partitions {
-    by_id: RwLock<IndexMap<(TopicId, PartitionIndex), Arc<Partition>, FixedState>>,
+    open: RwLock<Open>,
     /// The partitions sorted by name, cached until the set changes.
     sorted: Mutex<Option<Vec<Arc<Partition>>>>,
+    shared: Arc<Shared>,
+}
+
+#[derive(Default)]
+struct Open {
+    by_slot: Slab<Arc<Partition>>,
+    #[expect(clippy::disallowed_types, reason = "nothing iterates over it")]
+    slots: std::collections::HashMap<(TopicId, PartitionIndex), u32, FixedState>,
 }
 
 impl Partitions {
     /// One partition, if it is here.
     pub fn get(&self, topic: TopicId, index: PartitionIndex) -> Option<Arc<Partition>> {
-        self.by_id.read().get(&(topic, index)).cloned()
+        let open = self.open.read();
+        open.slots.get(&(topic, index)).map(|slot| Arc::clone(&open.by_slot[*slot as usize]))
     }
 
-    /// Adds a partition.
+    /// Adds a partition, and marks it for all periodic work.
     pub fn insert(&self, index: PartitionIndex, partition: Arc<Partition>) {
-        let mut by_id = self.by_id.write();
-        let former = by_id.insert((partition.topic_id, index), partition);
+        let mut open = self.open.write();
+        let slot = u32::try_from(open.by_slot.vacant_key()).expect("memory ends long before the slots do");
+        let former = open.slots.insert((partition.topic_id, index), slot);
         assert!(former.is_none(), "a partition is open at most once");
+        partition.register(&self.shared, slot);
+        open.by_slot.insert(partition);
         *self.sorted.lock() = None;
     }
 
     /// Removes a partition and returns it.
     pub fn remove(&self, topic: TopicId, index: PartitionIndex) -> Option<Arc<Partition>> {
-        let mut by_id = self.by_id.write();
+        let mut open = self.open.write();
         *self.sorted.lock() = None;
-        by_id.swap_remove(&(topic, index))
+        let slot = open.slots.remove(&(topic, index))?;
+        let partition = open.by_slot.remove(slot as usize);
+        drop(open);
+        partition.stop_measuring();
+        Some(partition)
     }
 
     /// Returns the number of partitions.
     pub fn count(&self) -> usize {
-        self.by_id.read().len()
+        self.open.read().by_slot.len()
     }
 
-    /// Returns all partitions, sorted by name.
+    /// Returns all partitions, sorted by name. For start, stop and rare events.
     pub fn all(&self) -> Vec<Arc<Partition>> {
-        let by_id = self.by_id.read();
+        let open = self.open.read();
         let mut sorted = self.sorted.lock();
         let all = sorted.get_or_insert_with(|| {
-            let mut all: Vec<Arc<Partition>> = by_id.values().cloned().collect();
+            let mut all: Vec<_> = open.by_slot.iter().map(|(_, partition)| Arc::clone(partition)).collect();
             all.sort_by(|a, b| a.name.cmp(&b.name));
             all
         });
         all.clone()
+    }
+
+    /// Runs one round of `work`: calls `visit` once for each partition that has changed since its last visit, or whose
+    /// deadline is not after `now`. Partitions are taken one at a time, so if a visit hangs on a disk, the next round
+    /// gets the rest.
+    pub fn visit(&self, work: Work, now: Millis, mut visit: impl FnMut(&Arc<Partition>) -> Next) {
+        let mut from = 0;
+        loop {
+            let Some(slot) = self.shared.schedule.lock().pop(work, from, now) else { return };
+            from = slot + 1;
+            let Some(partition) = self.open.read().by_slot.get(slot as usize).cloned() else { continue };
+            partition.unmark(work);
+            match visit(&partition) {
+                Next::Idle => {}
+                Next::Again => partition.mark(work),
+                Next::At(deadline) => self.shared.schedule.lock().set_deadline(work, slot, deadline),
+            }
+        }
+    }
+
+    /// Returns the partitions that are marked for `work`, and removes their marks. A change after this marks a
+    /// partition again, and so does [`Partition::mark`].
+    pub fn take(&self, work: Work) -> Vec<Arc<Partition>> {
+        let mut taken = Vec::new();
+        self.visit(work, Millis(i64::MIN), |partition| {
+            taken.push(Arc::clone(partition));
+            Next::Idle
+        });
+        taken
+    }
+
+    /// Whether a partition may be marked for `work`.
+    pub fn has_marked(&self, work: Work) -> bool {
+        self.shared.schedule.lock().has_marked(work)
+    }
+
+    /// How often partitions have been locked, for tests that bound the work of a step.
+    #[cfg(debug_assertions)]
+    pub fn lock_count(&self) -> u64 {
+        self.shared.locks.load(std::sync::atomic::Ordering::Relaxed)
     }
 }

@@ -40,7 +40,7 @@ pub struct Progress {
     pub lag: Option<i64>,
 }
 
-/// A topic's produce and consume traffic on this node since it started.
+/// A topic's produce and consume traffic on this node since it started, and its replicas here.
 #[derive(Debug, Default)]
 pub struct Traffic {
     /// Records appended where this node leads.
@@ -49,6 +49,10 @@ pub struct Traffic {
     pub bytes_in: Counter,
     /// Bytes handed out to consumers, not to other replicas.
     pub bytes_consumed: Counter,
+    /// The open replicas, as of the latest scrape.
+    pub replicas: Gauge,
+    /// Their total size, as of the latest scrape.
+    pub size_bytes: Gauge,
 }
 
 /// The node's counters.
@@ -72,7 +76,7 @@ pub struct Metrics {
     pub bytes_out: Counter,
     /// The part of `bytes_out` that went to consumers.
     pub bytes_consumed: Counter,
-    /// The traffic of each existing topic, by name.
+    /// The traffic of each topic, by name. An entry that no partition shares is dropped.
     traffic: Mutex<BTreeMap<Arc<str>, Arc<Traffic>>>,
     /// Batches refused.
     pub batches_refused: Counter,
@@ -312,14 +316,20 @@ impl Metrics {
 
     /// Returns a topic's traffic counters, creating them if needed.
     pub fn traffic(&self, topic: &Arc<str>) -> Arc<Traffic> {
-        Arc::clone(self.traffic.lock().entry(Arc::clone(topic)).or_default())
+        let mut traffic = self.traffic.lock();
+        // A node that is never scraped must forget deleted topics too.
+        if traffic.len().is_power_of_two() && !traffic.contains_key(topic) {
+            traffic.retain(|_, of| Arc::strong_count(of) > 1);
+        }
+        Arc::clone(traffic.entry(Arc::clone(topic)).or_default())
     }
 
-    /// Returns the traffic of each topic by name, and drops the counters of deleted topics.
-    pub fn topics(&self, is_there: impl Fn(&str) -> bool) -> Vec<(Arc<str>, Arc<Traffic>)> {
+    /// Returns the traffic of the topics that have replicas on this node, sorted by name.
+    pub fn topics(&self) -> Vec<(Arc<str>, Arc<Traffic>)> {
         let mut traffic = self.traffic.lock();
-        traffic.retain(|name, _| is_there(name));
-        traffic.iter().map(|(name, traffic)| (Arc::clone(name), Arc::clone(traffic))).collect()
+        traffic.retain(|_, of| Arc::strong_count(of) > 1);
+        let here = traffic.iter().filter(|(_, of)| of.replicas.get() > 0);
+        here.map(|(name, of)| (Arc::clone(name), Arc::clone(of))).collect()
     }
 
     /// Counts an ISR shrink or expansion of a partition that this node leads.

@@ -16,17 +16,6 @@ use crate::metrics::Traffic;
 /// By topic and reason: the age of the oldest segment that retention cannot delete, in seconds.
 pub type BlockedRetention = BTreeMap<(Arc<str>, &'static str), u64>;
 
-/// A topic that has replicas on this node.
-#[derive(Debug)]
-pub struct TopicUsage {
-    /// The topic's name.
-    pub name: Arc<str>,
-    /// The topic's produce and consume traffic on this node.
-    pub traffic: Arc<Traffic>,
-    /// The total size of the topic's replicas on this node.
-    pub size_bytes: u64,
-}
-
 /// The file system of a log directory.
 #[derive(Debug)]
 pub struct DirUsage {
@@ -41,8 +30,8 @@ pub struct DirUsage {
 /// A Prometheus collector for the per-topic and per-directory metrics.
 #[derive(Debug, Default)]
 pub struct Usage {
-    /// The topics, as of the latest scrape.
-    pub topics: Mutex<Vec<TopicUsage>>,
+    /// The topics that have replicas on this node, as of the latest scrape.
+    pub topics: Mutex<Vec<(Arc<str>, Arc<Traffic>)>>,
     /// The log directories, as of the latest scrape.
     pub dirs: Mutex<Vec<DirUsage>>,
     /// The blocked segments, as of the latest retention check.
@@ -57,19 +46,17 @@ pub(crate) type Described = (&'static str, &'static str, MetricType);
 impl Collector for Usage {
     fn encode(&self, mut page: DescriptorEncoder<'_>) -> fmt::Result {
         let topics = self.topics.lock();
-        let mut by_topic = |described, value: fn(&TopicUsage) -> u64| {
-            family(&mut page, described, topics.iter().map(|topic| ([("topic", &*topic.name)], value(topic))))
+        let mut by_topic = |described, value: fn(&Traffic) -> u64| {
+            family(&mut page, described, topics.iter().map(|(name, of)| ([("topic", &**name)], value(of))))
         };
-        by_topic(("topic_produced_bytes", "Bytes appended as the leader", Counter), |of| {
-            of.traffic.bytes_in.get()
-        })?;
+        by_topic(("topic_produced_bytes", "Bytes appended as the leader", Counter), |of| of.bytes_in.get())?;
         by_topic(("topic_produced_records", "Records appended as the leader", Counter), |of| {
-            of.traffic.records_in.get()
+            of.records_in.get()
         })?;
-        by_topic(("topic_consumed_bytes", "Bytes sent to consumers", Counter), |of| {
-            of.traffic.bytes_consumed.get()
+        by_topic(("topic_consumed_bytes", "Bytes sent to consumers", Counter), |of| of.bytes_consumed.get())?;
+        by_topic(("topic_size_bytes", "Size of the replicas on this node", Gauge), |of| {
+            of.size_bytes.get().cast_unsigned()
         })?;
-        by_topic(("topic_size_bytes", "Size of the replicas on this node", Gauge), |of| of.size_bytes)?;
         let dirs = self.dirs.lock();
         let mut by_dir = |described, value: fn(&DirUsage) -> u64| {
             family(&mut page, described, dirs.iter().map(|dir| ([("dir", &*dir.path)], value(dir))))

@@ -112,8 +112,15 @@ fn plain(page: &str) -> String {
 const NAMED_MAX: usize = 20;
 
 /// Returns a line for each replica that the node cannot serve, or only their number if the request may not see names.
-fn unserved(node: &Node, request: &Parts, from: IpAddr) -> String {
-    let unserved = node.unserved_replicas();
+async fn unserved(node: &Node, request: &Parts, from: IpAddr) -> String {
+    // Anybody may ask, so long lists are made one at a time, and without blocking other tasks on this thread.
+    static TURN: Mutex<()> = Mutex::const_new(());
+    let unserved = if node.may_have_many_unserved() {
+        let _turn = TURN.lock().await;
+        tokio::task::block_in_place(|| node.unserved_replicas())
+    } else {
+        node.unserved_replicas()
+    };
     let named = if may_see_names(node, request, from) { NAMED_MAX } else { 0 };
     let lines = unserved
         .iter()
@@ -130,7 +137,7 @@ async fn healthz(
     request: Parts,
 ) -> impl IntoResponse {
     let problem = node.health_problem().map(|problem| format!("{problem}: see the log\n"));
-    match problem.unwrap_or_default() + &unserved(&node, &request, from.ip()) {
+    match problem.unwrap_or_default() + &unserved(&node, &request, from.ip()).await {
         problems if problems.is_empty() => (StatusCode::OK, "ok\n".to_owned()),
         problems => (StatusCode::SERVICE_UNAVAILABLE, problems),
     }
@@ -153,7 +160,8 @@ async fn readyz(
     // removing it would make the outage worse.
     let status = if node.is_serving() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let state = node.waits_for().unwrap_or_else(|| "ready".to_owned());
-    (status, format!("{state}\n{}", unserved(&node, &request, from.ip())))
+    let unserved = unserved(&node, &request, from.ip()).await;
+    (status, format!("{state}\n{unserved}"))
 }
 
 #[cfg(test)]

@@ -106,8 +106,7 @@ impl KafkaNames {
             let times = times(&node.metrics.requests);
             requests(&mut more, &times, &self.before(&times));
             errors(&mut more, &node.metrics.requests);
-            let image = node.inspect().image;
-            topics(&mut more, &node.metrics, |name| image.state.topic_named(name).is_some());
+            topics(&mut more, &node.metrics);
             sizes(&mut more, node);
         }
         if self.is_controller {
@@ -206,8 +205,8 @@ fn errors(more: &mut String, requests: &Requests) {
 }
 
 /// Writes the records and bytes in and out: the total without a label, and each topic's.
-fn topics(more: &mut String, metrics: &Metrics, is_there: impl Fn(&str) -> bool) {
-    let topics: Vec<(Arc<str>, Arc<Traffic>)> = metrics.topics(is_there);
+fn topics(more: &mut String, metrics: &Metrics) {
+    let topics: Vec<(Arc<str>, Arc<Traffic>)> = metrics.topics();
     type Figure = fn(&Traffic) -> u64;
     let figures: [(&str, u64, Figure); 3] = [
         ("messagesin", metrics.records_in.get(), |traffic| traffic.records_in.get()),
@@ -223,9 +222,18 @@ fn topics(more: &mut String, metrics: &Metrics, is_there: impl Fn(&str) -> bool)
     }
 }
 
-/// Writes each replica's size on disk.
+/// The most replicas whose sizes get a sample each.
+const SIZES_MAX: i64 = 10_000;
+
+/// Writes each replica's size on disk, or each topic's if there are too many replicas.
 fn sizes(more: &mut String, node: &Node) {
     *more += "# TYPE kafka_log_log_size gauge\n";
+    if node.metrics.partitions.get() > SIZES_MAX {
+        for (topic, of) in node.metrics.topics() {
+            let _ = writeln!(more, "kafka_log_log_size{{topic=\"{topic}\"}} {}", of.size_bytes.get());
+        }
+        return;
+    }
     for replica in node.replicas() {
         let (topic, partition) = (&replica.name.topic, replica.name.partition);
         let _ = writeln!(

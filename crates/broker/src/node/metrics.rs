@@ -1,9 +1,8 @@
-//! The metrics page. Gauges that are not updated continuously are computed at scrape time.
+//! The metrics page. Gauges that are not updated continuously are computed at scrape time, from the partitions
+//! that have changed since the last scrape.
 
-use std::collections::BTreeMap;
-
-use chronik_runtime::usage::{DirUsage, TopicUsage};
-use chronik_state::image::MetadataImage;
+use chronik_replica::schedule::{Next, Work};
+use chronik_runtime::usage::DirUsage;
 
 use super::Node;
 
@@ -23,7 +22,8 @@ impl Node {
         let fenced = image.state.brokers().filter(|broker| broker.fenced).count();
         self.metrics.brokers_active.set(active as i64);
         self.metrics.brokers_fenced.set(fenced as i64);
-        self.measure_replication(&image);
+        self.metrics.partitions_leaderless.set(image.state.leaderless().count() as i64);
+        self.measure_partitions();
         self.measure_unserved();
         self.measure_usage();
         self.services.coordinators.measure_share_state();
@@ -39,23 +39,17 @@ impl Node {
         self.services.telemetry.page()
     }
 
-    /// Updates the replication gauges for the partitions that this node leads, and the count of leaderless partitions.
-    fn measure_replication(&self, image: &MetadataImage) {
-        let all = image.state.topics().flat_map(|topic| topic.partitions.values());
-        let (mut led, mut under_replicated, mut leaderless) = (0, 0, 0);
-        for partition in all {
-            leaderless += i64::from(!partition.has_leader());
-            if partition.leader == self.id() {
-                led += 1;
-                under_replicated += i64::from(partition.isr.len() < partition.replicas.len());
+    /// Updates the gauges that sum over this node's partitions.
+    fn measure_partitions(&self) {
+        let now = self.services.cluster.env.now();
+        self.services.replicas.partitions.visit(Work::Metrics, now, |partition| {
+            // Whoever holds this partition's lock may be waiting for the disk.
+            if partition.dir().is_hanging() {
+                return Next::Again;
             }
-        }
-        let open = self.services.replicas.partitions.all();
-        let under_min_isr = open.iter().filter(|partition| partition.is_under_min_isr()).count();
-        self.metrics.partitions_led.set(led);
-        self.metrics.partitions_under_replicated.set(under_replicated);
-        self.metrics.partitions_under_min_isr.set(under_min_isr as i64);
-        self.metrics.partitions_leaderless.set(leaderless);
+            partition.measure();
+            Next::Idle
+        });
     }
 
     fn measure_unserved(&self) {
@@ -66,16 +60,7 @@ impl Node {
     }
 
     fn measure_usage(&self) {
-        let mut topics = BTreeMap::new();
-        for partition in self.services.replicas.partitions.all() {
-            let topic = topics.entry(partition.name.topic.clone()).or_insert_with(|| TopicUsage {
-                name: partition.name.topic.clone(),
-                traffic: partition.traffic.clone(),
-                size_bytes: 0,
-            });
-            topic.size_bytes += partition.with_log(|log, _| log.size_bytes()).unwrap_or(0);
-        }
-        *self.metrics.usage.topics.lock() = topics.into_values().collect();
+        *self.metrics.usage.topics.lock() = self.metrics.topics();
         let working = self.services.replicas.dirs.iter().filter(|dir| !dir.data.is_offline());
         let dirs = working.filter_map(|dir| {
             let (space, path) = (dir.log_dir.space().ok()?, dir.data.path.display().to_string());

@@ -417,6 +417,11 @@ impl Node {
         self.services.replicas.unserved()
     }
 
+    /// Whether [`Node::unserved_replicas`] may take long, so that it must not be called on a network thread.
+    pub fn may_have_many_unserved(&self) -> bool {
+        self.services.replicas.may_have_many_unserved()
+    }
+
     /// Describes any problem with the node's disks or network; `None` if it is healthy.
     pub fn health_problem(&self) -> Option<&'static str> {
         let dirs = &self.services.replicas.dirs;

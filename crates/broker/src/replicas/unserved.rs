@@ -112,6 +112,11 @@ impl Reconcile {
 }
 
 impl Replicas {
+    /// Whether [`Replicas::unserved`] may be a long list, as after the failure of a directory.
+    pub(crate) fn may_have_many_unserved(&self) -> bool {
+        !self.unserved.0.lock().is_empty() || self.dirs.iter().any(|dir| dir.data.is_offline())
+    }
+
     /// Returns the replicas that this broker cannot serve, sorted by name. Takes no time while there are none.
     pub(crate) fn unserved(&self) -> Vec<(TopicPartition, Unserved)> {
         let noted = self.unserved.0.lock().clone();

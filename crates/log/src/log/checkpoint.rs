@@ -123,14 +123,19 @@ impl CheckpointJob {
 }
 
 impl Log {
+    /// Whether [`Log::begin_checkpoint`] has something to do.
+    pub fn needs_checkpoint(&self) -> bool {
+        let is_behind = self.checkpoint.recovery_point < self.sync.durable;
+        (self.checkpoint.changed || is_behind) && !self.segments.is_empty()
+    }
+
     /// Writes the active segment's buffered index entries, and returns a job that makes them and the epochs durable.
     /// Returns `None` if nothing has changed. Call it periodically (`log.flush.offset.checkpoint.interval.ms`) and
     /// after a roll, one job at a time; then write [`Log::recovery_point`] of all logs
     /// ([`crate::LogDir::write_recovery_points`]).
     pub fn begin_checkpoint(&mut self) -> Result<Option<CheckpointJob>, LogError> {
         self.refuse_if_poisoned()?;
-        let behind = self.checkpoint.recovery_point < self.sync.durable;
-        if !(self.checkpoint.changed || behind) || self.segments.is_empty() || self.lacks_folder() {
+        if !self.needs_checkpoint() || self.lacks_folder() {
             return Ok(None);
         }
         self.seal_rest()?;

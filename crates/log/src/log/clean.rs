@@ -33,9 +33,15 @@ pub struct LogToClean {
     pub cleanable_bytes: u64,
     /// A record has waited for longer than `max.compaction.lag.ms`.
     pub is_overdue: bool,
+    /// When time alone next changes this: a segment becomes old enough to be compacted, or overdue.
+    pub changes_at: Option<Millis>,
 }
 
 impl LogToClean {
+    fn will_change_at(&mut self, at: Millis) {
+        self.changes_at = Some(self.changes_at.map_or(at, |other| other.min(at)));
+    }
+
     /// Returns the dirty ratio, from 0 to 1.
     pub fn ratio(&self) -> f64 {
         let all = self.clean_bytes + self.cleanable_bytes;
@@ -69,6 +75,7 @@ impl Log {
             clean_bytes: 0,
             cleanable_bytes: 0,
             is_overdue: false,
+            changes_at: None,
         };
         for (at, segment) in self.segments[..active].iter_mut().enumerate() {
             let next = bases[at + 1];
@@ -78,6 +85,9 @@ impl Log {
                 let newest = segment.newest(&files).context("read", &path)?;
                 let newest = newest.map_or(segment.begun, |newest| newest.timestamp);
                 is_young = newest.0 > now.0.saturating_sub(min_lag);
+                if is_young {
+                    log_to_clean.will_change_at(Millis(newest.0.saturating_add(min_lag)));
+                }
             }
             if next > stable || is_young {
                 break;
@@ -91,8 +101,13 @@ impl Log {
             let path = segment.files.path(Kind::Log);
             let first =
                 segment.first_timestamp(&files).map_err(|error| LogError::io("read", &path, error))?;
-            let is_old = |first: Millis| first.0 > 0 && first.0 < now.0.saturating_sub(max_lag);
-            log_to_clean.is_overdue |= first.is_some_and(is_old);
+            match first.filter(|first| first.0 > 0) {
+                Some(first) if first.0 < now.0.saturating_sub(max_lag) => log_to_clean.is_overdue = true,
+                Some(first) => {
+                    log_to_clean.will_change_at(Millis(first.0.saturating_add(max_lag).saturating_add(1)));
+                }
+                None => {}
+            }
         }
         let limit = high_watermark.min(self.sync.durable).max(self.start);
         assert!(

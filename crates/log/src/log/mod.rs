@@ -119,6 +119,11 @@ impl Log {
         self.segments.last().is_some_and(|active| self.sync.durable < active.base())
     }
 
+    /// Whether something has been written that no sync covers, whether finished or running.
+    pub fn needs_sync(&self) -> bool {
+        self.sync.is_dirty()
+    }
+
     /// Sum of the segments' sizes in bytes, without indexes.
     pub fn size_bytes(&self) -> u64 {
         self.segments.iter().map(|segment| u64::from(segment.size)).sum()
@@ -216,6 +221,11 @@ impl Log {
     /// open transaction. Returns how many.
     pub fn expire_producers(&mut self, now: Millis) -> usize {
         self.producers.expire(now, self.options.producers.expiration_ms)
+    }
+
+    /// Returns when [`Log::expire_producers`] next forgets a producer, unless the log changes before.
+    pub fn producer_deadline(&self) -> Option<Millis> {
+        self.producers.next_expiry(self.options.producers.expiration_ms)
     }
 
     /// Checks the order of the log's offsets. Called wherever one of them changes.

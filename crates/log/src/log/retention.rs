@@ -99,6 +99,41 @@ impl Log {
         Ok((age_ms > self.options.retention_ms).then_some((block, age_ms)))
     }
 
+    /// Returns when time alone next gives [`Log::apply_retention`] or [`Log::retention_block`] something to do, or `None`
+    /// if it never does. Segments go from the front, so only the first one counts.
+    pub fn retention_deadline(
+        &mut self,
+        now: Millis,
+        high_watermark: Offset,
+    ) -> Result<Option<Millis>, LogError> {
+        let next = self.segments.get(1).map(Segment::base);
+        let expires = self.options.delete && self.options.retention_ms >= 0;
+        let Some(first) =
+            self.segments.first_mut().filter(|first| expires && (first.size > 0 || next.is_some()))
+        else {
+            return Ok(None);
+        };
+        let newest = if next.unwrap_or(self.end) > high_watermark {
+            None
+        } else {
+            verified_max_timestamp(first, &self.files).context("read", &first.files.path(Kind::Log))?
+        };
+        let since = match newest {
+            Some(newest) if newest.timestamp <= now => newest.timestamp,
+            Some(newest) => newest.timestamp.min(last_change(first, &**self.files.disk())?),
+            None => last_change(first, &**self.files.disk())?,
+        };
+        Ok(Some(Millis(since.0.saturating_add(self.options.retention_ms).saturating_add(1))))
+    }
+
+    /// Returns an offset above the base offsets of the segments that [`Log::apply_retention`] would delete and of no
+    /// others, or `None` if it would delete none.
+    pub fn expired_below(&mut self, now: Millis, high_watermark: Offset) -> Result<Option<Offset>, LogError> {
+        self.refuse_if_poisoned()?;
+        let count = self.expired_segments(now, high_watermark)?;
+        Ok(self.segments[..count].last().map(|segment| segment.base().next()))
+    }
+
     /// Applies `retention.ms`, `retention.bytes` and the log start offset. Only segments entirely below
     /// `high_watermark` are deleted. A fully expired active segment is deleted too and replaced by an empty one. May
     /// raise the log start offset. Returns `None` if nothing was deleted.

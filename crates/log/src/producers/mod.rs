@@ -161,6 +161,11 @@ impl Producers {
         before - self.entries.len()
     }
 
+    pub(crate) fn next_expiry(&self, expiration_ms: i64) -> Option<Millis> {
+        let expiring = self.entries.values().filter(|entry| entry.transaction().is_none());
+        expiring.map(|entry| Millis(entry.last_timestamp.0.saturating_add(expiration_ms))).min()
+    }
+
     /// Forgets completed transactions that end below the log's new start.
     pub(crate) fn start_raised(&mut self, start: Offset) {
         self.transactions.start_raised(start);

@@ -8,7 +8,9 @@
 //! Only reconciliation with the metadata image sets the role ([`leader`], [`follower`]). Calls with a different leader
 //! epoch than the role's are refused.
 
+mod changes;
 mod follower;
+mod gauges;
 mod initial_copy;
 mod isr;
 mod leader;
@@ -30,7 +32,6 @@ use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
 use chronik_log::{AppendError, Bounds, Log, LogError};
-use chronik_runtime::critical::{Critical, Locked};
 use chronik_runtime::metrics::{Metrics, Traffic};
 use chronik_runtime::wait::Wait;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset, PartitionEpoch, TopicId, TopicPartition};
@@ -49,6 +50,8 @@ pub use read::{Consumer, FollowerFetch, Reader, ReaderKind};
 pub use truncate::PendingTruncation;
 pub use verification::{AppendOptions, Verification, Verified};
 
+pub(crate) use changes::Shared;
+use changes::{Locked, Tracked};
 use follower::Following;
 use initial_copy::InitialCopy;
 use leader::Leading;
@@ -68,7 +71,7 @@ pub struct Partition {
     /// Held while the log is synced, or closed: the kernel reports a failed write only once, and closing must
     /// see it.
     syncing: Mutex<()>,
-    state: Critical<State>,
+    state: Tracked,
 }
 
 struct State {
@@ -110,6 +113,7 @@ struct State {
     deletions: Vec<(Offset, Arc<Wait>)>,
     /// Set while an open transaction holds back the last stable offset.
     unstable: Option<stable::Unstable>,
+    counted: gauges::Counted,
 }
 
 enum Role {
@@ -196,6 +200,7 @@ impl Partition {
             verifications: verification::Verifications::default(),
             deletions: Vec::new(),
             unstable: None,
+            counted: gauges::Counted::default(),
         };
         let partition = Partition {
             traffic: metrics.traffic(&name.topic),
@@ -204,7 +209,7 @@ impl Partition {
             dir: ArcSwap::new(dir),
             metrics,
             syncing: Mutex::default(),
-            state: Critical::new(state),
+            state: Tracked::new(state),
         };
         partition.note_bounds(&partition.state.lock());
         Arc::new(partition)
@@ -351,13 +356,6 @@ impl Partition {
         })
     }
 
-    /// Whether this broker leads the partition and its ISR is smaller than `min.insync.replicas`.
-    pub fn is_under_min_isr(&self) -> bool {
-        let state = self.state.lock();
-        let Role::Leader(leading) = &state.role else { return false };
-        leading.isr.len() < state.settings.min_in_sync(leading.replicas())
-    }
-
     /// Calls `work` with the log and the high watermark under the partition lock, so it must be short. Returns `None`
     /// once the partition is closed.
     pub fn with_log<T>(&self, work: impl FnOnce(&mut Log, Offset) -> T) -> Option<T> {
@@ -433,7 +431,7 @@ impl Partition {
         Ok(())
     }
 
-    fn open_state(&self) -> Result<Locked<'_, State>, ErrorCode> {
+    fn open_state(&self) -> Result<Locked<'_>, ErrorCode> {
         if self.dir().is_offline() {
             return Err(ErrorCode::KafkaStorageError);
         }

@@ -19,8 +19,8 @@ pub(super) struct Unstable {
 }
 
 impl Partition {
-    /// Returns how long an open transaction has held the last stable offset in place, if this broker is the leader.
-    /// `now` is monotonic time. A transaction that stays open for longer than `late` is logged once.
+    /// Returns how long an open transaction has held the last stable offset in place, or `None` if none does. A follower
+    /// reports zero. `now` is monotonic time. A transaction that stays open for longer than `late` is logged once.
     pub fn unstable_for(&self, now: Duration, late: Duration) -> Option<Duration> {
         let mut guard = self.state.lock();
         let state = &mut *guard;
@@ -35,7 +35,7 @@ impl Partition {
             *unstable = Unstable { at, since: now, is_logged: false };
         }
         if !matches!(state.role, Role::Leader(_)) {
-            return None;
+            return Some(Duration::ZERO);
         }
         let age = now.saturating_sub(unstable.since);
         if age > late && !std::mem::replace(&mut unstable.is_logged, true) {

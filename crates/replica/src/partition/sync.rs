@@ -170,18 +170,22 @@ impl Partition {
 
     /// Releases the journal's entries for the segments below `below` before they are changed, so that the log need not
     /// wait for that under the partition lock. Blocks.
-    pub(crate) fn leave_journal(&self, below: Offset) {
+    pub fn leave_journal(&self, below: Offset) {
         self.dir().with_journal(|journal| journal.release(&self.name.to_string(), below));
     }
 
-    /// Whether there is unsynced data and `flush.ms` has passed since the last sync began, or a segment has rolled and
-    /// is not synced yet (`UnifiedLog.roll` flushes too).
-    pub fn flush_is_due(&self, now: Millis) -> bool {
+    /// Returns when the log must be synced, or `None` if a sync would have nothing to do: `flush.ms` after the last
+    /// sync began, or at once if a segment has rolled and is not synced yet (`UnifiedLog.roll` flushes too).
+    pub fn flush_deadline(&self) -> Option<Millis> {
         let state = self.state.lock();
-        let flush_ms = i64::try_from(state.settings.topic.flush_ms).unwrap_or(i64::MAX);
-        state.dirty_bytes > 0 && now.0.saturating_sub(state.last_sync.0) >= flush_ms
-            || state.is_sync_owed
-            || state.log.as_ref().is_some_and(chronik_log::Log::has_unsynced_roll)
+        let log = state.log.as_ref()?;
+        if state.is_sync_owed || log.has_unsynced_roll() {
+            Some(Millis(i64::MIN))
+        } else if state.dirty_bytes > 0 {
+            Some(Millis(state.last_sync.0.saturating_add_unsigned(state.settings.topic.flush_ms)))
+        } else {
+            log.needs_sync().then_some(Millis(i64::MAX))
+        }
     }
 }
 

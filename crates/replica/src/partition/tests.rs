@@ -1,5 +1,6 @@
 //! Scripts for one partition of three replicas: a leader and its followers, without a network.
 
+mod marks;
 mod syncs;
 mod truncation;
 

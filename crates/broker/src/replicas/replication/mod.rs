@@ -33,6 +33,7 @@ use throttled::is_listed;
 use crate::rate::{Limit, Rate};
 use crate::replicas::Replicas;
 use chronik_replica::partition::Partition;
+use chronik_replica::schedule::Work;
 
 /// A partition, identified by topic id and index.
 pub(crate) type Key = (TopicId, PartitionIndex);
@@ -197,7 +198,7 @@ pub(crate) fn start(replicas: &Arc<Replicas>) {
     replicas.cluster.tasks.spawn(async move {
         loop {
             here.cluster.env.sleep((lag_max(&here) / 2).max(Duration::from_millis(1))).await;
-            for partition in here.partitions.all() {
+            for partition in here.partitions.take(Work::Isr) {
                 here.replication.check_isr(&partition);
             }
         }

@@ -114,9 +114,13 @@ fn a_sync_that_finds_no_room_for_a_new_log_is_repeated() {
     disk.inject(disk_fault(Operation::Create, "t-0", std::io::ErrorKind::StorageFull));
     leader.sync(&at_once());
     assert_eq!(wait.outcome(), Some(ErrorCode::KafkaStorageError));
-    assert!(leader.dir().is_full() && !leader.dir().is_offline() && leader.flush_is_due(Millis(0)));
+    assert!(
+        leader.dir().is_full()
+            && !leader.dir().is_offline()
+            && leader.flush_deadline() == Some(Millis(i64::MIN))
+    );
     leader.sync(&at_once());
-    assert_eq!((durable(&leader), leader.flush_is_due(Millis(0))), (1, false));
+    assert_eq!((durable(&leader), leader.flush_deadline()), (1, None));
 }
 
 fn disk_fault(operation: Operation, path: &str, kind: std::io::ErrorKind) -> Fault {
@@ -255,9 +259,9 @@ fn a_full_segment_is_synced_whatever_the_flush_settings_say() {
     let leader = partition_with(&MemoryDisk::new(1), settings(1, 1000), options);
     lead(&leader, 1, 1, &[1]);
     assert!(!append(&leader, &["a"], false).unwrap().wants_sync);
-    assert!(!leader.flush_is_due(Millis(0)));
+    assert!(leader.flush_deadline() > Some(Millis(0)));
     append(&leader, &["b"], false).unwrap();
-    assert!(leader.flush_is_due(Millis(0)));
+    assert_eq!(leader.flush_deadline(), Some(Millis(i64::MIN)));
     leader.sync(&at_once());
-    assert!(!leader.flush_is_due(Millis(0)));
+    assert_eq!(leader.flush_deadline(), None);
 }

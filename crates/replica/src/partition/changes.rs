@@ -1,0 +1,195 @@
+//! The partition's lock, which marks the partition for periodic work when its state has changed ([`crate::schedule`]).
+//!
+//! The guard takes a [`Stamp`] at the first mutable access and compares it on release, so no code that changes a
+//! partition can forget to mark it. A partition that is already marked takes no other lock for that.
+
+use std::ops::{Deref, DerefMut};
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use chronik_log::Log;
+use chronik_runtime::critical::{self, Critical};
+use chronik_types::{LeaderEpoch, Offset, PartitionEpoch};
+use parking_lot::Mutex;
+
+use super::leader::{Leading, Replica};
+use super::{LogCheckpoint, Partition, Role, State};
+use crate::schedule::{Kinds, Schedule, Work};
+
+/// The work that depends on the log's content, its committed part, the settings or the role.
+const UPKEEP: Kinds = Work::Flush.bit()
+    | Work::Retention.bit()
+    | Work::Producers.bit()
+    | Work::Transactions.bit()
+    | Work::Compaction.bit()
+    | Work::Metrics.bit();
+
+/// What the partitions of a node share.
+#[derive(Default)]
+pub(crate) struct Shared {
+    /// Taken under a partition's lock. No other lock is taken under it.
+    pub(crate) schedule: Mutex<Schedule>,
+    /// How often a partition has been locked.
+    #[cfg(debug_assertions)]
+    pub(crate) locks: std::sync::atomic::AtomicU64,
+}
+
+/// A partition's state behind its lock.
+pub(super) struct Tracked {
+    state: Critical<State>,
+    /// The work for which the partition is in the schedule, or about to be visited.
+    marked: AtomicU16,
+    /// The schedule and the slot in it, once the partition is registered.
+    registered: OnceLock<(Arc<Shared>, u32)>,
+}
+
+/// The guard of a partition's lock.
+pub(super) struct Locked<'a> {
+    tracked: &'a Tracked,
+    state: critical::Locked<'a, State>,
+    before: Option<Stamp>,
+}
+
+/// All that periodic work depends on, in a form that is cheap to take and to compare.
+#[derive(PartialEq, Eq)]
+struct Stamp {
+    entry: Option<LogCheckpoint>,
+    generation: Option<u64>,
+    /// The log end offset, the durable offset and the number of segments.
+    log: Option<(Offset, Offset, usize)>,
+    /// The address of the settings.
+    settings: usize,
+    role: (bool, LeaderEpoch, PartitionEpoch),
+    is_moving: bool,
+}
+
+impl Stamp {
+    fn of(state: &State) -> Stamp {
+        Stamp {
+            entry: state.checkpoint(),
+            generation: state.log.as_ref().map(Log::generation),
+            log: state.log.as_ref().map(|log| (log.end_offset(), log.durable_offset(), log.segment_count())),
+            settings: Arc::as_ptr(&state.settings).addr(),
+            role: (matches!(state.role, Role::Leader(_)), state.leader_epoch, state.partition_epoch),
+            is_moving: state.is_moving,
+        }
+    }
+
+    /// Returns the work that a change from this stamp to `after` calls for.
+    fn work_for(&self, after: &Stamp) -> Kinds {
+        if self == after {
+            return 0;
+        }
+        let committed = |stamp: &Stamp| {
+            (stamp.generation, stamp.entry.map(|entry| (entry.high_watermark, entry.unlisted)))
+        };
+        let rest = |stamp: &Stamp| {
+            let entry = stamp.entry.map(|entry| LogCheckpoint { high_watermark: Offset::ZERO, ..entry });
+            (stamp.generation, entry)
+        };
+        UPKEEP
+            | only_if(committed(self) != committed(after), Work::HighWatermark)
+            | only_if(rest(self) != rest(after), Work::CheckpointEntry)
+    }
+}
+
+fn only_if(condition: bool, work: Work) -> Kinds {
+    if condition { work.bit() } else { 0 }
+}
+
+impl State {
+    /// Returns the work that the state calls for for as long as it lasts.
+    fn unfinished_work(&self) -> Kinds {
+        let Some(log) = &self.log else { return 0 };
+        let may_change =
+            matches!(&self.role, Role::Leader(leading) if leading.needs_isr_check(log.end_offset()));
+        only_if(log.needs_checkpoint(), Work::Checkpoint)
+            | only_if(may_change, Work::Isr)
+            | only_if(self.is_sync_owed, Work::Flush)
+    }
+}
+
+impl Leading {
+    /// Whether the ISR may have to change without another fetch or append. A follower at the log `end` never lags,
+    /// however long it is silent, so an idle partition needs no check.
+    fn needs_isr_check(&self, end: Offset) -> bool {
+        let is_unsettled = |replica: &Replica| {
+            if self.isr.contains(&replica.id) { replica.end != end } else { replica.joining }
+        };
+        self.proposed.is_some() || self.others.iter().any(is_unsettled)
+    }
+}
+
+impl Tracked {
+    pub(super) fn new(state: State) -> Tracked {
+        Tracked { state: Critical::new(state), marked: AtomicU16::new(0), registered: OnceLock::new() }
+    }
+
+    pub(super) fn lock(&self) -> Locked<'_> {
+        #[cfg(debug_assertions)]
+        if let Some((shared, _)) = self.registered.get() {
+            shared.locks.fetch_add(1, Ordering::Relaxed);
+        }
+        Locked { tracked: self, state: self.state.lock(), before: None }
+    }
+
+    fn mark(&self, kinds: Kinds) {
+        if self.marked.load(Ordering::Acquire) & kinds == kinds {
+            return;
+        }
+        let Some((shared, slot)) = self.registered.get() else { return };
+        // Set the flags under the schedule's lock, so that a round that begins after anyone saw them finds the marks.
+        let mut schedule = shared.schedule.lock();
+        let before = self.marked.fetch_or(kinds, Ordering::AcqRel);
+        schedule.mark(kinds & !before, *slot);
+    }
+}
+
+impl Partition {
+    /// Has the next round of `work` visit this partition, for example because this round could not finish.
+    pub fn mark(&self, work: Work) {
+        self.state.mark(work.bit());
+    }
+
+    /// Marks the partition after a change that its lock cannot see, as when compaction has replaced a segment.
+    pub(crate) fn mark_rewritten(&self) {
+        self.state.mark(UPKEEP);
+    }
+
+    /// Lets changes mark the partition again. Call this before the visit reads the partition.
+    pub(crate) fn unmark(&self, work: Work) {
+        self.state.marked.fetch_and(!work.bit(), Ordering::AcqRel);
+    }
+
+    /// Gives the partition its slot in the schedule, and marks it for all work.
+    pub(crate) fn register(&self, shared: &Arc<Shared>, slot: u32) {
+        let is_new = self.state.registered.set((Arc::clone(shared), slot)).is_ok();
+        assert!(is_new, "a partition is registered once");
+        self.state.mark(Work::ALL);
+    }
+}
+
+impl Deref for Locked<'_> {
+    type Target = State;
+
+    fn deref(&self) -> &State {
+        &self.state
+    }
+}
+
+impl DerefMut for Locked<'_> {
+    fn deref_mut(&mut self) -> &mut State {
+        if self.before.is_none() {
+            self.before = Some(Stamp::of(&self.state));
+        }
+        &mut self.state
+    }
+}
+
+impl Drop for Locked<'_> {
+    fn drop(&mut self) {
+        if let Some(before) = &self.before {
+            self.tracked.mark(before.work_for(&Stamp::of(&self.state)) | self.state.unfinished_work());
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Which changes mark a partition for which periodic work.
+
+use super::*;
+use crate::partitions::Partitions;
+use crate::schedule::{Next, Work};
+
+const UPKEEP: [Work; 6] =
+    [Work::Flush, Work::Retention, Work::Producers, Work::Transactions, Work::Compaction, Work::Metrics];
+
+fn registered() -> (Partitions, Arc<Partition>) {
+    let (partitions, partition) = (Partitions::default(), fresh());
+    partitions.insert(partition.name.partition, Arc::clone(&partition));
+    (partitions, partition)
+}
+
+fn is_marked(partitions: &Partitions, work: Work) -> bool {
+    !partitions.take(work).is_empty()
+}
+
+#[test]
+fn every_change_marks_and_reading_does_not() {
+    let (partitions, partition) = registered();
+    let changes: [(&str, &dyn Fn()); 9] = [
+        ("opening", &|| {}),
+        ("leading", &|| lead(&partition, 1, 1, &[1])),
+        ("an append", &|| drop(append(&partition, &["a", "b"], false))),
+        ("a sync", &|| _ = partition.sync(&at_once())),
+        ("deleting records", &|| _ = partition.with_log(|log, _| log.delete_records(Offset(1)))),
+        ("new settings", &|| partition.reconfigure(settings(2, 1))),
+        ("a new ISR", &|| lead(&partition, 1, 2, &[1, 2])),
+        ("a move", &|| partition.set_moving(true)),
+        ("following", &|| _ = follow(&partition, 2)),
+    ];
+    for (what, change) in changes {
+        change();
+        assert_eq!(UPKEEP.map(|work| is_marked(&partitions, work)), [true; 6], "{what}");
+        let _ = (partition.offsets(), partition.with_log(|_, _| ()), partition.measure());
+        assert_eq!(UPKEEP.map(|work| is_marked(&partitions, work)), [false; 6], "after {what}");
+    }
+}
+
+#[test]
+fn only_a_follower_that_is_behind_needs_isr_checks() {
+    let (partitions, leader) = registered();
+    let checked = |at: u64| {
+        let marked = partitions.take(Work::Isr);
+        marked
+            .iter()
+            .map(|one| one.propose(OWN, Duration::from_secs(at), LAG_MAX).is_some())
+            .collect::<Vec<_>>()
+    };
+    lead(&leader, 1, 1, &[1, 2]);
+    assert_eq!([checked(1), checked(2)], [[false]; 2], "the follower has not fetched yet");
+    fetch(&leader, 2, 1, 0, 3).unwrap();
+    checked(4);
+    assert!(checked(100).is_empty(), "it has all that there is");
+    append(&leader, &["a"], false).unwrap();
+    assert_eq!([checked(5), checked(100)], [[false], [true]]);
+}
+
+#[test]
+fn a_change_during_a_visit_is_seen_by_the_next_round() {
+    let (partitions, leader) = registered();
+    lead(&leader, 1, 1, &[1]);
+    let mut visits = Vec::new();
+    for now in [0, 1, 2, 9, 10, 11] {
+        partitions.visit(Work::Retention, Millis(now), |partition| {
+            visits.push(now);
+            if now == 0 {
+                append(partition, &["a"], false).unwrap();
+            }
+            if now < 10 { Next::At(Millis(10)) } else { Next::Idle }
+        });
+    }
+    assert_eq!(visits, [0, 1, 10]);
+}
+
+#[test]
+fn a_removed_partition_leaves_the_gauges() {
+    let (partitions, leader) = registered();
+    let gauges = || {
+        leader.measure();
+        let metrics = &leader.metrics;
+        let is_written = leader.traffic.size_bytes.get().signum();
+        [metrics.partitions_led.get(), metrics.partitions_under_replicated.get(), is_written]
+    };
+    lead(&leader, 1, 1, &[1, 2]);
+    append(&leader, &["a"], false).unwrap();
+    assert_eq!([gauges(), gauges()], [[1, 1, 1]; 2]);
+    lead(&leader, 1, 2, &[1, 2, 3]);
+    assert_eq!(gauges(), [1, 0, 1]);
+    partitions.remove(leader.topic_id, leader.name.partition).unwrap();
+    assert_eq!(gauges(), [0; 3]);
+    assert!(!is_marked(&partitions, Work::Metrics));
+}
