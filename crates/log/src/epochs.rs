@@ -50,6 +50,8 @@ impl Epochs {
             return false;
         }
         self.entries.retain(|&(other, at)| other < epoch && at < start);
+        // Most logs have one or two epochs.
+        self.entries.reserve_exact(1);
         self.entries.push((epoch, start));
         self.assert_rising();
         true

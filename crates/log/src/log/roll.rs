@@ -112,6 +112,8 @@ impl Log {
         let path = segment.files.path(Kind::Log);
         let file = segment.files.create_log(&self.files).context("create", &path)?;
         segment.gauge = Some(Box::default());
+        // Most logs of a node with many have one segment.
+        self.segments.reserve_exact(1);
         self.segments.push(segment);
         self.debug_assert_segments();
         self.sync.new_file(file);

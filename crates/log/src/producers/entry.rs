@@ -135,6 +135,7 @@ impl Producer {
         if self.batches.len() == BATCHES_MAX {
             self.batches.pop_front();
         }
+        self.batches.reserve_exact(1);
         self.batches.push_back(AppendedBatch::of(header));
         self.last_timestamp = header.max_timestamp();
         let begins = header.is_transactional() && self.txn_first_offset.is_none();
@@ -158,6 +159,7 @@ impl Producer {
             follows(batch.last_sequence, front.first_sequence()) && batch.last_offset < front.last_offset
         });
         if contiguous && header.producer_epoch() == self.epoch && self.batches.len() < BATCHES_MAX {
+            self.batches.reserve_exact(1);
             self.batches.push_front(batch);
         }
     }

@@ -55,7 +55,8 @@ pub(crate) struct Duplicate {
 /// All producers of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Producers {
-    entries: BTreeMap<ProducerId, Producer>,
+    /// Boxed, since a tree allocates room for eleven entries and most logs have one.
+    entries: BTreeMap<ProducerId, Box<Producer>>,
     transactions: Transactions,
 }
 
@@ -114,7 +115,8 @@ impl Producers {
             return None;
         }
         let id = header.producer_id();
-        let entry = self.entries.entry(id).or_insert_with(|| Producer::new(header.producer_epoch()));
+        let entry =
+            self.entries.entry(id).or_insert_with(|| Box::new(Producer::new(header.producer_epoch())));
         let Some(marker) = marker else {
             if entry.add_batch(header) {
                 self.transactions.begin(id, header.base_offset());
@@ -158,6 +160,10 @@ impl Producers {
     pub(crate) fn expire(&mut self, now: Millis, expiration_ms: i64) -> usize {
         let before = self.entries.len();
         self.entries.retain(|_, entry| !entry.is_expired(now, expiration_ms));
+        if self.entries.is_empty() {
+            // An emptied tree keeps its root.
+            self.entries = BTreeMap::new();
+        }
         before - self.entries.len()
     }
 

@@ -18,7 +18,7 @@ const VERSION: i16 = 1;
 const ENTRIES_AT: usize = 6;
 const ENTRY_LEN: usize = 46;
 
-pub(super) fn encode(entries: &BTreeMap<ProducerId, Producer>) -> Vec<u8> {
+pub(super) fn encode(entries: &BTreeMap<ProducerId, Box<Producer>>) -> Vec<u8> {
     let mut body = Vec::with_capacity(4 + entries.len() * ENTRY_LEN);
     body.extend_from_slice(&(entries.len() as i32).to_be_bytes());
     for (id, entry) in entries {
@@ -40,7 +40,7 @@ pub(super) fn encode(entries: &BTreeMap<ProducerId, Producer>) -> Vec<u8> {
 }
 
 /// Decodes a snapshot. Returns `None` if it is damaged or has another version.
-pub(super) fn decode(bytes: &[u8]) -> Option<BTreeMap<ProducerId, Producer>> {
+pub(super) fn decode(bytes: &[u8]) -> Option<BTreeMap<ProducerId, Box<Producer>>> {
     let (head, body) = bytes.split_at_checked(ENTRIES_AT)?;
     let version = i16::from_be_bytes(*head.first_chunk()?);
     let crc = u32::from_be_bytes(*head.last_chunk()?);
@@ -55,7 +55,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<BTreeMap<ProducerId, Producer>> {
     entries.chunks_exact(ENTRY_LEN).map(decode_entry).collect()
 }
 
-fn decode_entry(mut bytes: &[u8]) -> Option<(ProducerId, Producer)> {
+fn decode_entry(mut bytes: &[u8]) -> Option<(ProducerId, Box<Producer>)> {
     let bytes = &mut bytes;
     let id = ProducerId(i64::from_be_bytes(take(bytes)?));
     let epoch = ProducerEpoch(i16::from_be_bytes(take(bytes)?));
@@ -68,7 +68,7 @@ fn decode_entry(mut bytes: &[u8]) -> Option<(ProducerId, Producer)> {
     let batch = AppendedBatch { last_sequence, last_offset, offset_delta, timestamp: last_timestamp };
     let batches = if last_offset.0 >= 0 { VecDeque::from([batch]) } else { VecDeque::new() };
     let txn_first_offset = (txn_first_offset.0 >= 0).then_some(txn_first_offset);
-    Some((id, Producer { epoch, batches, last_timestamp, coordinator_epoch, txn_first_offset }))
+    Some((id, Box::new(Producer { epoch, batches, last_timestamp, coordinator_epoch, txn_first_offset })))
 }
 
 fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {

@@ -7,8 +7,12 @@ use std::collections::BTreeMap;
 
 use chronik_types::{Offset, ProducerId};
 
+/// `None` while there are no such transactions, so that a log without any needs no memory for them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Transactions {
+pub(super) struct Transactions(Option<Box<Unstable>>);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Unstable {
     /// The producers of the open transactions, by first offset.
     open: BTreeMap<Offset, ProducerId>,
     /// The marker offsets of the completed transactions, by first offset.
@@ -17,30 +21,40 @@ pub(super) struct Transactions {
 
 impl Transactions {
     pub(super) fn begin(&mut self, producer_id: ProducerId, first_offset: Offset) {
-        self.open.insert(first_offset, producer_id);
+        self.0.get_or_insert_default().open.insert(first_offset, producer_id);
     }
 
     /// Completes a transaction. Returns the last stable offset as of the marker, for the transaction index: the first
     /// offset of the earliest transaction that another producer has open, or else the offset after the marker.
     pub(super) fn complete(&mut self, producer_id: ProducerId, first: Offset, marker: Offset) -> Offset {
-        self.open.remove(&first);
-        self.completed.insert(first, marker);
-        let other = self.open.iter().find(|&(_, &id)| id != producer_id);
+        let unstable = self.0.get_or_insert_default();
+        unstable.open.remove(&first);
+        unstable.completed.insert(first, marker);
+        let other = unstable.open.iter().find(|&(_, &id)| id != producer_id);
         other.map_or(marker.next(), |(&first, _)| first)
     }
 
     pub(super) fn last_stable_offset(&mut self, high_watermark: Offset) -> Offset {
-        while let Some(entry) = self.completed.first_entry()
+        let Some(unstable) = &mut self.0 else { return high_watermark };
+        while let Some(entry) = unstable.completed.first_entry()
             && *entry.get() < high_watermark
         {
             entry.remove();
         }
-        let first =
-            |offset: Option<Offset>| offset.map_or(high_watermark, |offset| offset.min(high_watermark));
-        first(self.open.keys().next().copied()).min(first(self.completed.keys().next().copied()))
+        let firsts = unstable.open.keys().next().into_iter().chain(unstable.completed.keys().next());
+        let stable = firsts.copied().fold(high_watermark, Offset::min);
+        self.free_if_empty();
+        stable
     }
 
     pub(super) fn start_raised(&mut self, start: Offset) {
-        self.completed.retain(|_, marker| *marker >= start);
+        if let Some(unstable) = &mut self.0 {
+            unstable.completed.retain(|_, marker| *marker >= start);
+        }
+        self.free_if_empty();
+    }
+
+    fn free_if_empty(&mut self) {
+        self.0.take_if(|unstable| unstable.open.is_empty() && unstable.completed.is_empty());
     }
 }

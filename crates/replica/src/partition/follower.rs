@@ -189,10 +189,10 @@ impl State {
     fn check_continues(&mut self, epoch: LeaderEpoch, fetched: &Fetched) -> Result<(), CopyError> {
         let log = self.log.as_ref().filter(|log| log.end_offset() == fetched.from).ok_or(CopyError::Stale)?;
         let is_empty = log.start_offset() == fetched.from;
-        self.initial_copy = match self.initial_copy {
+        self.initial_copy = match self.initial_copy.take() {
             _ if fetched.from >= fetched.high_watermark => None,
-            _ if is_empty => Some(InitialCopy::begin(epoch, fetched.received)),
-            copy => copy.map(|copy| copy.after(epoch, fetched)),
+            _ if is_empty => Some(Box::new(InitialCopy::begin(epoch, fetched.received))),
+            copy => copy.map(|copy| Box::new(copy.after(epoch, fetched))),
         };
         let Some(records) = &fetched.records else { return Ok(()) };
         let starts_inside = is_empty && records.first_offset() < fetched.from;
@@ -200,7 +200,7 @@ impl State {
         // The log ends below the high watermark, so this replica is neither in sync nor eligible to lead, and its
         // records can be discarded.
         let has_missed = fetched.from < fetched.high_watermark
-            && !self.initial_copy.is_some_and(|copy| copy.is_consistent(retention))
+            && !self.initial_copy.as_ref().is_some_and(|copy| copy.is_consistent(retention))
             && records.first_gap(fetched.from).is_some_and(|gap| gap < fetched.high_watermark);
         #[cfg(debug_assertions)]
         let (starts_inside, has_missed) = (

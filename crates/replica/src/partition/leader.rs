@@ -377,6 +377,9 @@ impl State {
                 wait.complete(outcome);
             }
         }
+        if self.acks.is_empty() {
+            self.acks.shrink_to_fit();
+        }
     }
 
     fn holds(&self, fence: Fence) -> bool {

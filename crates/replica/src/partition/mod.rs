@@ -90,7 +90,7 @@ struct State {
     /// The previous log start offset, while the raised one is not durable yet. Fetches report this one to the leader.
     durable_start: Option<Offset>,
     /// Set while a follower fills a log that was empty.
-    initial_copy: Option<InitialCopy>,
+    initial_copy: Option<Box<InitialCopy>>,
     sync: Sync,
     /// Whether the last sync found no room to flush the log's write buffer, so that another must follow.
     is_sync_owed: bool,
@@ -112,7 +112,7 @@ struct State {
     /// Waiting DeleteRecords requests, by the log start offset that every live replica must reach.
     deletions: Vec<(Offset, Arc<Wait>)>,
     /// Set while an open transaction holds back the last stable offset.
-    unstable: Option<stable::Unstable>,
+    unstable: Option<Box<stable::Unstable>>,
     counted: gauges::Counted,
 }
 
@@ -495,9 +495,9 @@ impl State {
     }
 
     fn fail(&mut self, code: ErrorCode) {
-        let acks = self.acks.drain(..).map(|(_, wait)| wait);
-        let durable = self.durable.drain(..).map(|(_, wait)| wait);
-        let deletions = self.deletions.drain(..).map(|(_, wait)| wait);
+        let acks = std::mem::take(&mut self.acks).into_iter().map(|(_, wait)| wait);
+        let durable = std::mem::take(&mut self.durable).into_iter().map(|(_, wait)| wait);
+        let deletions = std::mem::take(&mut self.deletions).into_iter().map(|(_, wait)| wait);
         for wait in acks.chain(durable).chain(deletions) {
             wait.complete(code);
         }

@@ -126,7 +126,11 @@ impl Partition {
 
     /// Notifies `watch`, in this partition's slot there, of all changes from now on.
     pub fn watch(&self, watch: &Arc<Watch>, slot: u32) {
-        self.state.lock().watches.push((Arc::clone(watch), slot));
+        let watches = &mut self.state.lock().watches;
+        if watches.len() < 4 {
+            watches.reserve_exact(1);
+        }
+        watches.push((Arc::clone(watch), slot));
     }
 
     /// Loads a slice that was planned in `epoch`. Blocks.

@@ -30,9 +30,10 @@ impl Partition {
             state.unstable = None;
             return None;
         };
-        let unstable = state.unstable.get_or_insert(Unstable { at, since: now, is_logged: false });
+        let unstable =
+            state.unstable.get_or_insert_with(|| Box::new(Unstable { at, since: now, is_logged: false }));
         if unstable.at != at {
-            *unstable = Unstable { at, since: now, is_logged: false };
+            **unstable = Unstable { at, since: now, is_logged: false };
         }
         if !matches!(state.role, Role::Leader(_)) {
             return Some(Duration::ZERO);

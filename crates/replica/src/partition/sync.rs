@@ -250,6 +250,9 @@ impl State {
             }
             waits
         });
+        if self.durable.is_empty() {
+            self.durable.shrink_to_fit();
+        }
     }
 
     /// Whether an append that ends at `until` is to be synced now (`flush.messages`).

@@ -158,6 +158,10 @@ impl State {
         let asked = self.verifications.under_way.get(&producer);
         if asked.is_some_and(|asked| asked.verification.producer_epoch < below) {
             self.verifications.under_way.remove(&producer);
+            if self.verifications.under_way.is_empty() {
+                // An emptied tree keeps its root.
+                self.verifications.under_way = BTreeMap::new();
+            }
         }
     }
 }
