@@ -12,6 +12,8 @@ use chronik_state::cluster::{Broker, ClusterState};
 use chronik_telemetry::Instances;
 use chronik_types::{BrokerEpoch, Name, NodeId};
 use chronik_wire::Listener;
+use foldhash::fast::FixedState;
+use indexmap::IndexSet;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
@@ -64,7 +66,7 @@ pub(crate) struct Client {
     /// The authentication state, on a SASL listener.
     pub(crate) login: Option<Login>,
     /// Partitions that this connection has appended to and that may still need a sync.
-    pub(crate) dirty: Mutex<SmallVec<[Arc<Partition>; 4]>>,
+    pub(crate) dirty: Mutex<Dirty>,
     /// The idempotent batches that were refused and have not been sent again.
     pub(crate) refused_batches: Mutex<RefusedBatches>,
     /// Coordinator shards that this connection's requests have changed since it last settled.
@@ -121,10 +123,37 @@ impl Client {
 
     /// Makes [`crate::Connection::settle`] sync the partition.
     pub(crate) fn appended_to(&self, partition: &Arc<Partition>) {
-        let mut dirty = self.dirty.lock();
-        if !dirty.iter().any(|known| Arc::ptr_eq(known, partition)) {
-            dirty.push(Arc::clone(partition));
+        self.dirty.lock().insert(partition);
+    }
+}
+
+/// A set of partitions, in the order of their insertion.
+#[derive(Default)]
+pub(crate) struct Dirty {
+    partitions: Vec<Arc<Partition>>,
+    /// The addresses of the partitions after the first [`Dirty::SCANNED`].
+    addresses: IndexSet<usize, FixedState>,
+}
+
+impl Dirty {
+    /// Comparing this many is cheaper than hashing.
+    const SCANNED: usize = 16;
+
+    fn insert(&mut self, partition: &Arc<Partition>) {
+        let mut first = self.partitions.iter().take(Self::SCANNED);
+        if !first.any(|known| Arc::ptr_eq(known, partition))
+            && (self.partitions.len() < Self::SCANNED || self.addresses.insert(Arc::as_ptr(partition).addr()))
+        {
+            self.partitions.push(Arc::clone(partition));
         }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
+    }
+
+    pub(crate) fn into_vec(self) -> Vec<Arc<Partition>> {
+        self.partitions
     }
 }
 

@@ -4,7 +4,9 @@
 //! All requests go to the active controller. After a failover the new one is contacted at once, so that it knows every
 //! live broker.
 
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use chronik_config::Endpoint;
@@ -301,14 +303,39 @@ impl Lifecycle {
         // Stop during shutdown: a normal heartbeat would make the controller assign leadership to this broker again.
         while self.readiness.stage() != Stage::Leaving {
             let changed = self.cluster.quorum.leader_changed();
-            let announced = self.announced_timeout();
+            let (announced, reported) = (self.announced_timeout(), self.cluster.images.end());
             let heard = self.send_heartbeat(DesiredState::Serve).await;
             if heard.is_some() && self.lacks_directories() && self.register().await.is_err() {
                 tracing::debug!("the log directories are not registered yet");
             }
             let fenced = heard.as_ref().is_none_or(|answer| answer.is_fenced);
             let wait = if fenced { BACKOFF.max(interval / 20) } else { interval };
-            self.pause(&changed, announced.map_or(wait, |timeout| wait.min(tick_interval(timeout)))).await;
+            let wait = announced.map_or(wait, |timeout| wait.min(tick_interval(timeout)));
+            self.until_next_heartbeat(&changed, wait, reported).await;
+        }
+    }
+
+    /// Like [`Lifecycle::pause`], but ends early if metadata beyond `reported` is loaded during another broker's
+    /// controlled shutdown. That broker may stop only when all others have reported that they know the new leaders.
+    async fn until_next_heartbeat(&self, changed: &Wait, most: Duration, reported: Offset) {
+        let mut deadline = self.cluster.env.sleep(most);
+        let is_leaving = |broker: &Broker| broker.in_controlled_shutdown && !broker.fenced;
+        loop {
+            let loaded = self.cluster.images.next();
+            if self.cluster.images.end() > reported
+                && self.cluster.image().state.brokers().any(|one| is_leaving(one))
+            {
+                return;
+            }
+            let is_over = poll_fn(|cx| {
+                if changed.poll(cx).is_ready() || deadline.as_mut().poll(cx).is_ready() {
+                    return Poll::Ready(true);
+                }
+                loaded.poll(cx).map(|_| false)
+            });
+            if is_over.await {
+                return;
+            }
         }
     }
 

@@ -7,11 +7,13 @@
 //!
 //! All partitions are appended to, in request order, before any commit is awaited. A batch that decompresses to much
 //! more than its size is validated on a separate thread so that it delays no other client; the connection's next
-//! request waits for that.
+//! request waits for that. A request with thousands of partitions lets other tasks run between its appends.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -45,6 +47,8 @@ use crate::reply::{Reply, Started};
 /// The most compressed batches per request that are validated on the connection's thread. Even a tiny one can
 /// decompress to tens of kilobytes.
 const INLINE_COMPRESSED_MAX: usize = 256;
+/// The most partitions that a request appends to before it lets other tasks use the thread.
+const APPENDS_IN_A_ROW_MAX: usize = 2000;
 
 /// A partition waiting for its commit: its position in the response, and the wait.
 struct Awaited {
@@ -184,7 +188,8 @@ async fn commit(
     mut deadline: chronik_runtime::env::Task,
 ) -> Reply {
     let mut timed_out = false;
-    for Awaited { topic, partition, wait } in awaited {
+    // Partitions tend to commit in the order of their appends, so waiting for the last one first saves wake-ups.
+    for Awaited { topic, partition, wait } in awaited.into_iter().rev() {
         let outcome = if timed_out {
             wait.outcome().unwrap_or(ErrorCode::RequestTimedOut)
         } else {
@@ -215,8 +220,10 @@ fn silent(response: &ProduceResponse) -> Reply {
 /// A topic's part of the request.
 struct Checked {
     topic: TopicKey,
-    partitions: SmallVec<[(PartitionIndex, Option<Sequence>, Stage); 1]>,
+    partitions: SmallVec<[CheckedPartition; 1]>,
 }
+
+type CheckedPartition = (PartitionIndex, Option<Sequence>, Stage);
 
 /// The validation state of a batch.
 enum Stage {
@@ -327,38 +334,91 @@ fn append_all(
     in_transaction: bool,
     checked: Vec<Checked>,
 ) -> Started {
-    let append = Append {
-        context,
-        all: response_options.acks == -1,
+    let mut appends = Appends {
+        response_options,
         in_transaction,
-        now: context.cluster().env.now(),
+        responses: Vec::with_capacity(checked.len()),
+        awaited: AllAwaited::new(),
+        topics: checked.into_iter(),
+        current: None,
     };
-    let mut awaited = AllAwaited::new();
-    let mut responses = Vec::with_capacity(checked.len());
-    for topic in checked {
-        let mut answers = Vec::with_capacity(topic.partitions.len());
-        for (index, sequence, stage) in topic.partitions {
-            let (answer, wait) = match sequence {
-                Some(sequence) => append.in_order((&topic.topic, index), sequence, stage),
-                None => append.one(index, stage),
-            };
-            if let Some(wait) = wait {
-                awaited.push(Awaited { topic: responses.len(), partition: answers.len(), wait });
-            }
-            answers.push(answer);
+    if appends.proceed(context) {
+        return appends.finish(context);
+    }
+    let context = context.clone();
+    let mut has_yielded = false;
+    Started::Preparing(Box::pin(poll_fn(move |cx| {
+        if std::mem::replace(&mut has_yielded, true) && appends.proceed(&context) {
+            return Poll::Ready(appends.finish(&context));
         }
-        let (name, topic_id) = name_and_id(&topic.topic);
-        responses.push(TopicProduceResponse { name, topic_id, partition_responses: answers });
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })))
+}
+
+/// The progress of a request's appends.
+struct Appends {
+    response_options: ResponseOptions,
+    in_transaction: bool,
+    responses: Vec<TopicProduceResponse>,
+    awaited: AllAwaited,
+    topics: std::vec::IntoIter<Checked>,
+    /// The topic of the last response, and its partitions that are still to be appended to.
+    current: Option<(TopicKey, smallvec::IntoIter<[CheckedPartition; 1]>)>,
+}
+
+impl Appends {
+    /// Appends to the next partitions. Returns whether all are done.
+    fn proceed(&mut self, context: &RequestContext) -> bool {
+        let append = Append {
+            context,
+            all: self.response_options.acks == -1,
+            in_transaction: self.in_transaction,
+            now: context.cluster().env.now(),
+        };
+        let mut left = APPENDS_IN_A_ROW_MAX;
+        loop {
+            if let Some((key, partitions)) = &mut self.current {
+                let topic = self.responses.len() - 1;
+                let answers = &mut self.responses[topic].partition_responses;
+                for (index, sequence, stage) in partitions.by_ref().take(left) {
+                    let (answer, wait) = match sequence {
+                        Some(sequence) => append.in_order((key, index), sequence, stage),
+                        None => append.one(index, stage),
+                    };
+                    self.awaited.extend(wait.map(|wait| Awaited { topic, partition: answers.len(), wait }));
+                    answers.push(answer);
+                    left -= 1;
+                }
+                if partitions.len() > 0 {
+                    return false;
+                }
+            }
+            let Some(Checked { topic, partitions }) = self.topics.next() else { return true };
+            let (name, topic_id) = name_and_id(&topic);
+            let partition_responses = Vec::with_capacity(partitions.len());
+            self.responses.push(TopicProduceResponse { name, topic_id, partition_responses });
+            self.current = Some((topic, partitions.into_iter()));
+        }
     }
-    let response = ProduceResponse { responses, ..Default::default() };
-    if response_options.acks == 0 {
-        return Started::Done(silent(&response));
+
+    fn finish(&mut self, context: &RequestContext) -> Started {
+        let response =
+            ProduceResponse { responses: std::mem::take(&mut self.responses), ..Default::default() };
+        if self.response_options.acks == 0 {
+            return Started::Done(silent(&response));
+        }
+        if self.awaited.is_empty() {
+            return Started::Done(with_leaders(context, response));
+        }
+        let deadline = context.cluster().env.sleep(self.response_options.timeout);
+        Started::Parked(Box::pin(commit(
+            context.clone(),
+            response,
+            std::mem::take(&mut self.awaited),
+            deadline,
+        )))
     }
-    if awaited.is_empty() {
-        return Started::Done(with_leaders(context, response));
-    }
-    let deadline = context.cluster().env.sleep(response_options.timeout);
-    Started::Parked(Box::pin(commit(context.clone(), response, awaited, deadline)))
 }
 
 struct Append<'a> {

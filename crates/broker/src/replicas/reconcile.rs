@@ -132,7 +132,7 @@ impl Reconcile {
         }
         self.start_deletions();
         if !delta.brokers.is_empty() {
-            self.note_brokers(image);
+            self.note_brokers(published);
             self.recently_fenced.follow(published, self.env.elapsed());
             let is_in_service = |at: &_| image.state.brokers().any(|broker| serves_at(broker, at));
             self.suspects.retain(is_in_service);
@@ -227,11 +227,19 @@ impl Reconcile {
         topic.partition(index).is_some_and(|partition| partition.replicas.contains(&self.node))
     }
 
-    fn note_brokers(&self, image: &MetadataImage) {
-        let epoch =
-            |id| image.state.broker(id).filter(|broker| broker.is_active()).map(|broker| broker.epoch);
-        for partition in self.partitions.all() {
-            partition.note_brokers(epoch);
+    /// Tells the partitions that are led here about followers whose broker is no longer active, or has a new epoch.
+    /// That a broker has become active, they learn from its fetches.
+    fn note_brokers(&self, Published { before, image, delta }: &Published) {
+        for &id in delta.brokers.iter().filter(|id| **id != self.node) {
+            let active =
+                image.state.broker(id).filter(|broker| broker.is_active()).map(|broker| broker.epoch);
+            if active.is_some() && active == before.state.broker(id).map(|broker| broker.epoch) {
+                continue;
+            }
+            let led = image.state.partitions_of(id).filter(|(.., registered)| registered.leader == self.node);
+            for partition in led.filter_map(|(topic, index, _)| self.partitions.get(topic.id, index)) {
+                partition.note_broker(id, active);
+            }
         }
     }
 
@@ -270,7 +278,11 @@ impl Reconcile {
         }
         self.coordinators.resigns(&topic.name, index);
         if partition.follow(registered.leader, registered.leader_epoch, registered.partition_epoch) {
-            self.fetch_from(&partition, registered.leader, registered.leader_epoch);
+            // A broker in controlled shutdown cannot join an ISR any more, so fetching would only load the new leader.
+            let is_leaving = !registered.isr.contains(&self.node)
+                && image.state.broker(self.node).is_some_and(|own| own.in_controlled_shutdown);
+            let leader = if is_leaving { NodeId::NONE } else { registered.leader };
+            self.fetch_from(&partition, leader, registered.leader_epoch);
         }
     }
 

@@ -25,3 +25,4 @@ mod streams;
 mod support;
 mod telemetry;
 mod transactions;
+mod wide_requests;

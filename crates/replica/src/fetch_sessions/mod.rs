@@ -10,18 +10,19 @@
 //! not list them again. So a session that is too large, or has many partitions that its client cannot read, is not
 //! cached.
 
+mod pending;
 mod session;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
+use chronik_types::{BrokerEpoch, ErrorCode, NodeId, Offset, PartitionIndex, TopicId};
 use indexmap::IndexMap;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::watch::{LastFetch, PartitionFetch, Watch};
-pub use session::Session;
+pub use session::{Session, Turn};
 
 /// A session must have been silent for this long before another may take its slot. A follower's session may replace a
 /// consumer's at any time.
@@ -80,8 +81,18 @@ pub struct SessionRequest {
     pub uses_topic_ids: Option<bool>,
     pub wanted: Vec<(PartitionKey, PartitionFetch)>,
     pub forgotten: Vec<PartitionKey>,
-    /// Whether the request is from a follower, whose session takes priority over consumers' sessions.
-    pub is_privileged: bool,
+    /// The sender, if it is a follower. Its session takes priority over consumers' sessions.
+    pub follower: Option<Follower>,
+}
+
+/// The broker that sends a follower's fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Follower {
+    pub id: NodeId,
+    /// The broker epoch in the request; -1 if it has none.
+    pub epoch: BrokerEpoch,
+    /// Whether the broker is active with this epoch.
+    pub is_eligible: bool,
 }
 
 /// All sessions of a node.
@@ -119,8 +130,17 @@ impl FetchSessions {
         if request.epoch == FINAL_EPOCH || request.epoch == INITIAL_EPOCH {
             self.close(request.session_id);
             let mut session = Session::new(&request, now);
-            let cache_bytes = &self.bytes[usize::from(request.is_privileged)];
-            self.evict_stale(cache_bytes, now);
+            let cache_bytes = &self.bytes[usize::from(request.follower.is_some())];
+            if cache_bytes.load(Ordering::Relaxed) > CACHE_BYTES_MAX / 2 {
+                self.evict(|session| is_stale(session, now));
+            }
+            if let Some(follower) = request.follower.filter(|_| request.epoch == INITIAL_EPOCH) {
+                // A broker that has restarted, or whose fetcher has ended, does not close its sessions.
+                self.evict(|session| {
+                    let former = session.follower.filter(|former| former.id == follower.id);
+                    former.is_some_and(|former| former.epoch < follower.epoch || is_stale(session, now))
+                });
+            }
             let is_wanted = request.epoch == INITIAL_EPOCH && session.enter_cache(cache_bytes, is_readable);
             let session = Arc::new(Mutex::new(session));
             let id = if is_wanted { self.keep(&session, now, random) } else { None };
@@ -142,39 +162,43 @@ impl FetchSessions {
     /// Removes a session from the cache; 0 is none.
     pub fn close(&self, session_id: i32) {
         if session_id != 0 {
-            self.sessions.lock().swap_remove(&session_id);
+            // Dropping a session visits its partitions, so the cache is unlocked first.
+            let closed = self.sessions.lock().swap_remove(&session_id);
+            drop(closed);
         }
     }
 
-    /// Evicts idle sessions once `cache_bytes` exceeds half of its limit.
-    fn evict_stale(&self, cache_bytes: &AtomicUsize, now: Duration) {
-        if cache_bytes.load(Ordering::Relaxed) > CACHE_BYTES_MAX / 2 {
-            let is_stale = |session: MutexGuard<'_, Session>| {
-                now.saturating_sub(session.last_fetch.get()) > EVICTION_AGE
-            };
-            self.sessions.lock().retain(|_, session| !session.try_lock().is_some_and(is_stale));
-        }
+    /// Removes the sessions that are not in use and `is_evicted`.
+    fn evict(&self, is_evicted: impl Fn(&Session) -> bool) {
+        let mut evicted = Vec::new();
+        self.sessions.lock().retain(|_, session| {
+            let goes = session.try_lock().is_some_and(|session| is_evicted(&session));
+            evicted.extend(goes.then(|| Arc::clone(session)));
+            !goes
+        });
     }
 
     /// Adds a session to the cache, evicting another if needed. Returns its id, or `None` if there is no slot.
     fn keep(&self, session: &Arc<Mutex<Session>>, now: Duration, random: u128) -> Option<i32> {
+        let is_follower = session.lock().follower.is_some();
+        let mut evicted = None;
         let mut sessions = self.sessions.lock();
-        let new = session.lock();
         if sessions.len() >= self.slots {
             let stale = sessions.iter().find(|(_, session)| {
                 session.try_lock().is_some_and(|session| {
-                    let is_stale = now.saturating_sub(session.last_fetch.get()) > EVICTION_AGE;
-                    is_stale || (new.is_privileged && !session.is_privileged)
+                    is_stale(&session, now) || (is_follower && session.follower.is_none())
                 })
             });
             let stale = stale.map(|(&id, _)| id)?;
-            sessions.swap_remove(&stale);
+            evicted = sessions.swap_remove(&stale);
         }
         let mut id = (random as i32) & i32::MAX;
         while id == 0 || sessions.contains_key(&id) {
             id = id.wrapping_add(1) & i32::MAX;
         }
         sessions.insert(id, Arc::clone(session));
+        drop(sessions);
+        drop(evicted);
         Some(id)
     }
 }
@@ -193,6 +217,10 @@ impl FetchContext {
     pub fn session(&self) -> Option<MutexGuard<'_, Session>> {
         Some(self.session.lock()).filter(|session| session.epoch == self.epoch)
     }
+}
+
+fn is_stale(session: &Session, now: Duration) -> bool {
+    now.saturating_sub(session.last_fetch.get()) > EVICTION_AGE
 }
 
 fn next_epoch(epoch: i32) -> i32 {
@@ -227,7 +255,7 @@ mod tests {
             uses_topic_ids: Some(false),
             wanted: partitions.iter().map(|&partition| (key(partition), wanted(0))).collect(),
             forgotten: Vec::new(),
-            is_privileged: false,
+            follower: None,
         }
     }
 
@@ -237,8 +265,14 @@ mod tests {
     /// The partitions that a fetch checks.
     fn pending(context: &FetchContext) -> Vec<i32> {
         let mut session = context.session().unwrap();
-        let slots = session.take_pending();
-        slots.iter().map(|at| session.slot(*at).unwrap().key.partition.0).collect()
+        session.begin_pass(false);
+        let slots: Vec<u32> = std::iter::from_fn(|| session.take_pending()).collect();
+        slots.iter().filter_map(|at| Some(session.slot(*at)?.key.partition.0)).collect()
+    }
+
+    fn of_follower(epoch: i64, is_eligible: bool, request: SessionRequest) -> SessionRequest {
+        let follower = Follower { id: NodeId(2), epoch: BrokerEpoch(epoch), is_eligible };
+        SessionRequest { follower: Some(follower), ..request }
     }
 
     fn keep(context: &FetchContext, slots: &[u32]) {
@@ -298,9 +332,43 @@ mod tests {
         let full = sessions.open(request(0, 0, &[0, 1, 2]), ALL, Duration::ZERO, 7).unwrap();
         assert_eq!(pending(&full), [0, 1, 2]);
         keep(&full, &[0, 1, 2]);
-        full.session().unwrap().served(vec![0]);
+        full.session().unwrap().answered([(0, Turn::Used), (1, Turn::Kept), (2, Turn::Kept)]);
         let next = sessions.open(request(7, 1, &[]), ALL, Duration::ZERO, 0).unwrap();
         assert_eq!(pending(&next), [1, 2, 0]);
+    }
+
+    #[test]
+    fn every_partition_learns_that_a_follower_has_become_eligible() {
+        let sessions = FetchSessions::new(10);
+        let open = |request| pending(&sessions.open(request, ALL, Duration::ZERO, 7).unwrap());
+        assert_eq!(open(of_follower(1, false, request(0, 0, &[0, 1]))), [0, 1]);
+        assert!(open(of_follower(1, false, request(7, 1, &[]))).is_empty());
+        assert_eq!(open(of_follower(1, true, request(7, 2, &[]))), [0, 1]);
+        assert!(open(of_follower(1, true, request(7, 3, &[]))).is_empty());
+    }
+
+    #[test]
+    fn a_restarted_follower_leaves_no_session_behind() {
+        let sessions = FetchSessions::new(10);
+        let open = |request| sessions.open(request, ALL, Duration::ZERO, 7).map(|_| sessions.count());
+        assert_eq!(open(request(0, 0, &[0])), Ok(1));
+        assert_eq!(open(of_follower(1, true, request(0, 0, &[0]))), Ok(2));
+        assert_eq!(open(of_follower(1, true, request(0, 0, &[1]))), Ok(3), "a second fetcher");
+        assert_eq!(open(of_follower(5, true, request(0, 0, &[0]))), Ok(2));
+    }
+
+    #[test]
+    fn a_session_outlives_most_of_its_partitions_and_pays_for_their_slots() {
+        let sessions = FetchSessions::new(10);
+        let open = |request| {
+            sessions.open(request, ALL, Duration::ZERO, 7).unwrap();
+            sessions.bytes[0].load(Ordering::Relaxed)
+        };
+        let many: Vec<i32> = (0..3000).collect();
+        let bytes = open(request(0, 0, &many));
+        let forgets = SessionRequest { forgotten: (1..3000).map(key).collect(), ..request(7, 1, &[]) };
+        assert_eq!(open(forgets), bytes - 2999, "only the names are freed");
+        assert_eq!(open(request(7, 2, &many)), bytes);
     }
 
     #[test]
@@ -322,7 +390,7 @@ mod tests {
         assert_eq!(sessions.open(request(0, 0, &[0]), ALL, young, 9).unwrap().session_id, 0);
         let stale = Duration::from_secs(121);
         assert_eq!(sessions.open(request(0, 0, &[0]), ALL, stale, 9).unwrap().session_id, 9);
-        let follower = SessionRequest { is_privileged: true, ..request(0, 0, &[0]) };
+        let follower = of_follower(1, true, request(0, 0, &[0]));
         assert_eq!(sessions.open(follower, ALL, stale, 11).unwrap().session_id, 11);
         assert_eq!(sessions.open(request(0, 0, &[0]), ALL, stale, 12).unwrap().session_id, 0);
         assert_eq!(sessions.count(), 1);

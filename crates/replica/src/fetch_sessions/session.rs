@@ -3,6 +3,9 @@
 //! The cost of a fetch depends on the changed partitions, not on all in the session: only *pending* partitions are
 //! read. A partition becomes pending when the client lists it or when it changes ([`Watch`]), and stops being pending
 //! when a read finds nothing new. A sessionless fetch uses a temporary session of its own.
+//!
+//! A fetch reads in passes. [`Session::begin_pass`] starts one, which takes slots and keeps those that it would answer.
+//! If it is not answered ([`Session::answered`]), the next pass takes the kept slots again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,13 +15,15 @@ use chronik_types::ErrorCode;
 use foldhash::fast::FixedState;
 use indexmap::IndexMap;
 
+use super::pending::Pending;
 use super::{
-    CACHE_BYTES_MAX, IsReadable, PartitionKey, ReportedState, SessionRequest, SessionTopic, next_epoch,
+    CACHE_BYTES_MAX, Follower, IsReadable, PartitionKey, ReportedState, SessionRequest, SessionTopic,
+    next_epoch,
 };
 use crate::partition::Partition;
 use crate::watch::{LastFetch, PartitionFetch, Watch};
 
-/// About the memory that a partition of a session takes, without the name of its topic.
+/// About the memory that a slot takes, without the name of its topic. A slot stays when its partition is forgotten.
 const SLOT_BYTES: usize = 256;
 /// The memory that a cached session may spend on partitions that its client cannot read: about a hundred of them.
 const UNREADABLE_BYTES_MAX: usize = 32 << 10;
@@ -30,13 +35,11 @@ pub struct Session {
     by_key: IndexMap<PartitionKey, u32, FixedState>,
     slots: Vec<Option<Slot>>,
     free: Vec<u32>,
-    /// Freed slots that may still be listed in `pending`, so they cannot be reused yet.
-    freed: Vec<u32>,
-    /// The pending slots, in the order in which they get a share of the response's byte limit.
-    pending: Vec<u32>,
+    pending: Pending,
     pub(super) watch: Arc<Watch>,
     pub(super) last_fetch: LastFetch,
-    pub(super) is_privileged: bool,
+    /// The sender of the last request, if this is a follower's session.
+    pub(super) follower: Option<Follower>,
     /// Set once the session is to be cached.
     memory: Option<Memory>,
 }
@@ -50,10 +53,10 @@ struct Memory {
 }
 
 impl Memory {
-    fn add(&mut self, key: &PartitionKey, is_readable: IsReadable<'_>) {
-        let bytes = slot_bytes(key);
+    fn add(&mut self, key: &PartitionKey, is_new_slot: bool, is_readable: IsReadable<'_>) {
+        let bytes = name_bytes(key) + if is_new_slot { SLOT_BYTES } else { 0 };
         self.own += bytes;
-        self.unreadable += if is_readable(key) { 0 } else { bytes };
+        self.unreadable += if is_readable(key) { 0 } else { name_bytes(key) + SLOT_BYTES };
         self.cache.fetch_add(bytes, Ordering::Relaxed);
     }
 
@@ -69,11 +72,22 @@ impl Drop for Memory {
     }
 }
 
-fn slot_bytes(key: &PartitionKey) -> usize {
+fn name_bytes(key: &PartitionKey) -> usize {
     match &key.topic {
-        SessionTopic::Name(name) => SLOT_BYTES + name.len(),
-        SessionTopic::Id(_) => SLOT_BYTES,
+        SessionTopic::Name(name) => name.len(),
+        SessionTopic::Id(_) => 0,
     }
+}
+
+/// What a response means for the next turn of a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Turn {
+    /// The slot is read again only after a change.
+    Done,
+    /// The slot keeps its turn, because it got none of the records that it has.
+    Kept,
+    /// The slot is read again behind the others, because it got records or an error.
+    Used,
 }
 
 /// A partition of a session.
@@ -82,7 +96,6 @@ pub struct Slot {
     pub wanted: PartitionFetch,
     /// What the session last reported to its client; `None` if it must be reported again.
     reported: Option<ReportedState>,
-    is_pending: bool,
     watched: Option<Arc<Partition>>,
 }
 
@@ -92,14 +105,13 @@ impl Session {
         let mut session = Session {
             epoch: next_epoch(super::INITIAL_EPOCH),
             uses_topic_ids: request.uses_topic_ids == Some(true),
-            by_key: IndexMap::default(),
+            by_key: IndexMap::with_capacity_and_hasher(request.wanted.len(), FixedState::default()),
             slots: Vec::with_capacity(request.wanted.len()),
             free: Vec::new(),
-            freed: Vec::new(),
-            pending: Vec::with_capacity(request.wanted.len()),
-            watch: Watch::new(request.is_privileged),
+            pending: Pending::default(),
+            watch: Watch::new(request.follower.is_some()),
             last_fetch: LastFetch::default(),
-            is_privileged: request.is_privileged,
+            follower: request.follower,
             memory: None,
         };
         session.last_fetch.set(now);
@@ -107,7 +119,7 @@ impl Session {
             // If a partition is listed twice, the last entry wins, as in Kafka.
             match session.by_key.get(key).and_then(|at| session.slots[*at as usize].as_mut()) {
                 Some(slot) => slot.wanted = *wanted,
-                None => session.add(key.clone(), *wanted),
+                None => drop(session.add(key.clone(), *wanted)),
             }
         }
         session
@@ -116,7 +128,7 @@ impl Session {
     /// Counts the session's memory in `cache`, if it has a readable partition and fits. Returns whether it may be kept.
     pub(super) fn enter_cache(&mut self, cache: &Arc<AtomicUsize>, is_readable: IsReadable<'_>) -> bool {
         let mut memory = Memory { cache: Arc::clone(cache), own: 0, unreadable: 0 };
-        self.by_key.keys().for_each(|key| memory.add(key, is_readable));
+        self.by_key.keys().for_each(|key| memory.add(key, true, is_readable));
         self.memory = (memory.unreadable < memory.own).then_some(memory);
         if !self.fits_cache() {
             self.memory = None;
@@ -125,17 +137,14 @@ impl Session {
     }
 
     pub(super) fn fits_cache(&self) -> bool {
-        // Slots stay allocated when their partitions are forgotten.
-        let is_sparse = self.slots.len() > 2 * self.count() + 1000;
         self.memory.as_ref().is_some_and(|memory| {
-            !is_sparse
-                && memory.unreadable <= UNREADABLE_BYTES_MAX
+            memory.unreadable <= UNREADABLE_BYTES_MAX
                 && memory.cache.load(Ordering::Relaxed) <= CACHE_BYTES_MAX
         })
     }
 
-    fn add(&mut self, key: PartitionKey, wanted: PartitionFetch) {
-        let slot = Slot { key: key.clone(), wanted, reported: None, is_pending: true, watched: None };
+    fn add(&mut self, key: PartitionKey, wanted: PartitionFetch) -> u32 {
+        let slot = Slot { key: key.clone(), wanted, reported: None, watched: None };
         let at = if let Some(at) = self.free.pop() {
             self.slots[at as usize] = Some(slot);
             at
@@ -143,8 +152,9 @@ impl Session {
             self.slots.push(Some(slot));
             (self.slots.len() - 1) as u32
         };
-        self.pending.push(at);
+        self.pending.add(at);
         self.by_key.insert(key, at);
+        at
     }
 
     /// Applies an incremental fetch request: checks its epoch, then updates, adds and removes partitions.
@@ -160,22 +170,32 @@ impl Session {
         if request.uses_topic_ids.is_some_and(|uses| uses != self.uses_topic_ids) {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
+        self.pending.begin_request();
+        if self.follower.is_some() && request.follower.is_some() && self.follower != request.follower {
+            // Each partition must learn the follower's new broker epoch, or whether it may join the ISR.
+            self.follower = request.follower;
+            self.by_key.values().for_each(|at| self.pending.push(*at));
+        }
         for (key, wanted) in &request.wanted {
             let known = self.by_key.get(key).copied();
             match known.and_then(|at| Some((at, self.slots[at as usize].as_mut()?))) {
                 Some((at, slot)) => {
                     // Report the offsets again to a follower, which may have lost them under another leader, and after
                     // a leader epoch change. Otherwise a consumer only moves forward.
-                    if self.is_privileged || slot.wanted.current_leader_epoch != wanted.current_leader_epoch {
+                    if self.follower.is_some()
+                        || slot.wanted.current_leader_epoch != wanted.current_leader_epoch
+                    {
                         slot.reported = None;
                     }
                     slot.wanted = *wanted;
-                    self.keep(at);
+                    self.pending.list(at);
                 }
                 None => {
-                    self.add(key.clone(), *wanted);
+                    let is_new_slot = self.free.is_empty();
+                    let at = self.add(key.clone(), *wanted);
+                    self.pending.list(at);
                     if let Some(memory) = &mut self.memory {
-                        memory.add(key, is_readable);
+                        memory.add(key, is_new_slot, is_readable);
                     }
                 }
             }
@@ -185,9 +205,9 @@ impl Session {
                 && let Some(slot) = self.slots[at as usize].take()
             {
                 slot.unwatch(&self.watch);
-                self.freed.push(at);
+                self.free.push(at);
                 if let Some(memory) = &mut self.memory {
-                    memory.release(slot_bytes(key));
+                    memory.release(name_bytes(key));
                 }
             }
         }
@@ -198,7 +218,7 @@ impl Session {
 
     /// How many partitions there are.
     pub fn count(&self) -> usize {
-        self.slots.len() - self.free.len() - self.freed.len()
+        self.by_key.len()
     }
 
     /// How many slots there are, free ones included.
@@ -207,30 +227,54 @@ impl Session {
         self.slots.len()
     }
 
-    /// Takes the pending slots, in order. The caller must [keep](Session::keep) those that should stay pending.
-    pub fn take_pending(&mut self) -> Vec<u32> {
+    /// Begins a pass. Throttled slots take part unless the quota `is_exceeded`. Returns how many slots the request has
+    /// listed that no pass has taken yet.
+    pub fn begin_pass(&mut self, is_exceeded: bool) -> usize {
+        self.pending.restore_kept();
         for at in self.watch.take() {
-            self.keep(at);
+            self.pending.push(at);
         }
-        let mut pending = std::mem::take(&mut self.pending);
-        pending.retain(|at| match &mut self.slots[*at as usize] {
-            Some(slot) => {
-                slot.is_pending = false;
-                true
-            }
-            None => false,
-        });
-        self.free.append(&mut self.freed);
-        pending
+        if !is_exceeded {
+            self.pending.resume_throttled();
+        }
+        self.pending.listed()
     }
 
-    /// Marks a slot as pending.
+    /// Takes the pending slot whose turn it is. It may be free by now.
+    pub fn take_pending(&mut self) -> Option<u32> {
+        self.pending.pop()
+    }
+
+    /// Takes a slot that the request has listed and whose turn has not come. A pass must take them all, since a
+    /// follower's fetch offsets acknowledge records.
+    pub fn take_listed(&mut self) -> Option<u32> {
+        self.pending.pop_listed()
+    }
+
+    /// Keeps a slot that this pass has taken, for its response or else for the next pass.
     pub fn keep(&mut self, at: u32) {
-        if let Some(Some(slot)) = self.slots.get_mut(at as usize)
-            && !slot.is_pending
-        {
-            slot.is_pending = true;
-            self.pending.push(at);
+        self.pending.keep(at);
+    }
+
+    /// Records whether the follower is catching up on a slot that this pass has taken, so that no commit waits for it.
+    pub fn set_catching_up(&mut self, at: u32, is_catching_up: bool) {
+        self.pending.set_catching_up(at, is_catching_up);
+    }
+
+    /// Sets a slot that this pass has taken aside, until it changes or the replication quota has room.
+    pub fn throttle(&mut self, at: u32) {
+        self.pending.throttle(at);
+    }
+
+    /// Ends a pass with a response. `turns` has every slot that the pass has kept.
+    pub fn answered(&mut self, turns: impl IntoIterator<Item = (u32, Turn)>) {
+        self.pending.answered();
+        for (at, turn) in turns {
+            match turn {
+                Turn::Done => {}
+                Turn::Kept => self.pending.keep(at),
+                Turn::Used => self.pending.push(at),
+            }
         }
     }
 
@@ -257,14 +301,6 @@ impl Session {
             slot.reported = reported;
         }
     }
-
-    /// Puts the partitions whose records were sent behind the others, so that none starves behind a busy one.
-    pub fn served(&mut self, mut served: Vec<u32>) {
-        if !served.is_empty() && self.pending.len() > served.len() {
-            served.sort_unstable();
-            self.pending.sort_by_key(|at| served.binary_search(at).is_ok());
-        }
-    }
 }
 
 impl Drop for Session {
@@ -278,6 +314,11 @@ impl Slot {
         if let Some(partition) = &self.watched {
             partition.unwatch(watch);
         }
+    }
+
+    /// The partition that the slot watches. It may have been closed since.
+    pub fn watched(&self) -> Option<&Arc<Partition>> {
+        self.watched.as_ref()
     }
 
     /// Whether the given state differs from the last one reported to the client.

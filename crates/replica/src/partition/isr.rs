@@ -10,6 +10,7 @@ use chronik_state::cluster::Nodes;
 use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, PartitionEpoch};
 
 use super::{Partition, Role};
+use crate::watch::PartitionEvent;
 
 /// An ISR change that a leader requests from the controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,8 +43,8 @@ impl Partition {
             leading.others.iter().any(|replica| replica.id == *id && !replica.is_caught_up(end, now, lag_max))
         };
         let mut isr: Nodes = leading.isr.iter().filter(|id| !lags(id)).copied().collect();
-        let candidates: Vec<NodeId> = leading.others.iter().map(|replica| replica.id).collect();
-        isr.extend(candidates.into_iter().filter(|id| state.may_join(*id)));
+        let candidates: Nodes = leading.others.iter().map(|replica| replica.id).collect();
+        isr.extend(candidates.iter().copied().filter(|id| state.may_join(*id)));
         let Role::Leader(leading) = &mut state.role else { return None };
         if is_alone || isr == leading.isr {
             state.advance();
@@ -71,6 +72,14 @@ impl Partition {
         })
     }
 
+    /// Whether producers may be waiting for a change of the ISR: they wait for commits, or are refused since the ISR is
+    /// too small.
+    pub fn is_isr_change_urgent(&self) -> bool {
+        let state = self.state.lock();
+        let Role::Leader(leading) = &state.role else { return false };
+        !state.acks.is_empty() || leading.isr.len() < state.settings.min_in_sync(leading.replicas())
+    }
+
     /// Applies the controller's response to a proposal made in `epoch`. Returns whether the proposal should be retried.
     pub fn proposal_answered(
         &self,
@@ -86,11 +95,11 @@ impl Partition {
         let Role::Leader(leading) = &mut state.role else { return false };
         match answer {
             Ok((partition_epoch, isr)) => {
-                if partition_epoch == state.partition_epoch {
+                let others: Nodes = leading.others.iter().map(|replica| replica.id).collect();
+                if partition_epoch == state.partition_epoch && leading.proposed.take().is_some() {
                     // The controller made no change.
-                    leading.proposed = None;
+                    state.notify_watches(PartitionEvent::Changed);
                 }
-                let others: Vec<NodeId> = leading.others.iter().map(|replica| replica.id).collect();
                 state.apply_isr(partition_epoch, isr, &others, now, &self.metrics);
                 false
             }
@@ -101,6 +110,8 @@ impl Partition {
                 | ErrorCode::IneligibleReplica,
             ) => {
                 leading.proposed = None;
+                // A follower that may still join is proposed again at its next fetch.
+                state.notify_watches(PartitionEvent::Changed);
                 state.advance();
                 false
             }

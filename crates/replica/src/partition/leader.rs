@@ -175,16 +175,20 @@ impl Partition {
         state.bar(&assignment.barred);
     }
 
-    /// Updates the followers' eligibility after the live brokers have changed. `epoch` returns the broker epoch of a
-    /// broker that may be in the ISR.
-    pub fn note_brokers(&self, epoch: impl Fn(NodeId) -> Option<BrokerEpoch>) {
+    /// Stops waiting for a follower outside the ISR whose broker was fenced or has restarted. `active` is the broker's
+    /// epoch, if it may be in the ISR. Only a fetch makes the follower eligible again.
+    pub fn note_broker(&self, id: NodeId, active: Option<BrokerEpoch>) {
         let mut state = self.state.lock();
         let Role::Leader(leading) = &mut state.role else { return };
-        for replica in &mut leading.others {
-            replica.eligible = epoch(replica.id).is_some_and(|epoch| epoch == replica.broker_epoch);
-            replica.joining &= replica.eligible;
-        }
+        let is_gone = |replica: &Replica| replica.eligible && active != Some(replica.broker_epoch);
+        let Some(replica) = leading.others.iter_mut().find(|replica| replica.id == id && is_gone(replica))
+        else {
+            return;
+        };
+        (replica.eligible, replica.joining) = (false, false);
+        state.notify_watches(PartitionEvent::Changed);
         state.advance();
+        state.complete_deletions();
     }
 
     /// Appends a batch as the leader. The conditions in the options are checked under the same lock.
@@ -341,14 +345,16 @@ impl State {
         for replica in &mut leading.others {
             replica.joining &= !before.contains(&replica.id) || leading.isr.contains(&replica.id);
         }
-        let mut before = std::mem::take(&mut leading.others);
-        leading.others = others
-            .iter()
-            .map(|id| match before.iter().position(|known| known.id == *id) {
-                Some(at) => before.swap_remove(at),
-                None => Replica::new(*id, leading.isr.contains(id).then_some(now)),
-            })
-            .collect();
+        if !leading.others.iter().map(|replica| &replica.id).eq(others) {
+            let mut before = std::mem::take(&mut leading.others);
+            leading.others = others
+                .iter()
+                .map(|id| match before.iter().position(|known| known.id == *id) {
+                    Some(at) => before.swap_remove(at),
+                    None => Replica::new(*id, leading.isr.contains(id).then_some(now)),
+                })
+                .collect();
+        }
         // Replicas that are now out of sync are checked at their next fetch.
         self.notify_watches(PartitionEvent::Changed);
         self.advance();
@@ -358,9 +364,15 @@ impl State {
     /// Marks the replicas that must not join the ISR, so that the high watermark does not wait for them.
     fn bar(&mut self, barred: &[NodeId]) {
         let Role::Leader(leading) = &mut self.role else { return };
+        let mut is_lifted = false;
         for replica in &mut leading.others {
-            replica.barred = barred.contains(&replica.id);
-            replica.joining &= !replica.barred;
+            let is_barred = barred.contains(&replica.id);
+            is_lifted |= replica.barred && !is_barred;
+            replica.barred = is_barred;
+            replica.joining &= !is_barred;
+        }
+        if is_lifted {
+            self.notify_watches(PartitionEvent::Changed);
         }
         self.advance();
     }

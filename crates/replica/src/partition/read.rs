@@ -50,7 +50,8 @@ pub struct FollowerFetch {
     pub lag_max: Duration,
     /// The time of the session's last fetch, whichever partitions it listed.
     pub heard: LastFetch,
-    /// Whether this is the first read for the request. Reads after a wait do not update the follower's progress.
+    /// Whether this is the first read for the request. A read after a wait updates the follower's progress only if
+    /// the leader has none yet, because its epoch began during the wait.
     pub is_first_read: bool,
 }
 
@@ -63,8 +64,12 @@ pub struct Readable {
     /// Whether a follower has caught up, so that the ISR should expand.
     pub may_expand: bool,
     /// Whether the next fetch must read this partition even without a change, because there is more data or the
-    /// follower is not in the ISR.
+    /// follower's progress must be updated.
     pub read_again: bool,
+    /// Whether the reader is a follower for which the high watermark does not wait.
+    pub is_catching_up: bool,
+    /// Whether there are records that the reader gets only once the replication quota has room.
+    pub is_held_back: bool,
 }
 
 impl Partition {
@@ -74,8 +79,15 @@ impl Partition {
         let state = &mut *state;
         let offsets = state.admit(wanted, reader.who)?;
         let Some(log) = &state.log else { return Err(ErrorCode::NotLeaderOrFollower) };
-        let mut readable =
-            Readable { slice: None, offsets, diverging: None, may_expand: false, read_again: true };
+        let mut readable = Readable {
+            slice: None,
+            offsets,
+            diverging: None,
+            may_expand: false,
+            read_again: true,
+            is_catching_up: false,
+            is_held_back: false,
+        };
         readable.diverging = diverging(log, wanted)?;
         #[cfg(debug_assertions)]
         if state.settings.planted == Some(chronik_runtime::PlantedFault::IgnoreDivergence) {
@@ -95,6 +107,7 @@ impl Partition {
             && !state.is_in_sync(follower.id)
         {
             (max_bytes, at_least_one) = (0, false);
+            readable.is_held_back = wanted.fetch_offset < upper;
         }
         let slice = log.read(wanted.fetch_offset, max_bytes, upper, at_least_one);
         readable.slice = Some(slice.map_err(|error| match &error {
@@ -115,13 +128,23 @@ impl Partition {
         })?);
         readable.read_again = wanted.fetch_offset < upper;
         if let ReaderKind::Follower(follower) = reader.who {
-            if follower.is_first_read {
+            let known = state.replica(follower.id).filter(|replica| replica.end != Offset::NONE);
+            if let Some(known) = known.filter(|_| !follower.is_first_read) {
+                // Only a fetch that arrives after a change of the ISR shows that the follower is still there.
+                readable.read_again |= !state.is_in_sync(follower.id) || known.eligible != follower.eligible;
+            } else {
                 readable.may_expand = state.update_follower(follower, wanted)?;
                 readable.offsets.high_watermark = state.high_watermark;
             }
-            readable.read_again |= !state.is_in_sync(follower.id);
+            let is_joining = state.replica(follower.id).is_some_and(|replica| replica.joining);
+            readable.is_catching_up = !is_joining && !state.is_in_sync(follower.id);
         }
         Ok(readable)
+    }
+
+    /// Whether the partition still has its log. A closed one is never opened again, but may be replaced.
+    pub fn is_open(&self) -> bool {
+        self.state.lock().log.is_some()
     }
 
     /// Notifies `watch`, in this partition's slot there, of all changes from now on.
@@ -225,6 +248,7 @@ impl State {
     ) -> Result<bool, ErrorCode> {
         let Some(end) = self.log.as_ref().map(Log::end_offset) else { return Ok(false) };
         let Role::Leader(leading) = &mut self.role else { return Ok(false) };
+        let is_in_isr = leading.is_in_maximal_isr(follower.id);
         let Some(replica) = leading.others.iter_mut().find(|replica| replica.id == follower.id) else {
             return Ok(false);
         };
@@ -232,6 +256,10 @@ impl State {
         if is_older || follower.is_stale {
             // The fetch is from an earlier incarnation of that broker.
             return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        if !is_in_isr && (!replica.eligible || replica.broker_epoch != follower.broker_epoch) {
+            // The broker was away. That it was caught up before must not make commits wait for its backlog.
+            (replica.caught_up, replica.end_at_last_fetch) = (None, Offset(i64::MAX));
         }
         if wanted.fetch_offset >= end {
             replica.caught_up = replica.caught_up.max(Some(follower.now));
@@ -251,6 +279,11 @@ impl State {
         self.advance();
         self.complete_deletions();
         Ok(self.may_join(follower.id))
+    }
+
+    fn replica(&self, id: NodeId) -> Option<&Replica> {
+        let Role::Leader(leading) = &self.role else { return None };
+        leading.others.iter().find(|replica| replica.id == id)
     }
 
     fn is_in_sync(&self, id: NodeId) -> bool {

@@ -1,5 +1,6 @@
 //! Scripts for one partition of three replicas: a leader and its followers, without a network.
 
+mod joining;
 mod marks;
 mod syncs;
 mod truncation;
@@ -19,7 +20,7 @@ use chronik_types::{BrokerEpoch, PartitionIndex};
 use uuid::Uuid;
 
 use super::*;
-use crate::fetch_sessions::{PartitionKey, SessionRequest, SessionTopic};
+use crate::fetch_sessions::{Follower, PartitionKey, SessionRequest, SessionTopic};
 use crate::watch::{LastFetch, PartitionFetch, Watch};
 
 const LAG_MAX: Duration = Duration::from_secs(30);
@@ -333,7 +334,7 @@ fn a_lagging_replica_leaves_the_isr_and_comes_back() {
     fetch(&leader, 2, 0, 2, 42).unwrap();
     assert_eq!(mark(&leader), 1, "a proposed replica counts");
     leader.proposal_answered(LeaderEpoch(0), Err(ErrorCode::IneligibleReplica), again);
-    leader.note_brokers(|id| (id.0 == 2).then_some(BrokerEpoch(20)));
+    leader.note_broker(chronik_types::NodeId(3), None);
     assert_eq!(mark(&leader), 2);
 }
 
@@ -468,7 +469,11 @@ fn a_replica_that_had_everything_recently_stays_in_sync_after_an_append() {
             uses_topic_ids: None,
             wanted,
             forgotten: Vec::new(),
-            is_privileged: true,
+            follower: Some(Follower {
+                id: chronik_types::NodeId(2),
+                epoch: BrokerEpoch(20),
+                is_eligible: true,
+            }),
         };
         sessions.open(request, &|_| true, Duration::from_secs(at), 7).unwrap()
     };

@@ -7,6 +7,8 @@
 //! response. That holds at most `max_bytes` (and `fetch.max.bytes`), but a larger first batch is still returned, so
 //! that the consumer can make progress.
 //!
+//! A response in a fetch session is also bounded in partitions. The others follow in the next ones, without a wait.
+//!
 //! Since version 11 a consumer may fetch from followers; with a rack-aware `replica.selector.class` the leader directs
 //! it to the nearest replica. A consumer that reads a backlog in bursts is paced ([`crate::pace`]).
 //!
@@ -20,7 +22,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use chronik_replica::fetch_sessions::{FetchContext, PartitionKey, SessionRequest, SessionTopic};
+use chronik_replica::fetch_sessions::{FetchContext, Follower, PartitionKey, SessionRequest, SessionTopic};
 use chronik_replica::partition::{Consumer, FollowerFetch, ReaderKind};
 use chronik_replica::watch::{LastFetch, PartitionFetch};
 use chronik_runtime::wait::Wait;
@@ -76,7 +78,7 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
         limits.max_bytes = limits.max_bytes.min(client.unread.room()).min(context.bytes_left());
     }
     limits.min_bytes = limits.min_bytes.min(limits.max_bytes);
-    let context = match open_session(context, request) {
+    let context = match open_session(context, request, &limits.who) {
         Ok(context) => context,
         Err((code, session_id)) => return response(code, session_id).into(),
     };
@@ -265,7 +267,11 @@ fn topic_key(key: &PartitionKey) -> TopicKey {
     }
 }
 
-fn open_session(context: &RequestContext, request: FetchRequest) -> Result<FetchContext, (ErrorCode, i32)> {
+fn open_session(
+    context: &RequestContext,
+    request: FetchRequest,
+    who: &ReaderKind,
+) -> Result<FetchContext, (ErrorCode, i32)> {
     let (replicas, image) = (context.replicas(), context.image());
     let uses_topic_ids = request
         .topics
@@ -296,7 +302,12 @@ fn open_session(context: &RequestContext, request: FetchRequest) -> Result<Fetch
         uses_topic_ids,
         wanted: wanted.collect(),
         forgotten: forgotten.collect(),
-        is_privileged: request.replica_id.0 >= 0,
+        follower: match who {
+            ReaderKind::Follower(one) => {
+                Some(Follower { id: one.id, epoch: one.broker_epoch, is_eligible: one.eligible })
+            }
+            ReaderKind::Consumer(_) => None,
+        },
     };
     let is_readable = |key: &PartitionKey| {
         let topic = match &key.topic {

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_log::ReadSlice;
 use chronik_log::batch::{Entries, Header};
-use chronik_replica::fetch_sessions::{FetchContext, PartitionKey, ReportedState, SessionTopic};
+use chronik_replica::fetch_sessions::{
+    FetchContext, PartitionKey, ReportedState, Session, SessionTopic, Turn,
+};
 use chronik_replica::partition::{Partition, Reader, ReaderKind};
 use chronik_replica::watch::PartitionFetch;
 use chronik_runtime::blocking;
@@ -23,11 +25,17 @@ use crate::cost::INLINE_READ_BYTES_MAX;
 use crate::replicas::{Replicas, replication};
 use crate::unsent::Unread;
 
-/// The result of checking every partition that may have changed.
+/// The most partitions with records in a response of a fetch session. Each costs a read here and an append on a
+/// follower, and every partition of the session waits for that.
+const WITH_RECORDS_MAX: usize = 2000;
+/// The most partitions that a pass of an incremental fetch examines, besides those that the request lists.
+const EXAMINED_MAX: usize = 4 * WITH_RECORDS_MAX;
+
+/// The result of checking the partitions that may have changed.
 #[derive(Default)]
 pub(super) struct Pass {
     /// The partitions' responses, each with its slot in the fetch session.
-    partitions: Vec<(u32, FetchedPartition)>,
+    partitions: Vec<(Examined, FetchedPartition)>,
     /// Records that were located but not read yet.
     found: SmallVec<[Found; 1]>,
     /// Total record bytes: an estimate until the records are read, then exact.
@@ -40,10 +48,28 @@ pub(super) struct Pass {
     is_urgent: bool,
     /// More records are available than fit in the response, so waiting cannot add any.
     is_full: bool,
+    /// The pass has reached a limit, and may have left partitions for the next request.
+    is_cut_short: bool,
     /// The fetch has no partitions to wait for.
     is_empty: bool,
     /// Pending syncs that will make acknowledged records visible ([`Partition::sync_acknowledged`]).
     pub(super) pending_syncs: SmallVec<[Arc<Wait>; 1]>,
+}
+
+/// A slot of the fetch session that a pass has examined.
+#[derive(Clone, Copy)]
+struct Examined {
+    at: u32,
+    /// Whether the next request must read the partition even without a change.
+    read_again: bool,
+}
+
+/// What all partitions of a pass are examined with.
+struct Scan<'a> {
+    replicas: &'a Replicas,
+    image: &'a MetadataImage,
+    context: &'a FetchContext,
+    limits: &'a Limits,
 }
 
 /// The located records of one partition, read only when the response is built.
@@ -69,42 +95,64 @@ impl Pass {
             pass.quota = replication::leader_quota_exceeded(replicas);
         }
         let image = replicas.cluster.image();
-        for at in session.take_pending() {
-            let Some((key, wanted)) = session.slot(at).map(|slot| (slot.key.clone(), slot.wanted)) else {
-                continue;
-            };
-            let found = limits.authorize(&image, &key).and_then(|()| match &key.topic {
-                SessionTopic::Name(name) => replicas.led_partition(&image, name, key.partition),
-                SessionTopic::Id(id) => replicas.led_by_id(&image, *id, key.partition),
-            });
-            if let Ok(partition) = &found
-                && context.watches
-            {
-                session.watch(at, partition);
-            }
-            let (answer, read_again) = found
-                .and_then(|partition| pass.scan_partition((replicas, &image), &partition, &wanted, limits))
-                .unwrap_or_else(|code| {
-                    pass.is_urgent = true;
-                    (refused(&image, &key, code), true)
-                });
-            let has_changed = session.slot(at).is_some_and(|slot| slot.has_changed(reported_state(&answer)));
-            if !context.incremental || read_again || has_changed {
-                session.keep(at);
-                pass.partitions.push((at, answer));
-            }
+        let scan = Scan { replicas, image: &image, context, limits };
+        let mut left = session.begin_pass(pass.quota == Some(true)) + EXAMINED_MAX;
+        // The response to a full fetch lists every partition.
+        while !(context.incremental && pass.is_cut_short)
+            && let Some(at) = session.take_pending()
+        {
+            pass.scan_slot(&scan, &mut session, at);
+            left = left.saturating_sub(1);
+            pass.is_cut_short |= context.incremental && left == 0;
+        }
+        while let Some(at) = session.take_listed() {
+            pass.scan_slot(&scan, &mut session, at);
         }
         pass
     }
 
+    fn scan_slot(&mut self, scan: &Scan<'_>, session: &mut Session, at: u32) {
+        let Some((key, wanted)) = session.slot(at).map(|slot| (slot.key.clone(), slot.wanted)) else {
+            return;
+        };
+        let scanned = scan.find(session, at, &key).and_then(|partition| {
+            match self.scan_partition(scan, (session, at), &partition, &wanted) {
+                // The follower has seen the new leader epoch first. The partition notifies the session when it has too,
+                // which is sooner than the follower would retry.
+                Err(ErrorCode::UnknownLeaderEpoch)
+                    if scan.context.incremental
+                        && matches!(scan.limits.who, ReaderKind::Follower(_))
+                        && partition.leader_epoch() < wanted.current_leader_epoch =>
+                {
+                    Ok(None)
+                }
+                scanned => scanned.map(Some),
+            }
+        });
+        let (answer, read_again) = match scanned {
+            Ok(None) => return,
+            Ok(Some(scanned)) => scanned,
+            Err(code) => {
+                self.is_urgent = true;
+                (refused(scan.image, &key, code), true)
+            }
+        };
+        let has_changed = session.slot(at).is_some_and(|slot| slot.has_changed(reported_state(&answer)));
+        if !scan.context.incremental || read_again || has_changed {
+            session.keep(at);
+            self.partitions.push((Examined { at, read_again }, answer));
+        }
+    }
+
     fn scan_partition(
         &mut self,
-        (replicas, image): (&Replicas, &MetadataImage),
+        &Scan { replicas, image, context, limits }: &Scan<'_>,
+        (session, slot): (&mut Session, u32),
         partition: &Arc<Partition>,
         wanted: &PartitionFetch,
-        limits: &Limits,
     ) -> Result<(FetchedPartition, bool), ErrorCode> {
-        let left = limits.max_bytes.saturating_sub(self.bytes);
+        let has_room = context.session_id == 0 || self.found.len() < WITH_RECORDS_MAX;
+        let left = if has_room { limits.max_bytes.saturating_sub(self.bytes) } else { 0 };
         let max_bytes = usize::try_from(wanted.max_bytes).unwrap_or(0).min(left);
         let at_least_one = self.bytes == 0;
         let throttled = self.quota.is_some() && replication::is_throttled(replicas, partition);
@@ -119,6 +167,10 @@ impl Pass {
         })?;
         if readable.may_expand {
             replicas.replication.check_isr(partition);
+        }
+        session.set_catching_up(slot, readable.is_catching_up);
+        if readable.is_held_back {
+            session.throttle(slot);
         }
         let mut answer = FetchedPartition::refused(partition.name.partition, ErrorCode::None);
         answer.high_watermark = readable.offsets.high_watermark;
@@ -141,8 +193,10 @@ impl Pass {
         let read_committed = matches!(&limits.who, ReaderKind::Consumer(consumer) if consumer.read_committed);
         answer.aborted_transactions = read_committed.then(Vec::new);
         let is_consumer = matches!(limits.who, ReaderKind::Consumer(_));
-        self.is_full |= is_consumer && readable.slice.as_ref().is_some_and(ReadSlice::is_partial);
+        let is_partial = !readable.is_held_back && readable.slice.as_ref().is_some_and(ReadSlice::is_partial);
+        self.is_full |= is_consumer && is_partial;
         let slice = readable.slice.filter(|slice| !slice.is_empty());
+        self.is_cut_short |= is_partial && slice.is_none() && max_bytes == left && self.bytes > 0;
         if slice.is_none() && limits.syncs_acknowledged && is_consumer {
             self.pending_syncs.extend(partition.sync_acknowledged(&replicas.cluster.env));
         }
@@ -161,7 +215,7 @@ impl Pass {
                 read_committed,
             });
         }
-        Ok((answer, readable.read_again))
+        Ok((answer, readable.read_again && !readable.is_held_back))
     }
 
     /// Whether the read is cheap enough for the thread that serves connections.
@@ -211,7 +265,10 @@ impl Pass {
         let has_some = self.bytes > 0;
         let has_enough =
             self.bytes >= limits.min_bytes || (self.is_full && has_some) || limits.max_wait.is_zero();
-        self.is_urgent || self.is_empty || (has_enough && (has_some || self.pending_syncs.is_empty()))
+        self.is_urgent
+            || self.is_empty
+            || self.is_cut_short
+            || (has_enough && (has_some || self.pending_syncs.is_empty()))
     }
 
     pub(super) fn answer(self, limits: &Limits, context: &FetchContext) -> FetchResponse {
@@ -243,16 +300,12 @@ impl Pass {
             replication::count_served(requester.replicas(), self.throttled_bytes);
         }
         let mut topics: SmallVec<[FetchedTopic; 1]> = SmallVec::new();
-        let session = if self.partitions.is_empty() { None } else { context.session() };
-        if let Some(mut session) = session {
-            let mut served = Vec::new();
-            for (at, answer) in self.partitions {
+        if let Some(mut session) = context.session() {
+            session.answered(self.partitions.iter().map(|(one, answer)| (one.at, turn(*one, answer))));
+            for (Examined { at, .. }, answer) in self.partitions {
                 let Some(slot) = session.slot(at) else { continue };
-                let has_records = !answer.records.is_empty();
-                let failed = answer.error != ErrorCode::None
-                    || answer.diverging_epoch.is_some()
-                    || answer.preferred_read_replica != NodeId::NONE;
-                let is_included = has_records
+                let failed = has_failed(&answer);
+                let is_included = !answer.records.is_empty()
                     || failed
                     || !context.incremental
                     || slot.has_changed(reported_state(&answer));
@@ -261,15 +314,11 @@ impl Pass {
                 }
                 let topic = topic_key(&slot.key);
                 session.set_reported(at, Some(reported_state(&answer)).filter(|_| !failed));
-                if has_records {
-                    served.push(at);
-                }
                 match topics.last_mut() {
                     Some(last) if last.topic == topic => last.partitions.push(answer),
                     _ => topics.push(FetchedTopic { topic, partitions: SmallVec::from_iter([answer]) }),
                 }
             }
-            session.served(served);
         }
         let answers = topics.iter().flat_map(|topic| &topic.partitions);
         let leaders = answers.filter_map(|answer| Some(answer.current_leader?.0)).collect();
@@ -280,6 +329,44 @@ impl Pass {
             requester.charge_bytes(response.approximate_len());
         }
         response
+    }
+}
+
+impl Scan<'_> {
+    /// Returns the partition of a slot if the client may read it, and has a cached session watch it.
+    fn find(&self, session: &mut Session, at: u32, key: &PartitionKey) -> Result<Arc<Partition>, ErrorCode> {
+        self.limits.authorize(self.image, key)?;
+        let partition = match &key.topic {
+            SessionTopic::Name(name) => self.replicas.led_partition(self.image, name, key.partition)?,
+            SessionTopic::Id(id) => {
+                let watched = session.slot(at).and_then(|slot| slot.watched());
+                if let Some(partition) = watched.filter(|partition| partition.is_open()) {
+                    return Ok(Arc::clone(partition));
+                }
+                self.replicas.led_by_id(self.image, *id, key.partition)?
+            }
+        };
+        if self.context.watches {
+            session.watch(at, &partition);
+        }
+        Ok(partition)
+    }
+}
+
+/// Whether the client must change something before it gets records of this partition.
+fn has_failed(answer: &FetchedPartition) -> bool {
+    answer.error != ErrorCode::None
+        || answer.diverging_epoch.is_some()
+        || answer.preferred_read_replica != NodeId::NONE
+}
+
+fn turn(examined: Examined, answer: &FetchedPartition) -> Turn {
+    if !answer.records.is_empty() || has_failed(answer) {
+        Turn::Used
+    } else if examined.read_again {
+        Turn::Kept
+    } else {
+        Turn::Done
     }
 }
 

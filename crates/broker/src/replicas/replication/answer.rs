@@ -17,6 +17,8 @@ use super::{Key, lag_max};
 
 /// The follow-up action for a partition after its part of a fetch response.
 enum FollowUp {
+    /// The fetch position is still the one that was sent, with this log end offset.
+    Unchanged(Offset),
     Nothing,
     Sync(Arc<Partition>),
     Truncate(EpochEnd),
@@ -32,7 +34,6 @@ impl Fetcher {
         let error = response.error_code;
         if let Err(code) = self.session.answered(epoch, error, response.session_id) {
             tracing::debug!(leader = %self.leader(), %code, "the leader refuses the fetch session");
-            self.fetch_again();
             if !is_session_error(code) {
                 self.back_off_all(code);
             }
@@ -53,6 +54,7 @@ impl Fetcher {
                     verify(records)
                 };
                 match self.take(key, epoch, &data, records) {
+                    FollowUp::Unchanged(end) => self.record_unchanged(key, end >= committed),
                     FollowUp::Nothing => self.record_success(key, committed),
                     FollowUp::Sync(partition) => {
                         self.record_success(key, committed);
@@ -155,6 +157,9 @@ impl Fetcher {
             self.count_copied(bytes);
         }
         match copied {
+            Ok(CopyOutcome::Nothing) if fetched.log_start <= sent.position.start => {
+                FollowUp::Unchanged(fetched.from)
+            }
             Ok(CopyOutcome::Nothing | CopyOutcome::Cached) | Err(CopyError::Stale) => FollowUp::Nothing,
             Ok(CopyOutcome::Appended(_)) => FollowUp::Sync(Arc::clone(&one.partition)),
             Err(CopyError::InsideBatch) => FollowUp::StartOver(fetched.from, fetched.records),

@@ -25,6 +25,7 @@ use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
+use super::queue::Queue;
 use super::{ByKey, Key, Keys};
 use crate::replicas::Replicas;
 
@@ -44,14 +45,14 @@ pub(crate) struct DirectoryReports {
 
 #[derive(Default)]
 struct Waiting {
-    replicas: ByKey<Uuid>,
+    replicas: Queue<Uuid>,
     /// Whether a request is in flight.
     is_in_flight: bool,
 }
 
 impl DirectoryReports {
     pub(super) fn push(&self, key: Key, directory: Uuid) {
-        self.waiting.lock().replicas.insert(key, directory);
+        self.waiting.lock().replicas.push(key, directory);
         self.woken.wake();
     }
 
@@ -75,8 +76,7 @@ impl DirectoryReports {
                 return Poll::Pending;
             }
             waiting.is_in_flight = true;
-            let first = waiting.replicas.len().min(REPLICAS_MAX);
-            Poll::Ready(waiting.replicas.drain(..first).collect())
+            Poll::Ready(waiting.replicas.take(REPLICAS_MAX).into_iter().collect())
         })
         .await
     }
@@ -86,7 +86,9 @@ impl DirectoryReports {
         let mut waiting = self.waiting.lock();
         waiting.is_in_flight = false;
         for (key, directory) in rest {
-            waiting.replicas.entry(key).or_insert(directory);
+            if !waiting.replicas.contains(key) {
+                waiting.replicas.push(key, directory);
+            }
         }
         let is_settled = waiting.replicas.is_empty();
         drop(waiting);

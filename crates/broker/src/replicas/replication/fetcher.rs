@@ -4,6 +4,9 @@
 //! acknowledges only what is on its disk. A newly added partition does not wait for a fetch that is parked at the
 //! leader: a second request is pipelined, which makes the leader answer the first. A response for an earlier position
 //! of the log is ignored.
+//!
+//! A request adds a bounded number of partitions to the session, so that the partitions already there are not delayed
+//! when thousands are assigned, or return from a backoff, at once.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::future::{Future, poll_fn};
@@ -13,7 +16,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use chronik_config::ReplicationConfig;
-use chronik_replica::partition::Partition;
+use chronik_replica::partition::{Partition, make_durable_together};
 use chronik_runtime::env::Task;
 use chronik_runtime::peers::{CallError, Channel, Purpose};
 use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset};
@@ -21,6 +24,7 @@ use chronik_wire::messages::fetch_request::ReplicaState;
 use chronik_wire::messages::{FetchRequest, FetchResponse};
 
 use super::cut::{TruncationOutcome, Truncations};
+use super::queue::Queue;
 use super::session::{SentState, Session, SessionRequest};
 use super::{ByKey, Inbox, Key, Keys, is_listed, limit};
 use crate::replicas::Replicas;
@@ -33,20 +37,32 @@ const HELD_BACK_MAX: Duration = Duration::from_secs(1);
 pub(super) const NEVER: Duration = Duration::MAX;
 /// The most fetch requests in flight.
 const IN_FLIGHT_MAX: usize = 2;
+/// The most partitions that one request adds to the session.
+const ADDED_MAX: usize = 2000;
 
 type Answering = Pin<Box<dyn Future<Output = Result<FetchResponse, CallError>> + Send>>;
+
+/// A request that has not been answered yet.
+struct InFlight {
+    session_epoch: i32,
+    /// Whether the leader may park the request.
+    may_wait: bool,
+    answer: Answering,
+}
 
 pub(super) struct Fetcher {
     pub(super) replicas: Arc<Replicas>,
     pub(super) inbox: Arc<Inbox>,
     pub(super) followed: ByKey<Followed>,
-    /// Partitions whose position may have changed since the last request: a request only visits these.
+    /// Partitions of the session whose position may have changed since the last request.
     pub(super) due: Keys,
+    /// Partitions to add to the session, unless they are paused or no longer followed by then.
+    to_add: Queue<()>,
     /// Paused partitions, ordered by when they resume.
     paused: BTreeSet<(Duration, Key)>,
     pub(super) session: Session,
     pub(super) truncations: Truncations,
-    in_flight: VecDeque<(i32, Answering)>,
+    in_flight: VecDeque<InFlight>,
     failures: u32,
 }
 
@@ -74,6 +90,7 @@ pub(super) async fn run(replicas: Arc<Replicas>, inbox: Arc<Inbox>) {
         inbox,
         followed: ByKey::default(),
         due: Keys::default(),
+        to_add: Queue::default(),
         paused: BTreeSet::new(),
         session: Session::default(),
         truncations: Truncations::default(),
@@ -98,7 +115,7 @@ pub(super) async fn run(replicas: Arc<Replicas>, inbox: Arc<Inbox>) {
             Event::Changed => {}
             Event::Truncate(made) => fetcher.on_truncated(made),
             Event::Answer(Ok(response)) => {
-                let epoch = fetcher.in_flight.pop_front().map_or(0, |(epoch, _)| epoch);
+                let epoch = fetcher.in_flight.pop_front().map_or(0, |request| request.session_epoch);
                 fetcher.failures = 0;
                 fetcher.replicas.cluster.health.responsive.lock().insert(fetcher.leader());
                 fetcher.answered(epoch, response).await;
@@ -117,32 +134,32 @@ impl Fetcher {
         self.replicas.cluster.config.load().replication.clone()
     }
 
-    async fn take_changes(&mut self) {
-        let mut waits = Vec::new();
+    /// Applies the commands in the inbox. Returns whether a partition was added.
+    async fn take_changes(&mut self) -> bool {
+        let (mut has_added, mut unsynced) = (false, Vec::new());
         for (key, change) in self.inbox.take() {
             self.due.swap_remove(&key);
+            self.session.forget(key);
             let before = self.followed.swap_remove(&key);
             if let Some(until) = before.and_then(|one| one.paused_until) {
                 self.paused.remove(&(until, key));
             }
-            match change {
-                None => self.session.forget(key),
-                Some((partition, epoch)) => {
-                    // As a former leader, this replica may have unsynced records.
-                    if partition.settings().durable_first() {
-                        waits.extend(partition.make_durable(&self.replicas.cluster.env, false));
-                    }
-                    self.followed.insert(
-                        key,
-                        Followed { partition, epoch, paused_until: None, failures: 0, is_in_sync: false },
-                    );
-                    self.due.insert(key);
-                }
+            let Some((partition, epoch)) = change else { continue };
+            // As a former leader, this replica may have unsynced records.
+            if partition.position(epoch).is_none() && partition.settings().durable_first() {
+                unsynced.push(Arc::clone(&partition));
+            }
+            let one = Followed { partition, epoch, paused_until: None, failures: 0, is_in_sync: false };
+            self.followed.insert(key, one);
+            self.to_add.push(key, ());
+            has_added = true;
+        }
+        if !unsynced.is_empty() {
+            for wait in make_durable_together(unsynced, &self.replicas.cluster.env) {
+                wait.over().await;
             }
         }
-        for wait in waits {
-            poll_fn(|cx| wait.poll(cx)).await;
-        }
+        has_added
     }
 
     /// Resumes partitions whose pause has ended, and returns whether a request should be sent now.
@@ -152,13 +169,18 @@ impl Fetcher {
             self.paused.remove(&(until, key));
             if let Some(one) = self.followed.get_mut(&key) {
                 one.paused_until = None;
-                self.due.insert(key);
+                self.to_add.push(key, ());
             }
         }
-        match self.in_flight.len() {
-            0 => !self.due.is_empty() || !self.session.is_empty(),
-            count => count < IN_FLIGHT_MAX && self.session.is_established() && !self.due.is_empty(),
-        }
+        let Some(last) = self.in_flight.back() else {
+            return !self.to_add.is_empty() || !self.session.is_empty();
+        };
+        // New positions alone are no reason to pipeline. The leader answers the request in flight at once, with the
+        // records that it has just sent, and would go on sending everything twice.
+        last.may_wait
+            && self.in_flight.len() < IN_FLIGHT_MAX
+            && self.session.is_established()
+            && !self.to_add.is_empty()
     }
 
     fn ask(&mut self) -> Result<(), CallError> {
@@ -168,8 +190,11 @@ impl Fetcher {
         let until = now + Duration::from_millis(config.backoff_ms);
         let held_back = limit(&config, config.follower_rate_max)
             .and_then(|limit| self.replicas.replication.copied.exceeded_for(limit, now));
-        for key in std::mem::take(&mut self.due) {
-            let Some(one) = self.followed.get(&key) else { continue };
+        let added = self.to_add.take(ADDED_MAX).into_iter().map(|(key, ())| key);
+        for key in std::mem::take(&mut self.due).into_iter().chain(added) {
+            let Some(one) = self.followed.get(&key).filter(|one| one.paused_until.is_none()) else {
+                continue;
+            };
             if let Some(wait) = held_back.filter(|_| !one.is_in_sync && self.is_throttled(&one.partition)) {
                 self.pause_until(key, now + wait.min(HELD_BACK_MAX));
                 continue;
@@ -183,13 +208,16 @@ impl Fetcher {
         if self.session.is_empty() {
             return Ok(());
         }
+        // Nothing can be pipelined behind a full request, so partitions that are assigned meanwhile would wait for it.
+        let may_wait = self.to_add.is_empty() && !self.session.is_opening();
+        let config = ReplicationConfig { wait_ms: if may_wait { config.wait_ms } else { 0 }, ..config };
         let asking = self.session.ask(config.partition_bytes_max);
-        let epoch = asking.epoch;
+        let session_epoch = asking.epoch;
         let replica = (self.replicas.cluster.node_id(), self.replicas.cluster.broker_epoch().0);
         let timeout = Duration::from_millis(config.timeout_ms);
         // This sends the request at once, even while an earlier one is in flight.
         let answer = channel.ask(timeout, move |version| request(asking, &config, replica, version));
-        self.in_flight.push_back((epoch, Box::pin(answer)));
+        self.in_flight.push_back(InFlight { session_epoch, may_wait, answer: Box::pin(answer) });
         Ok(())
     }
 
@@ -220,6 +248,10 @@ impl Fetcher {
     /// Waits for the oldest response, a change of partitions, or the end of a truncation or pause.
     async fn next_event(&mut self) -> Event {
         let now = self.replicas.cluster.env.elapsed();
+        // All partitions of the last attempt may have been paused or removed, so that no request was sent.
+        if self.in_flight.is_empty() && !self.to_add.is_empty() {
+            return Event::Changed;
+        }
         let next = self.paused.first().filter(|(until, _)| *until < NEVER);
         let mut timer: Option<Task> =
             next.map(|(until, _)| self.replicas.cluster.env.sleep(until.saturating_sub(now)));
@@ -230,8 +262,8 @@ impl Fetcher {
             if let Poll::Ready(made) = self.truncations.poll(cx) {
                 return Poll::Ready(Event::Truncate(made));
             }
-            if let Some((_, answering)) = self.in_flight.front_mut()
-                && let Poll::Ready(answer) = answering.as_mut().poll(cx)
+            if let Some(oldest) = self.in_flight.front_mut()
+                && let Poll::Ready(answer) = oldest.answer.as_mut().poll(cx)
             {
                 return Poll::Ready(Event::Answer(answer));
             }
@@ -243,24 +275,29 @@ impl Fetcher {
         .await
     }
 
-    /// Handles a failed fetch: resets the session, then waits for a backoff, or until the image or the followed
-    /// partitions change.
+    /// Handles a failed fetch: resets the session, then waits for a backoff, or until the image changes, a
+    /// partition is added, or none is left.
     async fn lost(&mut self, error: &CallError) {
         tracing::debug!(leader = %self.inbox.leader, %error, "a fetch from the leader failed");
         self.in_flight.clear();
+        self.due.clear();
+        self.session.keys().for_each(|key| self.to_add.push(key, ()));
         self.session.lost();
-        self.fetch_again();
         let changed = self.replicas.cluster.quorum.image_changed();
         let mut pause = self.replicas.cluster.env.sleep(self.pause(self.failures));
         self.failures += 1;
         let inbox = Arc::clone(&self.inbox);
-        poll_fn(|cx| {
-            if inbox.poll_changed(cx).is_ready() || changed.poll(cx).is_ready() {
-                return Poll::Ready(());
+        loop {
+            let is_over = poll_fn(|cx| {
+                if changed.poll(cx).is_ready() || pause.as_mut().poll(cx).is_ready() {
+                    return Poll::Ready(true);
+                }
+                inbox.poll_changed(cx).map(|()| false)
+            });
+            if is_over.await || self.take_changes().await || self.followed.is_empty() {
+                return;
             }
-            pause.as_mut().poll(cx)
-        })
-        .await;
+        }
     }
 
     fn pause(&self, failures: u32) -> Duration {
@@ -307,17 +344,19 @@ impl Fetcher {
         self.mark_due(key);
     }
 
-    /// Marks a partition as having a possibly changed fetch position.
-    pub(super) fn mark_due(&mut self, key: Key) {
-        if self.followed.get(&key).is_some_and(|one| one.paused_until.is_none()) {
-            self.due.insert(key);
+    /// Records a successful fetch that has left the partition's position as it was.
+    pub(super) fn record_unchanged(&mut self, key: Key, is_in_sync: bool) {
+        if let Some(one) = self.followed.get_mut(&key) {
+            (one.failures, one.is_in_sync) = (0, is_in_sync);
         }
     }
 
-    /// Marks all unpaused partitions as due, because the leader may have lost the fetch session.
-    pub(super) fn fetch_again(&mut self) {
-        let followed = self.followed.iter().filter(|(_, one)| one.paused_until.is_none());
-        self.due.extend(followed.map(|(key, _)| *key));
+    /// Marks a partition as having a possibly changed fetch position. One that is not in the session gets its position
+    /// when it is added.
+    pub(super) fn mark_due(&mut self, key: Key) {
+        if self.session.contains(key) {
+            self.due.insert(key);
+        }
     }
 }
 

@@ -1,5 +1,5 @@
-//! Proposes ISR changes to the controller (AlterPartition). One request is in flight at a time and covers all
-//! partitions with a change; unanswered proposals are retried.
+//! Proposes ISR changes to the controller (AlterPartition). One request of bounded size is in flight at a time, and
+//! partitions whose producers wait go first. Unanswered proposals are retried.
 //!
 //! Source: `DefaultAlterPartitionManager`.
 
@@ -18,31 +18,48 @@ use chronik_wire::messages::{AlterPartitionRequest, AlterPartitionResponse};
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
+use super::queue::Queue;
 use super::{ByKey, Key, lag_max};
 use crate::replicas::Replicas;
 
 /// Pause before an unanswered proposal is repeated.
 const BACKOFF: Duration = Duration::from_millis(50);
+/// The most partitions per request. The controller decides a request in one step, and writes it as one batch.
+const PARTITIONS_MAX: usize = 4000;
+/// The most changes of one response that are each logged at INFO. More get one line together.
+const LOGGED_MAX: usize = 20;
 
 /// Partitions whose ISR may need to change.
 #[derive(Default)]
-pub(super) struct Queue {
-    partitions: Mutex<ByKey<Arc<Partition>>>,
+pub(super) struct Checks {
+    waiting: Mutex<Waiting>,
     woken: AtomicWaker,
 }
 
-impl Queue {
+#[derive(Default)]
+struct Waiting {
+    urgent: Queue<Arc<Partition>>,
+    others: Queue<Arc<Partition>>,
+}
+
+impl Checks {
     pub(super) fn push(&self, partition: &Arc<Partition>) {
         let key = (partition.topic_id, partition.name.partition);
-        self.partitions.lock().insert(key, Arc::clone(partition));
+        let is_urgent = partition.is_isr_change_urgent();
+        let mut waiting = self.waiting.lock();
+        let queue = if is_urgent { &mut waiting.urgent } else { &mut waiting.others };
+        queue.push(key, Arc::clone(partition));
+        drop(waiting);
         self.woken.wake();
     }
 
-    async fn take(&self) -> ByKey<Arc<Partition>> {
+    async fn take(&self) -> Vec<(Key, Arc<Partition>)> {
         poll_fn(|cx| {
             self.woken.register(cx.waker());
-            let all = std::mem::take(&mut *self.partitions.lock());
-            if all.is_empty() { Poll::Pending } else { Poll::Ready(all) }
+            let mut waiting = self.waiting.lock();
+            let mut taken = waiting.urgent.take(PARTITIONS_MAX);
+            taken.extend(waiting.others.take(PARTITIONS_MAX - taken.len()));
+            if taken.is_empty() { Poll::Pending } else { Poll::Ready(taken) }
         })
         .await
     }
@@ -98,9 +115,18 @@ async fn once(
     };
     let now = replicas.cluster.env.elapsed();
     let mut again = ByKey::default();
+    let changed = answers.values().filter(|answer| answer.is_ok()).count();
+    if changed > LOGGED_MAX {
+        let first = proposed.iter().find(|(key, _)| answers.get(*key).is_some_and(Result::is_ok));
+        let first = first.map(|(_, (partition, _))| tracing::field::display(&partition.name));
+        tracing::info!(partitions = changed, first, "in-sync replicas changed");
+    }
     for (key, (partition, proposal)) in proposed {
         let answer = answers.swap_remove(&key).unwrap_or(Err(ErrorCode::NetworkException));
         match &answer {
+            Ok((epoch, isr)) if changed > LOGGED_MAX => tracing::debug!(
+                partition = %partition.name, isr = ?isr, partition_epoch = %epoch, "in-sync replicas changed"
+            ),
             Ok((epoch, isr)) => tracing::info!(
                 partition = %partition.name, isr = ?isr, partition_epoch = %epoch, "in-sync replicas changed"
             ),

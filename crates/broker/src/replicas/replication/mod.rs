@@ -11,6 +11,7 @@ mod cut;
 mod directories;
 mod fetcher;
 mod isr;
+mod queue;
 mod session;
 mod throttled;
 
@@ -48,7 +49,7 @@ pub(crate) struct Replication {
     /// The inboxes of new fetchers whose tasks have not been spawned yet.
     unspawned: Mutex<Vec<Arc<Inbox>>>,
     arrived: AtomicWaker,
-    isr: isr::Queue,
+    isr: isr::Checks,
     pub(crate) directories: directories::DirectoryReports,
     /// The rate of bytes sent as leader of throttled replicas.
     served: Rate,

@@ -28,6 +28,8 @@ pub(super) struct Session {
     changed: Keys,
     /// Removed partitions that the leader has not been told about yet.
     forgotten: Keys,
+    /// Whether the leader has refused a session on this connection, or has ended one.
+    was_refused: bool,
 }
 
 /// The session's part of a request.
@@ -42,6 +44,21 @@ impl Session {
     /// Whether the session is incremental, so that requests may be pipelined.
     pub(super) fn is_established(&self) -> bool {
         self.epoch > 0
+    }
+
+    /// Whether the next request is expected to establish the session.
+    pub(super) fn is_opening(&self) -> bool {
+        !self.is_established() && !self.was_refused
+    }
+
+    /// The partitions of the session.
+    pub(super) fn keys(&self) -> impl Iterator<Item = Key> {
+        self.sent.keys().copied()
+    }
+
+    /// Whether a partition is in the session.
+    pub(super) fn contains(&self, key: Key) -> bool {
+        self.sent.contains_key(&key)
     }
 
     /// Whether the session has no partitions.
@@ -122,26 +139,29 @@ impl Session {
 
     /// Processes the session fields of the response to the request at `epoch`.
     ///
-    /// Errors: the response's top-level error. The next request starts a new session.
+    /// Errors: the response's top-level error. The next request starts a new session, with the same partitions.
     pub(super) fn answered(&mut self, epoch: i32, error: ErrorCode, id: i32) -> Result<(), ErrorCode> {
         match error {
             ErrorCode::None => {
                 if epoch == 0 {
                     self.id = id;
                     self.epoch = i32::from(id != 0);
+                    self.was_refused |= id == 0;
                 }
                 Ok(())
             }
             error => {
                 // Keep the id if the leader still has the session: a full request with that id closes it.
-                let is_gone = error == ErrorCode::FetchSessionIdNotFound;
-                *self = Session { id: if is_gone { 0 } else { self.id }, ..Session::default() };
+                if error == ErrorCode::FetchSessionIdNotFound {
+                    self.id = 0;
+                }
+                (self.epoch, self.was_refused) = (0, true);
                 Err(error)
             }
         }
     }
 
-    /// Resets the session after a lost connection, since the leader's state is unknown.
+    /// Empties the session after a lost connection, since the leader's state is unknown.
     pub(super) fn lost(&mut self) {
         *self = Session { id: self.id, ..Session::default() };
     }
@@ -226,7 +246,8 @@ mod tests {
         session.answered(0, ErrorCode::None, 77).unwrap();
         ask(&mut session, &[(0, 5)]);
         session.answered(1, ErrorCode::InvalidFetchSessionEpoch, 0).unwrap_err();
-        let full = ask(&mut session, &[(0, 5)]);
+        assert!(!session.is_opening());
+        let full = ask(&mut session, &[]);
         assert_eq!((full.id, full.epoch, named(&full)), (77, 0, vec![0]));
         session.answered(0, ErrorCode::FetchSessionIdNotFound, 0).unwrap_err();
         assert_eq!(ask(&mut session, &[(0, 5)]).id, 0);

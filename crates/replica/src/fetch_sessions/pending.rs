@@ -1,0 +1,208 @@
+//! The pending slots of a fetch session, in the order in which they get room in a response.
+//!
+//! A response may have room for only some of them. Slots whose records were sent go behind the others, so that none
+//! starves behind a busy one. A follower's partitions that are catching up have a queue of their own, and the two queues
+//! go first in turns. A backlog of any size therefore delays by at most one response the partitions whose commits wait
+//! for the follower.
+//!
+//! Every operation takes constant time for each slot that it is given or returns, and a queue lists a slot at most once.
+
+use std::collections::VecDeque;
+
+#[derive(Default)]
+pub(super) struct Pending {
+    marks: Vec<Mark>,
+    /// Indexed by [`Mark::queue`]. An entry is skipped if its slot is not pending or belongs to the other queue.
+    queues: [VecDeque<u32>; 2],
+    /// The queue that goes first in the next response.
+    first: usize,
+    /// The slots that the current request has listed.
+    listed: Vec<u32>,
+    /// The slots that the last pass has examined and that keep their turn.
+    kept: Vec<u32>,
+    /// The slots that wait for the replication quota.
+    throttled: Vec<u32>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Mark {
+    is_pending: bool,
+    is_catching_up: bool,
+    is_in_queue: [bool; 2],
+    is_throttled: bool,
+}
+
+impl Mark {
+    fn queue(self) -> usize {
+        usize::from(self.is_catching_up)
+    }
+}
+
+impl Pending {
+    /// Makes a slot pending that has just got a partition.
+    pub(super) fn add(&mut self, at: u32) {
+        if at as usize == self.marks.len() {
+            self.marks.push(Mark::default());
+        }
+        self.marks[at as usize].is_catching_up = false;
+        self.push(at);
+    }
+
+    /// Makes a slot pending, behind those that are already.
+    pub(super) fn push(&mut self, at: u32) {
+        if let Some(queue) = self.enter(at) {
+            queue.push_back(at);
+        }
+    }
+
+    /// Marks a slot as pending. Returns its queue, unless that lists it.
+    fn enter(&mut self, at: u32) -> Option<&mut VecDeque<u32>> {
+        let mark = &mut self.marks[at as usize];
+        let queue = mark.queue();
+        mark.is_pending = true;
+        (!std::mem::replace(&mut mark.is_in_queue[queue], true)).then(|| &mut self.queues[queue])
+    }
+
+    /// Begins a request, which has listed no slot yet.
+    pub(super) fn begin_request(&mut self) {
+        self.listed.clear();
+        self.restore_kept();
+    }
+
+    /// Makes a slot pending that the request lists.
+    pub(super) fn list(&mut self, at: u32) {
+        self.push(at);
+        self.listed.push(at);
+    }
+
+    /// Makes the slots pending again that the last pass kept, ahead of the others.
+    pub(super) fn restore_kept(&mut self) {
+        while let Some(at) = self.kept.pop() {
+            if let Some(queue) = self.enter(at) {
+                queue.push_front(at);
+            }
+        }
+    }
+
+    /// Makes the slots pending that waited for the quota.
+    pub(super) fn resume_throttled(&mut self) {
+        while let Some(at) = self.throttled.pop() {
+            self.marks[at as usize].is_throttled = false;
+            self.push(at);
+        }
+    }
+
+    /// How many slots the request has listed, until [`Pending::pop_listed`] takes them.
+    pub(super) fn listed(&self) -> usize {
+        self.listed.len()
+    }
+
+    /// Takes the slot whose turn it is.
+    pub(super) fn pop(&mut self) -> Option<u32> {
+        for queue in [self.first, 1 - self.first] {
+            while let Some(at) = self.queues[queue].pop_front() {
+                let mark = &mut self.marks[at as usize];
+                mark.is_in_queue[queue] = false;
+                if mark.queue() == queue && std::mem::take(&mut mark.is_pending) {
+                    return Some(at);
+                }
+            }
+        }
+        None
+    }
+
+    /// Takes a slot that the request has listed and that is still pending, out of turn.
+    pub(super) fn pop_listed(&mut self) -> Option<u32> {
+        let mut listed = std::iter::from_fn(|| self.listed.pop());
+        listed.find(|at| std::mem::take(&mut self.marks[*at as usize].is_pending))
+    }
+
+    /// Chooses the queue of a slot that was taken.
+    pub(super) fn set_catching_up(&mut self, at: u32, is_catching_up: bool) {
+        self.marks[at as usize].is_catching_up = is_catching_up;
+    }
+
+    /// Lets a slot that was taken keep its turn, for the next pass.
+    pub(super) fn keep(&mut self, at: u32) {
+        self.kept.push(at);
+    }
+
+    /// Sets a slot that was taken aside until [`Pending::resume_throttled`].
+    pub(super) fn throttle(&mut self, at: u32) {
+        if !std::mem::replace(&mut self.marks[at as usize].is_throttled, true) {
+            self.throttled.push(at);
+        }
+    }
+
+    /// Ends the last pass with a response: no slot is kept any more, and the other queue goes first next time.
+    pub(super) fn answered(&mut self) {
+        self.kept.clear();
+        self.first = 1 - self.first;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_slots(count: u32) -> Pending {
+        let mut pending = Pending::default();
+        (0..count).for_each(|at| pending.add(at));
+        pending
+    }
+
+    fn drain(pending: &mut Pending) -> Vec<u32> {
+        pending.restore_kept();
+        std::iter::from_fn(|| pending.pop()).collect()
+    }
+
+    #[test]
+    fn a_pass_without_a_response_changes_no_order() {
+        let mut pending = with_slots(4);
+        for _ in 0..2 {
+            let at = pending.pop().unwrap();
+            pending.keep(at);
+        }
+        assert_eq!(drain(&mut pending), [0, 1, 2, 3]);
+        assert!(drain(&mut pending).is_empty());
+    }
+
+    #[test]
+    fn a_backlog_goes_first_in_every_other_response() {
+        let mut pending = with_slots(4);
+        drain(&mut pending);
+        (0..3).for_each(|at| pending.set_catching_up(at, true));
+        (0..4).for_each(|at| pending.push(at));
+        let served = [(); 6].map(|()| {
+            let at = pending.pop().unwrap();
+            pending.answered();
+            pending.push(at);
+            at
+        });
+        assert_eq!(served, [3, 0, 3, 1, 3, 2]);
+    }
+
+    #[test]
+    fn a_listed_slot_is_taken_once_and_keeps_its_place() {
+        let mut pending = with_slots(4);
+        [0, 2, 2].into_iter().for_each(|at| pending.list(at));
+        assert_eq!([pending.pop(), pending.pop_listed(), pending.pop_listed()], [Some(0), Some(2), None]);
+        pending.keep(2);
+        assert_eq!(drain(&mut pending), [1, 2, 3]);
+    }
+
+    #[test]
+    fn the_queues_do_not_grow_with_repeated_changes() {
+        let mut pending = with_slots(1);
+        for round in 0..100 {
+            pending.list(0);
+            assert_eq!(pending.pop_listed(), Some(0));
+            pending.set_catching_up(0, round % 2 == 0);
+            pending.throttle(0);
+        }
+        assert_eq!((pending.queues[0].len(), pending.queues[1].len(), pending.throttled.len()), (1, 1, 1));
+        assert!(drain(&mut pending).is_empty());
+        pending.resume_throttled();
+        assert_eq!(drain(&mut pending), [0]);
+    }
+}
