@@ -154,8 +154,9 @@ fn a_wide_produce_and_a_wide_session_proceed_in_bounded_steps() {
     let node = node(&MemoryDisk::new(1), &[]);
     let (mut producer, mut cx) = (Client::new(&node, Listener::Broker), Context::from_waker(Waker::noop()));
     create(&mut producer, "wide", WIDE, &[1]);
+    let before = node.metrics.batches_in.get();
     producer.connection.start(encode(11, &to_each("wide", WIDE)), &mut cx).unwrap();
-    assert_eq!(node.metrics.batches_in.get(), 2000, "other connections may run now");
+    assert_eq!(node.metrics.batches_in.get() - before, 2000, "other connections may run now");
     // A pipelined request must not overtake the rest of the first.
     let mut second = produce_request("wide", 1, batch(&["b"]));
     second.topic_data[0].partition_data[0].index = PartitionIndex(WIDE - 1);

@@ -185,7 +185,9 @@ mod tests {
     #[test]
     fn a_listed_slot_is_taken_once_and_keeps_its_place() {
         let mut pending = with_slots(4);
-        [0, 2, 2].into_iter().for_each(|at| pending.list(at));
+        for at in [0, 2, 2] {
+            pending.list(at);
+        }
         assert_eq!([pending.pop(), pending.pop_listed(), pending.pop_listed()], [Some(0), Some(2), None]);
         pending.keep(2);
         assert_eq!(drain(&mut pending), [1, 2, 3]);
