@@ -59,9 +59,7 @@ pub(crate) fn start(lifecycle: &Arc<Lifecycle>) {
     every(
         replicas,
         |replicas| replicas.cluster.config.load().replication.checkpoint_interval_ms,
-        |replicas| {
-            replicas.checkpoints.write_high_watermarks();
-        },
+        |replicas| replicas.checkpoints.write(),
     );
     every(replicas, |_| TRANSACTIONS_INTERVAL_MS, measure_transactions);
     every(replicas, |_| JOURNAL_INTERVAL_MS, tick_journals);

@@ -10,12 +10,14 @@
 //! The file also records whether a crash can have lost acknowledged records ([`LogBounds::lossless_epoch`]), and which
 //! journal files must exist.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chronik_types::{BrokerEpoch, Offset, PartitionIndex, TopicId};
+use foldhash::fast::FixedState;
+use indexmap::IndexMap;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -24,6 +26,9 @@ use crate::error::{Context, LogError};
 
 const NAME: &str = "log-bounds";
 const SLOT: usize = 64;
+/// The number of slots that are written together when one of them has changed in memory.
+const PAGE: usize = 64;
+const PAGES_PER_WRITE: usize = 16;
 /// The slot of the directory itself: `start` is one of the states below, `end` the broker's epoch.
 const DIR_SLOT: Key = (TopicId::ZERO, PartitionIndex(-1));
 /// Directory state: in use, and acknowledged records may be in the page cache only.
@@ -60,9 +65,23 @@ pub struct LogBounds {
 #[derive(Debug, Default)]
 struct Slots {
     file: Option<Arc<dyn File>>,
-    known: BTreeMap<Key, (usize, Bounds)>,
+    /// Whether the file's name is known to be durable.
+    exists: bool,
+    /// All slots, in the file's order.
+    all: IndexMap<Owner, Bounds, FixedState>,
     free: Vec<usize>,
-    count: usize,
+    /// The pages with slots that have changed in memory only.
+    unwritten: BTreeSet<usize>,
+    /// The number of writes so far, and how many of them are durable.
+    writes: u64,
+    synced: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Owner {
+    Log(Key),
+    /// The slot with this index is free.
+    None(u32),
 }
 
 impl LogBounds {
@@ -70,12 +89,17 @@ impl LogBounds {
     pub fn open(disk: &Arc<dyn Disk>, dir: &Path) -> Arc<LogBounds> {
         let path = dir.join(NAME);
         let bytes = read_file(&**disk, &path).unwrap_or_default();
-        let mut slots = Slots { count: bytes.len() / SLOT, ..Slots::default() };
+        let all = IndexMap::with_capacity_and_hasher(bytes.len() / SLOT, FixedState::default());
+        let mut slots = Slots { exists: !bytes.is_empty(), all, ..Slots::default() };
         for (at, slot) in bytes.as_chunks::<SLOT>().0.iter().enumerate() {
-            match decode(slot) {
-                Some((key, bounds)) => drop(slots.known.insert(key, (at, bounds))),
-                None => slots.free.push(at),
-            }
+            let Some((key, bounds)) = decode(slot) else {
+                slots.all.insert(Owner::None(at as u32), Bounds::default());
+                slots.free.push(at);
+                continue;
+            };
+            let earlier = slots.release(key);
+            slots.unwritten.extend(earlier.map(|at| at / PAGE));
+            slots.all.insert(Owner::Log(key), bounds);
         }
         let (slots, is_lossless) = (Mutex::new(slots), Mutex::new(true));
         Arc::new(LogBounds { disk: Arc::clone(disk), path, slots, is_lossless })
@@ -83,13 +107,27 @@ impl LogBounds {
 
     /// Returns the recorded bounds of a log, if any.
     pub fn get(&self, topic: TopicId, partition: PartitionIndex) -> Option<Bounds> {
-        self.slots.lock().known.get(&(topic, partition)).map(|(_, bounds)| *bounds)
+        self.slots.lock().all.get(&Owner::Log((topic, partition))).copied()
     }
 
     /// Records that a log has grown. The update is not synced, and errors such as a full disk are ignored: the bounds
     /// then understate the log.
     pub fn note(&self, topic: TopicId, partition: PartitionIndex, bounds: Bounds) {
         let _ = self.slots.lock().write(self, (topic, partition), bounds);
+    }
+
+    /// Like [`LogBounds::note`] without I/O, for bounds that the journal holds too. They must reach the file by
+    /// [`LogBounds::write_noted`] before the journal drops them.
+    pub fn note_in_memory(&self, topic: TopicId, partition: PartitionIndex, bounds: Bounds) {
+        let mut slots = self.slots.lock();
+        let at = slots.set((topic, partition), bounds);
+        slots.unwritten.insert(at / PAGE);
+    }
+
+    /// Writes the bounds that have changed in memory only, neighbours together. Neither syncs nor reports errors, like
+    /// [`LogBounds::note`].
+    pub fn write_noted(&self) {
+        let _ = self.slots.lock().write_noted(self);
     }
 
     /// Records a log's bounds and syncs them, so that a truncation is not mistaken for data loss and deleted records do
@@ -105,10 +143,21 @@ impl LogBounds {
     /// if the log has no recorded bounds. On a full disk all bounds are discarded: a loss may then go undetected, but
     /// there are no false alarms.
     pub fn lower(&self, topic: TopicId, partition: PartitionIndex, bounds: Bounds) -> Result<(), LogError> {
-        if self.get(topic, partition).is_none() {
+        self.lower_all([(topic, partition, bounds)])
+    }
+
+    /// Like [`LogBounds::lower`], for many logs with one sync.
+    pub fn lower_all(
+        &self,
+        logs: impl IntoIterator<Item = (TopicId, PartitionIndex, Bounds)>,
+    ) -> Result<(), LogError> {
+        let mut logs: Vec<_> = logs.into_iter().collect();
+        logs.retain(|&(topic, partition, _)| self.get(topic, partition).is_some());
+        if logs.is_empty() {
             return Ok(());
         }
-        match self.keep(topic, partition, bounds) {
+        let write = |(topic, partition, bounds)| self.slots.lock().write(self, (topic, partition), bounds);
+        match logs.into_iter().try_for_each(write).context("write", &self.path).and_then(|()| self.sync()) {
             Err(error) if error.is_disk_full() => {
                 let mut is_lossless = self.is_lossless.lock();
                 *is_lossless = false;
@@ -120,7 +169,11 @@ impl LogBounds {
 
     /// Discards all bounds and deletes the file, for when another program may change the logs undetected.
     pub fn forget_all(&self) -> Result<(), LogError> {
-        *self.slots.lock() = Slots::default();
+        {
+            let mut slots = self.slots.lock();
+            // A sync of the old file may still end, and must not count for the new one.
+            *slots = Slots { writes: slots.writes, synced: slots.writes, ..Slots::default() };
+        }
         match self.disk.remove_file(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             other => other.context("remove", &self.path)?,
@@ -129,20 +182,27 @@ impl LogBounds {
         self.disk.sync_dir(dir).context("sync", dir)
     }
 
-    /// Makes all recorded bounds durable.
+    /// Makes all recorded bounds durable. Does no I/O if they are.
     pub fn sync(&self) -> Result<(), LogError> {
-        let file = self.slots.lock().file.clone();
-        file.map_or(Ok(()), |file| file.sync_data()).context("sync", &self.path)
+        let (file, writes) = {
+            let mut slots = self.slots.lock();
+            let _ = slots.write_noted(self);
+            (slots.file.clone().filter(|_| slots.synced < slots.writes), slots.writes)
+        };
+        let Some(file) = file else { return Ok(()) };
+        file.sync_data().context("sync", &self.path)?;
+        let mut slots = self.slots.lock();
+        slots.synced = slots.synced.max(writes);
+        Ok(())
     }
 
     /// Frees the slot of a deleted log.
     pub fn forget(&self, topic: TopicId, partition: PartitionIndex) {
         let mut slots = self.slots.lock();
-        if let Some((at, _)) = slots.known.remove(&(topic, partition)) {
-            let emptied = slots.file(self).and_then(|file| put(&*file, at, &[0; SLOT]));
-            if emptied.is_ok() {
-                slots.free.push(at);
-            }
+        if let Some(at) = slots.release((topic, partition))
+            && slots.put(self, at, &[0; SLOT]).is_err()
+        {
+            slots.unwritten.insert(at / PAGE);
         }
     }
 
@@ -230,31 +290,63 @@ impl Slots {
             return Ok(Arc::clone(file));
         }
         let file = of.disk.open(&of.path, Mode::Create)?;
-        if self.count == 0 {
+        if !self.exists {
             of.path.parent().map_or(Ok(()), |dir| of.disk.sync_dir(dir))?;
         }
-        self.file = Some(Arc::clone(&file));
+        (self.file, self.exists) = (Some(Arc::clone(&file)), true);
         Ok(file)
     }
 
+    /// Writes a log's slot. On error the bounds in memory stay as they were.
     fn write(&mut self, of: &LogBounds, key: Key, bounds: Bounds) -> io::Result<()> {
-        let known = self.known.get(&key).copied();
-        if known.is_some_and(|(_, known)| known == bounds) {
+        let known = self.all.get_full(&Owner::Log(key)).map(|(at, _, known)| (at, *known));
+        if known.is_some_and(|(at, known)| known == bounds && !self.unwritten.contains(&(at / PAGE))) {
             return Ok(());
         }
-        let file = self.file(of)?;
-        let at = known.map(|(at, _)| at).or_else(|| self.free.last().copied()).unwrap_or(self.count);
-        put(&*file, at, &encode(key, bounds))?;
-        if known.is_none() && self.free.pop().is_none() {
-            self.count += 1;
-        }
-        self.known.insert(key, (at, bounds));
+        let at = known.map(|(at, _)| at).or_else(|| self.free.last().copied()).unwrap_or(self.all.len());
+        self.put(of, at, &encode(key, bounds))?;
+        assert_eq!(self.set(key, bounds), at, "a log's bounds are in one slot");
         Ok(())
     }
-}
 
-fn put(file: &dyn File, at: usize, slot: &[u8; SLOT]) -> io::Result<()> {
-    file.write_all_at(&mut [IoSlice::new(slot)], (at * SLOT) as u64)
+    /// Changes a log's bounds in memory, and returns the index of its slot.
+    fn set(&mut self, key: Key, bounds: Bounds) -> usize {
+        if !self.free.is_empty()
+            && !self.all.contains_key(&Owner::Log(key))
+            && let Some(at) = self.free.pop()
+        {
+            self.all.replace_index(at, Owner::Log(key)).expect("the log has no slot yet");
+        }
+        self.all.insert_full(Owner::Log(key), bounds).0
+    }
+
+    /// Frees a log's slot in memory, and returns its index.
+    fn release(&mut self, key: Key) -> Option<usize> {
+        let at = self.all.get_index_of(&Owner::Log(key))?;
+        self.all.replace_index(at, Owner::None(at as u32)).expect("a slot in use is not free");
+        self.free.push(at);
+        Some(at)
+    }
+
+    fn write_noted(&mut self, of: &LogBounds) -> io::Result<()> {
+        while let Some(&first) = self.unwritten.first() {
+            let pages = self.unwritten.iter().zip(first..).take_while(|(page, next)| *page == next);
+            let end = first + pages.take(PAGES_PER_WRITE).count();
+            let mut bytes = Vec::new();
+            for (owner, bounds) in &self.all[first * PAGE..(end * PAGE).min(self.all.len())] {
+                bytes.extend(if let Owner::Log(key) = owner { encode(*key, *bounds) } else { [0; SLOT] });
+            }
+            self.put(of, first * PAGE, &bytes)?;
+            self.unwritten = self.unwritten.split_off(&end);
+        }
+        Ok(())
+    }
+
+    /// Writes slots from the one with index `at` on.
+    fn put(&mut self, of: &LogBounds, at: usize, slots: &[u8]) -> io::Result<()> {
+        self.writes += 1;
+        self.file(of)?.write_all_at(&mut [IoSlice::new(slots)], (at * SLOT) as u64)
+    }
 }
 
 /// Encodes a slot: the CRC-32C of the rest, partition, topic id, start, end, and zero padding.
@@ -319,6 +411,28 @@ mod tests {
         disk.crash();
         let known = open(&disk);
         assert_eq!((known.get(ONE.0, ONE.1), known.get(OTHER.0, OTHER.1)), (Some(bounds(0, 4)), None));
+    }
+
+    #[test]
+    fn bounds_noted_in_memory_share_their_writes() {
+        let disk = MemoryDisk::new(5);
+        let known = open(&disk);
+        known.keep(ONE.0, ONE.1, bounds(0, 1)).unwrap();
+        let before = disk.operations();
+        (0..1000).for_each(|n| known.note_in_memory(ONE.0, PartitionIndex(n), bounds(0, n.into())));
+        known.write_noted();
+        assert_eq!(disk.operations() - before, 1);
+        known.sync().unwrap();
+        known.sync().unwrap();
+        assert_eq!(disk.operations() - before, 2, "nothing was left to sync");
+        known.forget(OTHER.0, OTHER.1);
+        known.note_in_memory(ONE.0, PartitionIndex(5000), bounds(1, 2));
+        known.keep(ONE.0, PartitionIndex(5000), bounds(1, 2)).unwrap();
+        disk.crash();
+        let known = open(&disk);
+        let found = [1, 999, 5000].map(|n| known.get(ONE.0, PartitionIndex(n)));
+        assert_eq!(found, [None, Some(bounds(0, 999)), Some(bounds(1, 2))]);
+        assert_eq!(disk.content(Path::new("/d/log-bounds")).unwrap().len(), 1000 * SLOT);
     }
 
     #[test]

@@ -13,19 +13,17 @@ use uuid::Uuid;
 
 use crate::bounds::LogBounds;
 use crate::checkpoint::{
-    COPY_MARKER, MetaProperties, UNLISTED, clean_shutdown, offsets, partition_metadata, properties,
+    COPY_MARKER, CheckpointFile, CheckpointText, MetaProperties, UNLISTED, clean_shutdown, offsets,
+    partition_metadata, properties,
 };
 use crate::dir_name::{DirKind, DirName};
-use crate::disk::{Lock, Space, read_file, replace_file};
+use crate::disk::{FileSystem, Lock, Space, map_parallel, replace_file, sync_all};
 use crate::error::{Context, LogError};
 use crate::files::Files;
 use crate::journal::{self, Journal, Replayed};
+use crate::log::{Folder, is_bare_folder, read_text};
 
 const LOCK: &str = ".lock";
-const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
-const START_OFFSETS: &str = "log-start-offset-checkpoint";
-const CLEANED_TO: &str = "cleaner-offset-checkpoint";
-const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 
 type Offsets = BTreeMap<TopicPartition, Offset>;
 
@@ -44,6 +42,8 @@ pub struct LogDir {
 pub struct Found {
     /// The logs, by name.
     pub logs: Vec<FoundLog>,
+    /// The names in the checkpoint files, with repetitions. They may include logs that no longer exist.
+    pub listed: Vec<TopicPartition>,
     /// Directories of deleted logs (`-delete`) whose removal was interrupted.
     pub deleted: Vec<PathBuf>,
     /// Whether the previous shutdown was clean, so that the logs need no recovery.
@@ -68,6 +68,8 @@ pub struct FoundLog {
     pub kind: DirKind,
     /// From `partition.metadata`, if that is there.
     pub topic_id: Option<TopicId>,
+    /// What the folder holds, for the first [`crate::Log::open_in`].
+    pub folder: Folder,
     /// From `recovery-point-offset-checkpoint`, or 0.
     pub recovery_point: Offset,
     /// From `log-start-offset-checkpoint`, or 0.
@@ -134,6 +136,11 @@ impl LogDir {
         &self.files
     }
 
+    /// Returns a new handle to the directory's file system, if that can be synced as a whole. Get it before writing.
+    pub fn whole(&self) -> Option<Arc<dyn FileSystem>> {
+        self.files.disk().whole(&self.path)
+    }
+
     /// Returns the last known bounds of the directory's logs.
     pub fn bounds(&self) -> &Arc<LogBounds> {
         &self.bounds
@@ -157,28 +164,37 @@ impl LogDir {
         self.bounds.check(found.clean, found.broker_epoch);
         // A killed process may have created log directories whose entries are not durable yet.
         self.files.disk().sync_dir(&self.path).context("sync", &self.path)?;
-        let recovery_points = self.read_offsets(RECOVERY_POINTS, &mut found)?;
-        let start_offsets = self.read_offsets(START_OFFSETS, &mut found)?;
-        let high_watermarks = self.read_offsets(HIGH_WATERMARKS, &mut found)?;
-        let cleaned = self.read_offsets(CLEANED_TO, &mut found)?;
-        for entry in self.files.disk().list(&self.path).context("list", &self.path)? {
-            let Some(DirName { topic_partition, kind }) =
-                DirName::parse(&entry.name).filter(|_| entry.is_dir)
-            else {
-                continue;
-            };
+        let recovery_points = self.read_offsets(CheckpointFile::RecoveryPoints, &mut found)?;
+        let start_offsets = self.read_offsets(CheckpointFile::StartOffsets, &mut found)?;
+        let high_watermarks = self.read_offsets(CheckpointFile::HighWatermarks, &mut found)?;
+        let cleaned = self.read_offsets(CheckpointFile::CleanedTo, &mut found)?;
+        let mut folders: Vec<(PathBuf, DirName)> = Vec::new();
+        for entry in self.files.disk().names(&self.path).context("list", &self.path)? {
+            let Some(mut name) = DirName::parse(&entry.name).filter(|_| entry.is_dir) else { continue };
             let path = self.path.join(&entry.name);
-            if kind == DirKind::Deleted {
+            if name.kind == DirKind::Deleted {
                 found.deleted.push(path);
                 continue;
             }
-            let metadata = self.read_text(&format!("{}/{}", entry.name, partition_metadata::NAME))?;
-            let unlisted = path.join(UNLISTED);
-            let is_listed = !self.files.disk().exists(&unlisted).context("stat", &unlisted)?;
+            // The partitions of a topic share its name in memory.
+            let previous = folders.last().map(|(_, previous)| &previous.topic_partition.topic);
+            if let Some(topic) = previous.filter(|topic| **topic == name.topic_partition.topic) {
+                name.topic_partition.topic = Arc::clone(topic);
+            }
+            folders.push((path, name));
+        }
+        let look = |(path, DirName { topic_partition, kind }): (PathBuf, DirName)| {
+            let entries = self.files.disk().names(&path).context("list", &path)?;
+            let names = || entries.iter().map(|entry| entry.name.as_str());
+            let metadata = read_text(&self.files, &path.join(partition_metadata::NAME))?;
+            let topic_id = metadata.and_then(|text| partition_metadata::parse(&text).ok());
+            let is_listed = names().all(|name| name != UNLISTED);
             let listed = |offsets: &Offsets| offsets.get(&topic_partition).copied().filter(|_| is_listed);
             let of = |offsets: &Offsets| listed(offsets).unwrap_or_default();
-            found.logs.push(FoundLog {
-                topic_id: metadata.and_then(|text| partition_metadata::parse(&text).ok()),
+            let is_bare = topic_id.is_some() && is_bare_folder(names());
+            Ok(FoundLog {
+                topic_id,
+                folder: if is_bare { Folder::Bare } else { Folder::Unknown },
                 recovery_point: of(&recovery_points),
                 start_offset: of(&start_offsets),
                 high_watermark: of(&high_watermarks),
@@ -186,8 +202,15 @@ impl LogDir {
                 path,
                 topic_partition,
                 kind,
-            });
-        }
+            })
+        };
+        let logs: Result<_, LogError> =
+            map_parallel(&**self.files.disk(), folders, look).into_iter().collect();
+        found.logs = logs?;
+        found.listed = [recovery_points, start_offsets, high_watermarks, cleaned]
+            .into_iter()
+            .flat_map(Offsets::into_keys)
+            .collect();
         Ok(found)
     }
 
@@ -206,18 +229,15 @@ impl LogDir {
         self.replace(properties::NAME, &meta.format())
     }
 
-    /// Replaces `recovery-point-offset-checkpoint`.
-    pub fn write_recovery_points(
-        &self,
-        offsets: impl IntoIterator<Item = (TopicPartition, Offset)>,
-    ) -> Result<(), LogError> {
-        self.replace(RECOVERY_POINTS, &offsets::format(&offsets.into_iter().collect()))
+    /// Replaces one of the checkpoint files.
+    pub fn write_checkpoint(&self, text: &CheckpointText) -> Result<(), LogError> {
+        self.replace(text.file.name(), &text.text)
     }
 
     /// Durably removes `recovery-point-offset-checkpoint`, so that after a crash every log is recovered from its start.
     /// Used when a recovery point must be lowered but the disk has no space for a new file.
     pub fn forget_recovery_points(&self) -> Result<(), LogError> {
-        let path = self.path.join(RECOVERY_POINTS);
+        let path = self.path.join(CheckpointFile::RecoveryPoints.name());
         match self.files.disk().remove_file(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             other => other.context("remove", &path)?,
@@ -225,47 +245,24 @@ impl LogDir {
         self.files.disk().sync_dir(&self.path).context("sync", &self.path)
     }
 
-    /// Replaces `log-start-offset-checkpoint`. Kafka lists only logs whose start is above their first segment's.
-    pub fn write_start_offsets(
-        &self,
-        offsets: impl IntoIterator<Item = (TopicPartition, Offset)>,
-    ) -> Result<(), LogError> {
-        self.replace(START_OFFSETS, &offsets::format(&offsets.into_iter().collect()))
-    }
-
-    /// Replaces `replication-offset-checkpoint` (the high watermarks).
-    pub fn write_high_watermarks(
-        &self,
-        offsets: impl IntoIterator<Item = (TopicPartition, Offset)>,
-    ) -> Result<(), LogError> {
-        self.replace(HIGH_WATERMARKS, &offsets::format(&offsets.into_iter().collect()))
-    }
-
-    /// Replaces `cleaner-offset-checkpoint` (the first dirty offsets).
-    pub fn write_cleaned(
-        &self,
-        offsets: impl IntoIterator<Item = (TopicPartition, Offset)>,
-    ) -> Result<(), LogError> {
-        self.replace(CLEANED_TO, &offsets::format(&offsets.into_iter().collect()))
-    }
-
     /// Removes a log's not-in-checkpoints marker ([`crate::Log::is_unlisted`]) once the checkpoints include the log.
-    /// [`LogDir::sync_log`] makes the removal durable.
-    pub fn set_listed(&self, topic_partition: &TopicPartition) -> Result<(), LogError> {
+    /// Returns whether there was one. [`LogDir::sync_logs`] makes the removal durable.
+    pub fn set_listed(&self, topic_partition: &TopicPartition) -> Result<bool, LogError> {
         let path = self.log_path(topic_partition).join(UNLISTED);
         match self.files.disk().remove_file(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other.context("remove", &path),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            other => other.map(|()| true).context("remove", &path),
         }
     }
 
-    /// Syncs a log's directory, if it exists.
-    pub fn sync_log(&self, topic_partition: &TopicPartition) -> Result<(), LogError> {
-        let path = self.log_path(topic_partition);
-        match self.files.disk().sync_dir(&path) {
+    /// Syncs the folders of these logs, as far as they exist.
+    pub fn sync_logs(&self, logs: &[TopicPartition], whole: Option<&dyn FileSystem>) -> Result<(), LogError> {
+        let sync = |log: &TopicPartition| match self.files.disk().sync_dir(&self.log_path(log)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other.context("sync", &path),
-        }
+            other => other,
+        };
+        let synced: io::Result<()> = sync_all(whole, logs, sync, |error| error).into_iter().collect();
+        synced.context("sync the logs in", &self.path)
     }
 
     /// Leaves the marker of a clean shutdown (`.kafka_cleanshutdown`). Only after every log and the journal have been
@@ -365,9 +362,14 @@ impl LogDir {
         self.files.disk().sync_dir(&self.path).context("sync", &self.path)
     }
 
-    /// Removes a directory that was marked as deleted. Blocks, and takes longer for large files.
+    /// Removes a directory or a file that was marked as deleted. Blocks, and takes longer for large files.
     pub fn remove(&self, path: &Path) -> Result<(), LogError> {
-        self.files.disk().remove_dir_all(path).context("remove", path)
+        let disk = self.files.disk();
+        match disk.remove_dir_all(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotADirectory => disk.remove_file(path),
+            other => other,
+        }
+        .context("remove", path)
     }
 
     /// Returns the available and total disk space.
@@ -381,16 +383,12 @@ impl LogDir {
     }
 
     fn read_text(&self, name: &str) -> Result<Option<String>, LogError> {
-        let path = self.path.join(name);
-        match read_file(&**self.files.disk(), &path) {
-            Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(LogError::io("read", &path, error)),
-        }
+        read_text(&self.files, &self.path.join(name))
     }
 
     /// Reads a checkpoint file. A missing or damaged file counts as empty; damage is reported in `found`.
-    fn read_offsets(&self, name: &'static str, found: &mut Found) -> Result<Offsets, LogError> {
+    fn read_offsets(&self, file: CheckpointFile, found: &mut Found) -> Result<Offsets, LogError> {
+        let name = file.name();
         let Some(text) = self.read_text(name)? else { return Ok(Offsets::new()) };
         Ok(offsets::parse(&text).unwrap_or_else(|reason| {
             found.damaged.push(format!("{}: {reason}", self.path.join(name).display()));
@@ -419,9 +417,12 @@ mod tests {
             disk.create_dir_all(&dir.path().join(name)).unwrap();
         }
         disk.sync_dir(dir.path()).unwrap();
-        dir.write_recovery_points([(a.clone(), Offset(7))]).unwrap();
-        dir.write_start_offsets([(b.clone(), Offset(3))]).unwrap();
-        dir.write_high_watermarks([(a.clone(), Offset(9)), (b.clone(), Offset(4))]).unwrap();
+        dir.write_checkpoint(&CheckpointFile::RecoveryPoints.text([(a.clone(), Offset(7))])).unwrap();
+        dir.write_checkpoint(&CheckpointFile::StartOffsets.text([(b.clone(), Offset(3))])).unwrap();
+        dir.write_checkpoint(
+            &CheckpointFile::HighWatermarks.text([(a.clone(), Offset(9)), (b.clone(), Offset(4))]),
+        )
+        .unwrap();
         dir.write_meta(&MetaProperties { node_id: Some(NodeId(3)), ..MetaProperties::default() }).unwrap();
         disk.crash();
         let dir = open(&disk);
@@ -452,7 +453,7 @@ mod tests {
     fn a_damaged_checkpoint_is_noted_and_counts_as_empty() {
         let disk = MemoryDisk::new(5);
         let dir = open(&disk);
-        replace_file(&disk, &dir.path().join(RECOVERY_POINTS), b"0\n9\n").unwrap();
+        replace_file(&disk, &dir.path().join(CheckpointFile::RecoveryPoints.name()), b"0\n9\n").unwrap();
         let found = dir.scan().unwrap();
         assert_eq!(found.damaged.len(), 1);
         assert!(dir.meta().unwrap().is_none());
@@ -477,9 +478,13 @@ mod tests {
         let name = TopicPartition::new("t", 0);
         disk.create_dir_all(&dir.log_path(&name)).unwrap();
         disk.sync_dir(dir.path()).unwrap();
-        dir.write_recovery_points([(name.clone(), Offset(9))]).unwrap();
+        dir.write_checkpoint(&CheckpointFile::RecoveryPoints.text([(name.clone(), Offset(9))])).unwrap();
         disk.set_capacity(1);
-        assert!(dir.write_recovery_points([(name, Offset(4))]).unwrap_err().is_disk_full());
+        assert!(
+            dir.write_checkpoint(&CheckpointFile::RecoveryPoints.text([(name, Offset(4))]))
+                .unwrap_err()
+                .is_disk_full()
+        );
         assert_eq!(dir.scan().unwrap().logs[0].recovery_point, Offset(9));
         dir.forget_recovery_points().unwrap();
         dir.forget_recovery_points().unwrap();

@@ -26,7 +26,7 @@ mod producers;
 mod segment;
 
 pub use bounds::{Bounds, LogBounds};
-pub use checkpoint::MetaProperties;
+pub use checkpoint::{CheckpointFile, CheckpointText, MetaProperties};
 pub use clean::{Cleaned, Cleaning, OffsetMap, Step};
 pub use dir::{Found, FoundLog, LogDir};
 pub use dir_name::{DirKind, DirName};
@@ -36,9 +36,9 @@ pub use files::Files;
 pub use index::AbortedTxn;
 pub use journal::{Journal, Replayed};
 pub use log::{
-    Appended, COPY_STEP_BYTES, CheckpointJob, Checkpointed, Copied, CopyPlan, FutureLog, Located, Log,
-    LogToClean, Lookup, MoveError, OnDamage, Open, ReadSlice, Recovery, RemovalJob, Repairs, RetentionBlock,
-    SyncJob, Synced, TimestampQuery, TruncatedFile, TruncatedTail, Truncation,
+    Appended, COPY_STEP_BYTES, CheckpointJob, Checkpointed, Copied, CopyPlan, Flush, Folder, FutureLog,
+    Located, Log, LogToClean, Lookup, MoveError, OnDamage, Open, ReadSlice, Recovery, RemovalJob, Repairs,
+    RetentionBlock, SyncJob, Synced, TimestampQuery, TruncatedFile, TruncatedTail, Truncation,
 };
 pub use options::{LogOptions, ProducerOptions};
 pub use producers::{ProducerError, ProducerSummary};

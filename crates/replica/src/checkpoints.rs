@@ -1,36 +1,43 @@
 //! Writes the checkpoint files of the log directories: recovery points, log start offsets, high watermarks and cleaner
 //! offsets. After a crash, a log is recovered from its recovery point on.
 //!
-//! Only one checkpoint of all logs runs at a time, and the files of a directory are written sequentially. Logs that are
-//! not open keep their previous entries.
+//! Only the logs that have changed are visited, and only the files that have changed are written
+//! ([`crate::entries`]). One checkpoint of the logs runs at a time, and the files of a directory are written
+//! sequentially.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use chronik_log::disk::ONE_BY_ONE_MAX;
 use chronik_log::{CheckpointJob, LogError};
-use chronik_types::{Offset, TopicPartition};
+use chronik_types::{Offset, PartitionIndex, TopicId, TopicPartition};
+use foldhash::fast::FixedState;
+use indexmap::IndexMap;
 use parking_lot::Mutex;
 
 use crate::data_dir::DataDir;
-use crate::dirs::{Dir, Written};
+use crate::dirs::{Dir, SINGLY_MAX};
 use crate::partition::{LogCheckpoint, Partition};
 use crate::partitions::Partitions;
+use crate::schedule::Work;
 use crate::sync_rounds::FEW;
 
-/// The number of logs that share one sync of their indexes. Shutdown waits for at most one such group.
-const TOGETHER: usize = 64;
+/// The number of logs that share the syncs of a checkpoint. Shutdown waits for at most one such group.
+const TOGETHER: usize = 4096;
 
-/// The logs in this node's directories other than the open partitions: closed logs and the metadata log.
-pub trait OtherLogs: Send + Sync {
-    /// Returns the previous checkpoint entries of a directory's logs that are not open, which are still valid.
-    fn closed(&self, dir: usize) -> Vec<(TopicPartition, LogCheckpoint)>;
+/// Up to this many small logs get their index, epoch and snapshot files like any other log. If there are more, they
+/// stay bare ([`chronik_log::Log::is_bare`]).
+pub(crate) const FEW_BARE_LOGS: usize = 1000;
 
+type Changed = IndexMap<(TopicId, PartitionIndex), Arc<Partition>, FixedState>;
+
+/// The metadata log, which is in one of the directories but has no partition.
+pub trait MetadataLog: Send + Sync {
     /// Returns the recovery point of the metadata log.
-    fn metadata_recovery_point(&self) -> Offset;
+    fn recovery_point(&self) -> Offset;
 
     /// Checkpoints the metadata log's indexes, so that less of it must be scanned after a crash.
-    fn checkpoint_metadata(&self);
+    fn checkpoint(&self);
 }
 
 /// Checkpoints the logs of all log directories and writes their checkpoint files.
@@ -39,7 +46,9 @@ pub struct Checkpoints {
     dirs: Arc<Vec<Dir>>,
     /// The index of the directory that holds the metadata log.
     metadata_dir: usize,
-    others: Box<dyn OtherLogs>,
+    metadata: Box<dyn MetadataLog>,
+    /// For each directory, the partitions whose entries must be updated before its files are written.
+    changed: Mutex<Vec<Changed>>,
     /// Held while recovery points move: one checkpoint of a log at a time.
     checkpoint_lock: Mutex<()>,
     /// The logs are being closed: no checkpoint of them may start.
@@ -47,15 +56,16 @@ pub struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Creates the checkpointer for `partitions` and the other logs in `dirs`.
+    /// Creates the checkpointer for `partitions` and the metadata log in `dirs`.
     pub fn new(
         partitions: Arc<Partitions>,
         dirs: Arc<Vec<Dir>>,
         metadata_dir: usize,
-        others: Box<dyn OtherLogs>,
+        metadata: Box<dyn MetadataLog>,
     ) -> Checkpoints {
         let (checkpoint_lock, is_closing) = (Mutex::default(), AtomicBool::new(false));
-        Checkpoints { partitions, dirs, metadata_dir, others, checkpoint_lock, is_closing }
+        let changed = Mutex::new(vec![Changed::default(); dirs.len()]);
+        Checkpoints { partitions, dirs, metadata_dir, metadata, changed, checkpoint_lock, is_closing }
     }
 
     /// Returns the partitions that are checkpointed.
@@ -79,9 +89,20 @@ impl Checkpoints {
     pub fn take(&self) {
         let Some(_turn) = self.checkpoint_lock.try_lock() else { return };
         self.dirs.iter().for_each(|dir| dir.data.note_checkpoint());
-        for Dir { data, .. } in self.dirs.iter() {
-            let mut partitions = self.partitions.all();
-            partitions.retain(|partition| partition.is_in(data));
+        let keeps_bare = self.partitions.count() > FEW_BARE_LOGS;
+        let mut by_dir = vec![Vec::new(); self.dirs.len()];
+        for partition in self.partitions.take(Work::Checkpoint) {
+            // The lock of a partition in a hung directory may be held for as long as that lasts.
+            let is_due = partition.dir().is_unusable()
+                || partition.with_log(|log, _| {
+                    log.keep_bare(keeps_bare);
+                    log.needs_checkpoint()
+                }) == Some(true);
+            if is_due {
+                by_dir[partition.dir_index(&self.dirs)].push(partition);
+            }
+        }
+        for (Dir { data, .. }, partitions) in self.dirs.iter().zip(by_dir) {
             let mut rest = &partitions[..];
             while !rest.is_empty() && !data.is_unusable() {
                 // Sync one log at a time unless urgent: a file system sync also flushes everything that the journal
@@ -94,9 +115,16 @@ impl Checkpoints {
                 }
                 checkpoint_together(data, some);
             }
+            rest.iter().for_each(|partition| partition.mark(Work::Checkpoint));
+            // A bare log has no recovery point, so only its bounds can reveal a loss after a power failure.
+            if !data.is_unusable()
+                && let Err(error) = data.bounds.sync()
+            {
+                data.failed(&error);
+            }
         }
         if !self.dirs[self.metadata_dir].data.is_hanging() {
-            self.others.checkpoint_metadata();
+            self.metadata.checkpoint();
         }
         self.write();
     }
@@ -119,125 +147,98 @@ impl Checkpoints {
         }
     }
 
-    /// Writes the checkpoint files of one partition's directory, unless it is offline.
-    pub fn write_for(&self, partition: &Partition) {
-        if !partition.dir().is_offline() {
-            let _ = self.write_in(partition.dir_index(&self.dirs));
-        }
-    }
-
-    /// Ensures that the checkpointed recovery point is not above the log's current one, as required before a
-    /// truncation.
+    /// Ensures that the checkpointed recovery points of `partitions`, in the directory with index `at`, are not above
+    /// the logs' current ones, as required before a truncation.
     ///
     /// # Errors
     /// The checkpoint could not be written, so it may still be too high.
-    pub fn lower_recovery_point(&self, partition: &Partition) -> Result<(), LogError> {
-        let at = partition.dir_index(&self.dirs);
+    pub fn lower_recovery_points<'a>(
+        &self,
+        at: usize,
+        mut partitions: impl Iterator<Item = &'a Arc<Partition>>,
+    ) -> Result<(), LogError> {
         match self.write_in(at) {
             // Truncation frees disk space, so it must not fail for lack of it.
             Err(error) if error.is_disk_full() => {
-                let is_lowered = partition.with_log(|log, _| log.is_recovery_point_lowered()) == Some(true);
+                let is_lowered = partitions.any(|partition| {
+                    partition.with_log(|log, _| log.is_recovery_point_lowered()) == Some(true)
+                });
                 if is_lowered { self.dirs[at].log_dir.forget_recovery_points() } else { Ok(()) }
             }
             other => other,
         }
     }
 
-    /// Writes the checkpoint files of the directory with index `at`. An error is also reported to the directory.
+    /// Writes the checkpoint files of the directory with index `at`, as far as they have changed. An error is also
+    /// reported to the directory.
     pub(crate) fn write_in(&self, at: usize) -> Result<(), LogError> {
         let dir = &self.dirs[at];
-        let mut written_before = dir.checkpointing.lock();
-        let mut cleaned = Vec::new();
-        let mut recovery_points: Vec<(TopicPartition, Offset)> = Vec::new();
-        let mut starts = Vec::new();
-        let mut high_watermarks = Vec::new();
-        if at == self.metadata_dir {
-            let name = TopicPartition::new("__cluster_metadata", 0);
-            recovery_points.push((name, self.others.metadata_recovery_point()));
+        let _turn = dir.checkpointing.lock();
+        let unlisted = self.update_entries(at);
+        // In a directory with partitions, their next append reports that there is space again.
+        let probes_room = dir.data.is_full() && !self.partitions.all().iter().any(|one| one.is_in(&dir.data));
+        if probes_room {
+            dir.entries.lock().invalidate();
         }
-        let unlisted: Vec<_> =
-            self.open_in(at).filter(|(_, checkpoint)| checkpoint.unlisted.is_some()).collect();
-        for (name, checkpoint) in self.checkpoints_in(at) {
-            cleaned.extend(checkpoint.cleaned_to.map(|to| (name.clone(), to)));
-            recovery_points.push((name.clone(), checkpoint.recovery_point));
-            if checkpoint.log_start > Offset::ZERO {
-                starts.push((name.clone(), checkpoint.log_start));
-            }
-            high_watermarks.push((name, checkpoint.high_watermark));
-        }
+        let write = dir.entries.lock().begin_write();
+        dir.data.bounds.write_noted();
         // Sync the log bounds first, so that no recovery point on disk is above them.
-        let written = dir
-            .data
-            .bounds
-            .sync()
-            .and_then(|()| dir.log_dir.write_recovery_points(recovery_points))
-            .and_then(|()| dir.log_dir.write_start_offsets(starts))
-            .and_then(|()| dir.log_dir.write_high_watermarks(high_watermarks.iter().cloned()));
-        let written = written.and_then(|()| {
-            // Always rewrite for new logs, since the file may hold stale entries from before the node started.
-            let has_changed = cleaned != written_before.cleaned || !unlisted.is_empty();
-            if has_changed { dir.log_dir.write_cleaned(cleaned.iter().cloned()) } else { Ok(()) }
-        });
-        let written = written.and_then(|()| {
-            for (partition, checkpoint) in &unlisted {
-                partition.set_listed(checkpoint, || dir.log_dir.set_listed(&partition.name))?;
-            }
-            unlisted.iter().try_for_each(|(partition, _)| dir.log_dir.sync_log(&partition.name))
-        });
+        let synced = if write.has_recovery_points() { dir.data.bounds.sync() } else { Ok(()) };
+        let written =
+            synced.and_then(|()| write.texts.iter().try_for_each(|text| dir.log_dir.write_checkpoint(text)));
+        dir.entries.lock().finish_write(&write, written.is_ok());
+        let written = written.and_then(|()| set_listed(dir, &unlisted));
         match &written {
-            Ok(()) => {
-                // In a directory with partitions, their next append reports that there is space again.
-                if high_watermarks.is_empty() {
-                    dir.data.note_room();
-                }
-                *written_before = Written { high_watermarks, cleaned };
+            Ok(()) if probes_room => dir.data.note_room(),
+            Ok(()) => {}
+            Err(error) => {
+                unlisted.iter().for_each(|(partition, _)| partition.mark(Work::CheckpointEntry));
+                dir.data.failed(error);
             }
-            Err(error) => dir.data.failed(error),
         }
         written
     }
 
-    /// Writes the high watermark checkpoint of each usable directory if it has changed. Writes all checkpoint files of
-    /// a directory that has a log not yet listed in them.
-    pub fn write_high_watermarks(&self) {
-        for (at, dir) in self.dirs.iter().enumerate().filter(|(_, dir)| !dir.data.is_unusable()) {
-            let mut written_before = dir.checkpointing.lock();
-            let logs = self.checkpoints_in(at);
-            if logs.iter().any(|(_, checkpoint)| checkpoint.unlisted.is_some()) {
-                drop(written_before);
-                let _ = self.write_in(at);
-                continue;
+    /// Brings the directory's entries up to date. Returns the logs that wait for them to be written.
+    fn update_entries(&self, at: usize) -> Vec<(Arc<Partition>, LogCheckpoint)> {
+        let changed = {
+            // Each directory's writer locks only its own partitions, since those of another may hang.
+            let mut changed = self.changed.lock();
+            let kinds = [Work::HighWatermark, Work::CheckpointEntry];
+            for partition in kinds.into_iter().flat_map(|work| self.partitions.take(work)) {
+                let key = (partition.topic_id, partition.name.partition);
+                changed[partition.dir_index(&self.dirs)].insert(key, partition);
             }
-            let high_watermarks =
-                logs.into_iter().map(|(name, checkpoint)| (name, checkpoint.high_watermark));
-            let high_watermarks: Vec<(TopicPartition, Offset)> = high_watermarks.collect();
-            if high_watermarks == written_before.high_watermarks {
-                continue;
-            }
-            match dir.log_dir.write_high_watermarks(high_watermarks.iter().cloned()) {
-                Ok(()) => written_before.high_watermarks = high_watermarks,
-                Err(error) => dir.data.failed(&error),
-            }
+            std::mem::take(&mut changed[at])
+        };
+        let dir = &self.dirs[at];
+        if at == self.metadata_dir {
+            let (name, point) =
+                (TopicPartition::new("__cluster_metadata", 0), self.metadata.recovery_point());
+            dir.entries.lock().set_recovery_point(&name, point);
+        }
+        let update = |partition: Arc<Partition>| {
+            let checkpoint = partition.with_checkpoint(|checkpoint| {
+                // A log that has moved meanwhile is marked again.
+                partition.is_in(&dir.data).then(|| dir.entries.lock().set(&partition.name, &checkpoint))?;
+                Some(checkpoint)
+            })??;
+            checkpoint.unlisted.is_some().then_some((partition, checkpoint))
+        };
+        changed.into_values().filter_map(update).collect()
+    }
+}
+
+/// Durably removes the markers of logs whose own entries have just been written.
+fn set_listed(dir: &Dir, unlisted: &[(Arc<Partition>, LogCheckpoint)]) -> Result<(), LogError> {
+    let whole = (unlisted.len() > SINGLY_MAX).then(|| dir.log_dir.whole()).flatten();
+    let mut unmarked = Vec::new();
+    for (partition, checkpoint) in unlisted {
+        if partition.set_listed(checkpoint, || dir.log_dir.set_listed(&partition.name))? {
+            unmarked.push(partition.name.clone());
         }
     }
-
-    /// The checkpoint entries of the logs in a directory, open or not.
-    fn checkpoints_in(&self, at: usize) -> Vec<(TopicPartition, LogCheckpoint)> {
-        // Read the open logs last, so that a log being opened or moved here is not missed. If a log appears twice, the
-        // later entry wins.
-        let mut logs = self.others.closed(at);
-        logs.extend(self.dirs[at].arriving.lock().clone());
-        logs.extend(self.open_in(at).map(|(partition, checkpoint)| (partition.name.clone(), checkpoint)));
-        logs
-    }
-
-    fn open_in(&self, at: usize) -> impl Iterator<Item = (Arc<Partition>, LogCheckpoint)> + use<> {
-        let here = Arc::clone(&self.dirs[at].data);
-        let partitions = self.partitions.all().into_iter();
-        partitions
-            .filter(move |partition| partition.is_in(&here))
-            .filter_map(|partition| partition.checkpoint().map(|checkpoint| (partition, checkpoint)))
-    }
+    dir.log_dir.sync_logs(&unmarked, whole.as_deref())
 }
 
 /// Checkpoints the logs of `partitions` together. Errors are reported to the directory.

@@ -1,29 +1,29 @@
 //! Closes the logs at shutdown, so that the next start needs no recovery.
 //!
-//! Closing a log waits for the disk several times, so many are closed concurrently. Maintenance may continue meanwhile:
-//! a closed partition keeps its checkpoint entry, which is still written to the checkpoint files.
+//! The logs of a directory are closed together, with a fixed number of syncs. Maintenance may continue meanwhile: a
+//! closed partition keeps its checkpoint entry, which is still written to the checkpoint files.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use chronik_log::Journal;
+use chronik_log::{Journal, Log};
 use chronik_runtime::blocking;
 use chronik_runtime::env::Env;
 use chronik_types::BrokerEpoch;
 
-use crate::checkpoints::Checkpoints;
-use crate::partition::Partition;
+use crate::checkpoints::{Checkpoints, FEW_BARE_LOGS};
+use crate::dirs::{Dir, SINGLY_MAX};
 
-/// Closes all logs concurrently on the blocking pool.
+/// Closes all logs on the blocking pool, those of different directories concurrently.
 pub async fn close_logs(env: &Arc<dyn Env>, checkpoints: &Arc<Checkpoints>) {
     tracing::info!("stopping: closing logs");
     let here = Arc::clone(checkpoints);
     blocking::run(&**env, move || here.begin_closing()).await;
-    let closing = |partition: Arc<Partition>| {
+    let closing = |at: usize| {
         let here = Arc::clone(checkpoints);
-        blocking::run(&**env, move || close(&here, &partition))
+        blocking::run(&**env, move || close_in(&here, &here.dirs()[at]))
     };
-    let closing: Vec<_> = checkpoints.partitions().all().into_iter().map(closing).collect();
+    let closing: Vec<_> = (0..checkpoints.dirs().len()).map(closing).collect();
     for one in closing {
         one.await;
     }
@@ -33,8 +33,7 @@ pub async fn close_logs(env: &Arc<dyn Env>, checkpoints: &Arc<Checkpoints>) {
 /// `metadata_is_clean` says whether the metadata log was already closed and fully synced.
 pub fn stop(checkpoints: &Checkpoints, metadata_is_clean: bool, broker_epoch: BrokerEpoch) {
     checkpoints.begin_closing();
-    checkpoints.partitions().all().iter().for_each(|partition| close(checkpoints, partition));
-    checkpoints.dirs().iter().for_each(|dir| dir.data.with_journal(Journal::close));
+    checkpoints.dirs().iter().for_each(|dir| close_in(checkpoints, dir));
     // List the partitions again, since more may have been opened meanwhile.
     let partitions = checkpoints.partitions().all();
     for (at, dir) in checkpoints.dirs().iter().enumerate().filter(|(_, dir)| !dir.data.is_offline()) {
@@ -61,11 +60,24 @@ pub fn stop(checkpoints: &Checkpoints, metadata_is_clean: bool, broker_epoch: Br
     }
 }
 
-fn close(checkpoints: &Checkpoints, partition: &Partition) {
-    if let Err(error) = partition.close_cleanly()
-        // Ignore the error if the topic was deleted meanwhile and its files are gone.
-        && checkpoints.partitions().get(partition.topic_id, partition.name.partition).is_some()
-    {
-        partition.dir().failed(&error);
+/// Closes the journal and the open logs of a directory.
+fn close_in(checkpoints: &Checkpoints, dir: &Dir) {
+    let partitions =
+        checkpoints.partitions().all().into_iter().filter(|partition| partition.is_in(&dir.data));
+    let open =
+        partitions.filter_map(|partition| partition.begin_close(&dir.data).map(|log| (partition, log)));
+    let (partitions, mut logs): (Vec<_>, Vec<Log>) = open.unzip();
+    let with_files = logs.iter().filter(|log| log.segment_count() > 0).count();
+    let whole = dir.data.whole_for_checkpoints.as_deref().filter(|_| with_files > SINGLY_MAX);
+    dir.data.with_journal(Journal::close);
+    let keeps_bare = logs.iter().filter(|log| log.is_bare()).count() > FEW_BARE_LOGS;
+    logs.iter_mut().for_each(|log| log.keep_bare(keeps_bare));
+    for (partition, closed) in partitions.iter().zip(Log::close_together(logs, whole)) {
+        match closed {
+            Ok(recovery_point) => partition.finish_close(recovery_point),
+            // The topic was deleted meanwhile and its files are gone.
+            Err(_) if partition.checkpoint().is_none() => {}
+            Err(error) => dir.data.failed(&error),
+        }
     }
 }

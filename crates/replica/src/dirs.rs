@@ -1,14 +1,18 @@
 //! The log directories that the node holds for its whole lifetime.
 
-use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use chronik_log::LogDir;
-use chronik_types::{Offset, TopicPartition};
+use parking_lot::Mutex;
 
 use crate::data_dir::DataDir;
-use crate::partition::LogCheckpoint;
+use crate::entries::Entries;
+
+/// Up to this many logs that are opened, truncated or closed together sync their own files, because a sync of the file
+/// system also waits for all other writers.
+pub const SINGLY_MAX: usize = 32;
 
 /// A log directory with its lock held, and what the node knows of its health.
 pub struct Dir {
@@ -23,17 +27,14 @@ pub struct Dir {
     pub unrecovered: AtomicUsize,
     /// Some logs here could not be opened because the disk is full: this is tried again.
     pub awaits_room: AtomicBool,
-    /// The checkpoint entries of logs that are about to move here.
-    pub arriving: parking_lot::Mutex<BTreeMap<TopicPartition, LogCheckpoint>>,
-    /// The last written checkpoints. The lock serializes checkpoint writes.
-    pub checkpointing: parking_lot::Mutex<Written>,
-}
-
-/// The content of the checkpoint files as last written.
-#[derive(Default)]
-pub struct Written {
-    pub high_watermarks: Vec<(TopicPartition, Offset)>,
-    pub cleaned: Vec<(TopicPartition, Offset)>,
+    /// Whether a partition's folder may exist that no partition or list of closed logs accounts for.
+    pub has_unknown_folders: AtomicBool,
+    /// Folders and files, marked as deleted, that the start has found and not removed yet.
+    pub deleted: Mutex<Vec<PathBuf>>,
+    /// The content of the checkpoint files. No other lock is taken under this one.
+    pub entries: Mutex<Entries>,
+    /// Held while the checkpoint files are written.
+    pub checkpointing: Mutex<()>,
 }
 
 impl Dir {

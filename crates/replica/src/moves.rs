@@ -153,15 +153,26 @@ impl Move {
 
     /// Writes the destination's checkpoint files with or without an entry for the copy.
     fn list(&self, checkpoints: &Checkpoints, entry: Option<LogCheckpoint>) -> Result<(), LogError> {
-        self.unlist();
-        let entry =
-            entry.map(|entry| (self.partition.name.clone(), LogCheckpoint { unlisted: None, ..entry }));
-        self.dirs[self.to].arriving.lock().extend(entry);
+        self.partition.with_checkpoint(|_| {
+            let mut entries = self.dirs[self.to].entries.lock();
+            match &entry {
+                _ if self.partition.is_in(&self.dirs[self.to].data) => {}
+                Some(entry) => entries.set(&self.partition.name, entry),
+                None => entries.remove(&self.partition.name),
+            }
+        });
         checkpoints.write_in(self.to)
     }
 
+    /// Removes the checkpoint entry from whichever directory the log is not in. Does nothing for a removed partition,
+    /// whose name may be in use again.
     fn unlist(&self) {
-        self.dirs[self.to].arriving.lock().remove(&self.partition.name);
+        self.partition.with_checkpoint(|_| {
+            let dirs = [self.from, self.to].map(|at| &self.dirs[at]);
+            for dir in dirs.into_iter().filter(|dir| !self.partition.is_in(&dir.data)) {
+                dir.entries.lock().remove(&self.partition.name);
+            }
+        });
     }
 
     fn lack_of_space(&self, missing_bytes: u64) -> Result<Option<String>, LogError> {

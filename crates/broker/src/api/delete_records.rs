@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_replica::partition::Partition;
+use chronik_replica::partition::{Partition, persist_starts};
 use chronik_runtime::blocking;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
 use chronik_types::acl::{Operation, ResourceType};
@@ -51,11 +51,7 @@ async fn handle(context: RequestContext, request: DeleteRecordsRequest) -> Delet
         let here = Arc::clone(&replicas);
         let partitions: Vec<_> = awaited.iter().map(|(_, _, partition, _)| Arc::clone(partition)).collect();
         let keep = move || {
-            for partition in partitions {
-                if let Err(error) = partition.persist_start() {
-                    partition.dir().failed(&error);
-                }
-            }
+            persist_starts(&partitions);
             // Kafka reads these checkpoints if it takes over the directory after a crash. The write may fail on a full
             // disk.
             here.checkpoints.write();

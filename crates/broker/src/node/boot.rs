@@ -12,6 +12,7 @@ use chronik_quorum::{Boot, ControllerOptions};
 use chronik_raft::RaftOptions;
 use chronik_replica::data_dir::DataDir;
 use chronik_replica::dirs::Dir;
+use chronik_replica::entries::Entries;
 use chronik_runtime::env::Env;
 use chronik_state::cluster::ClusterOptions;
 use chronik_types::{BrokerEpoch, Offset, TopicPartition};
@@ -23,6 +24,9 @@ use crate::replicas::found::FoundLog;
 use crate::replicas::moves::found::{FoundFuture, FoundFutures};
 use crate::start_error::StartError;
 use crate::storage::{self, Storage};
+
+/// With less free space than this, a start first removes the logs that are marked as deleted.
+const ROOM_BYTES_MIN: u64 = 1 << 30;
 
 type Unclaimed = IndexMap<TopicPartition, FoundLog, foldhash::fast::FixedState>;
 type Scanned = (Vec<Dir>, (Unclaimed, FoundFutures), FoundMetadata);
@@ -48,7 +52,7 @@ impl FoundMetadata {
     }
 }
 
-/// Scans the directories for existing logs, and finishes pending deletions. The first `broker_dirs` directories are the
+/// Scans the directories for existing logs. The first `broker_dirs` directories are the
 /// broker's log directories.
 ///
 /// Errors: a directory cannot be read.
@@ -63,7 +67,7 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
         if let Some(replayed) = &found.replayed {
             log_replay(opened.log_dir.path(), replayed);
         }
-        let mut unrecovered = 0;
+        let (mut unrecovered, mut entries) = (0, Vec::new());
         // A killed run still counts as lossless if its directory can prove that. A log that did lose records is
         // detected as damaged.
         let killed_in = opened.log_dir.bounds().lossless_epoch().filter(|_| !found.clean);
@@ -76,6 +80,7 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
                 let found = FoundLog {
                     dir: at,
                     topic_id: log.topic_id,
+                    folder: log.folder,
                     start_offset: log.start_offset,
                     recovery_point: log.recovery_point,
                     high_watermark: log.high_watermark,
@@ -83,14 +88,18 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
                 };
                 unrecovered += 1;
                 if log.kind == DirKind::Current {
+                    entries.push((log.topic_partition.clone(), found.checkpoint()));
                     unclaimed.insert(log.topic_partition, found);
                 } else {
                     futures.push(FoundFuture { name: log.topic_partition, path: log.path, log: found });
                 }
             }
         }
-        for deleted in found.deleted {
-            opened.log_dir.remove(&deleted)?;
+        // Removing thousands of logs can take minutes, so the start waits for that only if it needs the space.
+        let mut deleted = found.deleted;
+        let has_room = || opened.log_dir.space().is_ok_and(|space| space.available_bytes > ROOM_BYTES_MIN);
+        while let Some(path) = deleted.pop_if(|_| !has_room()) {
+            opened.log_dir.remove(&path)?;
         }
         let data = DataDir::new(&opened.log_dir, opened.directory_id, reserve_bytes);
         dirs.push(Dir {
@@ -100,7 +109,9 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
             was_empty: unrecovered == 0 && at < broker_dirs,
             unrecovered: AtomicUsize::new(if found.clean { 0 } else { unrecovered }),
             awaits_room: AtomicBool::new(false),
-            arriving: parking_lot::Mutex::default(),
+            has_unknown_folders: AtomicBool::new(false),
+            deleted: parking_lot::Mutex::new(deleted),
+            entries: parking_lot::Mutex::new(Entries::new(entries, found.listed)),
             checkpointing: parking_lot::Mutex::default(),
         });
     }

@@ -67,7 +67,7 @@ use crate::replicas::outdated::OutdatedSettings;
 use crate::replicas::reconcile::Reconcile;
 use crate::replicas::replication::{self, Replication};
 use crate::replicas::unserved::Unserved;
-use crate::replicas::{LogsWithoutPartition, Replicas, damage};
+use crate::replicas::{QuorumLog, Replicas, damage};
 use crate::shares::Shares;
 use crate::start_error::StartError;
 use crate::storage;
@@ -189,6 +189,7 @@ impl Node {
             plain: Settings::new(TopicConfig::resolve(&NoOverrides, &layers), expiration_ms),
             image: None,
             has_begun: false,
+            is_beginning: false,
             deleted: std::collections::BTreeSet::new(),
             load: vec![0; dirs.len().min(options.config.log_dirs.len())],
             pending_deletions: BTreeMap::new(),
@@ -217,9 +218,9 @@ impl Node {
         let subscriber = Box::new(move |published| loader.push(published));
         let quorum =
             Quorum::start(Arc::clone(&env), Arc::clone(&tasks), Arc::clone(&peers), of_quorum, subscriber)?;
-        let others = LogsWithoutPartition { quorum: Arc::clone(&quorum), reconcile: Arc::clone(&reconcile) };
+        let metadata_log = Box::new(QuorumLog(Arc::clone(&quorum)));
         let checkpoints =
-            Checkpoints::new(Arc::clone(&partitions), Arc::clone(&dirs), metadata_dir, Box::new(others));
+            Checkpoints::new(Arc::clone(&partitions), Arc::clone(&dirs), metadata_dir, metadata_log);
         let checkpoints = Arc::new(checkpoints);
         let clocks = Arc::new(Clocks::default());
         let cleaner = Cleaner::new(

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use chronik_log::{OnDamage, Open, Repairs};
+use chronik_log::{Folder, OnDamage, Open, Repairs};
 use chronik_state::cluster::{LOST_DIRECTORY, Partition as Registered, Topic};
 use chronik_state::image::MetadataImage;
 use chronik_types::{NodeId, Offset, PartitionIndex, TopicId, TopicPartition};
@@ -94,6 +94,7 @@ impl Reconcile {
             recovery_point: checkpoint.recovery_point.min(at),
             ..FoundLog::closed(dir, id, &checkpoint)
         };
+        self.dirs[dir].entries.lock().set(&partition.name, &found.checkpoint());
         let unopened = Unopened { name: partition.name.clone(), found, why: OpenFailure::Damaged };
         self.unopened.insert((id, index), unopened);
         self.note_closed(topic, index);
@@ -114,7 +115,7 @@ impl Reconcile {
         let settings = self.settings_of(image, topic);
         let open = self.open_options((&name, topic.id), found.dir, Some(&found), &settings, on_damage);
         let open = Open { clean: false, ..open };
-        let opened = open_log(&name, &self.dirs[found.dir], open);
+        let opened = open_log(&name, &self.dirs[found.dir], open, Folder::Unknown);
         self.dirs[found.dir]
             .awaits_room
             .fetch_or(opened.as_ref().err() == Some(&OpenFailure::NoRoom), Ordering::AcqRel);

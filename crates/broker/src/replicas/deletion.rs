@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_replica::dirs::Dir;
@@ -25,11 +26,28 @@ impl Reconcile {
     pub(super) fn start_deletions(&mut self) {
         for ((at, delay_ms), names) in std::mem::take(&mut self.pending_deletions) {
             let dir = &self.dirs[at];
+            {
+                let mut entries = dir.entries.lock();
+                names.iter().for_each(|name| entries.remove(name));
+            }
             let names = names.into_iter().map(|name| (name, Uuid::from_u128(self.env.random())));
             match dir.log_dir.mark_all_deleted(names) {
                 Ok(paths) if paths.is_empty() => {}
                 Ok(paths) => self.remove_later(delay_ms, at, paths),
-                Err(error) => dir.data.failed(&error),
+                Err(error) => {
+                    dir.has_unknown_folders.store(true, Ordering::Relaxed);
+                    dir.data.failed(&error);
+                }
+            }
+        }
+    }
+
+    /// Removes in the background what the start has found marked as deleted.
+    pub(super) fn remove_leftovers(&self) {
+        for (at, dir) in self.dirs.iter().enumerate() {
+            let paths = std::mem::take(&mut *dir.deleted.lock());
+            if !paths.is_empty() {
+                self.remove_later(0, at, paths);
             }
         }
     }
@@ -47,7 +65,7 @@ impl Reconcile {
     }
 }
 
-/// Removes a folder that is marked as deleted. Blocks.
+/// Removes a folder or a file that is marked as deleted. Blocks.
 pub(super) fn remove(dir: &Dir, path: &Path) {
     if let Err(error) = dir.log_dir.remove(path) {
         tracing::warn!(path = %path.display(), %error, "files of a deleted log were not removed");

@@ -1,7 +1,9 @@
 //! Logs that exist on disk but are not open: found at startup and not claimed yet, or failed to open.
 
-use chronik_log::{Log, LogError, Open};
-use chronik_replica::dirs::Dir;
+use std::path::PathBuf;
+
+use chronik_log::{Folder, Log, LogError, Open, Recovery};
+use chronik_replica::dirs::{Dir, SINGLY_MAX};
 use chronik_replica::partition::LogCheckpoint;
 use chronik_types::{Offset, PartitionIndex, TopicId, TopicPartition};
 use foldhash::fast::FixedState;
@@ -14,6 +16,8 @@ use super::damage;
 pub(crate) struct FoundLog {
     pub(crate) dir: usize,
     pub(crate) topic_id: Option<TopicId>,
+    /// What the start found in the folder.
+    pub(crate) folder: Folder,
     pub(crate) start_offset: Offset,
     pub(crate) recovery_point: Offset,
     pub(crate) high_watermark: Offset,
@@ -26,6 +30,7 @@ impl FoundLog {
         FoundLog {
             dir,
             topic_id: None,
+            folder: Folder::Unknown,
             start_offset: Offset::ZERO,
             recovery_point: Offset::ZERO,
             high_watermark: Offset::ZERO,
@@ -38,6 +43,7 @@ impl FoundLog {
         FoundLog {
             dir,
             topic_id: Some(topic_id),
+            folder: Folder::Unknown,
             start_offset: checkpoint.log_start,
             recovery_point: checkpoint.recovery_point,
             high_watermark: checkpoint.high_watermark,
@@ -45,7 +51,7 @@ impl FoundLog {
         }
     }
 
-    pub(super) fn checkpoint(&self) -> LogCheckpoint {
+    pub(crate) fn checkpoint(&self) -> LogCheckpoint {
         LogCheckpoint {
             recovery_point: self.recovery_point,
             log_start: self.start_offset,
@@ -83,24 +89,50 @@ pub(crate) type Opened = IndexMap<(TopicId, PartitionIndex), Result<Log, OpenFai
 
 /// A log to be opened outside the reconcile lock.
 pub(crate) struct ToOpen {
-    pub(crate) key: (TopicId, PartitionIndex),
     pub(super) name: TopicPartition,
-    pub(super) dir: usize,
     pub(super) open: Open,
+    pub(super) folder: Folder,
 }
 
-impl ToOpen {
-    /// Opens the log. Blocks for the duration of its recovery.
-    pub(crate) fn open(self, dirs: &[Dir]) -> Result<Log, OpenFailure> {
-        open_log(&self.name, &dirs[self.dir], self.open)
+/// Opens logs of one directory. Also returns the files that they no longer need. Blocks for the duration of their
+/// recovery.
+pub(crate) fn open_logs(dir: &Dir, logs: Vec<ToOpen>) -> (Opened, Vec<PathBuf>) {
+    let key = |log: &ToOpen| (log.open.topic_id, log.name.partition);
+    if dir.data.is_offline() {
+        return (logs.iter().map(|log| (key(log), Err(OpenFailure::Offline))).collect(), Vec::new());
     }
+    let whole = (logs.len() > SINGLY_MAX).then(|| dir.log_dir.whole()).flatten();
+    let wanted = logs.iter().map(|log| (&log.open, log.folder)).collect();
+    let results = Log::open_together(dir.log_dir.files(), wanted, whole.as_deref());
+    let mut leftovers = Vec::new();
+    let finish = |(log, mut result): (ToOpen, Result<(Log, Recovery), LogError>)| {
+        result.iter_mut().for_each(|(_, recovery)| leftovers.append(&mut recovery.leftovers));
+        (key(&log), finish_open(&log.name, dir, log.open, result))
+    };
+    (logs.into_iter().zip(results).map(finish).collect(), leftovers)
 }
 
-pub(crate) fn open_log(name: &TopicPartition, dir: &Dir, open: Open) -> Result<Log, OpenFailure> {
+pub(crate) fn open_log(
+    name: &TopicPartition,
+    dir: &Dir,
+    open: Open,
+    folder: Folder,
+) -> Result<Log, OpenFailure> {
     if dir.data.is_offline() {
         return Err(OpenFailure::Offline);
     }
-    let opened = match Log::open(dir.log_dir.files(), open.clone()) {
+    let opened = Log::open_in(dir.log_dir.files(), &open, folder);
+    finish_open(name, dir, open, opened)
+}
+
+/// Reports how opening a log went.
+fn finish_open(
+    name: &TopicPartition,
+    dir: &Dir,
+    open: Open,
+    opened: Result<(Log, Recovery), LogError>,
+) -> Result<Log, OpenFailure> {
+    let opened = match opened {
         // An index or an already checkpointed part is corrupt: recover the whole log to find out what is lost.
         Err(LogError::Corrupt { .. }) => {
             Log::open(dir.log_dir.files(), Open { clean: false, recovery_point: Offset::ZERO, ..open })

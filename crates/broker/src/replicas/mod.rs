@@ -19,43 +19,36 @@ use std::sync::Arc;
 use chronik_coordinator::engine::Engine;
 use chronik_quorum::Quorum;
 use chronik_quorum::reserve::Reserve;
-use chronik_replica::checkpoints::{Checkpoints, OtherLogs};
+use chronik_replica::checkpoints::{Checkpoints, MetadataLog};
 use chronik_replica::cleaner::Cleaner;
 use chronik_replica::dirs::Dir;
 use chronik_replica::fetch_sessions::FetchSessions;
-use chronik_replica::partition::{LogCheckpoint, Partition};
+use chronik_replica::partition::Partition;
 use chronik_replica::partitions::Partitions;
 use chronik_runtime::blocking;
 use chronik_runtime::critical::Critical;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::metrics::Metrics;
 use chronik_state::image::MetadataImage;
-use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId, TopicPartition};
+use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
 
 use crate::cluster::Cluster;
-use found::Opened;
+use found::{Opened, open_logs};
 use moves::Moves;
 use reconcile::Reconcile;
 use replication::Replication;
 use unserved::UnservedReplicas;
 
-/// Gives checkpoints access to the logs that have no open partition: closed logs and the metadata log.
-pub(crate) struct LogsWithoutPartition {
-    pub(crate) quorum: Arc<Quorum>,
-    pub(crate) reconcile: Arc<Critical<Reconcile>>,
-}
+/// Gives checkpoints access to the quorum's log.
+pub(crate) struct QuorumLog(pub(crate) Arc<Quorum>);
 
-impl OtherLogs for LogsWithoutPartition {
-    fn closed(&self, dir: usize) -> Vec<(TopicPartition, LogCheckpoint)> {
-        self.reconcile.lock().checkpoints_of_closed(dir)
+impl MetadataLog for QuorumLog {
+    fn recovery_point(&self) -> Offset {
+        self.0.recovery_point()
     }
 
-    fn metadata_recovery_point(&self) -> Offset {
-        self.quorum.recovery_point()
-    }
-
-    fn checkpoint_metadata(&self) {
-        let _ = self.quorum.checkpoint();
+    fn checkpoint(&self) {
+        let _ = self.0.checkpoint();
     }
 }
 
@@ -86,14 +79,21 @@ impl Replicas {
     /// in the background while the quorum keeps running.
     pub(crate) async fn begin_partitions(&self) {
         let found = self.reconcile.lock().found_logs();
-        let opening = found.into_iter().map(|one| {
-            let (key, dirs) = (one.key, Arc::clone(&self.dirs));
-            (key, blocking::run_as(&*self.cluster.env, Urgency::Maintenance, move || one.open(&dirs)))
+        let opening = found.into_iter().enumerate().filter(|(_, logs)| !logs.is_empty()).map(|(at, logs)| {
+            let dirs = Arc::clone(&self.dirs);
+            let open = move || open_logs(&dirs[at], logs);
+            (at, blocking::run_as(&*self.cluster.env, Urgency::Maintenance, open))
         });
         let opening: Vec<_> = opening.collect();
         let mut opened = Opened::default();
-        for (key, log) in opening {
-            opened.insert(key, log.await);
+        for (at, logs) in opening {
+            let (logs, leftovers) = logs.await;
+            if opened.is_empty() {
+                opened = logs
+            } else {
+                opened.extend(logs)
+            }
+            self.dirs[at].deleted.lock().extend(leftovers);
         }
         self.reconcile.lock().begin(opened);
     }

@@ -50,7 +50,9 @@ impl Reconcile {
             partition.dir().failed(&error);
         }
         let checkpoint = partition.checkpoint()?;
-        Some(FoundLog::closed(self.close_partition(topic.id, index)?, topic.id, &checkpoint))
+        let at = self.close_partition(topic.id, index)?;
+        self.dirs[at].entries.lock().set(&partition.name, &checkpoint);
+        Some(FoundLog::closed(at, topic.id, &checkpoint))
     }
 
     /// Returns the directory id that the controller has for this replica, if the broker has no such directory.

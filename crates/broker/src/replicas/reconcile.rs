@@ -12,9 +12,9 @@ use std::sync::atomic::Ordering;
 use arc_swap::ArcSwap;
 use chronik_config::{BrokerConfig, Validator};
 use chronik_coordinator::engine::Engine;
-use chronik_log::{OnDamage, Open};
+use chronik_log::{Folder, OnDamage, Open};
 use chronik_replica::dirs::Dir;
-use chronik_replica::partition::{LeaderAssignment, LogCheckpoint, Partition};
+use chronik_replica::partition::{LeaderAssignment, Partition};
 use chronik_replica::partitions::Partitions;
 use chronik_replica::settings::Settings;
 use chronik_runtime::env::Env;
@@ -73,6 +73,8 @@ pub(crate) struct Reconcile {
     /// The last image that was applied.
     pub(crate) image: Option<Arc<MetadataImage>>,
     pub(crate) has_begun: bool,
+    /// Whether [`Reconcile::begin`] is running, so that the scan of the directories is recent.
+    pub(crate) is_beginning: bool,
     /// Topics whose deletion was seen before the node caught up, so that their logs are safe to delete.
     pub(crate) deleted: BTreeSet<TopicId>,
     /// Partitions per log directory, to place new ones. A move is counted just after its switch.
@@ -140,10 +142,10 @@ impl Reconcile {
         self.metrics.partitions.set(self.partitions.count() as i64);
     }
 
-    /// Returns the logs found on disk that belong to this broker according to the current image.
-    pub(crate) fn found_logs(&mut self) -> Vec<ToOpen> {
+    /// Returns the logs found on disk that belong to this broker according to the current image, by directory.
+    pub(crate) fn found_logs(&mut self) -> Vec<Vec<ToOpen>> {
         let Some(image) = self.image.clone() else { return Vec::new() };
-        let mut wanted = Vec::new();
+        let mut wanted: Vec<_> = self.dirs.iter().map(|_| Vec::new()).collect();
         for (name, found) in self.unclaimed.clone() {
             // Skip logs without a topic id: they are matched by name, and that match may change before `begin`.
             let topic = found.topic_id.and_then(|id| image.state.topic(id));
@@ -154,7 +156,7 @@ impl Reconcile {
             }
             let on_damage = on_damage(topic, name.partition);
             let open = self.open_options((&name, topic.id), found.dir, Some(&found), &settings, on_damage);
-            wanted.push(ToOpen { key: (topic.id, name.partition), name, dir: found.dir, open });
+            wanted[found.dir].push(ToOpen { name, open, folder: found.folder });
         }
         wanted
     }
@@ -176,12 +178,16 @@ impl Reconcile {
             partition.is_some_and(|partition| partition.replicas.contains(&node))
         });
         self.sort_out_futures(&image);
+        self.is_beginning = true;
         for topic in image.state.topics() {
             for &index in topic.partitions.keys() {
                 self.place(&image, topic, index);
             }
         }
+        self.is_beginning = false;
+        self.opened.shrink_to_fit();
         for (name, found) in std::mem::take(&mut self.unclaimed) {
+            self.dirs[found.dir].has_unknown_folders.fetch_or(found.topic_id.is_none(), Ordering::Relaxed);
             match found.topic_id {
                 Some(id) => self.discard_log(&name, id, found.dir),
                 None => tracing::warn!(
@@ -191,16 +197,9 @@ impl Reconcile {
             }
         }
         self.start_deletions();
+        self.remove_leftovers();
         self.deleted = BTreeSet::new();
         self.metrics.partitions.set(self.partitions.count() as i64);
-    }
-
-    /// Returns the checkpoint entries of a directory's closed logs, which are still valid.
-    pub(crate) fn checkpoints_of_closed(&self, dir: usize) -> Vec<(TopicPartition, LogCheckpoint)> {
-        let unclaimed = self.unclaimed.iter();
-        let unopened = self.unopened.values().map(|unopened| (&unopened.name, &unopened.found));
-        let here = unclaimed.chain(unopened).filter(|(_, found)| found.dir == dir);
-        here.map(|(name, found)| (name.clone(), found.checkpoint())).collect()
     }
 
     /// Returns the partitions whose logs failed to open on a full disk, for a retry.
@@ -318,7 +317,12 @@ impl Reconcile {
         let opened = opened.unwrap_or_else(|| {
             let on_damage = on_damage(topic, index);
             let open = self.open_options((&name, topic.id), at, claimed.as_ref(), &settings, on_damage);
-            open_log(&name, dir, open)
+            // An operator may have copied the folder of an older partition here since the start.
+            let is_new = topic.partition(index).is_some_and(|partition| partition.partition_epoch.0 == 0);
+            let is_missing = claimed.is_none()
+                && (is_new || self.is_beginning)
+                && !dir.has_unknown_folders.load(Ordering::Relaxed);
+            open_log(&name, dir, open, if is_missing { Folder::Missing } else { Folder::Unknown })
         });
         let mut log = match opened {
             Ok(log) => log,
@@ -335,6 +339,9 @@ impl Reconcile {
         };
         // The settings may have changed since the log was opened.
         log.reconfigure(Arc::clone(&settings.log));
+        if log.segment_count() == 0 && dir.entries.lock().may_list(&name) {
+            log.distrust_checkpoints();
+        }
         if claimed.is_some() {
             dir.recovered();
         }
@@ -406,13 +413,17 @@ impl Reconcile {
             return self.delete_files(at, name);
         }
         let dir = &self.dirs[at];
+        dir.entries.lock().remove(name);
         match dir.log_dir.set_stray(name, Uuid::from_u128(self.env.random())) {
             Ok(None) => {}
             Ok(Some(path)) => tracing::warn!(
                 partition = %name, topic_id = %id, path = %path.display(),
                 "the topic of a log is unknown to the cluster: the log is set aside; remove it if nobody needs it"
             ),
-            Err(error) => dir.data.failed(&error),
+            Err(error) => {
+                dir.has_unknown_folders.store(true, Ordering::Relaxed);
+                dir.data.failed(&error);
+            }
         }
     }
 

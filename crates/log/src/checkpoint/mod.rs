@@ -10,11 +10,11 @@ pub(crate) mod partition_metadata;
 pub(crate) mod properties;
 pub(crate) mod txn_checksums;
 
+pub use offsets::{CheckpointFile, CheckpointText};
 pub use properties::MetaProperties;
 
-/// A marker file in a log's directory, meaning that the checkpoint files do not cover this log yet. Checkpoints
-/// identify logs by name, so an entry may belong to a deleted topic of the same name, and applying it could lose
-/// records.
+/// A marker file in a log's directory, meaning that the checkpoint entries under its name are not this log's.
+/// Checkpoints identify logs by name, so an entry may belong to a deleted topic, and applying it could lose records.
 pub(crate) const UNLISTED: &str = "not-in-checkpoints";
 
 /// A marker file in a folder that Chronik copies from another log directory, until the original is gone. Kafka deletes

@@ -1,9 +1,50 @@
 //! Offsets by partition: `recovery-point-offset-checkpoint`, `log-start-offset-checkpoint`,
 //! `replication-offset-checkpoint`; Kafka's `OffsetCheckpointFile`. Lines are `topic partition offset`.
 
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
+use std::fmt::Write;
 
 use chronik_types::{Offset, TopicPartition};
+
+/// One of the files in which a log directory lists an offset for each log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CheckpointFile {
+    /// `recovery-point-offset-checkpoint`.
+    RecoveryPoints,
+    /// `log-start-offset-checkpoint`.
+    StartOffsets,
+    /// `replication-offset-checkpoint`.
+    HighWatermarks,
+    /// `cleaner-offset-checkpoint`: the first dirty offsets.
+    CleanedTo,
+}
+
+/// The content for a [`CheckpointFile`], to be written by [`crate::LogDir::write_checkpoint`].
+#[derive(Debug)]
+pub struct CheckpointText {
+    pub(crate) file: CheckpointFile,
+    pub(crate) text: String,
+}
+
+impl CheckpointFile {
+    /// Formats the file's content.
+    pub fn text<N: Borrow<TopicPartition>>(
+        self,
+        offsets: impl IntoIterator<Item = (N, Offset)>,
+    ) -> CheckpointText {
+        CheckpointText { file: self, text: format(offsets) }
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            CheckpointFile::RecoveryPoints => "recovery-point-offset-checkpoint",
+            CheckpointFile::StartOffsets => "log-start-offset-checkpoint",
+            CheckpointFile::HighWatermarks => "replication-offset-checkpoint",
+            CheckpointFile::CleanedTo => "cleaner-offset-checkpoint",
+        }
+    }
+}
 
 pub(crate) fn parse(text: &str) -> Result<BTreeMap<TopicPartition, Offset>, String> {
     let mut offsets = BTreeMap::new();
@@ -16,11 +57,15 @@ pub(crate) fn parse(text: &str) -> Result<BTreeMap<TopicPartition, Offset>, Stri
     Ok(offsets)
 }
 
-pub(crate) fn format(offsets: &BTreeMap<TopicPartition, Offset>) -> String {
-    let line = |(name, offset): (&TopicPartition, &Offset)| {
-        std::format!("{} {} {offset}", name.topic, name.partition)
-    };
-    super::text(&offsets.iter().map(line).collect::<Vec<_>>())
+fn format<N: Borrow<TopicPartition>>(offsets: impl IntoIterator<Item = (N, Offset)>) -> String {
+    let (mut lines, mut count) = (String::new(), 0);
+    for (name, offset) in offsets {
+        let name = name.borrow();
+        let _ = writeln!(lines, "{} {} {offset}", name.topic, name.partition);
+        count += 1;
+    }
+    lines.insert_str(0, &std::format!("0\n{count}\n"));
+    lines
 }
 
 #[cfg(test)]
@@ -32,7 +77,7 @@ mod tests {
         let text = "0\n2\n__transaction_state 0 42\na.b-c 3 7\n";
         let offsets = parse(text).unwrap();
         assert_eq!(offsets[&TopicPartition::new("a.b-c", 3)], Offset(7));
-        assert_eq!(format(&offsets), text);
+        assert_eq!(format(offsets), text);
         assert_eq!(parse("").unwrap(), BTreeMap::new());
         assert_eq!(parse("0\n0\n").unwrap(), BTreeMap::new());
         for bad in

@@ -13,6 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use chronik_types::Millis;
+use parking_lot::Mutex;
 use rustix::io::Errno;
 
 /// An open file. Positions and lengths are in bytes. Methods block and may be called from several threads.
@@ -95,6 +96,11 @@ pub trait Disk: Send + Sync + Debug {
     /// Renames a file or directory, replacing a file that is there. Atomic, but durable only after [`Disk::sync_dir`].
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
+    /// Like [`Disk::rename`] for files, but where possible the replaced file gets the name `from` and keeps its blocks.
+    fn exchange(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.rename(from, to)
+    }
+
     /// Removes a file. Open handles stay valid.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
 
@@ -106,6 +112,17 @@ pub trait Disk: Send + Sync + Debug {
 
     /// The entries of a directory, sorted by name; names that are not UTF-8 are left out. Error: `NotFound`.
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>>;
+
+    /// Like [`Disk::list`], but cheaper: the lengths may be reported as 0.
+    fn names(&self, dir: &Path) -> io::Result<Vec<Entry>> {
+        self.list(dir)
+    }
+
+    /// Calls `work` with each index below `count`, and returns when all calls have. They may run concurrently, so that
+    /// work on thousands of files uses several cores and keeps the disk busy.
+    fn in_parallel(&self, count: usize, work: &(dyn Fn(usize) + Sync)) {
+        (0..count).for_each(work);
+    }
 
     /// Returns a file's modification time, if the disk tracks it.
     fn modified(&self, _path: &Path) -> io::Result<Option<Millis>> {
@@ -158,13 +175,46 @@ pub(crate) fn sync_all<J, E>(
     sync: impl Fn(&J) -> Result<(), E>,
     failed_for_all: impl Fn(io::Error) -> E,
 ) -> Vec<Result<(), E>> {
-    let each = || jobs.iter().map(&sync).collect();
-    let Some(whole) = whole.filter(|_| jobs.len() > 1) else { return each() };
+    sync_by(whole, jobs.len(), || jobs.iter().map(&sync).collect(), failed_for_all)
+}
+
+/// Like [`sync_all`], for jobs in no particular order: those that are synced one by one run concurrently.
+pub(crate) fn sync_all_in_parallel<J: Sync, E: Send>(
+    disk: &dyn Disk,
+    whole: Option<&dyn FileSystem>,
+    jobs: &[J],
+    sync: impl Fn(&J) -> Result<(), E> + Sync,
+    failed_for_all: impl Fn(io::Error) -> E,
+) -> Vec<Result<(), E>> {
+    sync_by(whole, jobs.len(), || map_parallel(disk, jobs.iter().collect(), &sync), failed_for_all)
+}
+
+fn sync_by<E>(
+    whole: Option<&dyn FileSystem>,
+    count: usize,
+    each: impl Fn() -> Vec<Result<(), E>>,
+    failed_for_all: impl Fn(io::Error) -> E,
+) -> Vec<Result<(), E>> {
+    let Some(whole) = whole.filter(|_| count > 1) else { return each() };
     let mut singly = None;
-    let together = whole.sync(jobs.len(), &mut || singly = Some(each()));
+    let together = whole.sync(count, &mut || singly = Some(each()));
     let copy = |error: &io::Error| failed_for_all(io::Error::new(error.kind(), error.to_string()));
     let shared = |_| together.as_ref().copied().map_err(copy);
-    singly.unwrap_or_else(|| jobs.iter().map(shared).collect())
+    singly.unwrap_or_else(|| (0..count).map(shared).collect())
+}
+
+/// Applies `work` to each item by [`Disk::in_parallel`], and returns the results in the items' order.
+pub fn map_parallel<T: Send, R: Send>(
+    disk: &dyn Disk,
+    items: Vec<T>,
+    work: impl Fn(T) -> R + Sync,
+) -> Vec<R> {
+    let slots: Vec<_> = items.into_iter().map(|item| Mutex::new((Some(item), None))).collect();
+    disk.in_parallel(slots.len(), &|at| {
+        let mut slot = slots[at].lock();
+        slot.1 = slot.0.take().map(&work);
+    });
+    slots.into_iter().map(|slot| slot.into_inner().1.expect("each index is visited once")).collect()
 }
 
 /// The available and total space of a file system.
@@ -202,13 +252,8 @@ pub fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
 /// Atomically and durably replaces a file: writes `<path>.tmp`, syncs it, renames it and syncs the directory. If the
 /// disk is full, the temporary file is removed.
 pub fn replace_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
-    replace_file_by(disk, path, ".tmp", bytes)
-}
-
-/// Like [`replace_file`], with the temporary file `<path><suffix>`, for callers that may run concurrently.
-pub(crate) fn replace_file_by(disk: &dyn Disk, path: &Path, suffix: &str, bytes: &[u8]) -> io::Result<()> {
     let mut name = path.as_os_str().to_owned();
-    name.push(suffix);
+    name.push(".tmp");
     let tmp = Path::new(&name);
     let file = disk.open(tmp, Mode::Truncate)?;
     let written = file.write_all_at(&mut [IoSlice::new(bytes)], 0).and_then(|()| file.sync_data());

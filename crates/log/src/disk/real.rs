@@ -2,17 +2,18 @@
 
 use std::fs;
 use std::io::{self, IoSlice, IoSliceMut};
+use std::ops::RangeInclusive;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use chronik_types::Millis;
 
 use rustix::buffer::spare_capacity;
-use rustix::fs::FlockOperation;
+use rustix::fs::{CWD, FlockOperation, RenameFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 
 use super::{Disk, Entry, File, FileSystem, Lock, Mode, Space, is_exhausted};
@@ -25,6 +26,9 @@ const SURPLUS_MAX: usize = 4096;
 
 /// The delay before retrying to open a directory after running out of file descriptors.
 const RETRY: Duration = Duration::from_millis(10);
+
+/// How many threads share work on many files: one for each core, within this range. They also wait for the disk.
+const THREADS: RangeInclusive<usize> = 4..=16;
 
 /// The file system of this machine.
 #[derive(Clone, Copy, Debug, Default)]
@@ -241,6 +245,14 @@ impl Disk for RealDisk {
         fs::rename(from, to)
     }
 
+    fn exchange(&self, from: &Path, to: &Path) -> io::Result<()> {
+        match rustix::fs::renameat_with(CWD, from, CWD, to, RenameFlags::EXCHANGE) {
+            // There is nothing to replace, or the file system cannot exchange.
+            Err(Errno::NOENT | Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => fs::rename(from, to),
+            other => Ok(other?),
+        }
+    }
+
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path)
     }
@@ -261,22 +273,30 @@ impl Disk for RealDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
-        let mut entries = Vec::new();
-        for entry in fs::read_dir(dir)? {
-            let entry = entry?;
-            let Ok(name) = entry.file_name().into_string() else { continue };
-            // A file, such as another thread's temporary file, may disappear between the listing and the `stat`.
-            match fs::metadata(entry.path()) {
-                Ok(metadata) => {
-                    let is_dir = metadata.is_dir();
-                    entries.push(Entry { name, is_dir, len: if is_dir { 0 } else { metadata.len() } });
-                }
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
-            }
+        entries_of(dir, true)
+    }
+
+    fn names(&self, dir: &Path) -> io::Result<Vec<Entry>> {
+        entries_of(dir, false)
+    }
+
+    fn in_parallel(&self, count: usize, work: &(dyn Fn(usize) + Sync)) {
+        let next = AtomicUsize::new(0);
+        let run = || {
+            let indexes = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+            indexes.take_while(|&at| at < count).for_each(work);
+        };
+        if count <= 1 {
+            return run();
         }
-        entries.sort();
-        Ok(entries)
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        thread::scope(|scope| {
+            for _ in 1..cores.clamp(*THREADS.start(), *THREADS.end()).min(count) {
+                // If no thread can be started, this one does all the work.
+                let _ = thread::Builder::new().name("disk".to_owned()).spawn_scoped(scope, run);
+            }
+            run();
+        });
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
@@ -319,6 +339,31 @@ impl Disk for RealDisk {
     }
 }
 
+/// Lists a directory. Symbolic links are followed.
+fn entries_of(dir: &Path, with_lengths: bool) -> io::Result<Vec<Entry>> {
+    let describe = |entry: &fs::DirEntry| {
+        let kind = entry.file_type()?;
+        if kind.is_dir() || kind.is_file() && !with_lengths {
+            return Ok((kind.is_dir(), 0));
+        }
+        let metadata = if kind.is_symlink() { fs::metadata(entry.path()) } else { entry.metadata() }?;
+        io::Result::Ok((metadata.is_dir(), if metadata.is_dir() { 0 } else { metadata.len() }))
+    };
+    let mut entries = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let Ok(name) = entry.file_name().into_string() else { continue };
+        match describe(&entry) {
+            Ok((is_dir, len)) => entries.push(Entry { name, is_dir, len }),
+            // A file, such as another thread's temporary file, may disappear between the listing and the `stat`.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+    }
+    entries.sort();
+    Ok(entries)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -345,6 +390,25 @@ mod tests {
         assert!(file.is_cached(12_000) && file.is_cached(1 << 20));
         file.set_len(3).unwrap();
         assert_eq!(file.len().unwrap(), 3);
+    }
+
+    #[test]
+    fn an_exchange_keeps_the_replaced_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let (spare, path) = (dir.path().join("spare"), dir.path().join("f"));
+        for text in ["old", "new"] {
+            fs::write(&spare, text).unwrap();
+            RealDisk.exchange(&spare, &path).unwrap();
+            assert_eq!(fs::read_to_string(&path).unwrap(), text);
+        }
+        // Some file systems can only rename.
+        assert!(fs::read_to_string(&spare).ok().is_none_or(|text| text == "old"));
+    }
+
+    #[test]
+    fn parallel_work_keeps_its_order() {
+        let doubled = crate::disk::map_parallel(&RealDisk, (0..1000).collect(), |n| 2 * n);
+        assert_eq!(doubled, (0..2000).step_by(2).collect::<Vec<_>>());
     }
 
     #[test]

@@ -50,6 +50,10 @@ impl Disk for RetryingDisk {
         self.wait_for(|| self.disk.rename(from, to))
     }
 
+    fn exchange(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.wait_for(|| self.disk.exchange(from, to))
+    }
+
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         self.wait_for(|| self.disk.remove_file(path))
     }
@@ -64,6 +68,10 @@ impl Disk for RetryingDisk {
 
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
         self.wait_for(|| self.disk.list(dir))
+    }
+
+    fn in_parallel(&self, count: usize, work: &(dyn Fn(usize) + Sync)) {
+        self.disk.in_parallel(count, work);
     }
 
     fn modified(&self, path: &Path) -> io::Result<Option<Millis>> {

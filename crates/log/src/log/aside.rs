@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use chronik_types::{LeaderEpoch, Offset};
 
-use super::{Context, Log};
-use crate::disk::{Disk, File, Mode, replace_file};
+use super::{Context, Flush, Log};
+use crate::disk::{File, Mode};
 use crate::error::LogError;
 
 /// The extension of the file that holds the batches.
@@ -20,7 +20,7 @@ const SUFFIX: &str = "truncated";
 /// A file for batches that are about to be truncated. Blocks; needs no lock.
 #[derive(Debug)]
 pub struct TruncatedFile {
-    disk: Arc<dyn Disk>,
+    flush: Flush,
     path: PathBuf,
     file: Arc<dyn File>,
     bytes: u64,
@@ -31,9 +31,10 @@ impl Log {
     /// is from an attempt that a crash interrupted, and is written again.
     pub fn create_truncated_file(&self, from: Offset, epoch: LeaderEpoch) -> Result<TruncatedFile, LogError> {
         let path = self.dir.join(format!("{:020}-{epoch}.{SUFFIX}", from.0));
-        let disk = Arc::clone(self.files.disk());
-        let file = disk.open(&path, Mode::Truncate).context("create", &path)?;
-        Ok(TruncatedFile { disk, path, file, bytes: 0 })
+        let file = self.files.disk().open(&path, Mode::Truncate).context("create", &path)?;
+        let mut flush = self.flush_from(usize::MAX);
+        flush.others.push(path.clone());
+        Ok(TruncatedFile { flush, path, file, bytes: 0 })
     }
 }
 
@@ -56,16 +57,29 @@ impl TruncatedFile {
         Ok(())
     }
 
-    /// Syncs the file and durably writes the JSON `report` next to it. The log may be truncated only after this
-    /// succeeds.
-    pub fn finish(&self, report: &str) -> Result<(), LogError> {
-        self.file.sync_data().context("sync", &self.path)?;
+    /// Writes the JSON `report` next to the file. The log may be truncated only after the returned flush has run. On a
+    /// full disk both files are removed.
+    pub fn finish(self, report: &str) -> Result<Flush, LogError> {
         let path = self.path.with_extension(format!("{SUFFIX}.json"));
-        replace_file(&*self.disk, &path, report.as_bytes()).context("write", &path)
+        let mut flush = self.flush;
+        let file = flush.files.disk().open(&path, Mode::Truncate);
+        let written = file.and_then(|file| file.write_all_at(&mut [IoSlice::new(report.as_bytes())], 0));
+        let written = written.context("write", &path);
+        flush.others.push(path);
+        match written {
+            Ok(()) => Ok(flush),
+            Err(error) if error.is_disk_full() => flush.discard().and(Err(error)),
+            Err(error) => Err(error),
+        }
     }
 
     /// Deletes the file, for when the batches did not all fit on the disk.
     pub fn discard(self) -> Result<(), LogError> {
-        self.disk.remove_file(&self.path).context("remove", &self.path)
+        self.flush.discard()
     }
+}
+
+/// Whether a file in a log's folder holds truncated batches or their report.
+pub(super) fn is_aside(name: &str) -> bool {
+    name.strip_suffix(".json").unwrap_or(name).ends_with(SUFFIX)
 }

@@ -4,9 +4,9 @@
 //! To stay fast, a regular sync covers only the batches. Everything that can be rebuilt from them is synced here.
 
 use std::collections::BTreeSet;
-use std::io;
+use std::io::{self, IoSlice};
 use std::ops::RangeInclusive;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chronik_types::Offset;
@@ -14,7 +14,7 @@ use chronik_types::Offset;
 use super::{Context, Log};
 use crate::checkpoint::epochs;
 use crate::checkpoint::txn_checksums::{self, TxnChecksum};
-use crate::disk::{Disk, FileSystem, Mode, is_exhausted, is_full, replace_file_by, sync_all};
+use crate::disk::{Disk, FileSystem, Mode, is_exhausted, is_full, map_parallel, sync_all_in_parallel};
 use crate::error::LogError;
 use crate::segment::{Kind, Segment};
 
@@ -24,9 +24,22 @@ pub(super) const EPOCHS: &str = "leader-epoch-checkpoint";
 /// interval grows with the number of producers.
 const SNAPSHOT_INTERVAL: RangeInclusive<usize> = 256 << 10..=32 << 20;
 const SNAPSHOT_INTERVAL_PER_PRODUCER: usize = 4 << 10;
+/// The suffix of a small file's new version. It differs from that of a truncation, which also writes the epochs.
+const TEMPORARY: &str = ".checkpoint.tmp";
+/// The suffix used instead when many logs are checkpointed together. The old version then takes this name and is
+/// overwritten next time, because freeing a block for each log takes minutes on some file systems.
+const SPARE: &str = ".spare";
+const WITHOUT_SPARES_MAX: usize = 1000;
+
+type Work<'a> = dyn Fn(&CheckpointJob) -> Result<(), Failure> + Sync + 'a;
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct CheckpointState {
+    /// Whether the folder may hold an index, a snapshot or the epochs, so that the log is not bare.
+    pub(super) has_files: bool,
+    /// See [`Log::keep_bare`].
+    pub(super) keeps_bare: bool,
     pub(super) recovery_point: Offset,
     /// The offset of a pending truncation. The reported recovery point must not exceed it.
     pub(super) held_at: Option<Offset>,
@@ -75,26 +88,64 @@ enum Failure {
     Broken(io::Error),
 }
 
+impl Failure {
+    fn of(error: io::Error) -> Failure {
+        if is_full(&error) { Failure::Full(error) } else { Failure::Broken(error) }
+    }
+}
+
 impl CheckpointJob {
     /// Runs the checkpoint. Blocks, and needs no lock.
     pub fn run(self) -> Checkpointed {
-        let indexes = self.sync_indexes();
-        self.complete(indexes)
+        CheckpointJob::run_together(vec![self], None).pop().expect("each job has an outcome")
     }
 
-    /// Runs each job like [`CheckpointJob::run`], in order, but with a single sync of the whole file system where that
-    /// is cheaper.
+    /// Runs each job like [`CheckpointJob::run`], but with two syncs of the whole file system where that is cheaper:
+    /// one for the indexes and the new small files, and one after those have replaced the old ones.
     pub fn run_together(jobs: Vec<CheckpointJob>, whole: Option<&dyn FileSystem>) -> Vec<Checkpointed> {
-        let results = sync_all(whole, &jobs, CheckpointJob::sync_indexes, Failure::Broken);
-        jobs.into_iter().zip(results).map(|(job, indexes)| job.complete(indexes)).collect()
+        let Some(disk) = jobs.first().map(|job| Arc::clone(&job.disk)) else { return Vec::new() };
+        let suffix = if jobs.len() > WITHOUT_SPARES_MAX { SPARE } else { TEMPORARY };
+        let mut done =
+            map_parallel(&*disk, jobs, |job| Checkpointed { result: job.write_small(suffix), job });
+        let step = |done: &mut [Checkpointed], whole, needs: fn(&Self) -> bool, work: &Work<'_>| {
+            let due: Vec<_> = done.iter_mut().filter(|one| one.result.is_ok() && needs(&one.job)).collect();
+            let results = sync_all_in_parallel(&*disk, whole, &due, |one| work(&one.job), Failure::Broken);
+            due.into_iter().zip(results).for_each(|(one, result)| one.result = result);
+        };
+        let replaces = |job: &Self| job.small_files().next().is_some();
+        step(&mut done, whole, |_| true, &|job| job.sync_files(suffix));
+        step(&mut done, None, replaces, &|job| job.install_small(suffix));
+        step(&mut done, whole, replaces, &|job| job.disk.sync_dir(&job.dir).map_err(Failure::Broken));
+        for Checkpointed { job, .. } in done.iter().filter(|one| matches!(one.result, Err(Failure::Full(_))))
+        {
+            // If the removal fails, the next attempt overwrites the file.
+            job.small_files().for_each(|name| drop(job.disk.remove_file(&job.path(name, suffix))));
+        }
+        done
     }
 
-    fn complete(self, indexes: Result<(), Failure>) -> Checkpointed {
-        let result = indexes.and_then(|()| self.write_small_files());
-        Checkpointed { job: self, result }
+    /// The names of the files that the job replaces.
+    fn small_files(&self) -> impl Iterator<Item = &'static str> {
+        let epochs = self.epochs.is_some().then_some(EPOCHS);
+        epochs.into_iter().chain(self.txn_checksums.is_some().then_some(txn_checksums::NAME))
     }
 
-    fn sync_indexes(&self) -> Result<(), Failure> {
+    fn path(&self, name: &str, suffix: &str) -> PathBuf {
+        self.dir.join(format!("{name}{suffix}"))
+    }
+
+    fn write_small(&self, suffix: &str) -> Result<(), Failure> {
+        let write = |name, text: &str| {
+            let file = self.disk.open(&self.path(name, suffix), Mode::Create)?;
+            file.write_all_at(&mut [IoSlice::new(text.as_bytes())], 0)?;
+            if file.len()? > text.len() as u64 { file.set_len(text.len() as u64) } else { Ok(()) }
+        };
+        self.epochs.iter().try_for_each(|text| write(EPOCHS, text)).map_err(Failure::of)?;
+        let Some(checksums) = &self.txn_checksums else { return Ok(()) };
+        write(txn_checksums::NAME, &txn_checksums::format(checksums)).map_err(Failure::of)
+    }
+
+    fn sync_files(&self, suffix: &str) -> Result<(), Failure> {
         for &name in &self.names {
             for kind in [Kind::OffsetIndex, Kind::TimeIndex, Kind::TxnIndex, Kind::Snapshot] {
                 match self.disk.open(&self.dir.join(kind.name(name)), Mode::Write) {
@@ -106,19 +157,17 @@ impl CheckpointJob {
                 }
             }
         }
+        let sync = |name| self.disk.open(&self.path(name, suffix), Mode::Write)?.sync_data();
+        self.small_files().try_for_each(sync).map_err(Failure::of)?;
         self.disk.sync_dir(&self.dir).map_err(Failure::Broken)
     }
 
-    fn write_small_files(&self) -> Result<(), Failure> {
-        self.epochs.iter().try_for_each(|text| self.replace(EPOCHS, text))?;
-        let Some(checksums) = &self.txn_checksums else { return Ok(()) };
-        self.replace(txn_checksums::NAME, &txn_checksums::format(checksums))
-    }
-
-    fn replace(&self, name: &str, text: &str) -> Result<(), Failure> {
-        // Use a distinct temporary file, because a concurrent truncation also writes the epochs.
-        replace_file_by(&*self.disk, &self.dir.join(name), ".checkpoint.tmp", text.as_bytes())
-            .map_err(|error| if is_full(&error) { Failure::Full(error) } else { Failure::Broken(error) })
+    fn install_small(&self, suffix: &str) -> Result<(), Failure> {
+        let install = |name| {
+            let (from, to) = (self.path(name, suffix), self.dir.join(name));
+            if suffix == SPARE { self.disk.exchange(&from, &to) } else { self.disk.rename(&from, &to) }
+        };
+        self.small_files().try_for_each(install).map_err(Failure::of)
     }
 }
 
@@ -132,7 +181,7 @@ impl Log {
     /// Writes the active segment's buffered index entries, and returns a job that makes them and the epochs durable.
     /// Returns `None` if nothing has changed. Call it periodically (`log.flush.offset.checkpoint.interval.ms`) and
     /// after a roll, one job at a time; then write [`Log::recovery_point`] of all logs
-    /// ([`crate::LogDir::write_recovery_points`]).
+    /// ([`crate::LogDir::write_checkpoint`]).
     pub fn begin_checkpoint(&mut self) -> Result<Option<CheckpointJob>, LogError> {
         self.refuse_if_poisoned()?;
         if !self.needs_checkpoint() || self.lacks_folder() {

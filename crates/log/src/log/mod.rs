@@ -12,13 +12,17 @@
 
 mod append;
 mod aside;
+mod bare;
 mod buffer;
 mod checkpoint;
 mod clean;
+mod close;
 mod damage;
+mod flush;
 mod future;
 mod lookup;
 mod open;
+mod open_together;
 mod read;
 mod recover;
 mod retention;
@@ -47,16 +51,20 @@ pub use aside::TruncatedFile;
 pub use checkpoint::{CheckpointJob, Checkpointed};
 pub use clean::LogToClean;
 pub use damage::{OnDamage, Repairs};
+pub use flush::Flush;
 pub use future::{COPY_STEP_BYTES, Copied, CopyPlan, FutureLog, MoveError};
 pub use lookup::{Located, Lookup, TimestampQuery};
 pub use open::Open;
+pub use open_together::Folder;
 pub use read::ReadSlice;
 pub use recover::{Recovery, TruncatedTail};
 pub use retention::{RemovalJob, RetentionBlock};
 pub use sync::{SyncJob, Synced};
 pub use truncate::Truncation;
 
+pub(crate) use bare::is_bare_folder;
 use checkpoint::CheckpointState;
+pub(crate) use open::read_text;
 use sync::SyncState;
 
 #[cfg(test)]
@@ -148,6 +156,13 @@ impl Log {
     /// ([`crate::LogDir::set_listed`]).
     pub fn is_unlisted(&self) -> bool {
         self.unlisted
+    }
+
+    /// Records that the checkpoint files may hold entries of another log with this name. Call this on a log that was
+    /// opened without a folder; its folder then gets the marker that makes recovery ignore those entries.
+    pub fn distrust_checkpoints(&mut self) {
+        assert!(self.segments.is_empty(), "only a log without files can be new");
+        self.unlisted = true;
     }
 
     /// Records that the checkpoint files now hold this log's own offsets.

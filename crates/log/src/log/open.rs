@@ -1,4 +1,4 @@
-//! Opens and closes a log. Opening is quick after a clean shutdown; otherwise it scans from the recovery point.
+//! Opens a log. Opening is quick after a clean shutdown; otherwise it scans from the recovery point.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -10,6 +10,7 @@ use chronik_types::{Millis, Offset, TopicId};
 use super::checkpoint::{CheckpointState, EPOCHS};
 use super::clean::SWAP;
 use super::damage::OnDamage;
+use super::open_together::{Folder, Opening, Unfinished};
 use super::retention::DELETED;
 use super::sync::SyncState;
 use super::{Context, Log, Recovery, Repairs};
@@ -80,8 +81,51 @@ impl Log {
     ///
     /// Errors: `Corrupt` if the directory belongs to another topic id or the files contradict each other beyond repair;
     /// `Damaged` if durable data is lost and [`Open::on_damage`] does not allow continuing; `Io`.
+    #[expect(clippy::needless_pass_by_value, reason = "callers build the parameters for this call")]
     pub fn open(files: &Arc<Files>, open: Open) -> Result<(Log, Recovery), LogError> {
-        let mut log = Log {
+        Log::open_in(files, &open, Folder::Unknown)
+    }
+
+    /// Opens a log, and leaves the syncs of its recovery to the caller.
+    pub(super) fn begin_open(files: &Arc<Files>, open: &Open, folder: Folder) -> Result<Opening, LogError> {
+        let (mut log, mut recovery) = (Log::empty(files, open), Recovery::default());
+        let mut unfinished = Unfinished::default();
+        // The journal may still have entries and a write buffer from an earlier open.
+        log.leave_journal()?;
+        if folder == Folder::Bare && !log.read_bare(open, &mut recovery)? {
+            return Log::begin_open(files, open, Folder::Unknown);
+        }
+        if folder == Folder::Unknown && files.disk().exists(&log.dir).context("stat", &log.dir)? {
+            log.check_topic_id()?;
+            let listing = log.tidy()?;
+            let has_epochs = log.load_epochs()?;
+            log.checkpoint.has_files =
+                has_epochs || listing.has_derived() || open.recovery_point > Offset::ZERO;
+            log.open_segments(&listing, open, &mut recovery, &mut unfinished)?;
+        }
+        if log.end < open.known_durable {
+            log.handle_missing_files(open, &mut recovery)?;
+        }
+        log.sync.durable = log.end;
+        log.cleaned_to = log.cleaned_to.map(|to| to.min(log.end));
+        if log.segments.is_empty() {
+            log.checkpoint.recovery_point = log.end;
+        }
+        log.assert_offsets();
+        log.debug_assert_segments();
+        let Unfinished { first_unsynced, has_rewritten_topic_id, superseded } = unfinished;
+        recovery.leftovers = superseded;
+        let flush = (first_unsynced.is_some() || has_rewritten_topic_id).then(|| {
+            // The folder's own entry was synced by `LogDir::scan`.
+            let mut flush = log.flush_from(first_unsynced.unwrap_or(usize::MAX));
+            flush.others.extend(has_rewritten_topic_id.then(|| log.dir.join(partition_metadata::NAME)));
+            Box::new(flush)
+        });
+        Ok(Opening { log, recovery, flush })
+    }
+
+    fn empty(files: &Arc<Files>, open: &Open) -> Log {
+        Log {
             files: files.clone(),
             dir: open.dir.as_path().into(),
             journal: open
@@ -102,27 +146,7 @@ impl Log {
             checkpoint: CheckpointState::default(),
             cleaned_to: open.cleaned_to,
             generation: 0,
-        };
-        let mut recovery = Recovery::default();
-        // The journal may still have entries and a write buffer from an earlier open.
-        log.leave_journal()?;
-        if files.disk().exists(&log.dir).context("stat", &log.dir)? {
-            log.check_topic_id()?;
-            let listing = log.tidy()?;
-            log.load_epochs()?;
-            log.open_segments(&listing, &open, &mut recovery)?;
         }
-        if log.end < open.known_durable {
-            log.handle_missing_files(&open, &mut recovery)?;
-        }
-        log.sync.durable = log.end;
-        log.cleaned_to = log.cleaned_to.map(|to| to.min(log.end));
-        if log.segments.is_empty() {
-            log.checkpoint.recovery_point = log.end;
-        }
-        log.assert_offsets();
-        log.debug_assert_segments();
-        Ok((log, recovery))
     }
 
     /// Handles a log whose files are all missing. With [`OnDamage::Bridge`] the log continues after the lost offsets,
@@ -140,34 +164,6 @@ impl Log {
         let until = open.known_durable;
         recovery.repairs.push(Repairs { path, position: 0, offset, until, what: reason, is_lost: true });
         self.start_over(until, open.now)
-    }
-
-    /// Closes the log cleanly: syncs all data and writes the indexes and a producer snapshot. Returns the end offset,
-    /// which is now also the recovery point. Blocks.
-    pub fn close(mut self) -> Result<Offset, LogError> {
-        self.refuse_if_poisoned()?;
-        self.flush_buffer()?;
-        if self.sync()? < self.end || self.sync.needs_files && !self.segments.is_empty() {
-            // A sync job was started but never finished, or recovery deferred a sync.
-            let durable = self.sync.durable;
-            let from = self.segments.partition_point(|segment| segment.base() <= durable).saturating_sub(1);
-            self.sync_segments(from)?;
-            self.dir
-                .parent()
-                .map_or(Ok(()), |parent| self.files.disk().sync_dir(parent).context("sync", parent))?;
-        }
-        self.leave_journal()?;
-        // An in-memory time index lacks its final entry for the largest timestamp, even after a checkpoint.
-        let unsealed = self.segments.iter().any(|segment| segment.gauge.is_some());
-        let behind = self.checkpoint.recovery_point < self.end;
-        if !self.segments.is_empty() && (self.checkpoint.changed || behind || unsealed) {
-            self.seal_rest()?;
-            self.write_indexes(true)?;
-            self.write_snapshot(self.end)?;
-            let checkpointed = self.checkpoint_job().run();
-            self.finish_checkpoint(checkpointed)?;
-        }
-        Ok(self.end)
     }
 
     /// Compares `partition.metadata` with the topic id, and writes it if it is not there.
@@ -209,17 +205,17 @@ impl Log {
         Ok(())
     }
 
-    /// Rewrites and syncs `partition.metadata`, for the same reason that [`Open::rewrite`] rewrites batches.
-    fn rewrite_topic_id(&self) -> Result<(), LogError> {
+    /// Rewrites `partition.metadata`, for the same reason that [`Open::rewrite`] rewrites batches. Returns whether
+    /// there is such a file.
+    fn rewrite_topic_id(&self) -> Result<bool, LogError> {
         if self.topic_id == TopicId::ZERO || self.topic_id_unwritten {
-            return Ok(());
+            return Ok(false);
         }
         let path = self.dir.join(partition_metadata::NAME);
         let write = || {
             let file = self.files.disk().open(&path, Mode::Write)?;
             let text = partition_metadata::format(self.topic_id);
-            file.write_all_at(&mut [IoSlice::new(text.as_bytes())], 0)?;
-            file.sync_data()
+            file.write_all_at(&mut [IoSlice::new(text.as_bytes())], 0).map(|()| true)
         };
         write().context("write again", &path)
     }
@@ -318,13 +314,12 @@ impl Log {
         disk.sync_dir(&self.dir).context("sync", &self.dir)
     }
 
-    fn load_epochs(&mut self) -> Result<(), LogError> {
-        let path = self.dir.join(EPOCHS);
-        if let Some(text) = read_text(&self.files, &path)? {
-            // An unreadable file is rebuilt by `check_epochs`.
-            self.epochs = Epochs::from_entries(epochs::parse(&text).unwrap_or_default());
-        }
-        Ok(())
+    /// Reads `leader-epoch-checkpoint`, and returns whether it exists.
+    fn load_epochs(&mut self) -> Result<bool, LogError> {
+        let Some(text) = read_text(&self.files, &self.dir.join(EPOCHS))? else { return Ok(false) };
+        // An unreadable file is rebuilt by `check_epochs`.
+        self.epochs = Epochs::from_entries(epochs::parse(&text).unwrap_or_default());
+        Ok(true)
     }
 
     fn open_segments(
@@ -332,13 +327,14 @@ impl Log {
         listing: &Listing,
         open: &Open,
         recovery: &mut Recovery,
+        unfinished: &mut Unfinished,
     ) -> Result<(), LogError> {
         let (clean, recovery_point, now) = (open.clean, open.recovery_point, open.now);
         if listing.logs.is_empty() {
             // A truncation may have been interrupted after deleting the segments. Their epochs and producer snapshots
             // must not be applied to the batches that replace them.
             self.epochs_unwritten |= self.epochs.truncate_from_end(self.end);
-            return self.remove_stray_snapshots(&listing.snapshots);
+            return self.remove_stray_snapshots(&listing.snapshots, unfinished);
         }
         let dir = self.dir.clone();
         self.segments =
@@ -358,10 +354,11 @@ impl Log {
                 .segments
                 .first()
                 .is_none_or(|first| recovery_point.max(open.known_durable) <= first.base());
-            if open.rewrite && never_synced {
-                self.rewrite_topic_id()?;
-            }
-            self.recover(listing, open, trusted, recovery)?;
+            unfinished.has_rewritten_topic_id = open.rewrite && never_synced && self.rewrite_topic_id()?;
+            let in_file = self.epochs.clone();
+            unfinished.first_unsynced = self.recover(listing, open, trusted, recovery)?;
+            // After a crash the file's name may not be durable, but the next checkpoint syncs the folder in any case.
+            self.epochs_unwritten |= self.epochs != in_file || in_file.latest().is_none();
             self.report_txn_indexes(&suspect, if clean { self.end } else { recovery_point }, recovery);
         }
         self.checkpoint.changed |= listing.has_txn_checksums && self.changed_txn_checksums().is_some();
@@ -370,10 +367,11 @@ impl Log {
         let first = self.segments.first().map_or(self.end, |segment| segment.base());
         self.start = self.start.max(first);
         self.epochs_unwritten |= self.epochs.truncate_from_start(self.start);
-        self.remove_stray_snapshots(&listing.snapshots)?;
+        self.remove_stray_snapshots(&listing.snapshots, unfinished)?;
         if self.start > self.end {
             // The log start offset is beyond the end of what survived the crash.
             self.sync.durable = self.end;
+            unfinished.first_unsynced = None;
             return self.start_over(self.start, now);
         }
         Ok(())
@@ -410,15 +408,28 @@ impl Log {
         Ok(end.is_some())
     }
 
-    fn remove_stray_snapshots(&self, snapshots: &[Offset]) -> Result<(), LogError> {
+    fn remove_stray_snapshots(
+        &self,
+        snapshots: &[Offset],
+        unfinished: &mut Unfinished,
+    ) -> Result<(), LogError> {
         let newest =
             snapshots.iter().filter(|&&offset| offset <= self.end && !self.segments.is_empty()).max();
         let mut is_any_ahead = false;
         for offset in snapshots {
             let of_segment = self.segments.binary_search_by_key(offset, Segment::base).is_ok();
-            if !of_segment && Some(offset) != newest {
-                self.remove_if_there(&Kind::Snapshot.name(*offset))?;
-                is_any_ahead |= newest.is_none_or(|newest| offset > newest);
+            if of_segment || Some(offset) == newest {
+                continue;
+            }
+            let name = Kind::Snapshot.name(*offset);
+            let is_ahead = newest.is_none_or(|newest| offset > newest);
+            is_any_ahead |= is_ahead;
+            // Every clean shutdown supersedes a snapshot. Freeing its block can be slow, so that is left for later.
+            let deleted = self.dir.join(format!("{name}{DELETED}"));
+            if !is_ahead && self.files.disk().rename(&self.dir.join(&name), &deleted).is_ok() {
+                unfinished.superseded.push(deleted);
+            } else {
+                self.remove_if_there(&name)?;
             }
         }
         // An older snapshot is still valid if it reappears after a crash. One beyond the end would describe different
@@ -441,6 +452,14 @@ impl Log {
 }
 
 impl Listing {
+    /// Whether there is an index or a snapshot, or recovery may write one.
+    fn has_derived(&self) -> bool {
+        let lacks_indexes = self.offset_indexes.is_empty() && self.time_indexes.is_empty();
+        !(lacks_indexes && self.txn_indexes.is_empty() && self.snapshots.is_empty())
+            || self.has_txn_checksums
+            || self.logs.len() > 1
+    }
+
     /// Whether both indexes of a segment exist and hold a whole number of entries.
     pub(super) fn is_indexed(&self, base: Offset) -> bool {
         let whole = |lens: &BTreeMap<Offset, u64>, entry| lens.get(&base).is_some_and(|len| len % entry == 0);
@@ -453,7 +472,7 @@ fn clamp(len: u64) -> u32 {
     len.min(i32::MAX as u64) as u32
 }
 
-pub(super) fn read_text(files: &Files, path: &Path) -> Result<Option<String>, LogError> {
+pub(crate) fn read_text(files: &Files, path: &Path) -> Result<Option<String>, LogError> {
     match read_file(&**files.disk(), path) {
         Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -44,6 +44,8 @@ pub struct Recovery {
     pub cuts: Vec<TruncatedTail>,
     /// Damage that was repaired or bridged.
     pub repairs: Vec<Repairs>,
+    /// Files that are marked as deleted, for the caller to remove when it has time. Otherwise the next open does.
+    pub leftovers: Vec<PathBuf>,
 }
 
 /// Bytes that recovery truncated.
@@ -62,14 +64,15 @@ pub struct TruncatedTail {
 }
 
 impl Log {
-    /// Recovers everything from `recovery_point` on.
+    /// Recovers everything from `recovery_point` on. Returns the first segment that must be synced before the log is
+    /// used, since recovered data may have been only in the page cache.
     pub(super) fn recover(
         &mut self,
         listing: &Listing,
         open: &Open,
         recovery_point: Offset,
         recovery: &mut Recovery,
-    ) -> Result<(), LogError> {
+    ) -> Result<Option<usize>, LogError> {
         // Include a segment that ends exactly at the recovery point: it may have been sealed after the checkpoint,
         // which added its last index entries.
         let known = self.segments.partition_point(|segment| segment.base() < recovery_point);
@@ -102,14 +105,13 @@ impl Log {
         }
         self.checkpoint.recovery_point = recovery_point.min(self.end);
         self.checkpoint.changed = true;
-        self.epochs_unwritten = true;
         let is_untouched = recovery.cuts.is_empty() && recovery.repairs.is_empty();
         if is_untouched && first == last && self.end == open.known_durable && self.active().size > 0 {
             // Every batch is known to be on disk. Other file changes from the previous run can wait for the next sync.
             self.sync.defer();
-            return Ok(());
+            return Ok(None);
         }
-        self.sync_segments(first)
+        Ok(Some(first))
     }
 
     /// Rebuilds the missing indexes of the first `count` segments.
@@ -234,7 +236,7 @@ impl Log {
 
     /// Verifies and applies the batches of segment `at` from its current size on. Returns the reason if it stopped
     /// before the end of the file.
-    fn scan_batches(
+    pub(super) fn scan_batches(
         &mut self,
         at: usize,
         (log, len): (&dyn File, u64),
@@ -430,16 +432,6 @@ impl Log {
             self.producers.remember_older(header.view());
         }
         Ok(())
-    }
-
-    /// Syncs the segments from `first` on, since recovered data may have been only in the page cache. The log's own
-    /// directory entry was already synced by [`crate::LogDir::scan`].
-    pub(super) fn sync_segments(&mut self, first: usize) -> Result<(), LogError> {
-        for segment in &self.segments[first.min(self.segments.len())..] {
-            let path = segment.files.path(Kind::Log);
-            segment.files.log(&self.files).and_then(|log| log.sync_data()).context("sync", &path)?;
-        }
-        self.files.disk().sync_dir(&self.dir).context("sync", &self.dir)
     }
 }
 

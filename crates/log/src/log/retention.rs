@@ -213,7 +213,7 @@ impl Log {
 
     /// Raises the log start offset to `to` (for DeleteRecords, or to follow the leader's); a lower `to` changes
     /// nothing. Records below it can no longer be read, and [`Log::apply_retention`] removes their segments. The change
-    /// is durable once the caller has checkpointed the start offsets ([`crate::LogDir::write_start_offsets`]).
+    /// is durable once the caller has checkpointed the start offsets ([`crate::LogDir::write_checkpoint`]).
     ///
     /// `to` is capped at the log end offset. On a leader, the caller must check it against the high watermark. Returns
     /// whether the log start offset changed.

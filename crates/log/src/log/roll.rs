@@ -157,6 +157,7 @@ impl Log {
     pub(super) fn write_indexes(&mut self, seal: bool) -> Result<(), LogError> {
         let files = self.files.clone();
         let Some(segment) = self.segments.last_mut() else { return Ok(()) };
+        self.checkpoint.has_files = true;
         let base = segment.base();
         let newest = segment.newest.filter(|newest| seal && newest.timestamp.0 >= 0);
         let newest = newest.map(|newest| segment.time_entry(newest));

@@ -86,6 +86,13 @@ impl SyncState {
         (self.needs_files, self.dirs_are_deferred) = (true, true);
     }
 
+    /// Takes back [`SyncState::defer`] for a log that was just opened, after a sync of its whole file system.
+    pub(super) fn undefer(&mut self) {
+        if !self.is_dirty() {
+            (self.needs_files, self.dirs_are_deferred) = (false, false);
+        }
+    }
+
     /// Marks the active segment's file as dirty.
     pub(super) fn written(&mut self, file: Arc<dyn File>) {
         self.holds_descriptors = true;
@@ -185,6 +192,14 @@ pub struct SyncJob {
 pub struct Synced {
     job: SyncJob,
     result: Result<(), SyncError>,
+}
+
+impl Synced {
+    /// Returns the failure of a sync in the log directory `dir`, for when its log is no longer there to take it.
+    pub fn into_error(self, dir: &Path) -> Option<LogError> {
+        let source = Arc::new(self.result.err()?);
+        Some(LogError::Io { what: "sync a log in", path: dir.to_owned(), source })
+    }
 }
 
 impl SyncJob {

@@ -5,12 +5,13 @@
 //! such an error: truncation waits for them.
 
 use std::io;
+use std::sync::Arc;
 
 use chronik_types::{Millis, Offset};
 
 use super::checkpoint::EPOCHS;
 use super::small_files::is_floor;
-use super::{Context, Log};
+use super::{Context, Flush, Log};
 use crate::checkpoint::epochs;
 use crate::disk::{is_full, replace_file};
 use crate::error::LogError;
@@ -32,12 +33,25 @@ impl Log {
     /// Durably truncates the log to `end`, or to the start of the batch that holds `end`. Producer state, epochs and
     /// indexes are rolled back with it. Returns `None` if the log already ended at or before `end`.
     ///
-    /// Before calling this, the caller must write the recovery points ([`crate::LogDir::write_recovery_points`]) with
+    /// Before calling this, the caller must write the recovery points ([`crate::LogDir::write_checkpoint`]) with
     /// this log's capped at `end`. Otherwise recovery after a crash would trust the batches appended after the
     /// truncation without verifying them.
     ///
     /// Errors: `Io`; the log is poisoned.
     pub fn truncate_to(&mut self, end: Offset, now: Millis) -> Result<Option<Truncation>, LogError> {
+        let Some((truncation, flush)) = self.begin_truncation(end, now)? else { return Ok(None) };
+        self.finish_truncation(flush.run())?;
+        Ok(Some(truncation))
+    }
+
+    /// Like [`Log::truncate_to`], but leaves the sync to the caller, who gives its result to
+    /// [`Log::finish_truncation`]. Until then a crash may bring the truncated batches back. The log can be used
+    /// meanwhile: a sync of later appends also makes the truncation durable.
+    pub fn begin_truncation(
+        &mut self,
+        end: Offset,
+        now: Millis,
+    ) -> Result<Option<(Truncation, Flush)>, LogError> {
         self.refuse_if_poisoned()?;
         if end >= self.end {
             // A leader that appended nothing leaves an epoch entry that starts at the log end offset.
@@ -45,16 +59,40 @@ impl Log {
             return Ok(None);
         }
         if self.segments.first().is_none_or(|first| end < first.base()) {
-            return self.truncate_fully_and_start_at(end, now).map(Some);
+            let truncation = self.truncate_fully_and_start_at(end, now)?;
+            return Ok(Some((truncation, self.flush_of_truncation())));
         }
         if end < self.start {
+            // The marker needs the folder.
+            self.leave_journal()?;
             self.set_unlisted()?;
         }
         let bytes = self.size_bytes();
         let to = self.end;
         self.poison_on_error(|log| log.cut(end, now))?;
         assert!(self.end <= end, "a truncated log ends at or below the requested offset");
-        Ok(Some(Truncation { from: self.end, to, bytes: bytes - self.size_bytes() }))
+        let truncation = Truncation { from: self.end, to, bytes: bytes - self.size_bytes() };
+        Ok(Some((truncation, self.flush_of_truncation())))
+    }
+
+    /// Notes the result of a truncation's [`Flush`].
+    ///
+    /// Errors: `Io`; the log is poisoned.
+    pub fn finish_truncation(&mut self, flushed: Result<(), LogError>) -> Result<(), LogError> {
+        flushed.map_err(|error| {
+            self.sync.poisoned = true;
+            // Even for lack of space, a failed sync is final.
+            let (path, source) = (self.dir.to_path_buf(), Arc::new(io::Error::other(error)));
+            LogError::Io { what: "truncate", path, source }
+        })
+    }
+
+    fn flush_of_truncation(&self) -> Flush {
+        let mut flush = self.flush_from(self.segments.len().saturating_sub(1));
+        flush.files = self.files.patient();
+        // An emptied log has no folder if the disk was too full to make one.
+        flush.is_empty = self.segments.is_empty();
+        flush
     }
 
     /// Where [`Log::truncate_to`] would end the log: at `end`, or at the start of the batch that holds it. Blocks.
@@ -102,6 +140,8 @@ impl Log {
         self.leave_journal()?;
         let patient = self.files.patient();
         let files = std::mem::replace(&mut self.files, patient);
+        // A large segment's index may have been written without a checkpoint.
+        self.checkpoint.has_files |= !self.is_bare() && !self.segments.is_empty();
         let result = action(self);
         self.files = files;
         self.sync.poisoned |= result.is_err();
@@ -120,7 +160,6 @@ impl Log {
         let log = segment.files.log(&files).context("open", &path)?;
         segment.files.note_truncation();
         log.set_len(u64::from(position)).context("truncate", &path)?;
-        log.sync_data().context("sync", &path)?;
         segment.files.clear_hints();
         segment.size = position;
         segment.forget_aborted_from(&files, end).context("truncate the transaction index of", &path)?;
@@ -128,12 +167,13 @@ impl Log {
         self.checkpoint.unsynced.insert(base);
         self.end = end;
         self.sync.truncated(end);
+        self.sync.defer();
         self.checkpoint.recovery_point = self.checkpoint.recovery_point.min(end);
         self.checkpoint.held_at = None;
         self.reindex_active(position)?;
         self.start = self.start.min(end);
-        self.epochs_unwritten |= self.epochs.truncate_from_end(end);
-        self.finish_truncation(now)
+        let has_lost_epochs = self.epochs.truncate_from_end(end);
+        self.roll_back(has_lost_epochs, now)
     }
 
     /// Removes segments, newest first, with all their files.
@@ -194,14 +234,20 @@ impl Log {
         Ok(())
     }
 
-    /// Rolls producer state, snapshots and epochs back to the new log end offset, and syncs the directory.
-    fn finish_truncation(&mut self, now: Millis) -> Result<(), LogError> {
-        let snapshots = self.snapshots()?;
-        for &offset in snapshots.iter().filter(|&&offset| offset > self.end) {
-            self.remove_if_there(&Kind::Snapshot.name(offset))?;
+    /// Rolls producer state and snapshots back to the new log end offset, and the file of epochs if it may name some
+    /// that are gone. Such files are changed durably, because recovery would apply them to the batches that follow.
+    fn roll_back(&mut self, has_lost_epochs: bool, now: Millis) -> Result<(), LogError> {
+        self.epochs_unwritten |= has_lost_epochs;
+        self.checkpoint.changed = true;
+        if self.is_bare() {
+            return self.load_producers(&[], self.end, now);
         }
+        self.checkpoint.has_files = true;
+        let snapshots = self.snapshots()?;
+        let ahead: Vec<_> = snapshots.iter().filter(|&&offset| offset > self.end).collect();
+        ahead.iter().try_for_each(|&&offset| self.remove_if_there(&Kind::Snapshot.name(offset)))?;
         self.load_producers(&snapshots, self.end, now)?;
-        if self.epochs_unwritten {
+        if has_lost_epochs {
             let path = self.dir.join(EPOCHS);
             let text = epochs::format(self.epochs.entries());
             match replace_file(&**self.files.disk(), &path, text.as_bytes()) {
@@ -211,8 +257,11 @@ impl Log {
                 Err(error) => return Err(LogError::io("write", &path, error)),
             }
         }
-        self.checkpoint.changed = true;
-        self.files.disk().sync_dir(&self.dir).context("sync", &self.dir)
+        if ahead.is_empty() {
+            Ok(())
+        } else {
+            self.files.disk().sync_dir(&self.dir).context("sync", &self.dir)
+        }
     }
 
     pub(super) fn start_over(&mut self, start: Offset, now: Millis) -> Result<(), LogError> {
@@ -246,7 +295,7 @@ impl Log {
             Err(error) if error.is_disk_full() => return Ok(()),
             other => other?,
         }
-        self.finish_truncation(now)?;
+        self.roll_back(self.checkpoint.has_files, now)?;
         let synced = self.sync()?;
         debug_assert_eq!(synced, start, "an emptied log is durable up to its start");
         Ok(())

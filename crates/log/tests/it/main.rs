@@ -10,3 +10,4 @@ mod every_way;
 mod kafka_dir;
 mod model;
 mod old_formats;
+mod together;

@@ -19,6 +19,7 @@ mod nearest;
 mod planted;
 mod read;
 mod stable;
+mod starts;
 mod switch;
 mod sync;
 #[cfg(test)]
@@ -47,7 +48,8 @@ pub use follower::{CopyError, CopyOutcome, Fetched, Position};
 pub use isr::Proposal;
 pub use leader::{AppendOutcome, Fence, LeaderAssignment};
 pub use read::{Consumer, FollowerFetch, Reader, ReaderKind};
-pub use truncate::PendingTruncation;
+pub use starts::persist_starts;
+pub use truncate::{PendingTruncation, Saved};
 pub use verification::{AppendOptions, Verification, Verified};
 
 pub(crate) use changes::Shared;
@@ -243,29 +245,16 @@ impl Partition {
         }
     }
 
-    /// Makes the log start offset durable, so that deleted records do not reappear after a crash. Blocks.
-    pub fn persist_start(&self) -> Result<(), LogError> {
-        let bounds = self.with_log(|log, _| Bounds { start: log.start_offset(), end: log.durable_offset() });
-        let Some(bounds) = bounds else { return Ok(()) };
-        self.dir().bounds.lower(self.topic_id, self.name.partition, bounds)?;
-        let mut state = self.state.lock();
-        if state.log.as_ref().is_some_and(|log| log.start_offset() == bounds.start) {
-            state.durable_start = None;
-        }
-        Ok(())
-    }
-
     /// Whether the log start offset was raised and is not durable yet.
     pub fn has_unsynced_start(&self) -> bool {
         self.state.lock().durable_start.is_some()
     }
 
-    /// Durably lowers the log bounds before a truncation to `end`, so that it is not mistaken for data loss.
-    pub fn lower_bounds(&self, end: Offset) -> Result<(), LogError> {
-        let held = self.with_log(|log, _| (log.start_offset(), log.durable_offset()));
-        let Some((start, durable)) = held.filter(|(_, durable)| *durable > end) else { return Ok(()) };
-        let bounds = Bounds { start: start.min(end), end: durable.min(end) };
-        self.dir().bounds.lower(self.topic_id, self.name.partition, bounds)
+    /// Returns the bounds that must be durable before a truncation to `end`, so that it is not mistaken for data loss.
+    /// `None`: the present ones will do.
+    pub(crate) fn bounds_below(&self, end: Offset) -> Option<Bounds> {
+        let (start, durable) = self.with_log(|log, _| (log.start_offset(), log.durable_offset()))?;
+        (durable > end).then(|| Bounds { start: start.min(end), end })
     }
 
     /// Applies the topic's new settings. May block, as [`DataDir::prepare_for`] does.
@@ -385,23 +374,43 @@ impl Partition {
 
     /// Detaches the log so that it can be deleted. Parked requests fail with NOT_LEADER_OR_FOLLOWER.
     pub fn close(&self) -> Option<Log> {
-        self.state.lock().take_log()
+        let mut state = self.state.lock();
+        state.last_checkpoint = None;
+        state.take_log()
     }
 
     /// Closes the log, whose checkpoint is kept; does nothing if it is closed. Blocks.
     pub fn close_cleanly(&self) -> Result<(), LogError> {
+        let Some(mut log) = self.begin_close(&self.dir.load_full()) else { return Ok(()) };
+        log.keep_bare(false);
+        log.close().map(|recovery_point| self.finish_close(recovery_point))
+    }
+
+    /// Detaches the log for closing, if it is in `dir`, and keeps its checkpoint.
+    pub(crate) fn begin_close(&self, dir: &Arc<DataDir>) -> Option<Log> {
         let _turn = self.syncing.lock();
-        let log = {
-            let mut state = self.state.lock();
-            state.last_checkpoint = state.checkpoint();
-            state.take_log()
-        };
-        let Some(log) = log else { return Ok(()) };
-        let end = log.close()?;
-        if let Some(checkpoint) = &mut self.state.lock().last_checkpoint {
-            (checkpoint.recovery_point, checkpoint.is_closed) = (end, true);
+        let mut state = self.state.lock();
+        if !self.is_in(dir) {
+            return None;
         }
-        Ok(())
+        state.last_checkpoint = state.checkpoint();
+        state.take_log()
+    }
+
+    /// Notes that the log has been closed. A sync that had begun before may have run meanwhile, and taken an error that
+    /// closing did not see: this waits until that error has reached the directory.
+    pub(crate) fn finish_close(&self, recovery_point: Offset) {
+        let _turn = self.syncing.lock();
+        if let Some(checkpoint) = &mut self.state.lock().last_checkpoint {
+            (checkpoint.recovery_point, checkpoint.is_closed) = (recovery_point, true);
+        }
+    }
+
+    /// Calls `work` with [`Partition::checkpoint`] under the partition's lock, so that the log is neither removed nor
+    /// moved meanwhile.
+    pub(crate) fn with_checkpoint<T>(&self, work: impl FnOnce(LogCheckpoint) -> T) -> Option<T> {
+        let state = self.state.lock();
+        state.checkpoint().map(work)
     }
 
     /// Returns the log's entries for the checkpoint files, or `None` if the log was detached.
@@ -410,25 +419,25 @@ impl Partition {
     }
 
     /// Marks the log as listed after `checkpoint` was written, unless it has been truncated since. The callback removes
-    /// the marker file, so that recovery uses the checkpoint entries.
+    /// the marker file, so that recovery uses the checkpoint entries. Returns whether it found one.
     pub fn set_listed(
         &self,
         checkpoint: &LogCheckpoint,
-        remove_marker: impl FnOnce() -> Result<(), LogError>,
-    ) -> Result<(), LogError> {
+        remove_marker: impl FnOnce() -> Result<bool, LogError>,
+    ) -> Result<bool, LogError> {
         let mut state = self.state.lock();
         let unlisted = state.checkpoint().and_then(|now| now.unlisted);
         if unlisted.is_none() || unlisted != checkpoint.unlisted {
-            return Ok(());
+            return Ok(false);
         }
-        remove_marker()?;
+        let had_marker = remove_marker()?;
         if let Some(log) = &mut state.log {
             log.set_listed();
         }
         if let Some(checkpoint) = &mut state.last_checkpoint {
             checkpoint.unlisted = None;
         }
-        Ok(())
+        Ok(had_marker)
     }
 
     fn open_state(&self) -> Result<Locked<'_>, ErrorCode> {

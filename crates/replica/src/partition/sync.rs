@@ -135,6 +135,11 @@ impl Partition {
         let hold = state.sync_hold.take().inspect(|hold| hold.complete(ErrorCode::None));
         state.sync = if hold.is_some() { Sync::Held } else { Sync::Idle };
         let now = state.last_sync;
+        if state.log.is_none() && state.last_checkpoint.is_some() {
+            // The log is being closed, and its own syncs may not see this failure.
+            self.dir().failed(&synced.into_error(&self.dir().path)?);
+            return None;
+        }
         if let Err(error) = state.log.as_mut()?.finish_sync(synced) {
             self.dir().failed(&error);
             state.is_sync_owed = error.is_disk_full();

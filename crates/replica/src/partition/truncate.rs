@@ -8,7 +8,7 @@
 use std::fmt::Write;
 
 use chronik_log::batch::Verified;
-use chronik_log::{AppendError, LogError, TruncatedFile, Truncation};
+use chronik_log::{AppendError, Flush, LogError, TruncatedFile, Truncation};
 use chronik_types::{LeaderEpoch, Millis, NodeId, Offset};
 
 use super::Partition;
@@ -29,6 +29,17 @@ pub struct PendingTruncation {
     pub reason: &'static str,
 }
 
+/// What became of the batches that a truncation is going to remove.
+#[derive(Debug)]
+pub enum Saved {
+    /// There are none.
+    Nothing,
+    /// The disk has no space for them. The truncation proceeds anyway, since it frees space.
+    NoRoom,
+    /// They are in a file, which this makes durable.
+    Written(Flush),
+}
+
 /// The range that a truncation removes, and the high watermark, as of its preparation.
 struct TruncatedRange {
     from: Offset,
@@ -39,42 +50,46 @@ struct TruncatedRange {
 impl Partition {
     /// Saves the batches that the truncation will remove, and caps the recovery point at the truncation offset. Writes
     /// nothing if there are none, or if this broker is not a follower in that epoch. Blocks.
-    ///
-    /// Returns `false` if the disk has no space to save them. The truncation then proceeds anyway, since it frees
-    /// space.
-    pub fn prepare_truncation(&self, pending: &PendingTruncation, now: Millis) -> Result<bool, LogError> {
+    pub fn prepare_truncation(&self, pending: &PendingTruncation, now: Millis) -> Result<Saved, LogError> {
         let range = {
             let mut state = self.state.lock();
             let state = &mut *state;
             if state.following(pending.epoch).is_none() {
-                return Ok(true);
+                return Ok(Saved::Nothing);
             }
             let high_watermark = state.high_watermark;
-            let Some(log) = &mut state.log else { return Ok(true) };
+            let Some(log) = &mut state.log else { return Ok(Saved::Nothing) };
             log.hold_recovery_point(Some(pending.to));
             state.is_truncating = true;
             TruncatedRange { from: pending.to.max(log.start_offset()), end: log.end_offset(), high_watermark }
         };
         if range.from >= range.end {
-            return Ok(true);
+            return Ok(Saved::Nothing);
         }
         self.leave_journal(range.end);
         match self.keep(pending, &range, now) {
-            Err(error) if error.is_disk_full() => Ok(false),
-            kept => kept.map(|()| true),
+            Err(error) if error.is_disk_full() => Ok(Saved::NoRoom),
+            saved => saved,
         }
     }
 
     /// Saves the truncated batches and their report. On a full disk the partial file is removed.
-    fn keep(&self, pending: &PendingTruncation, range: &TruncatedRange, now: Millis) -> Result<(), LogError> {
+    fn keep(
+        &self,
+        pending: &PendingTruncation,
+        range: &TruncatedRange,
+        now: Millis,
+    ) -> Result<Saved, LogError> {
         let aside = self.with_log(|log, _| log.create_truncated_file(range.from, pending.epoch));
-        let Some(mut aside) = aside.transpose()? else { return Ok(()) };
-        let copied = self.copy_to(&mut aside, range);
-        let kept = copied.and_then(|()| aside.finish(&self.report(pending, range, now, aside.bytes())));
-        if kept.as_ref().is_err_and(LogError::is_disk_full) {
-            aside.discard()?;
+        let Some(mut aside) = aside.transpose()? else { return Ok(Saved::Nothing) };
+        match self.copy_to(&mut aside, range) {
+            Ok(()) => {
+                let report = self.report(pending, range, now, aside.bytes());
+                aside.finish(&report).map(Saved::Written)
+            }
+            Err(error) if error.is_disk_full() => aside.discard().and(Err(error)),
+            Err(error) => Err(error),
         }
-        kept
     }
 
     fn copy_to(&self, aside: &mut TruncatedFile, range: &TruncatedRange) -> Result<(), LogError> {
@@ -91,14 +106,14 @@ impl Partition {
         Ok(())
     }
 
-    /// Truncates the log. The recovery points must have been written first. `is_kept` is the result of
-    /// [`Partition::prepare_truncation`]. Blocks.
+    /// Truncates the log. The recovery points must have been written first. `is_kept` says whether the removed batches
+    /// were saved. Returns what makes the truncation durable ([`chronik_log::Log::begin_truncation`]). Blocks.
     pub fn cut(
         &self,
         pending: &PendingTruncation,
         is_kept: bool,
         now: Millis,
-    ) -> Result<Option<Truncation>, LogError> {
+    ) -> Result<Option<Flush>, LogError> {
         let (cut, high_watermark) = {
             let mut state = self.state.lock();
             let state = &mut *state;
@@ -109,16 +124,15 @@ impl Partition {
                 log.hold_recovery_point(None);
                 return Ok(None);
             }
-            let cut = log.truncate_to(pending.to, now);
+            let cut = log.begin_truncation(pending.to, now);
             log.hold_recovery_point(None);
             let high_watermark = state.high_watermark;
             state.high_watermark = high_watermark.min(log.end_offset());
             (cut?, high_watermark)
         };
-        if let Some(cut) = &cut {
-            self.log_truncation(pending, cut, high_watermark, is_kept);
-        }
-        Ok(cut)
+        let Some((cut, flush)) = cut else { return Ok(None) };
+        self.log_truncation(pending, &cut, high_watermark, is_kept);
+        Ok(Some(flush))
     }
 
     fn log_truncation(
@@ -166,7 +180,9 @@ impl Partition {
             state.is_truncating = true;
         }
         self.leave_journal(Offset(i64::MAX));
-        self.lower_bounds(start)
+        self.dir()
+            .bounds
+            .lower_all(self.bounds_below(start).map(|bounds| (self.topic_id, self.name.partition, bounds)))
     }
 
     /// Removes everything and continues at `start`, where the log of the leader of `epoch` starts. If that is inside a

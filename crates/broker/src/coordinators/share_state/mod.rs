@@ -14,6 +14,7 @@ use chronik_coordinator::engine::Shard;
 use chronik_coordinator::share_state::{
     Call, Outcome, Prune, ShareStates, StateCall, StateReply, StateRequest,
 };
+use chronik_replica::partition::persist_starts;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_types::share::SharePartitionKey;
@@ -182,9 +183,8 @@ async fn prune(coordinators: Arc<Coordinators>, shard: Arc<Shard<ShareStates>>, 
     let raise_start = move || {
         if partition.check_leads(epoch).is_ok()
             && partition.with_log(|log, _| log.delete_records(start)) == Some(true)
-            && let Err(error) = partition.persist_start()
         {
-            partition.dir().failed(&error);
+            persist_starts(&[partition]);
         }
     };
     blocking::run_as(&**env, Urgency::Maintenance, raise_start).await;

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use chronik_log::EpochEnd;
 use chronik_log::batch::{BatchError, Message, Verified, verify};
-use chronik_replica::partition::{CopyError, CopyOutcome, Fetched, Partition, make_durable_together};
+use chronik_replica::partition::{
+    CopyError, CopyOutcome, Fetched, Partition, make_durable_together, persist_starts,
+};
 use chronik_runtime::blocking;
 use chronik_types::{ErrorCode, Offset};
 use chronik_wire::messages::FetchResponse;
@@ -99,14 +101,7 @@ impl Fetcher {
         if unpersisted.is_empty() {
             return;
         }
-        let keep = move || {
-            for partition in unpersisted {
-                if let Err(error) = partition.persist_start() {
-                    partition.dir().failed(&error);
-                }
-            }
-        };
-        blocking::run(&*self.replicas.cluster.env, keep).await;
+        blocking::run(&*self.replicas.cluster.env, move || persist_starts(&unpersisted)).await;
     }
 
     fn take(

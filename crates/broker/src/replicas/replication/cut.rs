@@ -2,10 +2,10 @@
 //! start offset. A truncation saves the removed batches if the disk has room
 //! ([`chronik_replica::partition::PendingTruncation`]).
 //!
-//! Saving them may take long, so a truncation runs concurrently with fetching; only its own partition is paused. Each
-//! fetcher runs one truncation at a time, because there are few blocking threads.
+//! Saving them may take long, so truncations run concurrently with fetching; only their own partitions are paused. Each
+//! fetcher runs one group of them at a time, which shares its syncs ([`chronik_replica::truncation`]).
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use std::time::Duration;
 use chronik_log::batch::Verified;
 use chronik_log::{AppendError, EpochEnd, LogError};
 use chronik_replica::partition::{Partition, PendingTruncation};
+use chronik_replica::truncation::truncate_together;
 use chronik_runtime::blocking;
 use chronik_runtime::peers::{CallError, Channel};
 use chronik_types::{ErrorCode, LeaderEpoch, Offset};
@@ -23,24 +24,24 @@ use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOff
 
 use super::Key;
 use super::fetcher::{Fetcher, NEVER};
-use crate::replicas::Replicas;
 
 /// The ListOffsets timestamp for the leader's log end offset.
 const LATEST: i64 = -1;
 /// The ListOffsets timestamp for the leader's log start offset.
 const EARLIEST: i64 = -2;
 
+/// The most logs that are truncated together. None of them is fetched until all are done.
+const TOGETHER_MAX: usize = 4096;
+
 /// A fetcher's queued and running truncations, in FIFO order.
 #[derive(Default)]
 pub(super) struct Truncations {
     waiting: VecDeque<(Key, PendingTruncation)>,
-    running: Option<(Key, LeaderEpoch, Truncating)>,
+    running: Option<Pin<Box<dyn Future<Output = TruncationOutcome> + Send>>>,
 }
 
-type Truncating = Pin<Box<dyn Future<Output = Result<(), LogError>> + Send>>;
-
-/// A finished truncation: the partition, the leader epoch, and the result.
-pub(super) type TruncationOutcome = (Key, LeaderEpoch, Result<(), LogError>);
+/// Finished truncations: for each the partition, the leader epoch, and the result.
+pub(super) type TruncationOutcome = Vec<((Key, LeaderEpoch), Result<(), LogError>)>;
 
 impl Truncations {
     /// Whether no truncation is queued or running.
@@ -48,14 +49,12 @@ impl Truncations {
         self.waiting.is_empty() && self.running.is_none()
     }
 
-    /// Polls the running truncation.
+    /// Polls the running truncations.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<TruncationOutcome> {
-        let Some((key, epoch, making)) = &mut self.running else { return Poll::Pending };
-        let (key, epoch) = (*key, *epoch);
-        making.as_mut().poll(cx).map(|result| {
-            self.running = None;
-            (key, epoch, result)
-        })
+        let Some(making) = &mut self.running else { return Poll::Pending };
+        let outcome = std::task::ready!(making.as_mut().poll(cx));
+        self.running = None;
+        Poll::Ready(outcome)
     }
 }
 
@@ -76,35 +75,47 @@ impl Fetcher {
         self.start_truncation();
     }
 
-    /// Starts the next truncation, unless one is running.
+    /// Starts the queued truncations together, unless some are running.
     fn start_truncation(&mut self) {
-        while self.truncations.running.is_none()
+        if self.truncations.running.is_some() {
+            return;
+        }
+        let (mut keys, mut logs, mut named) = (Vec::new(), Vec::new(), BTreeSet::new());
+        while logs.len() < TOGETHER_MAX
             && let Some((key, truncation)) = self.truncations.waiting.pop_front()
         {
             // Skip it if the epoch has changed, since the new leader's log may differ.
-            let Some(one) = self.followed.get(&key).filter(|one| one.epoch == truncation.epoch) else {
-                continue;
-            };
-            let (replicas, partition) = (Arc::clone(&self.replicas), Arc::clone(&one.partition));
-            let making = async move {
-                let here = Arc::clone(&replicas);
-                blocking::run(&*replicas.cluster.env, move || make(&here, &partition, &truncation)).await
-            };
-            self.truncations.running = Some((key, truncation.epoch, Box::pin(making)));
+            let one = self.followed.get(&key).filter(|one| one.epoch == truncation.epoch);
+            if let Some(one) = one.filter(|_| named.insert(key)) {
+                keys.push((key, truncation.epoch));
+                logs.push((Arc::clone(&one.partition), truncation));
+            }
         }
-    }
-
-    /// Handles a finished truncation and resumes fetching its partition.
-    pub(super) fn on_truncated(&mut self, (key, epoch, result): TruncationOutcome) {
-        // Any other queued truncation of this partition was computed from the old log.
-        self.truncations.waiting.retain(|(other, _)| *other != key);
-        self.start_truncation();
-        if self.followed.get(&key).is_none_or(|one| one.epoch != epoch) {
+        if logs.is_empty() {
             return;
         }
-        match result {
-            Ok(()) => self.pause_until(key, self.replicas.cluster.env.elapsed()),
-            Err(error) => self.failed(key, &error),
+        let (replicas, here) = (Arc::clone(&self.replicas), Arc::clone(&self.replicas));
+        let truncate = move || truncate_together(&here.checkpoints, &logs, here.cluster.env.now());
+        self.truncations.running = Some(Box::pin(async move {
+            let results = blocking::run(&*replicas.cluster.env, truncate).await;
+            keys.into_iter().zip(results).collect()
+        }));
+    }
+
+    /// Handles finished truncations and resumes fetching their partitions.
+    pub(super) fn on_truncated(&mut self, outcome: TruncationOutcome) {
+        // Any other queued truncation of these partitions was computed from the old log.
+        let truncated: BTreeSet<Key> = outcome.iter().map(|((key, _), _)| *key).collect();
+        self.truncations.waiting.retain(|(key, _)| !truncated.contains(key));
+        self.start_truncation();
+        for ((key, epoch), result) in outcome {
+            if self.followed.get(&key).is_none_or(|one| one.epoch != epoch) {
+                continue;
+            }
+            match result {
+                Ok(()) => self.pause_until(key, self.replicas.cluster.env.elapsed()),
+                Err(error) => self.failed(key, &error),
+            }
         }
     }
 
@@ -153,18 +164,17 @@ impl Fetcher {
             let start_over = || {
                 if partition.with_log(|log, _| log.end_offset() > base) == Some(true) {
                     partition.prepare_start_over(epoch, base)?;
-                    replicas.checkpoints.lower_recovery_point(&partition)?;
+                    let at = partition.dir_index(&replicas.dirs);
+                    replicas.checkpoints.lower_recovery_points(at, std::iter::once(&partition))?;
                 }
                 partition.start_over(epoch, start, first_batches.as_ref(), replicas.cluster.env.now())
             };
-            let done = start_over().inspect_err(|error| {
+            start_over().inspect_err(|error| {
                 partition.cancel_truncation();
                 if let AppendError::Log(fault) = error {
                     partition.dir().failed(fault);
                 }
-            });
-            replicas.checkpoints.write_for(&partition);
-            done
+            })
         };
         if let Err(error) = blocking::run(&*self.replicas.cluster.env, work).await {
             self.failed(key, &error);
@@ -186,31 +196,6 @@ impl Fetcher {
         };
         OffsetLookup { request, timeout: Duration::from_millis(self.config().timeout_ms) }
     }
-}
-
-/// Truncates the log. Blocks on disk I/O.
-fn make(replicas: &Replicas, partition: &Partition, truncation: &PendingTruncation) -> Result<(), LogError> {
-    let now = replicas.cluster.env.now();
-    let cut = || {
-        // After an unclean election, the leader's offset may lie inside one of this log's batches.
-        let to = partition.with_log(|log, _| log.truncation_point(truncation.to)).transpose()?;
-        let truncation = &PendingTruncation { to: to.unwrap_or(truncation.to), ..*truncation };
-        let is_kept = partition.prepare_truncation(truncation, now)?;
-        partition.lower_bounds(truncation.to)?;
-        // Persist the lowered recovery point first. Otherwise recovery after a crash would skip checking the batches
-        // that replace the truncated ones.
-        replicas.checkpoints.lower_recovery_point(partition)?;
-        partition.cut(truncation, is_kept, now)?;
-        if is_kept {
-            return Ok(());
-        }
-        // The checkpoint may not have fit on a full disk either. Retry now that the truncation has freed space.
-        replicas.checkpoints.lower_recovery_point(partition)
-    };
-    cut().inspect_err(|error| {
-        partition.cancel_truncation();
-        partition.dir().failed(error);
-    })
 }
 
 /// A ListOffsets request for the leader's log start or end, with its timeout.

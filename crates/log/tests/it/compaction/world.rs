@@ -10,7 +10,9 @@ use chronik_log::batch::{
     Records, decompress,
 };
 use chronik_log::disk::memory::MemoryDisk;
-use chronik_log::{AbortedTxn, Cleaning, Files, Log, LogDir, LogOptions, OffsetMap, Open, Step};
+use chronik_log::{
+    AbortedTxn, CheckpointFile, Cleaning, Files, Log, LogDir, LogOptions, OffsetMap, Open, Step,
+};
 use chronik_types::{
     BrokerEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition,
 };
@@ -204,7 +206,12 @@ impl World {
                 self.log().delete_records(to);
                 self.start = self.log().start_offset();
                 let start = self.start;
-                drop(self.dir.as_ref().expect("it is open").write_start_offsets([(name(), start)]));
+                drop(
+                    self.dir
+                        .as_ref()
+                        .expect("it is open")
+                        .write_checkpoint(&CheckpointFile::StartOffsets.text([(name(), start)])),
+                );
             }
             Op::Truncate { percent } => self.truncate(percent),
             Op::CloseAndOpen => self.close_and_open(),
@@ -290,7 +297,12 @@ impl World {
             }
         }
         let point = self.log().recovery_point();
-        drop(self.dir.as_ref().expect("it is open").write_recovery_points([(name(), point)]));
+        drop(
+            self.dir
+                .as_ref()
+                .expect("it is open")
+                .write_checkpoint(&CheckpointFile::RecoveryPoints.text([(name(), point)])),
+        );
     }
 
     fn clean(&mut self, keys: usize, whole: bool) {
@@ -311,7 +323,12 @@ impl World {
             Ok(Some(to)) => {
                 self.log().finish_cleaning(&cleaning, to);
                 let to = self.log().cleaned_to();
-                drop(self.dir.as_ref().expect("it is open").write_cleaned(to.map(|to| (name(), to))));
+                drop(
+                    self.dir
+                        .as_ref()
+                        .expect("it is open")
+                        .write_checkpoint(&CheckpointFile::CleanedTo.text(to.map(|to| (name(), to)))),
+                );
             }
             Ok(None) | Err(_) => drop(cleaning.abandon()),
         }
@@ -355,12 +372,17 @@ impl World {
         let point = self.log().recovery_point().min(to);
         self.log().hold_recovery_point(Some(to));
         let dir = self.dir.as_ref().expect("it is open");
-        if dir.write_recovery_points([(name(), point)]).is_err() {
+        if dir.write_checkpoint(&CheckpointFile::RecoveryPoints.text([(name(), point)])).is_err() {
             self.log().hold_recovery_point(None);
             return;
         }
         let cleaned = self.log().cleaned_to();
-        drop(self.dir.as_ref().expect("it is open").write_cleaned(cleaned.map(|to| (name(), to))));
+        drop(
+            self.dir
+                .as_ref()
+                .expect("it is open")
+                .write_checkpoint(&CheckpointFile::CleanedTo.text(cleaned.map(|to| (name(), to)))),
+        );
         let cut = self.log().truncate_to(to, now);
         self.log().hold_recovery_point(None);
         if cut.is_ok() {
@@ -378,10 +400,12 @@ impl World {
         if let Ok(end) = log.close() {
             let dir = self.dir.as_ref().expect("it is open");
             let written = dir
-                .write_start_offsets([(name(), start)])
-                .and_then(|()| dir.write_recovery_points([(name(), end)]))
+                .write_checkpoint(&CheckpointFile::StartOffsets.text([(name(), start)]))
+                .and_then(|()| dir.write_checkpoint(&CheckpointFile::RecoveryPoints.text([(name(), end)])))
                 .and_then(|()| dir.journal().expect("it has one").close())
-                .and_then(|()| dir.write_cleaned(cleaned.map(|to| (name(), to))))
+                .and_then(|()| {
+                    dir.write_checkpoint(&CheckpointFile::CleanedTo.text(cleaned.map(|to| (name(), to))))
+                })
                 .and_then(|()| dir.write_clean_shutdown(BrokerEpoch(1)));
             if written.is_ok() {
                 return self.open();

@@ -8,7 +8,9 @@ use chronik_log::batch::{
     BatchBuilder, BatchIter, Codec, Compression, EndTxnMarker, Header, NewRecord, Origin, Validated, verify,
 };
 use chronik_log::disk::memory::MemoryDisk;
-use chronik_log::{AbortedTxn, Files, Log, LogDir, LogOptions, Open, SyncJob, TimestampQuery};
+use chronik_log::{
+    AbortedTxn, CheckpointFile, Files, Log, LogDir, LogOptions, Open, SyncJob, TimestampQuery,
+};
 use chronik_types::{
     BrokerEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition,
 };
@@ -316,13 +318,15 @@ impl World {
 
     fn write_recovery_point(&mut self, point: Offset) -> bool {
         let dir = self.dir.as_ref().expect("the directory is open");
-        dir.write_recovery_points([(name(), point)]).is_ok()
+        dir.write_checkpoint(&CheckpointFile::RecoveryPoints.text([(name(), point)])).is_ok()
     }
 
     fn write_start(&mut self) -> bool {
         let start = self.log().start_offset();
         let dir = self.dir.as_ref().expect("the directory is open");
-        let written = dir.write_start_offsets([(name(), start)]).and_then(|()| dir.set_listed(&name()));
+        let written = dir
+            .write_checkpoint(&CheckpointFile::StartOffsets.text([(name(), start)]))
+            .and_then(|()| dir.set_listed(&name()).map(drop));
         // A failed write may still have taken effect.
         self.start_written = self.start_written.max(start);
         if written.is_ok() {
@@ -410,9 +414,9 @@ impl World {
             self.durable = end;
             let dir = self.dir.as_ref().expect("the directory is open");
             let written = dir
-                .write_start_offsets([(name(), start)])
-                .and_then(|()| dir.write_recovery_points([(name(), end)]))
-                .and_then(|()| dir.set_listed(&name()))
+                .write_checkpoint(&CheckpointFile::StartOffsets.text([(name(), start)]))
+                .and_then(|()| dir.write_checkpoint(&CheckpointFile::RecoveryPoints.text([(name(), end)])))
+                .and_then(|()| dir.set_listed(&name()).map(drop))
                 .and_then(|()| dir.journal().expect("it has one").close())
                 .and_then(|()| dir.write_clean_shutdown(BrokerEpoch(1)));
             self.start_written = self.start_written.max(start);

@@ -14,7 +14,7 @@ fn a_follower_says_that_records_are_deleted_when_that_is_on_its_disk() {
     let news = Fetched { log_start: Offset(2), ..nothing_new(3) };
     assert!(follower.copy(LeaderEpoch(1), &news, Millis(0)).is_ok());
     assert_eq!((reported_start(&follower), follower.has_unsynced_start()), (Some(Offset(0)), true));
-    follower.persist_start().unwrap();
+    persist_starts(std::slice::from_ref(&follower));
     assert_eq!((reported_start(&follower), follower.has_unsynced_start()), (Some(Offset(2)), false));
     disk.crash();
     let disk: Arc<dyn chronik_log::disk::Disk> = Arc::new(disk);
@@ -55,8 +55,8 @@ fn batches_that_the_leader_does_not_have_are_truncated_and_kept() {
     assert_eq!(to, Offset(1));
     let (epoch, leader) = (LeaderEpoch(3), chronik_types::NodeId(2));
     let pending = PendingTruncation { epoch, leader, to, reason: "a test" };
-    assert!(partition.prepare_truncation(&pending, Millis(5)).unwrap());
-    partition.cut(&pending, true, Millis(5)).unwrap().unwrap();
+    assert!(matches!(partition.prepare_truncation(&pending, Millis(5)), Ok(Saved::Written(_))));
+    partition.cut(&pending, true, Millis(5)).unwrap().unwrap().run().unwrap();
     assert_eq!(partition.position(epoch).unwrap().end, Offset(1));
     assert_eq!(
         truncated_files(&disk),
@@ -89,10 +89,12 @@ fn without_room_to_keep_them_batches_are_truncated_anyway() {
         let (epoch, leader) = (LeaderEpoch(3), chronik_types::NodeId(2));
         let pending = PendingTruncation { epoch, leader, to: Offset(1), reason: "a test" };
         disk.set_capacity(disk.used_bytes() + room);
-        assert!(!partition.prepare_truncation(&pending, Millis(5)).unwrap(), "room for {room}");
+        assert!(
+            matches!(partition.prepare_truncation(&pending, Millis(5)), Ok(Saved::NoRoom)),
+            "room for {room}"
+        );
         assert!(truncated_files(&disk).is_empty(), "nothing partial stays: {:?}", truncated_files(&disk));
-        let cut = partition.cut(&pending, false, Millis(5)).unwrap().unwrap();
-        assert_eq!((cut.from, cut.to), (Offset(1), Offset(3)));
+        partition.cut(&pending, false, Millis(5)).unwrap().unwrap().run().unwrap();
         assert_eq!(partition.position(epoch).unwrap().end, Offset(1));
         assert!(!partition.dir().is_offline());
     }

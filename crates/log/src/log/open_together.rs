@@ -1,0 +1,91 @@
+//! Opens many logs at once, as a start does: in parallel, and with one sync for all that recovery has written.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::open::Open;
+use super::{Context, Flush, Log, Recovery};
+use crate::disk::{FileSystem, map_parallel};
+use crate::error::LogError;
+use crate::files::Files;
+
+/// What the caller knows of a log's folder, which saves looking at it again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Folder {
+    /// Nothing.
+    #[default]
+    Unknown,
+    /// There is no folder.
+    Missing,
+    /// [`crate::LogDir::scan`] found it to hold one segment and the right topic id, and it has not been used since.
+    Bare,
+}
+
+/// What opening a log has left to be done before the log is used.
+#[derive(Debug, Default)]
+pub(super) struct Unfinished {
+    /// The first segment that must be synced.
+    pub(super) first_unsynced: Option<usize>,
+    /// Whether `partition.metadata` was rewritten.
+    pub(super) has_rewritten_topic_id: bool,
+    /// Producer snapshots that newer ones have replaced, renamed for deletion.
+    pub(super) superseded: Vec<PathBuf>,
+}
+
+/// A log that is open, and may be used once its flush has run.
+pub(super) struct Opening {
+    pub(super) log: Log,
+    pub(super) recovery: Recovery,
+    pub(super) flush: Option<Box<Flush>>,
+}
+
+impl Log {
+    /// Like [`Log::open`], with what is known of the folder. With [`Folder::Missing`] it does no I/O, unless the log
+    /// should have records.
+    pub fn open_in(files: &Arc<Files>, open: &Open, folder: Folder) -> Result<(Log, Recovery), LogError> {
+        let Opening { log, mut recovery, flush } = Log::begin_open(files, open, folder)?;
+        flush.iter().try_for_each(|flush| flush.run())?;
+        for path in std::mem::take(&mut recovery.leftovers) {
+            files.disk().remove_file(&path).context("remove", &path)?;
+        }
+        Ok((log, recovery))
+    }
+
+    /// Opens logs of one log directory like [`Log::open_in`], but leaves [`Recovery::leftovers`] to the caller. `whole`
+    /// is the directory's file system. Blocks.
+    pub fn open_together(
+        files: &Arc<Files>,
+        logs: Vec<(&Open, Folder)>,
+        whole: Option<&dyn FileSystem>,
+    ) -> Vec<Result<(Log, Recovery), LogError>> {
+        let opening =
+            map_parallel(&**files.disk(), logs, |(open, folder)| Log::begin_open(files, open, folder));
+        let flushes: Vec<&Flush> = opening.iter().flatten().filter_map(|one| one.flush.as_deref()).collect();
+        // A sync of the file system also covers what recovery has deferred, so that those logs can use the journal.
+        let deferred = opening.iter().flatten().filter(|one| one.log.sync.needs_files).count();
+        let mut singly = None;
+        let mut each = || singly = Some(Flush::run_together(&flushes, None));
+        let together = match whole.filter(|_| flushes.len() + deferred > 0) {
+            Some(whole) => whole.sync(flushes.len() + deferred, &mut each),
+            None => {
+                each();
+                Ok(())
+            }
+        };
+        let is_all_synced = singly.is_none() && together.is_ok();
+        let mut singly = singly.map(Vec::into_iter);
+        let finish = |opening: Result<Opening, LogError>| {
+            let Opening { mut log, recovery, flush } = opening?;
+            if let Err(error) = &together {
+                let error = std::io::Error::new(error.kind(), error.to_string());
+                return Err(LogError::io("sync the file system of", &log.dir, error));
+            }
+            flush.and_then(|_| singly.as_mut()?.next()).transpose()?;
+            if is_all_synced {
+                log.sync.undefer();
+            }
+            Ok((log, recovery))
+        };
+        opening.into_iter().map(finish).collect()
+    }
+}

@@ -1,0 +1,280 @@
+//! Many logs that are opened, checkpointed, truncated and closed together, small ones among them that stay bare.
+
+use std::fmt::Write;
+use std::path::Path;
+use std::sync::Arc;
+
+use chronik_log::batch::{BatchBuilder, Codec, Compression, EndTxnMarker, NewRecord, Origin};
+use chronik_log::disk::memory::MemoryDisk;
+use chronik_log::disk::{Disk, Mode};
+use chronik_log::{
+    CheckpointFile, CheckpointJob, Files, Flush, Folder, Log, LogDir, LogError, LogOptions, OnDamage, Open,
+};
+use chronik_types::{
+    BrokerEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition,
+};
+
+/// The number of records that [`fill`] appends.
+const FILLED: i64 = 4;
+
+/// A log directory and its logs, opened as a broker does.
+struct Node {
+    dir: LogDir,
+    logs: Vec<Log>,
+}
+
+fn name(index: usize) -> TopicPartition {
+    TopicPartition::new("t", index as i32)
+}
+
+fn disk(seed: u64, syncs_whole: bool) -> MemoryDisk {
+    let disk = MemoryDisk::new(seed);
+    if syncs_whole {
+        disk.prefer_whole_syncs();
+    }
+    disk
+}
+
+impl Node {
+    /// Opens `count` logs, each known to be durable below `durable`.
+    fn open(disk: &MemoryDisk, count: usize, durable: i64) -> Result<Node, LogError> {
+        let files = Files::new(Arc::new(disk.clone()), 2 * count + 8);
+        let dir = LogDir::open(&files, Path::new("/data"))?.with_journal(1 << 20, 1);
+        let mut found = dir.scan()?;
+        found.logs.sort_by_key(|log| log.topic_partition.partition);
+        let options = Arc::new(LogOptions::default());
+        let opens: Vec<_> = (0..count)
+            .map(|index| {
+                let log = found.logs.get(index);
+                let open = Open {
+                    dir: dir.log_path(&name(index)),
+                    topic_id: TopicId(uuid::Uuid::from_u128(7)),
+                    options: Arc::clone(&options),
+                    start_offset: Offset::ZERO,
+                    recovery_point: log.map_or(Offset::ZERO, |log| log.recovery_point),
+                    cleaned_to: None,
+                    known_durable: Offset(durable),
+                    on_damage: OnDamage::Refuse,
+                    clean: found.clean,
+                    rewrite: true,
+                    journal: dir.journal().cloned(),
+                    now: Millis(0),
+                };
+                (open, log.map_or(Folder::Missing, |log| log.folder))
+            })
+            .collect();
+        let wanted = opens.iter().map(|(open, folder)| (open, *folder)).collect();
+        let opened = Log::open_together(&files, wanted, dir.whole().as_deref());
+        let logs = opened.into_iter().map(|log| Ok(log?.0)).collect::<Result<_, LogError>>()?;
+        Ok(Node { dir, logs })
+    }
+
+    /// Creates `count` durable logs. Those with an even index are small.
+    fn filled(disk: &MemoryDisk, count: usize) -> Node {
+        let mut node = Node::open(disk, count, 0).unwrap();
+        for (index, log) in node.logs.iter_mut().enumerate() {
+            fill(log, 0, if index % 2 == 0 { 10 } else { 12_000 });
+            log.sync().unwrap();
+        }
+        node
+    }
+
+    fn close(mut self) -> Result<(), LogError> {
+        let whole = self.dir.whole();
+        self.dir.journal().unwrap().close()?;
+        self.logs.iter_mut().for_each(|log| log.keep_bare(true));
+        let points = Log::close_together(self.logs, whole.as_deref());
+        let points = points.into_iter().collect::<Result<Vec<_>, _>>()?;
+        self.dir.write_checkpoint(&CheckpointFile::RecoveryPoints.text((0..).map(name).zip(points)))?;
+        self.dir.write_clean_shutdown(BrokerEpoch(1))
+    }
+
+    /// Describes all that is derived from the batches.
+    fn state(&self) -> String {
+        let mut text = String::new();
+        for log in &self.logs {
+            let end = log.end_offset();
+            let epochs: Vec<_> = (0..end.0).map(|offset| log.epoch_at(Offset(offset))).collect();
+            let (producers, aborted) =
+                (log.producers().collect::<Vec<_>>(), log.aborted_transactions(Offset(0), end));
+            writeln!(text, "{end} {epochs:?} {producers:?} {aborted:?}").unwrap();
+        }
+        text
+    }
+}
+
+/// Appends, in two new epochs, two records of an idempotent producer and an aborted transaction.
+fn fill(log: &mut Log, round: i32, value_bytes: usize) {
+    let of = |id, sequence| {
+        BatchBuilder::new(Compression::of(Codec::None)).producer(ProducerId(id), ProducerEpoch(0), sequence)
+    };
+    let mut append = |mut builder: BatchBuilder, key: Option<&[u8]>, value: &[u8], epoch| {
+        builder.push(NewRecord { timestamp: Millis(5), key, value: Some(value), headers: &[] });
+        let origin = if key.is_some() { Origin::Coordinator } else { Origin::Client };
+        log.append(&mut builder.build_validated(), LeaderEpoch(2 * round + epoch), origin, Millis(5))
+            .unwrap();
+    };
+    let (value, abort) = (vec![7; value_bytes], EndTxnMarker { commit: false, coordinator_epoch: 0 });
+    append(of(1, 2 * round), None, &value, 0);
+    append(of(2, round).transactional(), None, &value, 0);
+    append(of(2, -1).transactional().control(), Some(&abort.control_type().key()), &abort.value(), 1);
+    append(of(1, 2 * round + 1), None, &value, 1);
+}
+
+fn files_of(disk: &MemoryDisk, index: usize) -> usize {
+    disk.list(&Path::new("/data").join(name(index).to_string())).unwrap().len()
+}
+
+/// Runs `scenario` on disks of both kinds with a power failure after 0, 1, 2, ... operations, until it ends without one.
+/// It gets a callback that starts the count, and returns whether the power failed.
+fn at_every_step(scenario: impl Fn(&MemoryDisk, &dyn Fn()) -> bool) {
+    for syncs_whole in [false, true] {
+        for step in 0.. {
+            let disk = disk(step, syncs_whole);
+            if !scenario(&disk, &|| disk.power_off_after(step)) {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_bare_log_has_two_files_and_loses_nothing() {
+    let disk = disk(1, true);
+    let node = Node::filled(&disk, 2);
+    let state = node.state();
+    node.close().unwrap();
+    disk.crash();
+    assert_eq!((files_of(&disk, 0), files_of(&disk, 1)), (2, 8));
+    let mut node = Node::open(&disk, 2, FILLED).unwrap();
+    assert_eq!(node.state(), state);
+    assert_eq!(node.logs[0].recovery_point(), Offset::ZERO);
+    node.logs[0].keep_bare(true);
+    assert!(!node.logs[0].needs_checkpoint());
+    fill(&mut node.logs[0], 1, 12_000);
+    assert!(node.logs[0].needs_checkpoint(), "it has outgrown being bare");
+}
+
+#[test]
+fn a_log_that_had_files_keeps_them_current() {
+    let disk = disk(1, true);
+    let mut node = Node::filled(&disk, 1);
+    node.logs.remove(0).close().unwrap();
+    drop(node);
+    let mut node = Node::open(&disk, 1, FILLED).unwrap();
+    fill(&mut node.logs[0], 1, 10);
+    node.close().unwrap();
+    let epochs = disk.content(Path::new("/data/t-0/leader-epoch-checkpoint")).unwrap();
+    assert_eq!(epochs, b"0\n4\n0 0\n1 2\n2 4\n3 6\n");
+}
+
+#[test]
+fn damage_to_a_bare_log_is_found() {
+    let segment = Path::new("/data/t-0/00000000000000000000.log");
+    let damages: [&dyn Fn(&MemoryDisk); 4] = [
+        &|disk| disk.flip(segment, 70, 1),
+        &|disk| disk.open(segment, Mode::Write).unwrap().set_len(0).unwrap(),
+        &|disk| disk.remove_file(segment).unwrap(),
+        &|disk| disk.remove_dir_all(segment.parent().unwrap()).unwrap(),
+    ];
+    for damage in damages {
+        let disk = disk(1, true);
+        Node::filled(&disk, 1).close().unwrap();
+        damage(&disk);
+        assert!(matches!(Node::open(&disk, 1, FILLED), Err(LogError::Damaged { .. })));
+    }
+}
+
+#[test]
+fn the_syncs_do_not_grow_with_the_logs() {
+    let syncs = |count| {
+        let disk = disk(1, true);
+        let mut counts = Vec::new();
+        let mut node = Node::filled(&disk, count);
+        counts.push(disk.counts().syncs);
+        let jobs = node.logs.iter_mut().map(|log| log.begin_checkpoint().unwrap().unwrap()).collect();
+        let done = CheckpointJob::run_together(jobs, node.dir.whole().as_deref());
+        node.logs.iter_mut().zip(done).for_each(|(log, done)| drop(log.finish_checkpoint(done).unwrap()));
+        counts.push(disk.counts().syncs);
+        node.logs.iter_mut().for_each(|log| fill(log, 1, 10));
+        drop(node);
+        disk.kill();
+        let mut node = Node::open(&disk, count, FILLED).unwrap();
+        counts.push(disk.counts().syncs);
+        let end = node.logs[0].end_offset().plus(-1);
+        let truncate = |log: &mut Log| log.begin_truncation(end, Millis(0)).unwrap().unwrap().1;
+        let flushes: Vec<Flush> = node.logs.iter_mut().map(truncate).collect();
+        let flushed = Flush::run_together(&flushes.iter().collect::<Vec<_>>(), node.dir.whole().as_deref());
+        assert!(flushed.iter().all(Result::is_ok));
+        counts.push(disk.counts().syncs);
+        node.close().unwrap();
+        counts.push(disk.counts().syncs);
+        counts.windows(2).map(|pair| pair[1] - pair[0]).collect::<Vec<_>>()
+    };
+    assert_eq!(syncs(4), syncs(20));
+}
+
+#[test]
+fn closing_survives_a_power_failure_at_every_step() {
+    at_every_step(|disk, arm| {
+        Node::filled(disk, 4).close().unwrap();
+        let mut node = Node::open(disk, 4, FILLED).unwrap();
+        node.logs.iter_mut().for_each(|log| fill(log, 1, 10));
+        node.logs.iter_mut().for_each(|log| drop(log.sync().unwrap()));
+        let state = node.state();
+        arm();
+        let has_failed = node.close().is_err();
+        disk.crash();
+        assert_eq!(Node::open(disk, 4, 2 * FILLED).unwrap().state(), state);
+        has_failed
+    });
+}
+
+#[test]
+fn closing_makes_unsynced_records_durable() {
+    for seed in 0..8 {
+        let disk = disk(seed, seed % 2 == 0);
+        let mut node = Node::open(&disk, 4, 0).unwrap();
+        node.logs.iter_mut().for_each(|log| fill(log, 0, 10));
+        // The jobs of two logs begin and never run.
+        node.logs[..2].iter_mut().for_each(|log| drop(log.begin_sync()));
+        let state = node.state();
+        node.close().unwrap();
+        disk.crash();
+        assert_eq!(Node::open(&disk, 4, FILLED).unwrap().state(), state);
+    }
+}
+
+#[test]
+fn what_a_start_has_recovered_is_durable() {
+    at_every_step(|disk, arm| {
+        let mut node = Node::filled(disk, 4);
+        node.logs.iter_mut().for_each(|log| fill(log, 1, 10));
+        drop(node);
+        disk.kill();
+        arm();
+        let state = Node::open(disk, 4, FILLED).ok().filter(|_| !disk.is_off()).map(|node| node.state());
+        disk.crash();
+        let after = Node::open(disk, 4, FILLED).unwrap().state();
+        state.inspect(|state| assert_eq!(*state, after)).is_none()
+    });
+}
+
+#[test]
+fn a_sync_of_later_appends_completes_a_truncation() {
+    for seed in 0..16 {
+        let disk = disk(seed, false);
+        let mut node = Node::filled(&disk, 2);
+        for log in &mut node.logs {
+            (1..3).for_each(|round| fill(log, round, 100));
+            log.sync().unwrap();
+            drop(log.begin_truncation(Offset(FILLED), Millis(0)).unwrap());
+            fill(log, 1, 100);
+            log.sync().unwrap();
+        }
+        let state = node.state();
+        drop(node);
+        disk.crash();
+        assert_eq!(Node::open(&disk, 2, 2 * FILLED).unwrap().state(), state);
+    }
+}
