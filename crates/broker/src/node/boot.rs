@@ -11,7 +11,7 @@ use chronik_quorum::reserve::Reserve;
 use chronik_quorum::{Boot, ControllerOptions};
 use chronik_raft::RaftOptions;
 use chronik_replica::data_dir::DataDir;
-use chronik_replica::dirs::Dir;
+use chronik_replica::dirs::{Dir, SINGLY_MAX};
 use chronik_replica::entries::Entries;
 use chronik_runtime::env::Env;
 use chronik_state::cluster::ClusterOptions;
@@ -97,8 +97,9 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
         }
         // Removing thousands of logs can take minutes, so the start waits for that only if it needs the space.
         let mut deleted = found.deleted;
+        let are_few = deleted.len() <= SINGLY_MAX;
         let has_room = || opened.log_dir.space().is_ok_and(|space| space.available_bytes > ROOM_BYTES_MIN);
-        while let Some(path) = deleted.pop_if(|_| !has_room()) {
+        while let Some(path) = deleted.pop_if(|_| are_few || !has_room()) {
             opened.log_dir.remove(&path)?;
         }
         let data = DataDir::new(&opened.log_dir, opened.directory_id, reserve_bytes);
