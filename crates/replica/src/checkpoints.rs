@@ -115,7 +115,9 @@ impl Checkpoints {
                 }
                 checkpoint_together(data, some);
             }
-            rest.iter().for_each(|partition| partition.mark(Work::Checkpoint));
+            for partition in rest {
+                partition.mark(Work::Checkpoint);
+            }
             // A bare log has no recovery point, so only its bounds can reveal a loss after a power failure.
             if !data.is_unusable()
                 && let Err(error) = data.bounds.sync()
@@ -192,7 +194,9 @@ impl Checkpoints {
             Ok(()) if probes_room => dir.data.note_room(),
             Ok(()) => {}
             Err(error) => {
-                unlisted.iter().for_each(|(partition, _)| partition.mark(Work::CheckpointEntry));
+                for (partition, _) in &unlisted {
+                    partition.mark(Work::CheckpointEntry);
+                }
                 dir.data.failed(error);
             }
         }

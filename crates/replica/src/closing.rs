@@ -71,7 +71,9 @@ fn close_in(checkpoints: &Checkpoints, dir: &Dir) {
     let whole = dir.data.whole_for_checkpoints.as_deref().filter(|_| with_files > SINGLY_MAX);
     dir.data.with_journal(Journal::close);
     let keeps_bare = logs.iter().filter(|log| log.is_bare()).count() > FEW_BARE_LOGS;
-    logs.iter_mut().for_each(|log| log.keep_bare(keeps_bare));
+    for log in &mut logs {
+        log.keep_bare(keeps_bare);
+    }
     for (partition, closed) in partitions.iter().zip(Log::close_together(logs, whole)) {
         match closed {
             Ok(recovery_point) => partition.finish_close(recovery_point),

@@ -175,7 +175,7 @@ impl Log {
     /// Whether [`Log::begin_checkpoint`] has something to do.
     pub fn needs_checkpoint(&self) -> bool {
         let is_behind = self.checkpoint.recovery_point < self.sync.durable;
-        (self.checkpoint.changed || is_behind) && !self.segments.is_empty()
+        (self.checkpoint.changed || is_behind) && !self.segments.is_empty() && !self.stays_bare()
     }
 
     /// Writes the active segment's buffered index entries, and returns a job that makes them and the epochs durable.

@@ -94,7 +94,7 @@ impl Log {
     /// next directory sync.
     pub(super) fn set_unlisted(&mut self) -> Result<(), LogError> {
         let is_listed_by_name = self.topic_id != TopicId::ZERO && self.topic_id != TopicId::METADATA;
-        if is_listed_by_name && !self.unlisted {
+        if is_listed_by_name {
             self.create_marker()?;
             self.unlisted = true;
         }

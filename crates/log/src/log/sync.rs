@@ -197,7 +197,7 @@ pub struct Synced {
 impl Synced {
     /// Returns the failure of a sync in the log directory `dir`, for when its log is no longer there to take it.
     pub fn into_error(self, dir: &Path) -> Option<LogError> {
-        let source = Arc::new(self.result.err()?);
+        let Err(SyncError::Failed(source)) = self.result else { return None };
         Some(LogError::Io { what: "sync a log in", path: dir.to_owned(), source })
     }
 }

@@ -284,7 +284,7 @@ impl Log {
             for offset in self.snapshots()? {
                 self.remove_if_there(&Kind::Snapshot.name(offset))?;
             }
-            let marked = if is_lower { self.set_unlisted() } else { Ok(()) };
+            let marked = if is_lower || self.unlisted { self.set_unlisted() } else { Ok(()) };
             marked.and_then(|()| self.begin_segment(start, now))
         } else {
             // Create a segment, because only its file name records where an empty log continues.
