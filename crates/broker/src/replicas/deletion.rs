@@ -26,9 +26,8 @@ impl Reconcile {
     pub(super) fn start_deletions(&mut self) {
         for ((at, delay_ms), names) in std::mem::take(&mut self.pending_deletions) {
             let dir = &self.dirs[at];
-            {
-                let mut entries = dir.entries.lock();
-                names.iter().for_each(|name| entries.remove(name));
+            for name in &names {
+                dir.entries.lock().remove(name);
             }
             let names = names.into_iter().map(|name| (name, Uuid::from_u128(self.env.random())));
             match dir.log_dir.mark_all_deleted(names) {

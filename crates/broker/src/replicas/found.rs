@@ -106,7 +106,9 @@ pub(crate) fn open_logs(dir: &Dir, logs: Vec<ToOpen>) -> (Opened, Vec<PathBuf>) 
     let results = Log::open_together(dir.log_dir.files(), wanted, whole.as_deref());
     let mut leftovers = Vec::new();
     let finish = |(log, mut result): (ToOpen, Result<(Log, Recovery), LogError>)| {
-        result.iter_mut().for_each(|(_, recovery)| leftovers.append(&mut recovery.leftovers));
+        if let Ok((_, recovery)) = &mut result {
+            leftovers.append(&mut recovery.leftovers);
+        }
         (key(&log), finish_open(&log.name, dir, log.open, result))
     };
     (logs.into_iter().zip(results).map(finish).collect(), leftovers)

@@ -89,9 +89,9 @@ impl Replicas {
         for (at, logs) in opening {
             let (logs, leftovers) = logs.await;
             if opened.is_empty() {
-                opened = logs
+                opened = logs;
             } else {
-                opened.extend(logs)
+                opened.extend(logs);
             }
             self.dirs[at].deleted.lock().extend(leftovers);
         }

@@ -194,7 +194,9 @@ fn the_syncs_do_not_grow_with_the_logs() {
         counts.push(disk.counts().syncs);
         let jobs = node.logs.iter_mut().map(|log| log.begin_checkpoint().unwrap().unwrap()).collect();
         let done = CheckpointJob::run_together(jobs, node.dir.whole().as_deref());
-        node.logs.iter_mut().zip(done).for_each(|(log, done)| drop(log.finish_checkpoint(done).unwrap()));
+        for (log, done) in node.logs.iter_mut().zip(done) {
+            log.finish_checkpoint(done).unwrap();
+        }
         counts.push(disk.counts().syncs);
         node.logs.iter_mut().for_each(|log| fill(log, 1, 10));
         drop(node);
@@ -219,8 +221,10 @@ fn closing_survives_a_power_failure_at_every_step() {
     at_every_step(|disk, arm| {
         Node::filled(disk, 4).close().unwrap();
         let mut node = Node::open(disk, 4, FILLED).unwrap();
-        node.logs.iter_mut().for_each(|log| fill(log, 1, 10));
-        node.logs.iter_mut().for_each(|log| drop(log.sync().unwrap()));
+        for log in &mut node.logs {
+            fill(log, 1, 10);
+            log.sync().unwrap();
+        }
         let state = node.state();
         arm();
         let has_failed = node.close().is_err();

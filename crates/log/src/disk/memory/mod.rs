@@ -28,6 +28,17 @@ pub struct MemoryDisk {
     state: Arc<Mutex<State>>,
 }
 
+/// How many operations of each costly kind a disk has been asked for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Opens of existing files.
+    pub opens: u64,
+    /// Files and directories that were made.
+    pub creates: u64,
+    /// Syncs of a file, a directory or the whole file system.
+    pub syncs: u64,
+}
+
 #[derive(Debug)]
 struct State {
     dice: Rng,
@@ -38,6 +49,8 @@ struct State {
     capacity: u64,
     faults: Faults,
     locks: Vec<PathBuf>,
+    counts: Counts,
+    prefers_whole_syncs: bool,
 }
 
 impl MemoryDisk {
@@ -51,6 +64,8 @@ impl MemoryDisk {
             capacity: u64::MAX,
             faults: Faults::default(),
             locks: Vec::new(),
+            counts: Counts::default(),
+            prefers_whole_syncs: false,
         };
         MemoryDisk { state: Arc::new(Mutex::new(state)) }
     }
@@ -120,6 +135,16 @@ impl MemoryDisk {
         self.state.lock().faults.count
     }
 
+    /// Returns the numbers of opens, creations and syncs so far.
+    pub fn counts(&self) -> Counts {
+        self.state.lock().counts
+    }
+
+    /// Makes [`FileSystem::sync`] always sync the whole file system, as a real disk does for many files.
+    pub fn prefer_whole_syncs(&self) {
+        self.state.lock().prefers_whole_syncs = true;
+    }
+
     /// The sum of all files' lengths.
     pub fn used_bytes(&self) -> u64 {
         self.state.lock().used()
@@ -145,6 +170,7 @@ impl MemoryDisk {
 
 impl State {
     fn check(&mut self, operation: Operation, path: &Path) -> io::Result<()> {
+        self.counts.syncs += u64::from(matches!(operation, Operation::Sync | Operation::SyncDir));
         match self.faults.check(operation, &path.to_string_lossy()) {
             None => Ok(()),
             Some(failure) => Err(failure.error()),
@@ -195,6 +221,7 @@ impl State {
     fn insert(&mut self, parent: NodeId, name: &str, node: Node) -> io::Result<NodeId> {
         let id = self.next_node;
         self.next_node += 1;
+        self.counts.creates += 1;
         self.nodes.insert(id, node);
         self.dir(parent)?.change(vec![(name.to_owned(), Some(id))]);
         Ok(id)
@@ -323,9 +350,13 @@ impl Drop for MemoryLock {
 /// Syncs the files one by one, and at random also persists all other unsynced data, as a sync of the file system would.
 impl FileSystem for MemoryDisk {
     fn sync(&self, _count: usize, each: &mut dyn FnMut()) -> io::Result<()> {
-        each();
+        let is_whole = self.state.lock().prefers_whole_syncs;
+        if !is_whole {
+            each();
+        }
         let state = &mut *self.state.lock();
-        let syncs_all = state.dice.coin();
+        state.counts.syncs += u64::from(is_whole);
+        let syncs_all = is_whole || state.dice.coin();
         for node in state.nodes.values_mut().filter(|_| syncs_all) {
             match node {
                 Node::File(file) => file.sync(),
@@ -345,6 +376,7 @@ impl Disk for MemoryDisk {
         let node = match state.find(path) {
             Ok(node) => {
                 state.file(node)?;
+                state.counts.opens += 1;
                 if mode == Mode::Truncate {
                     state.check(Operation::Create, path)?;
                     state.file(node)?.set_len(0);
@@ -454,7 +486,8 @@ impl Disk for MemoryDisk {
 
     fn space(&self, _path: &Path) -> io::Result<Space> {
         let state = self.state.lock();
-        let available_bytes = state.capacity.saturating_sub(state.used());
+        let used = if state.capacity == u64::MAX { 0 } else { state.used() };
+        let available_bytes = state.capacity.saturating_sub(used);
         Ok(Space { available_bytes, total_bytes: state.capacity, available_inodes: u64::MAX })
     }
 

@@ -137,8 +137,9 @@ impl DirNode {
     }
 
     pub(super) fn sync(&mut self) {
-        self.durable.clone_from(&self.live);
-        self.journal.clear();
+        for entries in self.journal.drain(..) {
+            apply(&mut self.durable, &entries);
+        }
     }
 
     pub(super) fn crash(&mut self, dice: &mut Rng) {
