@@ -62,7 +62,7 @@ fn the_quorum_goes_on_while_logs_are_recovered() {
     }
     assert!(second.waits_for().is_some_and(|what| what.contains("logs are being opened")));
     refuse_all(&mut Client::new(&second, Listener::Controller), "two");
-    assert_eq!(env.do_work(), 3, "all can be recovered at the same time, that of __meta too");
+    assert_eq!(env.do_work(), 1, "one job recovers the logs of the directory");
     assert!((0..3).any(|_| matches!(go_on(), Poll::Ready(Ok(())))));
     let mut client = Client::new(&second, Listener::Broker);
     assert_eq!(fetch(&mut client, "two", 0), Ok(vec!["a".to_owned()]));
