@@ -80,10 +80,17 @@ impl Requests {
         let (api, mut successes) = (answer.api(), 0);
         answer.errors(&mut |code| match code {
             ErrorCode::None => successes += 1,
-            code => *self.errors.lock().entry((api, code.known().code())).or_default() += 1,
+            code => self.count_error(api, code, 1),
         });
-        if let Some(at) = place(api) {
-            self.successes[at].fetch_add(successes, Ordering::Relaxed);
+        self.count_error(api, ErrorCode::None, successes);
+    }
+
+    /// Counts `count` occurrences of an error code in a response.
+    pub fn count_error(&self, api: ApiKey, code: ErrorCode, count: u64) {
+        if code != ErrorCode::None {
+            *self.errors.lock().entry((api, code.known().code())).or_default() += count;
+        } else if let Some(at) = place(api) {
+            self.successes[at].fetch_add(count, Ordering::Relaxed);
         }
     }
 

@@ -14,6 +14,7 @@ pub mod fetch;
 pub mod frame;
 pub mod header;
 pub mod messages;
+pub mod metadata;
 pub mod out;
 pub mod produce;
 pub mod topic;

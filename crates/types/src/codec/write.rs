@@ -172,11 +172,23 @@ impl Writer {
     /// instead of being copied.
     pub fn nullable_bytes(&mut self, bytes: Option<&Bytes>) {
         self.length(bytes.map(Bytes::len));
-        match bytes {
-            Some(bytes) if bytes.len() > INLINE_MAX && self.tags_open == 0 => self.push(bytes.clone()),
-            Some(bytes) => self.buffer.put_slice(bytes),
-            None => {}
+        if let Some(bytes) = bytes {
+            self.shared(bytes);
         }
+    }
+
+    /// Like [`Writer::nullable_bytes`], without the length.
+    pub fn shared(&mut self, bytes: &Bytes) {
+        if bytes.len() > INLINE_MAX && self.tags_open == 0 {
+            self.push(bytes.clone());
+        } else {
+            self.buffer.put_slice(bytes);
+        }
+    }
+
+    /// The number of bytes written since the last separate chunk.
+    pub fn buffered(&self) -> usize {
+        self.buffer.len()
     }
 
     pub fn array<T>(&mut self, elements: &[T], mut element: impl FnMut(&mut Self, &T)) {
