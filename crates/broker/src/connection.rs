@@ -19,9 +19,9 @@ use chronik_runtime::requests::Requests;
 use chronik_runtime::wait::Wait;
 use chronik_security::Principal;
 use chronik_types::{ErrorCode, Name};
-use chronik_wire::messages::SaslAuthenticateRequest;
+use chronik_wire::messages::{MetadataResponse, SaslAuthenticateRequest};
 use chronik_wire::{
-    ApiKey, DecodeError, EncodeError, Listener, Outgoing, Request, RequestHeader, Response, decode_request,
+    ApiKey, DecodeError, EncodeError, Listener, Outgoing, Request, RequestHeader, decode_request,
     encode_response,
 };
 use parking_lot::Mutex;
@@ -517,17 +517,26 @@ fn respond(
     reply: Reply,
     throttle_ms: i32,
 ) -> Result<Option<Outgoing>, CloseReason> {
-    let mut response: Response = match reply {
-        Reply::Response(response) | Reply::Last(response, _) => response,
+    let encoded = match reply {
+        Reply::Response(mut response) | Reply::Last(mut response, _) => {
+            if throttle_ms > 0 {
+                response.set_throttle_time(header.version, throttle_ms);
+            }
+            requests.count_errors(&response);
+            encode_response(header, response)
+        }
+        Reply::Metadata(parts) => {
+            let (response, topics) = *parts;
+            for (code, count) in topics.errors() {
+                requests.count_error(header.api, code, count);
+            }
+            topics.respond(header, &MetadataResponse { throttle_time_ms: throttle_ms, ..response })
+        }
         Reply::Raw(bytes) => return Ok(Some(Outgoing::framed(bytes))),
         Reply::Silent => return Ok(None),
         Reply::Close(reason) => return Err(CloseReason::Closed(reason)),
     };
-    if throttle_ms > 0 {
-        response.set_throttle_time(header.version, throttle_ms);
-    }
-    requests.count_errors(&response);
-    match encode_response(header, response) {
+    match encoded {
         Ok(frame) => Ok(Some(frame)),
         Err(error @ EncodeError::Field { .. }) => {
             panic!("a handler fills only fields that the version has: {error}")

@@ -5,6 +5,8 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use chronik_wire::Response;
+use chronik_wire::messages::MetadataResponse;
+use chronik_wire::metadata::EncodedTopics;
 use futures_util::FutureExt;
 
 /// How a request ends.
@@ -13,6 +15,8 @@ pub(crate) enum Reply {
     Response(Response),
     /// Send these encoded bytes, such as a response from the controller. Excludes the size prefix.
     Raw(Bytes),
+    /// Send this response with these topics.
+    Metadata(Box<(MetadataResponse, EncodedTopics)>),
     /// Send this response, then close the connection for the given reason.
     Last(Response, String),
     /// Send nothing, as for a produce with acks=0.

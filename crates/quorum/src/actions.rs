@@ -130,7 +130,8 @@ impl Quorum {
         assert!(!state.is_persisting, "no action is carried out before the epoch and the vote are durable");
         match action {
             // Nothing to do: the write has already happened.
-            Action::Persist { .. } | Action::WriteSnapshot { .. } => {}
+            Action::Persist { .. } => {}
+            Action::WriteSnapshot { id, position, bytes } => Self::decode_chunk(state, id, position, &bytes),
             Action::Append(batch) => self.append(state, batch),
             Action::Truncate { end } => self.truncate(state, end),
             Action::Send { id, to, request } => self.send(state, id, &to, request),

@@ -29,6 +29,8 @@ impl Quorum {
                 all.concat().into()
             }
         };
+        // A node that appends has given up any snapshot that it was fetching.
+        state.snapshots.fetched = None;
         state.unappended.push_back(bytes);
         self.append_pending(state);
     }
@@ -54,10 +56,13 @@ impl Quorum {
         }
     }
 
-    /// Releases the lock and starts pending disk work: the `quorum-state` write, and a log sync unless one is running
-    /// (that one picks up the new appends). Both run on another thread, because this one may serve heartbeats and the
-    /// disk may hang.
+    /// Releases the lock and starts pending work: the `quorum-state` write, a log sync unless one is running (that one
+    /// picks up the new appends), and the next piece of a long task. All run on other threads, because this one may
+    /// serve heartbeats and the disk may hang.
     pub(super) fn settle(&self, mut state: Locked<'_, State>) {
+        let is_due = !state.is_continuing && (state.can_apply_more() || state.can_decide_more());
+        let continuer = self.this.upgrade().filter(|_| is_due);
+        state.is_continuing |= continuer.is_some();
         let persist = self.begin_persist(&mut state);
         let syncer = self.this.upgrade().filter(|_| state.dirty && !state.syncing);
         state.syncing |= syncer.is_some();
@@ -68,6 +73,21 @@ impl Quorum {
         if let Some(this) = syncer {
             self.env.block(Urgency::Control, Box::new(move || this.sync_until_clean()));
         }
+        if let Some(this) = continuer {
+            self.env.block(Urgency::Control, Box::new(move || this.continue_work()));
+        }
+    }
+
+    /// Applies or decides one more piece. Each is a job of its own, so that others get the lock in between.
+    fn continue_work(&self) {
+        let mut state = self.state.lock();
+        state.is_continuing = false;
+        if state.can_apply_more() {
+            self.apply_more(&mut state);
+        } else if state.can_decide_more() {
+            self.decide_more(&mut state);
+        }
+        self.settle(state);
     }
 
     fn sync_until_clean(&self) {
@@ -90,6 +110,7 @@ impl Quorum {
                 state.syncing = false;
                 return self.settle(state);
             }
+            self.settle(state);
         }
     }
 }

@@ -17,7 +17,8 @@ use chronik_types::{LeaderEpoch, Millis, Offset};
 
 use super::committed::{Fault, READ_BYTES, control_records, for_each_record, read_batches};
 use super::control::ControllerOptions;
-use super::snapshots::{self, Content, Snapshots};
+use super::snapshot_reader::Content;
+use super::snapshots::{self, Snapshots};
 use super::store::{Store, corrupt};
 use super::{damage, features};
 use crate::reserve::Reserve;

@@ -1,7 +1,7 @@
 //! Applies committed records to the image, by reading the metadata log from the image's end to the high watermark.
 //!
 //! Reading records back, rather than keeping them in memory, makes leaders and followers apply the same bytes with the
-//! same code.
+//! same code. A long stretch, as after a start, is applied in pieces, each of which yields an image.
 
 use std::path::Path;
 
@@ -14,9 +14,12 @@ use chronik_state::records::Change;
 use chronik_types::{Millis, NodeId, Offset, PartitionIndex};
 
 use super::store::corrupt;
-use super::{Quorum, State, features, warnings};
+use super::warnings::Warnings;
+use super::{Quorum, State, features};
 
 pub(super) const READ_BYTES: usize = 1 << 20;
+/// How much of the log is applied or converted for the change feed at a time, if its batches are smaller.
+const PIECE_BYTES: usize = 256 << 10;
 /// Limit on the decompressed size of a metadata batch. Kafka itself does not compress these batches.
 const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
@@ -30,19 +33,39 @@ pub struct Committed {
     pub json: String,
 }
 
+impl State {
+    /// Whether committed records wait to be applied, and no action of raft has to come first.
+    pub(super) fn can_apply_more(&self) -> bool {
+        self.builder.end() < self.committed && !self.is_blocked()
+    }
+}
+
 impl Quorum {
     pub(super) fn committed(&self, state: &mut State, high_watermark: Offset) {
-        if let Err(error) = apply(state, high_watermark) {
+        state.committed = high_watermark;
+        self.apply_more(state);
+    }
+
+    /// Applies the next piece of the committed log, and publishes the image.
+    pub(super) fn apply_more(&self, state: &mut State) {
+        // A later record may lower a feature level again, unless that level has brought records that we cannot read.
+        let refusal = match apply(state) {
             // All cluster state derives from this log, so the node cannot continue if it is unreadable.
-            return self.env.halt(&format!("metadata log cannot be applied: {error}"));
-        }
-        if let Some(reason) = features::refusal(state.builder.state()) {
+            Err(error) => Some(format!("metadata log cannot be applied: {error}")),
+            Ok(()) if state.builder.end() < state.committed => {
+                features::lasting_refusal(state.builder.state())
+            }
+            Ok(()) => features::refusal(state.builder.state()),
+        };
+        if let Some(reason) = refusal {
+            state.committed = Offset::ZERO;
             return self.env.halt(&reason);
         }
         if let Some(published) = state.builder.publish() {
             self.publish(state, published);
         }
         Self::deliver(state);
+        Self::share_memory(state);
         if state.raft.is_leader() {
             // If raft is no longer leader, it resigned right after this commit and `Resigned` is the next action.
             self.activate_controller(state);
@@ -92,7 +115,7 @@ impl Quorum {
         if from >= end {
             return Ok((Vec::new(), end));
         }
-        let bytes = read_batches(&state.log, from, end, READ_BYTES)?;
+        let bytes = read_batches(&state.log, from, end, PIECE_BYTES)?;
         let dir = state.log.dir().to_owned();
         drop(state);
         let (mut found, mut next) = (Vec::new(), from);
@@ -151,14 +174,18 @@ pub(super) fn format_assignment(partition: &Partition) -> String {
     )
 }
 
-/// Applies the log's records from the image's end up to `end`.
+/// Applies a piece of the log's committed records from the image's end on.
 ///
 /// Errors: the log cannot be read, or holds an invalid metadata record.
-fn apply(state: &mut State, end: Offset) -> Result<(), LogError> {
-    let State { builder, log, snapshots, controlling, .. } = state;
-    while builder.end() < end {
+fn apply(state: &mut State) -> Result<(), LogError> {
+    let State { builder, log, snapshots, controlling, committed, .. } = state;
+    let mut applied = 0;
+    let mut warnings = Warnings::default();
+    // A read ends with its segment.
+    while builder.end() < *committed && applied < PIECE_BYTES / 2 {
         let from = builder.end();
-        let bytes = read_batches(log, from, end, READ_BYTES)?;
+        let bytes = read_batches(log, from, *committed, PIECE_BYTES)?;
+        applied += bytes.len();
         for batch in BatchIter::new(&bytes) {
             let batch = batch.map_err(|error| corrupt(log.dir(), &error))?;
             let header = batch.header();
@@ -170,7 +197,7 @@ fn apply(state: &mut State, end: Offset) -> Result<(), LogError> {
                     snapshots.bytes_since += value.len() as u64;
                     let change = Change::decode(&value).map_err(|error| corrupt(log.dir(), &error))?;
                     if controlling.is_some() {
-                        warnings::warn(builder.state(), &change);
+                        warnings.note(builder.state(), &change);
                     }
                     builder.apply(offset, epoch, &change);
                 }
@@ -180,6 +207,7 @@ fn apply(state: &mut State, end: Offset) -> Result<(), LogError> {
             builder.skip_to(next, epoch);
         }
     }
+    warnings.finish();
     Ok(())
 }
 

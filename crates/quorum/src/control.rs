@@ -4,7 +4,7 @@
 //! once the log is applied past the start of this node's epoch, and dropped together with its pending requests when
 //! leadership is lost. Any other node answers `NOT_CONTROLLER`.
 //!
-//! Broker liveness is tracked in `liveness.rs`.
+//! Commands are decided in `submit.rs`, and broker liveness is tracked in `liveness.rs`.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -13,11 +13,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use chronik_raft::Proposal;
-use chronik_runtime::pending_reply::PendingReply;
 use chronik_state::cluster::{
-    Activate, Activated, Ask, BalanceLeaders, ClusterMachine, ClusterOptions, Command, CommandReply,
-    CreateMetaTopic, ElectUncleanLeaders, Elected, GrowInternalTopics, Heartbeat, META_TOPIC, RegisterBroker,
+    Activate, Activated, Ask, BalanceLeaders, ClusterMachine, ClusterOptions, CommandReply, CreateMetaTopic,
+    ElectLeaderless, ElectUncleanLeaders, Elected, GrowInternalTopics, Heartbeat, META_TOPIC, RegisterBroker,
     RemoveExpiredTokens, Seed, Sessions,
 };
 use chronik_state::leader::Leader;
@@ -25,8 +23,8 @@ use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset,
 
 use super::room::RETRY;
 use super::silence::BrokerSilences;
+use super::submit::{Backlog, Pending, Subject, Submitted};
 use super::{Quorum, State};
-use crate::metadata_batch;
 
 /// How long a new controller waits for all brokers of a new cluster before it creates `__meta` without them.
 const META_GRACE: Duration = Duration::from_secs(5);
@@ -63,7 +61,8 @@ pub(super) struct PendingLeadership {
 
 /// The state that a node holds while it is the active controller.
 pub(super) struct ActiveController {
-    leader: Leader<ClusterMachine, Arc<Pending>>,
+    pub(super) leader: Leader<ClusterMachine, Arc<Pending>>,
+    pub(super) backlog: Backlog,
     pub(super) sessions: Sessions,
     /// Brokers whose heartbeat connection ended, and which have not been heard from since.
     pub(super) detached: BTreeSet<(NodeId, BrokerEpoch)>,
@@ -94,10 +93,15 @@ impl ActiveController {
     pub(super) fn may_be_dead(&self, id: NodeId, epoch: BrokerEpoch) -> bool {
         self.detached.contains(&(id, epoch)) || self.sessions.metadata_offset(id) == Some(Offset::NONE)
     }
-}
 
-/// The slot in which a caller waits for the controller's reply.
-type Pending = PendingReply<CommandReply>;
+    /// Notes that a broker waits for the reply to a heartbeat that is not decided yet, so that its silence does not
+    /// count.
+    pub(super) fn owe_reply(&mut self, id: NodeId, epoch: BrokerEpoch, failure_timeout: Option<Duration>) {
+        if self.state().broker(id).is_some_and(|broker| broker.epoch == epoch) {
+            self.silences.heard(id, epoch, failure_timeout, Offset(i64::MAX));
+        }
+    }
+}
 
 impl Quorum {
     /// Submits a command to the controller. The reply arrives once its records are committed and applied on this node.
@@ -113,9 +117,8 @@ impl Quorum {
 
     /// Registers a broker. Replies and errors are as for [`Quorum::ask`], plus `RequestTimedOut` while a new controller
     /// is still learning which brokers are alive.
-    pub fn register(&self, mut command: RegisterBroker) -> Answer<RegisterBroker> {
+    pub fn register(&self, command: RegisterBroker) -> Answer<RegisterBroker> {
         let mut state = self.state.lock();
-        let now = self.millis();
         let (id, incarnation) = (command.id, command.incarnation);
         if let Some(controlling) = &mut state.controlling {
             let before = controlling.state().broker(id).filter(|broker| broker.incarnation != incarnation);
@@ -130,59 +133,32 @@ impl Quorum {
             }
         }
         self.fence_expired(&mut state);
-        if let Some(controlling) = &mut state.controlling {
-            let known = controlling.state().broker(id).map(|broker| broker.epoch);
-            // A session counts only if this controller has had a heartbeat on it. After a full cluster restart every
-            // broker is a new incarnation and should not wait for its predecessor's session to expire.
-            command.session_is_valid = known.is_some_and(|epoch| {
-                controlling.sessions.is_valid(id, epoch, now)
-                    && !controlling.detached.contains(&(id, epoch))
-                    && controlling.sessions.metadata_offset(id).is_some_and(|offset| offset != Offset::NONE)
-            });
-        }
         let asked = self.ask_locked(&mut state, command);
-        if let Some(controlling) = &mut state.controlling {
-            let broker = controlling.state().broker(id).filter(|broker| broker.incarnation == incarnation);
-            if let Some(epoch) = broker.map(|broker| broker.epoch) {
-                controlling.sessions.heard(id, epoch, Offset::NONE, now);
-            }
-        }
         self.settle(state);
         asked
     }
 
     /// Handles a broker heartbeat; replies and errors are as for [`Quorum::ask`]. With a `failure_timeout`, the broker
     /// is fenced after that long without a heartbeat.
-    pub fn heartbeat(&self, mut command: Heartbeat, failure_timeout: Option<Duration>) -> Answer<Heartbeat> {
+    pub fn heartbeat(&self, command: Heartbeat, failure_timeout: Option<Duration>) -> Answer<Heartbeat> {
         let mut state = self.state.lock();
         let (id, epoch) = (command.id, command.epoch);
-        let (offset, want_shut_down) = (command.metadata_offset, command.want_shut_down);
-        let now = self.millis();
-        if let Some(controlling) = &mut state.controlling {
-            if controlling.state().broker(id).is_some_and(|broker| broker.epoch == epoch) {
-                controlling.sessions.heard(id, epoch, offset, now);
-                controlling.detached.remove(&(id, epoch));
-            }
-            command.shutdown_is_known = controlling.sessions.shutdown_is_known(id, controlling.state());
+        let mut may_be_awaited = false;
+        if let Some(controlling) = &mut state.controlling
+            && let Some(broker) = controlling.state().broker(id).filter(|broker| broker.epoch == epoch)
+        {
+            may_be_awaited = broker.is_active()
+                && controlling.state().leaderless_count() > 0
+                && controlling.sessions.metadata_offset(id) == Some(Offset::NONE);
+            controlling.sessions.heard(id, epoch, command.metadata_offset, self.millis());
+            controlling.detached.remove(&(id, epoch));
         }
         // This may be the last heartbeat that a new controller was waiting for before fencing the dead brokers.
         self.fence_expired(&mut state);
-        let asked = self.ask_locked(&mut state, command);
-        if let Some(controlling) = &mut state.controlling {
-            let end = controlling.leader.end();
-            let broker = controlling.state().broker(id).filter(|broker| broker.epoch == epoch);
-            let (leaves, left) =
-                broker.map_or((false, false), |broker| (broker.in_controlled_shutdown, broker.fenced));
-            if broker.is_some() {
-                controlling.silences.heard(id, epoch, failure_timeout, end);
-            }
-            if want_shut_down && leaves {
-                controlling.sessions.shutting_down(id, epoch, end);
-            }
-            if want_shut_down && left {
-                // Controlled shutdown is complete, so the broker's exit is not a failure to detect.
-                controlling.sessions.forget(id, epoch);
-            }
+        let (submitted, asked) = Answer::to(command, failure_timeout);
+        self.submit(&mut state, submitted);
+        if may_be_awaited {
+            drop(self.ask_locked(&mut state, ElectLeaderless { broker: id }));
         }
         self.settle(state);
         asked
@@ -207,7 +183,9 @@ impl Quorum {
                     this.elect(&mut state);
                     this.expire_tokens(&mut state);
                     let now = this.millis();
-                    let least_ms = if state.is_waiting_for_disk() { RETRY.as_millis() as i64 } else { 1 };
+                    let is_held_up = state.is_waiting_for_disk()
+                        || state.controlling.as_ref().is_some_and(|controlling| controlling.leader.is_busy());
+                    let least_ms = if is_held_up { RETRY.as_millis() as i64 } else { 1 };
                     let pause = state.controlling.as_ref().map_or(Duration::ZERO, |controlling| {
                         let next = controlling.sessions.next_expiry();
                         let pause = next.map_or(1000, |next| (next.0 - now.0).clamp(least_ms, 1000));
@@ -249,6 +227,7 @@ impl Quorum {
     fn grow_internal_topics(&self, state: &mut State) {
         let Some(controlling) = &state.controlling else { return };
         if state.controller_options.is_combined
+            && controlling.backlog.is_empty()
             && GrowInternalTopics::is_due(controlling.state(), &state.controller_options.cluster)
         {
             let asked = self.ask_locked(state, GrowInternalTopics);
@@ -312,7 +291,7 @@ impl Quorum {
             grace_ms: META_GRACE.as_millis() as i64,
             seed: Seed(self.env.random()),
         };
-        if !command.is_due(controlling.state()) {
+        if !controlling.backlog.is_empty() || !command.is_due(controlling.state()) {
             return;
         }
         controlling.meta_is_formed = true;
@@ -331,33 +310,9 @@ impl Quorum {
     }
 
     pub(super) fn ask_locked<A: Ask>(&self, state: &mut State, command: A) -> Answer<A> {
-        let pending = Pending::new();
-        self.submit(state, command.into(), Arc::clone(&pending));
-        Answer { pending, answer: std::marker::PhantomData }
-    }
-
-    fn submit(&self, state: &mut State, command: Command, pending: Arc<Pending>) {
-        if state.is_out_of_space() {
-            return pending.refuse(ErrorCode::KafkaStorageError);
-        }
-        let Some(controlling) = &mut state.controlling else {
-            return pending.refuse(ErrorCode::NotController);
-        };
-        // Raft appends records of its own, such as voter changes, so the log end may have moved.
-        controlling.leader.advance_end(state.raft.log_end());
-        let timestamp = self.env.now();
-        let Some(batch) = controlling.leader.submit(timestamp, command, pending) else {
-            return Self::deliver(state);
-        };
-        let bytes = metadata_batch::changes(timestamp, &batch.changes).build();
-        let proposal = Proposal { record_count: batch.changes.len() as u32, batch: bytes };
-        let proposed = state.raft.propose(self.env.elapsed(), batch.epoch, proposal);
-        let proposed = proposed.expect("the leader value is dropped with the leadership");
-        assert_eq!(
-            proposed.base_offset, batch.base_offset,
-            "machine and log agree on where the next change goes"
-        );
-        self.execute(state, proposed.actions);
+        let (submitted, asked) = Answer::to(command, None);
+        self.submit(state, submitted);
+        asked
     }
 
     /// Completes the pending requests whose records are now committed and applied.
@@ -365,6 +320,14 @@ impl Quorum {
         let Some(controlling) = &mut state.controlling else { return };
         for (pending, reply) in controlling.leader.committed(state.builder.end()) {
             pending.answer(reply);
+        }
+    }
+
+    /// Lets the controller's state share the image's memory, if the two are equal. Each copies only what then changes.
+    pub(super) fn share_memory(state: &mut State) {
+        let Some(controlling) = &mut state.controlling else { return };
+        if let Some(machine) = controlling.leader.machine_if_committed() {
+            machine.share_memory_with(state.builder.state());
         }
     }
 
@@ -385,6 +348,7 @@ impl Quorum {
         let leader = Leader::new(machine, elected.epoch, state.raft.log_end(), state.builder.end());
         state.controlling = Some(ActiveController {
             leader,
+            backlog: Backlog::default(),
             sessions,
             detached: BTreeSet::new(),
             silences: BrokerSilences::default(),
@@ -414,7 +378,8 @@ impl Quorum {
     /// Drops the active controller and fails its pending requests with `NOT_CONTROLLER`.
     pub(super) fn deactivate_controller(state: &mut State) {
         state.elected = None;
-        let Some(controlling) = state.controlling.take() else { return };
+        let Some(mut controlling) = state.controlling.take() else { return };
+        controlling.backlog.refuse(ErrorCode::NotController, |_| true);
         for pending in controlling.leader.resign() {
             pending.refuse(ErrorCode::NotController);
         }
@@ -438,6 +403,15 @@ impl<A> Answer<A> {
         let pending = Pending::new();
         pending.refuse(code);
         Answer { pending, answer: std::marker::PhantomData }
+    }
+}
+
+impl<A: Ask> Answer<A> {
+    /// Prepares a command for submission. `failure_timeout` is the one that a heartbeat announces.
+    pub(super) fn to(command: A, failure_timeout: Option<Duration>) -> (Submitted, Answer<A>) {
+        let (command, pending) = (command.into(), Pending::new());
+        let asked = Answer { pending: Arc::clone(&pending), answer: std::marker::PhantomData };
+        (Submitted { subject: Subject::of(&command, failure_timeout), command, pending }, asked)
     }
 }
 

@@ -17,7 +17,7 @@ use chronik_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 use super::boot::Boot;
 use super::committed::control_records;
-use super::snapshots::{self, Content};
+use super::snapshot_reader::Content;
 use super::store::{Store, io};
 
 /// Marker file next to the metadata log: this voter lost acknowledged records and has not caught up yet.
@@ -30,8 +30,8 @@ pub(super) fn latest_snapshot(
     store: &mut Store,
 ) -> Result<(Option<(SnapshotId, Content)>, Offset), LogError> {
     let mut lost = Offset::ZERO;
-    while let Some((id, path, bytes)) = store.load_latest()? {
-        match snapshots::parse(id, &path, &bytes) {
+    while let Some((id, reader)) = store.load_latest()? {
+        match reader.finish() {
             Ok(content) => return Ok((Some((id, content)), lost)),
             Err(damage) => {
                 tracing::error!(%damage, "a snapshot of the metadata is damaged: it is set aside");

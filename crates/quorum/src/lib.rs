@@ -1,6 +1,7 @@
 //! This node's member of the metadata quorum: the raft machine, the metadata log, the image and the active controller.
 //!
-//! The actions of [`Raft`] are executed in order under one lock; log syncs and `quorum-state` writes run outside it.
+//! The actions of [`Raft`] are executed in order under one lock; log syncs and `quorum-state` writes run outside it,
+//! and work that grows with the cluster is done in pieces, between which the lock is released.
 //! Writes that hit a full disk are retried (`room.rs`). Committed records are applied to the image, and each new image
 //! goes to the [`Subscriber`], which acts on it outside the lock. Only the active controller (`control.rs`) proposes
 //! changes. It is created when the log is applied past the start of this node's epoch, and dropped when raft returns
@@ -26,8 +27,10 @@ pub mod reserve;
 mod room;
 mod silence;
 pub mod snapshot_file;
+mod snapshot_reader;
 mod snapshots;
 mod store;
+mod submit;
 mod timer;
 mod vote;
 mod warnings;
@@ -111,6 +114,10 @@ struct State {
     inbound: BTreeMap<Token, Arc<Slot>>,
     next_token: u64,
     builder: ImageBuilder,
+    /// The offset up to which the builder has to apply the log.
+    committed: Offset,
+    /// Whether a job is under way that applies or decides the next piece of a long task.
+    is_continuing: bool,
     snapshots: Snapshots,
     /// Set between winning an election and applying the log past the start of the new epoch.
     elected: Option<PendingLeadership>,
@@ -176,6 +183,8 @@ impl Quorum {
             inbound: BTreeMap::new(),
             next_token: 0,
             builder: booted.builder,
+            committed: Offset::ZERO,
+            is_continuing: false,
             snapshots: booted.snapshots,
             elected: None,
             controlling: None,

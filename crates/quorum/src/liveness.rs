@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use chronik_runtime::env::{Destination, Link, Task};
 use chronik_state::cluster::FenceBrokers;
-use chronik_types::{BrokerEpoch, NodeId, Offset};
+use chronik_types::{BrokerEpoch, ErrorCode, NodeId, Offset};
 
-use super::{Quorum, State};
+use super::submit::Subject;
+use super::{Answer, Quorum, State};
 
 /// The initial and maximum backoff before probing again after a connection reset.
 const PROBE_PAUSE: Duration = Duration::from_millis(2);
@@ -91,18 +92,22 @@ impl Quorum {
             return;
         }
         let now = self.millis();
-        let Some(controlling) = &state.controlling else { return };
+        // The last step of an unfinished command leads here again.
+        let Some(controlling) = state.controlling.as_ref().filter(|it| !it.leader.is_busy()) else { return };
         let brokers = controlling.sessions.expired(now);
         if brokers.is_empty() || controlling.is_settling(self.env.elapsed(), None) {
             return;
         }
         let losses: Vec<bool> =
             brokers.iter().map(|(id, epoch)| self.is_broker_failure(state, *id, *epoch)).collect();
-        drop(self.ask_locked(state, FenceBrokers { brokers: brokers.clone() }));
+        self.decide(state, Answer::to(FenceBrokers { brokers: brokers.clone() }, None).0);
         for ((id, epoch), is_broker_failure) in brokers.into_iter().zip(losses) {
             let Some(controlling) = &mut state.controlling else { return };
             controlling.sessions.forget(id, epoch);
             controlling.detached.remove(&(id, epoch));
+            // A heartbeat from before the session ended would unfence a broker that has no session to expire.
+            let is_outdated = |it: &Subject| matches!(it, Subject::Heartbeat { id: of, .. } if *of == id);
+            controlling.backlog.refuse(ErrorCode::RequestTimedOut, is_outdated);
             if is_broker_failure {
                 tracing::warn!(broker = %id, %epoch, "a broker is lost, without a controlled shutdown: it is fenced");
             } else {

@@ -9,11 +9,11 @@ use chronik_types::{LeaderEpoch, Millis, Offset};
 use crate::metadata_batch;
 
 /// The maximum number of records per batch.
-const BATCH_RECORDS: usize = 1024;
+pub(crate) const BATCH_RECORDS: usize = 1024;
 
 /// A snapshot that is being written.
 pub struct SnapshotFile {
-    /// The bytes encoded so far.
+    /// The bytes encoded so far, less those that the writer has taken.
     pub bytes: Vec<u8>,
     next: i64,
     epoch: LeaderEpoch,

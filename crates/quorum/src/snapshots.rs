@@ -4,29 +4,23 @@
 //! A snapshot is a file of batches: header, `kraft.version` and voters as control records, the state's records, and a
 //! footer. It is written under a temporary name, synced and renamed. Older snapshots and the log prefix they cover are
 //! deleted according to `metadata.max.retention.bytes` and `.ms`. Every record deleted from the log is covered by a
-//! snapshot.
+//! snapshot. A snapshot is written and read in pieces, so its bytes are never all in memory.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_config::MetadataLogConfig;
 use chronik_log::LogError;
-use chronik_log::batch::BatchIter;
-use chronik_raft::{
-    ControlRecord, Event, SnapshotContext, SnapshotFooter, SnapshotHeader, SnapshotId, VoterSet,
-};
+use chronik_raft::{ControlRecord, Event, SnapshotContext, SnapshotFooter, SnapshotHeader, SnapshotId};
 use chronik_runtime::env::Urgency;
 use chronik_state::cluster::ClusterState;
 use chronik_state::image::ImageBuilder;
-use chronik_state::records::Change;
-use chronik_types::{Millis, Offset};
+use chronik_types::Millis;
 
-use super::committed::{control_records, for_each_record};
-use super::store::corrupt;
+use super::snapshot_reader::{Content, SnapshotReader};
 use super::{Quorum, State, features};
-use crate::snapshot_file::SnapshotFile;
+use crate::snapshot_file::{BATCH_RECORDS, SnapshotFile};
 
 /// Tracks when the next snapshot is due.
 pub(super) struct Snapshots {
@@ -37,6 +31,8 @@ pub(super) struct Snapshots {
     pub(super) last_timestamp: Millis,
     last_at: Duration,
     is_busy: bool,
+    /// The snapshot that is being fetched, as far as it has arrived.
+    pub(super) fetched: Option<SnapshotReader>,
 }
 
 impl Snapshots {
@@ -47,6 +43,7 @@ impl Snapshots {
             last_timestamp: Millis(0),
             last_at: Duration::ZERO,
             is_busy: false,
+            fetched: None,
         }
     }
 
@@ -57,52 +54,13 @@ impl Snapshots {
     }
 }
 
-/// The decoded contents of a snapshot.
-pub(super) struct Content {
-    pub(super) state: ClusterState,
-    /// The records of the snapshot at offset 0. It covers no part of the log, so they are not committed state: the
-    /// first leader appends them. Kafka's `format` puts the bootstrap records there since 4.4.
-    pub(super) bootstrap: Vec<Change>,
-    pub(super) kraft_version: Option<i16>,
-    pub(super) voters: Option<VoterSet>,
-}
-
-/// Decodes a complete snapshot.
-///
-/// Errors: the snapshot is damaged or has no footer.
-pub(super) fn parse(id: SnapshotId, path: &Path, bytes: &[u8]) -> Result<Content, LogError> {
-    let mut content =
-        Content { state: ClusterState::default(), bootstrap: Vec::new(), kraft_version: None, voters: None };
-    let mut is_complete = false;
-    for batch in BatchIter::new(bytes) {
-        let batch = batch.and_then(|batch| batch.verify_crc().map(|()| batch));
-        let batch = batch.map_err(|error| corrupt(path, &error))?;
-        if batch.header().is_control() {
-            control_records(batch, |_, key, value| match ControlRecord::decode(key, value) {
-                Ok(Some(ControlRecord::KRaftVersion(version))) => content.kraft_version = Some(version),
-                Ok(Some(ControlRecord::Voters(voters))) => content.voters = Some(voters),
-                Ok(Some(ControlRecord::SnapshotFooter(_))) => is_complete = true,
-                _ => {}
-            })
-            .map_err(|error| corrupt(path, &error))?;
-        } else {
-            for_each_record(batch, |_, value| {
-                let change = Change::decode(&value).map_err(|error| corrupt(path, &error))?;
-                if id.offset == Offset::ZERO {
-                    content.bootstrap.push(change);
-                } else {
-                    content.state.apply(&change);
-                }
-                Ok(())
-            })
-            .map_err(|fault| fault.at(path))?;
-        }
-    }
-    if is_complete { Ok(content) } else { Err(corrupt(path, &"its end is missing")) }
-}
-
-/// Encodes a snapshot of `state`.
-fn encode(state: &ClusterState, context: &SnapshotContext, last_timestamp: Millis, now: Millis) -> Vec<u8> {
+/// Encodes a snapshot of `state`, a batch of records at a time.
+pub(super) fn encode<'a>(
+    state: &'a ClusterState,
+    context: &SnapshotContext,
+    last_timestamp: Millis,
+    now: Millis,
+) -> impl Iterator<Item = Vec<u8>> + use<'a> {
     let header = SnapshotHeader { last_contained_log_timestamp: last_timestamp.0 };
     let mut begin = vec![ControlRecord::SnapshotHeader(header)];
     if context.kraft_version > 0 {
@@ -111,9 +69,16 @@ fn encode(state: &ClusterState, context: &SnapshotContext, last_timestamp: Milli
     begin.extend(context.voters.clone().map(ControlRecord::Voters));
     let mut file = SnapshotFile::new(context.id.epoch, now);
     file.control(&begin);
-    file.changes(&state.snapshot());
-    file.control(&[ControlRecord::SnapshotFooter(SnapshotFooter)]);
-    file.bytes
+    let mut records = Some(state.snapshot());
+    std::iter::from_fn(move || {
+        let batch: Vec<_> = records.as_mut()?.take(BATCH_RECORDS).collect();
+        file.changes(&batch);
+        if batch.len() < BATCH_RECORDS {
+            records = None;
+            file.control(&[ControlRecord::SnapshotFooter(SnapshotFooter)]);
+        }
+        Some(std::mem::take(&mut file.bytes))
+    })
 }
 
 impl Quorum {
@@ -137,8 +102,8 @@ impl Quorum {
         let store = state.store.clone();
         let (this, wall) = (self.this.clone(), self.env.now());
         let work = move || {
-            let bytes = encode(&image.state, &context, last_timestamp, wall);
-            let written = store.write_snapshot(context.id, &bytes);
+            let pieces = encode(&image.state, &context, last_timestamp, wall);
+            let written = store.write_snapshot(context.id, pieces);
             let Some(this) = this.upgrade() else { return };
             this.snapshot_taken(context.id, written);
         };
@@ -193,12 +158,22 @@ impl Quorum {
         }
     }
 
+    /// Decodes a chunk of a fetched snapshot, once it is written. Position 0 begins a snapshot.
+    pub(super) fn decode_chunk(state: &mut State, id: SnapshotId, position: u64, bytes: &[u8]) {
+        if position == 0 {
+            state.snapshots.fetched = Some(SnapshotReader::new(id, state.store.fetched_path_of(id)));
+        }
+        state.snapshots.fetched.take_if(|reader| !reader.continues_at(id, position));
+        if let Some(reader) = &mut state.snapshots.fetched {
+            reader.push(bytes);
+        }
+    }
+
     /// Replaces the log and the image with a fetched snapshot.
     pub(super) fn install(&self, state: &mut State, id: SnapshotId) {
-        let content = match state.store.read_fetched(id) {
-            Ok((path, bytes)) => parse(id, &path, &bytes),
-            Err(error) => return self.env.halt(&format!("a fetched snapshot cannot be read: {error}")),
-        };
+        let reader = state.snapshots.fetched.take();
+        let content =
+            reader.unwrap_or_else(|| SnapshotReader::new(id, state.store.fetched_path_of(id))).finish();
         let content = match content {
             Ok(content) => content,
             Err(error) => {

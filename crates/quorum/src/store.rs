@@ -14,12 +14,16 @@ use chronik_state::records::Change;
 use chronik_types::{LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, TopicId};
 
 use super::committed::control_records;
+use super::snapshot_reader::SnapshotReader;
 use super::snapshots::SnapshotChunk;
 use super::vote;
 use crate::reserve::Reserve;
 
 /// The file name suffix of a partially fetched snapshot.
 const FETCHED: &str = ".checkpoint.part";
+
+/// How much of a snapshot is read at a time. The first piece holds its header and the voters.
+const PIECE_BYTES: usize = 256 << 10;
 
 /// Reads and writes the quorum's files.
 #[derive(Clone)]
@@ -152,7 +156,7 @@ impl Store {
     }
 
     /// Reads the latest snapshot, if there is one, and deletes partial snapshot files.
-    pub(super) fn load_latest(&mut self) -> Result<Option<(SnapshotId, PathBuf, Bytes)>, LogError> {
+    pub(super) fn load_latest(&mut self) -> Result<Option<(SnapshotId, SnapshotReader)>, LogError> {
         let mut latest = None;
         self.disk().create_dir_all(&self.dir).map_err(|error| io("create", &self.dir, error))?;
         // Sync the directories too: a vote is only durable if the directories that contain it are.
@@ -171,22 +175,37 @@ impl Store {
         let Some(((offset, epoch), path)) = latest else { return Ok(None) };
         let id = SnapshotId { offset, epoch };
         self.latest = Some(id);
-        let bytes = self.read(&path)?;
-        Ok(Some((id, path, bytes)))
+        let file = self.disk().open(&path, Mode::Read).map_err(|error| io("read", &path, error))?;
+        let (mut reader, mut piece, mut at) = (SnapshotReader::new(id, path.clone()), Vec::new(), 0);
+        let size = file.len().map_err(|error| io("read", &path, error))?;
+        loop {
+            piece.clear();
+            let wanted = size.saturating_sub(at).min(PIECE_BYTES as u64) as usize;
+            let count = file.read_append(&mut piece, at, wanted).map_err(|error| io("read", &path, error))?;
+            reader.push(&piece);
+            at += count as u64;
+            if count < PIECE_BYTES {
+                return Ok(Some((id, reader)));
+            }
+        }
     }
 
     fn path_of(&self, id: SnapshotId) -> PathBuf {
         self.dir.join(format!("{:020}-{:010}.checkpoint", id.offset.0, id.epoch.0))
     }
 
-    fn fetched_path_of(&self, id: SnapshotId) -> PathBuf {
+    pub(super) fn fetched_path_of(&self, id: SnapshotId) -> PathBuf {
         self.dir.join(format!("{:020}-{:010}{FETCHED}", id.offset.0, id.epoch.0))
     }
 
     /// Writes a snapshot; durable on return.
-    pub(super) fn write_snapshot(&self, id: SnapshotId, bytes: &[u8]) -> Result<(), LogError> {
+    pub(super) fn write_snapshot(
+        &self,
+        id: SnapshotId,
+        pieces: impl Iterator<Item = Vec<u8>>,
+    ) -> Result<(), LogError> {
         let path = self.path_of(id);
-        disk::replace_file(self.disk(), &path, bytes).map_err(|error| io("write", &path, error))
+        disk::replace_file_in_pieces(self.disk(), &path, pieces).map_err(|error| io("write", &path, error))
     }
 
     /// Writes a chunk of a snapshot that is being fetched. Position 0 restarts the file.
@@ -200,13 +219,6 @@ impl Store {
             file.write_all_at(&mut [IoSlice::new(bytes)], position)
         };
         write().map_err(|error| io("write", &path, error))
-    }
-
-    /// Reads the bytes of a snapshot that have been fetched so far.
-    pub(super) fn read_fetched(&self, id: SnapshotId) -> Result<(PathBuf, Bytes), LogError> {
-        let path = self.fetched_path_of(id);
-        let bytes = self.read(&path)?;
-        Ok((path, bytes))
     }
 
     /// Makes a fetched snapshot the latest; durable on return.
@@ -283,7 +295,10 @@ impl Store {
 
     /// Whether the last record in a snapshot was written before `then`, in ms since the Unix epoch.
     fn is_older(&self, path: &Path, then: i64) -> Result<bool, LogError> {
-        let bytes = self.read(path)?;
+        let mut bytes = Vec::new();
+        let read =
+            self.disk().open(path, Mode::Read).and_then(|file| file.read_append(&mut bytes, 0, PIECE_BYTES));
+        read.map_err(|error| io("read", path, error))?;
         let mut at = None;
         if let Some(Ok(first)) = BatchIter::new(&bytes).next() {
             let found = control_records(first, |_, key, value| {

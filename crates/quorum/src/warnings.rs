@@ -7,30 +7,56 @@ use chronik_config::{Concern, Scope, concern, find};
 use chronik_state::cluster::{ClusterState, ResourceKind};
 use chronik_state::records::{Change, ConfigRecord, PartitionChangeRecord, Record};
 
-/// Logs any warning for `change`. Call this before applying it to `state`.
-pub(super) fn warn(state: &ClusterState, change: &Change) {
-    match &change.record {
-        Record::PartitionChange(record) => warn_of_election(state, record),
-        Record::Config(record) => warn_of_config(record),
-        _ => {}
-    }
+/// The most partitions that get a warning of their own when many change together.
+const NAMED_MAX: usize = 100;
+
+/// The warnings about changes that are applied together.
+#[derive(Default)]
+pub(super) struct Warnings {
+    partitions: usize,
 }
 
-fn warn_of_election(state: &ClusterState, record: &PartitionChangeRecord) {
-    let Some(topic) = state.topic(record.topic_id) else { return };
-    let Some(before) = topic.partition(record.partition_id) else { return };
-    if let Some(leader) = before.unclean_leader(record) {
-        tracing::warn!(
-            partition = %format_args!("{}-{}", topic.name, record.partition_id), %leader,
-            "unclean: records may be lost, since a replica that was not in sync leads now"
-        );
+impl Warnings {
+    /// Logs any warning for `change`. Call this before applying it to `state`.
+    pub(super) fn note(&mut self, state: &ClusterState, change: &Change) {
+        match &change.record {
+            Record::PartitionChange(record) => self.note_partition(state, record),
+            Record::Config(record) => warn_of_config(record),
+            _ => {}
+        }
     }
-    if let Some(broker) = before.last_copy_moved(record) {
-        tracing::warn!(
-            partition = %format_args!("{}-{}", topic.name, record.partition_id), %broker,
-            "the last replica that had all records is in another log directory now: unless the directory was moved with its \
-             content, they are lost"
-        );
+
+    /// Logs how many partitions were not named.
+    pub(super) fn finish(self) {
+        if self.partitions > NAMED_MAX {
+            tracing::warn!(
+                partitions = self.partitions - NAMED_MAX,
+                "records may be lost in more partitions than were named: `chronik cluster why` tells for each"
+            );
+        }
+    }
+
+    fn note_partition(&mut self, state: &ClusterState, record: &PartitionChangeRecord) {
+        let Some(topic) = state.topic(record.topic_id) else { return };
+        let Some(before) = topic.partition(record.partition_id) else { return };
+        let (leader, broker) = (before.unclean_leader(record), before.last_copy_moved(record));
+        self.partitions += usize::from(leader.or(broker).is_some());
+        if self.partitions > NAMED_MAX {
+            return;
+        }
+        if let Some(leader) = leader {
+            tracing::warn!(
+                partition = %format_args!("{}-{}", topic.name, record.partition_id), %leader,
+                "unclean: records may be lost, since a replica that was not in sync leads now"
+            );
+        }
+        if let Some(broker) = broker {
+            tracing::warn!(
+                partition = %format_args!("{}-{}", topic.name, record.partition_id), %broker,
+                "the last replica that had all records is in another log directory now: unless the directory was moved with its \
+                 content, they are lost"
+            );
+        }
     }
 }
 

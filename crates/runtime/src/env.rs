@@ -168,6 +168,11 @@ pub trait Env: Send + Sync + 'static {
         None
     }
 
+    /// Overrides how many partitions the controller changes in one step, so that a small simulated cluster takes many.
+    fn step_partitions(&self) -> Option<usize> {
+        None
+    }
+
     /// Ends the process: the state in memory can no longer be trusted, or the node cannot go on.
     fn halt(&self, reason: &str);
 }

@@ -115,6 +115,11 @@ impl Env for SimEnv {
         self.machine.planted
     }
 
+    fn step_partitions(&self) -> Option<usize> {
+        // A quarter of the runs fence and unfence a partition at a time, and so meet faults between the steps.
+        (self.machine.planted.is_none() && self.world.seed() % 4 == 3).then_some(1)
+    }
+
     fn halt(&self, reason: &str) {
         tracing::debug!(reason, "a simulated node halts");
         // A full disk must not halt a node, with two exceptions: a failed sync is always fatal, and emptying a log

@@ -48,6 +48,7 @@ struct State {
     paused: BTreeMap<Life, Held>,
     steps: u64,
     trace: u64,
+    seed: u64,
 }
 
 /// An event's time, and a sequence number that breaks ties.
@@ -143,6 +144,7 @@ impl World {
             paused: BTreeMap::new(),
             steps: 0,
             trace: seed,
+            seed,
         };
         World { state: Arc::new(Mutex::new(state)) }
     }
@@ -154,6 +156,11 @@ impl World {
     /// Time since the simulation started.
     pub fn now(&self) -> Duration {
         self.lock().now
+    }
+
+    /// The seed of this run.
+    pub fn seed(&self) -> u64 {
+        self.lock().seed
     }
 
     /// How many steps there have been.

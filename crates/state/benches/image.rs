@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use chronik_state::cluster::*;
 use chronik_state::records::Change;
-use chronik_types::{LeaderEpoch, Millis, NodeId};
+use chronik_types::{LeaderEpoch, NodeId};
 use support::*;
 
 const BROKERS: i32 = 3;
@@ -74,7 +74,7 @@ fn creation(topics: usize) -> Vec<Bytes> {
     let state = cluster.committed.state();
     let ((), took) = timed(|| (0..1000).for_each(|_| drop(black_box(state.clone()))));
     println!("copy of the state: {:.3} us", took.as_secs_f64() * 1e3);
-    let (records, took) = timed(|| state.snapshot());
+    let (records, took) = timed(|| state.snapshot().collect::<Vec<_>>());
     say("snapshot taken", took);
     let (values, took) = timed(|| records.iter().map(Change::encode).collect::<Vec<Bytes>>());
     say("snapshot encoded", took);
@@ -92,10 +92,9 @@ fn creation(topics: usize) -> Vec<Bytes> {
 
 /// Decides, commits, applies to the committed copy and publishes, as a leading node does. Returns how many changes.
 fn commit(cluster: &mut Cluster, command: Command) -> usize {
-    let batch = cluster.leader.submit(Millis(1), command, ());
     let mut count = 0;
-    if let Some(batch) = batch {
-        count = batch.changes.len();
+    for batch in cluster.decide(command) {
+        count += batch.changes.len();
         for (at, change) in batch.changes.iter().enumerate() {
             cluster.committed.apply(batch.base_offset.plus(at as i64), LeaderEpoch(1), change);
         }

@@ -5,16 +5,19 @@
 //! replicated. A reply is held back until the log has committed everything that the command could see. That includes
 //! rejections: they may be based on uncommitted changes, which are lost if leadership changes.
 //!
+//! A command with much to change takes several steps ([`Leader::resume`]). Nothing else changes the state meanwhile.
+//!
 //! The driver does no I/O. The shell appends the batch that [`Leader::submit`] returns at exactly its offset, reports
 //! commits with [`Leader::committed`], and on losing leadership takes back the parked tokens with [`Leader::resign`].
 
 use std::collections::VecDeque;
+use std::ops::ControlFlow;
 
 use chronik_types::{LeaderEpoch, Millis, Offset};
 
 use crate::machine::{Decision, DecisionContext, Machine};
 
-/// Changes that must enter the log as one atomic batch, or not at all.
+/// The changes of one decision. They enter the log as one atomic batch, unless they are independent of each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch<C> {
     /// The offset of the first change. The shell appends there or, if it no longer can, drops the leader.
@@ -38,13 +41,15 @@ pub struct Leader<M: Machine, T> {
     end: Offset,
     committed: Offset,
     parked: VecDeque<Parked<T, M::Reply>>,
+    /// The next step of the unfinished command, and its caller.
+    unfinished: Option<(M::Command, T)>,
 }
 
 impl<M: Machine, T> Leader<M, T> {
     /// Becomes leader in `epoch`. `machine` has applied every change of the log below `end`, and `committed`
     /// is how far the log is known to be committed.
     pub fn new(machine: M, epoch: LeaderEpoch, end: Offset, committed: Offset) -> Self {
-        Leader { machine, epoch, end, committed, parked: VecDeque::new() }
+        Leader { machine, epoch, end, committed, parked: VecDeque::new(), unfinished: None }
     }
 
     /// The epoch in which this node leads.
@@ -71,7 +76,11 @@ impl<M: Machine, T> Leader<M, T> {
     /// until [`Leader::committed`] reaches the log's end after this batch. Returns the batch to append, if any.
     ///
     /// A reply may be ready at once (nothing is in flight and nothing changed): ask [`Leader::ready`] after this.
+    ///
+    /// # Panics
+    /// If the leader [is busy](Leader::is_busy).
     pub fn submit(&mut self, now: Millis, command: M::Command, token: T) -> Option<Batch<M::Change>> {
+        assert!(!self.is_busy(), "no command is decided between the steps of another");
         let Decision { changes, reply } =
             self.machine.decide(DecisionContext { now, end: self.end }, command);
         for change in &changes {
@@ -79,8 +88,39 @@ impl<M: Machine, T> Leader<M, T> {
         }
         let base_offset = self.end;
         self.end = self.end.plus(changes.len() as i64);
-        self.parked.push_back(Parked { until: self.end, token, reply });
+        match M::next_step(reply) {
+            ControlFlow::Break(reply) => self.parked.push_back(Parked { until: self.end, token, reply }),
+            ControlFlow::Continue(next) => self.unfinished = Some((next, token)),
+        }
         (!changes.is_empty()).then_some(Batch { base_offset, epoch: self.epoch, changes })
+    }
+
+    /// Whether the last command has more steps.
+    pub fn is_busy(&self) -> bool {
+        self.unfinished.is_some()
+    }
+
+    /// Decides the next step of the unfinished command, if there is one, as [`Leader::submit`] does the first.
+    pub fn resume(&mut self, now: Millis) -> Option<Batch<M::Change>> {
+        let (command, token) = self.unfinished.take()?;
+        self.submit(now, command, token)
+    }
+
+    /// Decides a command only if it changes nothing, which is allowed while the leader is busy. Returns whether its
+    /// reply was parked.
+    pub fn submit_read(&mut self, now: Millis, command: M::Command, token: T) -> bool {
+        let Decision { changes, reply } =
+            self.machine.decide(DecisionContext { now, end: self.end }, command);
+        let Some(reply) = M::next_step(reply).break_value().filter(|_| changes.is_empty()) else {
+            return false;
+        };
+        self.parked.push_back(Parked { until: self.end, token, reply });
+        true
+    }
+
+    /// Returns the machine if the log is committed to its end, so that it can share memory with the committed copy.
+    pub fn machine_if_committed(&mut self) -> Option<&mut M> {
+        (self.committed == self.end).then_some(&mut self.machine)
     }
 
     /// The log's end moved without a change of this machine: the quorum appended control records of its own.
@@ -109,7 +149,8 @@ impl<M: Machine, T> Leader<M, T> {
     /// survive. The shell answers NOT_CONTROLLER (or NOT_COORDINATOR), and the client retries with the next leader.
     #[must_use = "each token is a waiting caller"]
     pub fn resign(self) -> Vec<T> {
-        self.parked.into_iter().map(|parked| parked.token).collect()
+        let unfinished = self.unfinished.map(|(_, token)| token);
+        self.parked.into_iter().map(|parked| parked.token).chain(unfinished).collect()
     }
 }
 

@@ -4,6 +4,8 @@
 //! arrive inside the command. What is logged are changes (facts), never commands, so that a node that decides
 //! differently (a bug fix, a newer version) can never diverge from one that only applies.
 
+use std::ops::ControlFlow;
+
 use chronik_types::{Millis, Offset};
 
 /// The inputs of a decision that a pure machine cannot obtain by itself.
@@ -19,7 +21,7 @@ pub struct DecisionContext {
 /// The outcome of a command: the changes to log, and the reply to send once they are committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision<C, R> {
-    /// One atomic batch, in order; empty if the state is to stay as it is.
+    /// The changes, in order; empty if the state is to stay as it is.
     pub changes: Vec<C>,
     /// The answer, refusals included.
     pub reply: R,
@@ -47,4 +49,10 @@ pub trait Machine {
     /// The only way the state changes. It cannot fail: a change that does not fit this state is a bug and
     /// panics.
     fn apply(&mut self, change: &Self::Change);
+
+    /// Tells a final reply from one that names the next step of its command. That step must be decided before any
+    /// other command changes the state.
+    fn next_step(reply: Self::Reply) -> ControlFlow<Self::Reply, Self::Command> {
+        ControlFlow::Break(reply)
+    }
 }

@@ -25,7 +25,7 @@ fn handle(
 ) -> DescribeTopicPartitionsResponse {
     let cluster = context.cluster();
     let image = cluster.image();
-    let view = View { state: &image.state, context, with_operations: true };
+    let view = View::new(&image.state, context, true);
     let limit = cluster.config.load().requests.describe_partitions_max as usize;
     let asked = usize::try_from(request.response_partition_limit).unwrap_or(0);
     let mut left = asked.min(limit).max(1);
@@ -36,34 +36,33 @@ fn handle(
         .cursor
         .as_ref()
         .map_or((String::new(), 0), |cursor| (cursor.topic_name.to_string(), cursor.partition_index.0));
-    let mut names: Vec<String> = if request.topics.is_empty() {
-        let all = image.state.topics_from(&from).filter(|topic| *topic.name != *META_TOPIC);
-        let seen = all.filter(|topic| context.may(Operation::Describe, ResourceType::Topic, &topic.name));
-        seen.map(|topic| topic.name.to_string()).collect()
-    } else {
-        request.topics.iter().map(|topic| topic.name.to_string()).filter(|name| *name >= from).collect()
-    };
-    names.sort_unstable();
-    names.dedup();
+    // The names of all topics are sorted already, and only those of this page are visited.
+    let all = request.topics.is_empty().then(|| image.state.topics_from(&from));
+    let all = all.into_iter().flatten().map(|topic| &*topic.name).filter(|name| *name != META_TOPIC);
+    let seen = all.filter(|name| context.may(Operation::Describe, ResourceType::Topic, name));
+    let mut named: Vec<&str> =
+        request.topics.iter().map(|topic| &*topic.name).filter(|name| **name >= *from).collect();
+    named.sort_unstable();
+    named.dedup();
     let mut topics = Vec::new();
     let mut next = None;
-    for name in names {
-        if let Err(code) = context.authorize_topic(Operation::Describe, &name) {
+    for name in seen.chain(named) {
+        if let Err(code) = context.authorize_topic(Operation::Describe, name) {
             let answer = DescribeTopicPartitionsResponseTopic { error_code: code, ..Default::default() };
-            topics.push(DescribeTopicPartitionsResponseTopic { name: Some(name.as_str().into()), ..answer });
+            topics.push(DescribeTopicPartitionsResponseTopic { name: Some(name.into()), ..answer });
             continue;
         }
-        let Some(topic) = image.state.topic_named(&name) else {
+        let Some(topic) = image.state.topic_named(name) else {
             topics.push(DescribeTopicPartitionsResponseTopic {
-                topic_authorized_operations: context.permitted(ResourceType::Topic, &name),
-                ..missing(&name)
+                topic_authorized_operations: context.permitted(ResourceType::Topic, name),
+                ..missing(name)
             });
             continue;
         };
         let first = if name == from { from_partition } else { 0 };
         let mut partitions = topic.partitions.range(PartitionIndex(first)..);
         if left == 0 {
-            next = Some(Cursor { topic_name: name.as_str().into(), partition_index: PartitionIndex(first) });
+            next = Some(Cursor { topic_name: name.into(), partition_index: PartitionIndex(first) });
             break;
         }
         let page: Vec<_> =
@@ -71,7 +70,7 @@ fn handle(
         left -= page.len();
         topics.push(described(context, topic, page));
         if let Some((index, _)) = partitions.next() {
-            next = Some(Cursor { topic_name: name.as_str().into(), partition_index: *index });
+            next = Some(Cursor { topic_name: name.into(), partition_index: *index });
             break;
         }
     }
@@ -139,8 +138,8 @@ fn partition(
         leader_epoch: partition.leader_epoch,
         replica_nodes: partition.replicas.to_vec(),
         isr_nodes: partition.isr.to_vec(),
-        eligible_leader_replicas: Some(partition.elr.clone()),
-        last_known_elr: Some(partition.last_known_elr.clone()),
-        offline_replicas: view.offline(partition),
+        eligible_leader_replicas: Some(partition.elr.to_vec()),
+        last_known_elr: Some(partition.last_known_elr.to_vec()),
+        offline_replicas: view.offline(partition).collect(),
     }
 }

@@ -12,12 +12,16 @@
 //!
 //! Topics that the client may not describe are not listed. If named, they get `TOPIC_AUTHORIZATION_FAILED` whether or
 //! not they exist.
+//!
+//! The topics are encoded straight from the image, and on another thread if they have many partitions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_config::TopicCreation;
+use chronik_runtime::blocking;
+use chronik_runtime::env::Urgency;
 use chronik_runtime::peers::Purpose;
 use chronik_runtime::suspects::Address;
 use chronik_runtime::wait::WaitOrDeadline;
@@ -32,25 +36,29 @@ use chronik_wire::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use chronik_wire::messages::{CreateTopicsRequest, MetadataRequest, MetadataResponse};
+use chronik_wire::metadata::EncodedTopics;
 
 use super::topics::listed;
 use crate::cluster::Cluster;
 use crate::context::RequestContext;
 use crate::coordinator_topic::CoordinatorTopic;
 use crate::recently_fenced::serves_at;
+use crate::reply::Reply;
 
 /// How long a Metadata request waits for automatic topic creation.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// The most partitions of a response that is encoded on the connection's thread.
+const INLINE_PARTITIONS_MAX: usize = 2048;
 
 super::serve!(MetadataRequest => async handle);
 
-async fn handle(context: RequestContext, request: MetadataRequest) -> MetadataResponse {
+async fn handle(context: RequestContext, request: MetadataRequest) -> Reply {
     let (cluster, version) = (context.cluster(), context.header.version);
     // Versions 10 and 11 have a topic id field, but their responses require topic names.
     let has_name_only =
         |topic: &MetadataRequestTopic| topic.name.is_some() && topic.topic_id == TopicId::ZERO;
     if version < 12 && !request.topics.iter().flatten().all(has_name_only) {
-        return invalid(request.topics.unwrap_or_default());
+        return invalid(request.topics.unwrap_or_default()).into();
     }
     let all =
         request.topics.is_none() || (version == 0 && request.topics.as_ref().is_some_and(Vec::is_empty));
@@ -62,26 +70,37 @@ async fn handle(context: RequestContext, request: MetadataRequest) -> MetadataRe
         refuse(&mut wanted, &mut refused, |wanted| may_create_missing(&context, wanted));
         create_missing(&context, &wanted).await;
     }
-    let wanted_only = (!all).then_some(&wanted[..]);
-    context.services.liveness_probes.confirm(leaders(&context.image().state, wanted_only)).await;
-    let image = confirmed_image(cluster, wanted_only).await;
-    let view = View {
-        state: &image.state,
-        context: &context,
-        with_operations: request.include_topic_authorized_operations && version >= 8,
+    let is_large = {
+        let state = &context.image().state;
+        let named =
+            wanted.iter().filter_map(|wanted| found(state, wanted)).map(|topic| topic.partitions.len());
+        (if all { state.partition_count() } else { named.sum() }) > INLINE_PARTITIONS_MAX
     };
-    let topics = if all {
-        let is_seen =
-            |topic: &&Arc<Topic>| context.may(Operation::Describe, ResourceType::Topic, &topic.name);
-        listed(&image.state).filter(is_seen).map(|topic| view.topic(topic)).collect()
+    // Nearly every broker leads some of many partitions, so those are not searched for their leaders.
+    let few = (!all && !is_large).then_some(&wanted[..]);
+    context.services.liveness_probes.confirm(leaders(&context.image().state, few)).await;
+    let image = confirmed_image(cluster, few).await;
+    let with_operations = request.include_topic_authorized_operations && version >= 8;
+    let wanted = (!all).then_some(wanted);
+    let topics = if is_large {
+        let (context, image) = (context.clone(), Arc::clone(&image));
+        let encode = move || {
+            let began = context.cluster().env.elapsed();
+            let topics =
+                View::new(&image.state, &context, with_operations).topics(wanted.as_deref(), &refused);
+            context.charge_time(context.cluster().env.elapsed().saturating_sub(began));
+            topics
+        };
+        blocking::run_as(&*cluster.env, Urgency::Heavy, encode).await
     } else {
-        wanted.iter().map(|wanted| view.wanted(wanted)).chain(refused).collect()
+        View::new(&image.state, &context, with_operations).topics(wanted.as_deref(), &refused)
     };
+    let brokers = |is_listed: &dyn Fn(&Broker) -> bool| brokers(&context, &image.state, is_listed);
     let now = cluster.env.elapsed();
-    let brokers = view.brokers(|broker| context.services.recently_fenced.is_listed(broker, now));
-    let active = view.brokers(Broker::is_active);
+    let active = brokers(&Broker::is_active);
+    let brokers = brokers(&|broker| context.services.recently_fenced.is_listed(broker, now));
     let controller = active.first().map_or(NodeId(-1), |broker| broker.node_id);
-    let mut response = MetadataResponse { brokers, topics, ..Default::default() };
+    let mut response = MetadataResponse { brokers, ..Default::default() };
     if version >= 1 {
         response.controller_id = controller;
     }
@@ -94,7 +113,7 @@ async fn handle(context: RequestContext, request: MetadataRequest) -> MetadataRe
             ..response
         };
     }
-    response
+    Reply::Metadata(Box::new((response, topics)))
 }
 
 /// Moves the topics that fail `check` from `wanted` to `refused`, with their error.
@@ -216,10 +235,9 @@ async fn create_missing(context: &RequestContext, wanted: &[MetadataRequestTopic
     }
 }
 
-/// Returns the leaders of the requested topics' partitions, or every broker if `wanted` is `None` (all topics).
+/// Returns the leaders of the requested topics' partitions, or every broker if `wanted` is `None`.
 fn leaders(state: &ClusterState, wanted: Option<&[MetadataRequestTopic]>) -> BTreeSet<NodeId> {
     match wanted {
-        // Nearly every broker leads something, so skip the scan of all partitions.
         None => state.brokers().map(|broker| broker.id).collect(),
         Some(wanted) => {
             let topics = wanted.iter().filter_map(|wanted| found(state, wanted));
@@ -240,7 +258,7 @@ async fn confirmed_image(
         let leads_in =
             |topic: &Arc<Topic>| topic.partitions.values().any(|partition| is_there(partition.leader));
         match wanted {
-            None => image.state.topics().any(leads_in),
+            None => image.state.brokers().any(|broker| serves_at(broker, at) && image.state.leads(broker.id)),
             Some(wanted) => wanted.iter().any(|wanted| found(&image.state, wanted).is_some_and(leads_in)),
         }
     };
@@ -258,48 +276,90 @@ fn found<'a>(state: &'a ClusterState, wanted: &MetadataRequestTopic) -> Option<&
     }
 }
 
-/// The cluster as a client sees it.
-pub(super) struct View<'a> {
-    pub(super) state: &'a ClusterState,
-    pub(super) context: &'a RequestContext,
-    pub(super) with_operations: bool,
+fn brokers(
+    context: &RequestContext,
+    state: &ClusterState,
+    is_listed: &dyn Fn(&Broker) -> bool,
+) -> Vec<MetadataResponseBroker> {
+    let listed = state.brokers().filter(|broker| is_listed(broker));
+    let reachable = listed.filter_map(|broker| {
+        let (host, port) = context.client.address_of(context.cluster(), state, broker)?;
+        Some(MetadataResponseBroker {
+            node_id: broker.id,
+            host,
+            port: i32::from(port),
+            rack: broker.rack.clone(),
+        })
+    });
+    reachable.collect()
 }
 
-impl View<'_> {
-    fn brokers(&self, is_listed: impl Fn(&Broker) -> bool) -> Vec<MetadataResponseBroker> {
-        let listed = self.state.brokers().filter(|broker| is_listed(broker));
-        let reachable = listed.filter_map(|broker| {
-            self.context.client.address_of(self.context.cluster(), self.state, broker).map(|at| (broker, at))
+/// The cluster as a client sees it.
+pub(super) struct View<'a> {
+    state: &'a ClusterState,
+    context: &'a RequestContext,
+    with_operations: bool,
+    /// The unfenced brokers, sorted by id, each with whether it has the client's listener.
+    unfenced: Vec<(NodeId, &'a Broker, bool)>,
+}
+
+impl<'a> View<'a> {
+    /// `with_operations` tells whether the client has asked for its authorized operations.
+    pub(super) fn new(
+        state: &'a ClusterState,
+        context: &'a RequestContext,
+        with_operations: bool,
+    ) -> View<'a> {
+        let unfenced = state.brokers().filter(|broker| !broker.fenced).map(|broker| {
+            (broker.id, &**broker, broker.endpoint(&context.client.peer.listener_name).is_some())
         });
-        reachable
-            .map(|(broker, (host, port))| MetadataResponseBroker {
-                node_id: broker.id,
-                host,
-                port: i32::from(port),
-                rack: broker.rack.clone(),
-            })
-            .collect()
+        View { state, context, with_operations, unfenced: unfenced.collect() }
     }
 
-    fn wanted(&self, wanted: &MetadataRequestTopic) -> MetadataResponseTopic {
+    /// Returns an unfenced broker, and whether it has the client's listener.
+    fn broker(&self, id: NodeId) -> Option<(&Broker, bool)> {
+        let (_, broker, has_listener) =
+            self.unfenced[self.unfenced.binary_search_by_key(&id, |it| it.0).ok()?];
+        Some((broker, has_listener))
+    }
+
+    /// Encodes the wanted topics (`None`: all that the client may describe), and then the refused ones.
+    fn topics(
+        &self,
+        wanted: Option<&[MetadataRequestTopic]>,
+        refused: &[MetadataResponseTopic],
+    ) -> EncodedTopics {
+        let mut out = EncodedTopics::new(self.context.header.version);
+        if wanted.is_none() {
+            let is_seen =
+                |topic: &&Arc<Topic>| self.context.may(Operation::Describe, ResourceType::Topic, &topic.name);
+            listed(self.state).filter(is_seen).for_each(|topic| self.topic(&mut out, topic));
+        }
+        for wanted in wanted.unwrap_or_default() {
+            match found(self.state, wanted) {
+                Some(topic) => self.topic(&mut out, topic),
+                None => out.push(&self.missing(wanted), 0, |_| {}),
+            }
+        }
+        for topic in refused {
+            out.push(topic, 0, |_| {});
+        }
+        out
+    }
+
+    fn missing(&self, wanted: &MetadataRequestTopic) -> MetadataResponseTopic {
         let missing = match &wanted.name {
             Some(name) if check_topic_name(name).is_err() => ErrorCode::InvalidTopicException,
             Some(_) => ErrorCode::UnknownTopicOrPartition,
             None => ErrorCode::UnknownTopicId,
         };
-        match found(self.state, wanted) {
-            Some(topic) => self.topic(topic),
-            None => MetadataResponseTopic {
-                error_code: missing,
-                name: wanted.name.clone(),
-                topic_id: wanted.topic_id,
-                is_internal: wanted.name.as_deref().is_some_and(is_internal_topic),
-                topic_authorized_operations: wanted
-                    .name
-                    .as_ref()
-                    .map_or(i32::MIN, |name| self.operations(name)),
-                ..Default::default()
-            },
+        MetadataResponseTopic {
+            error_code: missing,
+            name: wanted.name.clone(),
+            topic_id: wanted.topic_id,
+            is_internal: wanted.name.as_deref().is_some_and(is_internal_topic),
+            topic_authorized_operations: wanted.name.as_ref().map_or(i32::MIN, |name| self.operations(name)),
+            ..Default::default()
         }
     }
 
@@ -308,68 +368,56 @@ impl View<'_> {
         if self.with_operations { self.context.permitted(ResourceType::Topic, name) } else { i32::MIN }
     }
 
-    fn topic(&self, topic: &Arc<Topic>) -> MetadataResponseTopic {
-        let partitions = topic.partitions.iter().map(|(index, partition)| self.partition(*index, partition));
-        MetadataResponseTopic {
+    fn topic(&self, out: &mut EncodedTopics, topic: &Topic) {
+        let described = MetadataResponseTopic {
             name: Some(topic.name.clone()),
             topic_id: topic.id,
             is_internal: is_internal_topic(&topic.name),
-            partitions: partitions.collect(),
             topic_authorized_operations: self.operations(&topic.name),
             ..Default::default()
-        }
+        };
+        let mut partitions = topic.partitions.iter();
+        out.push(&described, topic.partitions.len(), |described| {
+            let (index, partition) = partitions.next().expect("the partitions were counted");
+            self.partition(*index, partition, described);
+        });
     }
 
-    fn partition(&self, index: PartitionIndex, partition: &Partition) -> MetadataResponsePartition {
-        let (mut error, leader) = self.leader(partition);
-        let (mut replicas, mut isr) = (partition.replicas.to_vec(), partition.isr.to_vec());
+    fn partition(&self, index: PartitionIndex, partition: &Partition, out: &mut MetadataResponsePartition) {
+        (out.error_code, out.leader_id) = self.leader(partition);
+        (out.partition_index, out.leader_epoch) = (index, partition.leader_epoch);
+        partition.replicas[..].clone_into(&mut out.replica_nodes);
+        partition.isr[..].clone_into(&mut out.isr_nodes);
+        out.offline_replicas.clear();
+        out.offline_replicas.extend(self.offline(partition));
         if self.context.header.version == 0 {
             // Clients of this version expect every replica among the brokers of the response.
-            let is_up = |id: &NodeId| {
-                let broker = self.state.broker(*id).filter(|broker| !broker.fenced);
-                broker
-                    .is_some_and(|broker| broker.endpoint(&self.context.client.peer.listener_name).is_some())
-            };
-            replicas.retain(is_up);
-            isr.retain(is_up);
-            if error.is_none() && replicas.len() < partition.replicas.len() {
-                error = ErrorCode::ReplicaNotAvailable;
+            let is_up = |id: &NodeId| self.broker(*id).is_some_and(|(_, has_listener)| has_listener);
+            out.replica_nodes.retain(is_up);
+            out.isr_nodes.retain(is_up);
+            if out.error_code.is_none() && out.replica_nodes.len() < partition.replicas.len() {
+                out.error_code = ErrorCode::ReplicaNotAvailable;
             }
-        }
-        MetadataResponsePartition {
-            error_code: error,
-            partition_index: index,
-            leader_id: leader,
-            leader_epoch: partition.leader_epoch,
-            replica_nodes: replicas,
-            isr_nodes: isr,
-            offline_replicas: self.offline(partition),
         }
     }
 
     /// Returns the partition's error code and leader id. There is no leader if its broker is inactive or lacks the
     /// client's listener.
     pub(super) fn leader(&self, partition: &Partition) -> (ErrorCode, NodeId) {
-        let broker = self.state.broker(partition.leader).filter(|broker| broker.is_active());
-        match broker {
+        match self.broker(partition.leader).filter(|(broker, _)| broker.is_active()) {
             None => (ErrorCode::LeaderNotAvailable, NodeId::NONE),
-            Some(broker) if broker.endpoint(&self.context.client.peer.listener_name).is_none() => {
-                (ErrorCode::ListenerNotFound, NodeId::NONE)
-            }
-            Some(broker) => (ErrorCode::None, broker.id),
+            Some((_, false)) => (ErrorCode::ListenerNotFound, NodeId::NONE),
+            Some((broker, true)) => (ErrorCode::None, broker.id),
         }
     }
 
     /// Returns the replicas on inactive brokers or in failed log directories (`KRaftMetadataCache.isReplicaOffline`).
-    pub(super) fn offline(&self, partition: &Partition) -> Vec<NodeId> {
-        let is_there = |node: &NodeId| {
-            let broker = self.state.broker(*node).filter(|broker| broker.is_active());
-            let directory = partition.directory(*node);
-            broker.is_some_and(|broker| {
-                directory.is_none_or(|directory| broker.has_online_directory(directory))
-            })
-        };
-        partition.replicas.iter().filter(|node| !is_there(node)).copied().collect()
+    pub(super) fn offline(&self, partition: &Partition) -> impl Iterator<Item = NodeId> {
+        let replicas = partition.replicas.iter().zip(partition.directories.iter());
+        let offline = replicas.filter(|(node, directory)| {
+            !self.broker(**node).is_some_and(|(it, _)| it.is_active() && it.has_online_directory(**directory))
+        });
+        offline.map(|(node, _)| *node)
     }
 }
 

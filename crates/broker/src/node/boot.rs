@@ -14,7 +14,7 @@ use chronik_replica::data_dir::DataDir;
 use chronik_replica::dirs::{Dir, SINGLY_MAX};
 use chronik_replica::entries::Entries;
 use chronik_runtime::env::Env;
-use chronik_state::cluster::ClusterOptions;
+use chronik_state::cluster::{ClusterOptions, STEP_PARTITIONS};
 use chronik_types::{BrokerEpoch, Offset, TopicPartition};
 use indexmap::IndexMap;
 use uuid::Uuid;
@@ -184,6 +184,7 @@ pub(super) fn of_quorum(
                 num_partitions: creation.num_partitions.unwrap_or(1) as i32,
                 default_replication_factor: creation.default_replication_factor.unwrap_or(1) as i16,
                 file: options.file.clone(),
+                step_partitions: env.step_partitions().unwrap_or(STEP_PARTITIONS),
             },
             session_timeout_ms: config.session_timeout_ms,
             is_combined: config.is_broker,

@@ -151,15 +151,15 @@ mod tests {
     const HERE: Uuid = Uuid::from_u128(777);
 
     fn registered(leader: i32, isr: &[i32], elr: &[i32], directory: Uuid) -> Registered {
-        let nodes = |ids: &[i32]| Nodes::from_vec(ids.iter().map(|id| NodeId(*id)).collect());
+        let nodes = |ids: &[i32]| ids.iter().map(|id| NodeId(*id)).collect::<Nodes>();
         Registered {
             replicas: nodes(&[1, 2, 3]),
             directories: vec![directory, HERE, HERE].into_iter().collect(),
             isr: nodes(isr),
             elr: elr.iter().map(|id| NodeId(*id)).collect(),
-            last_known_elr: Vec::new(),
-            removing_replicas: Vec::new(),
-            adding_replicas: Vec::new(),
+            last_known_elr: Nodes::new(),
+            removing_replicas: Nodes::new(),
+            adding_replicas: Nodes::new(),
             leader: NodeId(leader),
             recovering: false,
             leader_epoch: chronik_types::LeaderEpoch(3),

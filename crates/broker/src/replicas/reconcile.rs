@@ -124,7 +124,7 @@ impl Reconcile {
             }
         }
         let mut topic: Option<&Arc<Topic>> = None;
-        for &(id, index) in &delta.partitions {
+        for (id, index) in delta.partitions.iter() {
             if topic.is_none_or(|topic| topic.id != id) {
                 topic = image.state.topic(id);
             }

@@ -252,11 +252,24 @@ pub fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
 /// Atomically and durably replaces a file: writes `<path>.tmp`, syncs it, renames it and syncs the directory. If the
 /// disk is full, the temporary file is removed.
 pub fn replace_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace_file_in_pieces(disk, path, std::iter::once(bytes))
+}
+
+/// Like [`replace_file`], for content that is made while it is written.
+pub fn replace_file_in_pieces(
+    disk: &dyn Disk,
+    path: &Path,
+    mut pieces: impl Iterator<Item = impl AsRef<[u8]>>,
+) -> io::Result<()> {
     let mut name = path.as_os_str().to_owned();
     name.push(".tmp");
     let tmp = Path::new(&name);
     let file = disk.open(tmp, Mode::Truncate)?;
-    let written = file.write_all_at(&mut [IoSlice::new(bytes)], 0).and_then(|()| file.sync_data());
+    let written = pieces.try_fold(0, |at, piece| {
+        let piece = piece.as_ref();
+        file.write_all_at(&mut [IoSlice::new(piece)], at).map(|()| at + piece.len() as u64)
+    });
+    let written = written.and_then(|_| file.sync_data());
     drop(file);
     if let Err(error) = written {
         if is_full(&error) {

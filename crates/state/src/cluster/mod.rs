@@ -14,11 +14,14 @@ mod sessions;
 mod state;
 mod topic_name;
 
+use std::ops::ControlFlow;
+
 use crate::machine::{Decision, DecisionContext, Machine};
 use crate::records::Change;
 
 pub use chronik_types::check_topic_name;
 pub use commands::*;
+pub use leadership::STEP_PARTITIONS;
 pub use options::ClusterOptions;
 pub use placement::{Placement, PlacementError, Slot, place};
 pub use random::{Random, Seed};
@@ -44,6 +47,12 @@ impl ClusterMachine {
         &self.state
     }
 
+    /// Replaces the state with an equal one, so that the two share their memory.
+    pub fn share_memory_with(&mut self, equal: &ClusterState) {
+        debug_assert!(equal.partition_count() > 100 || self.state == *equal, "the states are equal");
+        self.state = equal.clone();
+    }
+
     /// Returns the node's settings that decisions depend on.
     pub fn options(&self) -> &ClusterOptions {
         &self.options
@@ -61,6 +70,13 @@ impl Machine for ClusterMachine {
 
     fn apply(&mut self, change: &Change) {
         self.state.apply(change);
+    }
+
+    fn next_step(reply: CommandReply) -> ControlFlow<CommandReply, Command> {
+        match reply {
+            CommandReply::Unfinished(next) => ControlFlow::Continue(*next),
+            reply => ControlFlow::Break(reply),
+        }
     }
 }
 

@@ -15,6 +15,8 @@ pub struct ClusterOptions {
     /// Everything the node was started with (file, environment, command line), as text by key: the layer below the
     /// dynamic configuration when a change is validated.
     pub file: BTreeMap<String, String>,
+    /// The most partitions that one step of a broker event changes; at least 1.
+    pub step_partitions: usize,
 }
 
 impl Default for ClusterOptions {
@@ -24,6 +26,7 @@ impl Default for ClusterOptions {
             num_partitions: 1,
             default_replication_factor: 1,
             file: BTreeMap::new(),
+            step_partitions: super::STEP_PARTITIONS,
         }
     }
 }

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_types::{NodeId, PartitionIndex, TopicId};
+use chronik_types::{NodeId, TopicId};
 
-use crate::cluster::{ClusterState, ConfigResource, ResourceKind};
+use crate::cluster::{ClusterState, ConfigResource, PartitionSet, ResourceKind};
 use crate::records::{Change, Name, Record};
 
 /// The differences between two consecutive images. It may list items that were added and removed again, or changed and
@@ -12,7 +12,7 @@ use crate::records::{Change, Name, Record};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImageDelta {
     /// Partitions that were created or changed, and still exist.
-    pub partitions: BTreeSet<(TopicId, PartitionIndex)>,
+    pub partitions: PartitionSet,
     /// Topics that were created, and still exist.
     pub topics_created: BTreeSet<TopicId>,
     /// Topics of the older image that were deleted, with their names.
@@ -33,6 +33,11 @@ pub struct ImageDelta {
     pub credentials: bool,
     /// Whether a record of an unknown type or version was applied.
     pub unknown: bool,
+    /// Topics that were created, or got new partitions or other replicas. This field and the next serve
+    /// [`super::RecentChanges`], and are set only from records.
+    pub(super) layouts: BTreeSet<TopicId>,
+    /// Whether a broker's rack changed.
+    pub(super) racks: bool,
 }
 
 impl ImageDelta {
@@ -75,9 +80,11 @@ impl ImageDelta {
     /// Merges the next delta into this one. A topic that was created in this delta and deleted in the next stays listed
     /// as removed, because other code may have seen it.
     pub(super) fn extend(&mut self, next: ImageDelta) {
-        self.partitions.retain(|(topic, _)| !next.topics_removed.contains_key(topic));
-        self.topics_created.retain(|topic| !next.topics_removed.contains_key(topic));
-        self.partitions.extend(next.partitions);
+        for topic in next.topics_removed.keys() {
+            self.partitions.remove_topic(*topic);
+            self.topics_created.remove(topic);
+        }
+        self.partitions.insert_all(&next.partitions);
         self.topics_created.extend(next.topics_created);
         self.topics_removed.extend(next.topics_removed);
         self.configs.extend(next.configs);
@@ -95,17 +102,24 @@ impl ImageDelta {
         match &change.record {
             Record::Topic(record) => {
                 self.topics_created.insert(record.topic_id);
+                self.layouts.insert(record.topic_id);
             }
             Record::RemoveTopic(record) => self.note_removal(before, record.topic_id),
             Record::Partition(record) => {
+                self.layouts.insert(record.topic_id);
                 self.partitions.insert((record.topic_id, record.partition_id));
             }
             Record::PartitionChange(record) => {
+                if record.replicas.is_some() {
+                    self.layouts.insert(record.topic_id);
+                }
                 self.partitions.insert((record.topic_id, record.partition_id));
             }
             Record::ClearElr(record) => self.note_cleared_elrs(before, &record.topic_name),
-            Record::RegisterBroker(record) => self.note_broker(record.broker_id),
-            Record::UnregisterBroker(record) => self.note_broker(record.broker_id),
+            Record::RegisterBroker(record) => {
+                self.note_registration(before, record.broker_id, record.rack.as_ref());
+            }
+            Record::UnregisterBroker(record) => self.note_registration(before, record.broker_id, None),
             Record::FenceBroker(record) => self.note_broker(record.id),
             Record::UnfenceBroker(record) => self.note_broker(record.id),
             Record::BrokerRegistrationChange(record) => self.note_broker(record.broker_id),
@@ -135,11 +149,14 @@ impl ImageDelta {
         self.brokers.insert(id);
     }
 
+    fn note_registration(&mut self, before: &ClusterState, id: NodeId, rack: Option<&Name>) {
+        self.note_broker(id);
+        self.racks |= before.broker(id).and_then(|broker| broker.rack.as_ref()) != rack;
+    }
+
     fn note_removal(&mut self, before: &ClusterState, id: TopicId) {
         let Some(topic) = before.topic(id) else { return };
-        for index in topic.partitions.keys() {
-            self.partitions.remove(&(id, *index));
-        }
+        self.partitions.remove_topic(id);
         self.configs.remove(&ConfigResource::topic(topic.name.clone()));
         if !self.topics_created.remove(&id) {
             self.topics_removed.insert(id, topic.name.clone());
@@ -147,10 +164,13 @@ impl ImageDelta {
     }
 
     fn note_cleared_elrs(&mut self, before: &ClusterState, name: &str) {
-        for topic in before.topics().filter(|topic| name.is_empty() || &*topic.name == name) {
+        let all = name.is_empty().then(|| before.topics());
+        for topic in all.into_iter().flatten().chain(before.topic_named(name)) {
             let has_elr =
                 topic.partitions.iter().filter(|(_, p)| !p.elr.is_empty() || !p.last_known_elr.is_empty());
-            self.partitions.extend(has_elr.map(|(index, _)| (topic.id, *index)));
+            for (index, _) in has_elr {
+                self.partitions.insert((topic.id, *index));
+            }
         }
     }
 }

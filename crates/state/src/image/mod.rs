@@ -5,6 +5,7 @@
 //! aborted.
 
 mod delta;
+mod recent;
 
 use std::sync::Arc;
 
@@ -14,9 +15,10 @@ use crate::cluster::ClusterState;
 use crate::records::{Change, Record};
 
 pub use delta::ImageDelta;
+pub use recent::RecentChanges;
 
 /// The cluster's committed metadata at one offset. Cheap to clone; never changes.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct MetadataImage {
     /// The end offset (exclusive) of the records that the image contains.
     pub end: Offset,
@@ -24,6 +26,15 @@ pub struct MetadataImage {
     pub epoch: LeaderEpoch,
     /// The cluster state at this offset.
     pub state: ClusterState,
+    /// The topics that changed on the way to this image.
+    pub recent: Arc<RecentChanges>,
+}
+
+/// Images are equal if their metadata is, whichever images led to them.
+impl PartialEq for MetadataImage {
+    fn eq(&self, other: &Self) -> bool {
+        (self.end, self.epoch, &self.state) == (other.end, other.epoch, &other.state)
+    }
 }
 
 /// Applies committed changes and publishes images of the result.
@@ -64,7 +75,8 @@ impl Published {
 impl ImageBuilder {
     /// Continues from a state that contains the log up to (excluding) `end`: a snapshot's, or an empty one.
     pub fn new(state: ClusterState, end: Offset, epoch: LeaderEpoch) -> Self {
-        let published = Arc::new(MetadataImage { end, epoch, state: state.visible().clone() });
+        let recent = Arc::new(RecentChanges::starting_at(end));
+        let published = Arc::new(MetadataImage { end, epoch, state: state.visible().clone(), recent });
         ImageBuilder { end, epoch, state, delta: ImageDelta::default(), before_transaction: None, published }
     }
 
@@ -126,7 +138,10 @@ impl ImageBuilder {
         if self.state.in_transaction() {
             return None;
         }
-        let image = Arc::new(MetadataImage { end: self.end, epoch: self.epoch, state: self.state.clone() });
+        let recent = self.published.recent.after(&self.delta, &self.state, self.end);
+        let recent = recent.map_or_else(|| Arc::clone(&self.published.recent), Arc::new);
+        let image =
+            Arc::new(MetadataImage { end: self.end, epoch: self.epoch, state: self.state.clone(), recent });
         let before = std::mem::replace(&mut self.published, Arc::clone(&image));
         Some(Published { before, image, delta: std::mem::take(&mut self.delta) })
     }

@@ -8,9 +8,9 @@ mod json;
 mod secrets;
 
 use bytes::Bytes;
-use chronik_types::NodeId;
 use chronik_types::codec::{DecodeError, Reader, Schema, Writer};
 pub use chronik_types::codec::{Name, Tags};
+use chronik_types::{NodeId, PartitionIndex, TopicId};
 
 use self::json::{Json, Versioned};
 
@@ -161,6 +161,12 @@ impl Change {
     /// A record at a chosen version.
     pub fn versioned(record: impl Into<Record>, version: i16) -> Change {
         Change { record: record.into(), version }
+    }
+
+    /// The partition, if this is a change of an existing one.
+    pub fn partition(&self) -> Option<(TopicId, PartitionIndex)> {
+        let Record::PartitionChange(record) = &self.record else { return None };
+        Some((record.topic_id, record.partition_id))
     }
 
     /// The value of the log record that carries this change.

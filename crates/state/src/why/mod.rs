@@ -1,15 +1,15 @@
 //! Reconstructs a partition's leadership history from the metadata log (`chronik cluster why TOPIC-PARTITION`).
 //!
-//! The log does not record reasons. But every decision is one atomic batch, so a broker event that changed a partition
-//! (fencing, unfencing, registration, controlled shutdown, unregistration) is in the same batch as the change. A change
-//! without such an event came from an ISR proposal, an election, a reassignment or a directory assignment, and the
-//! change itself shows which. The history starts at the snapshot, if the log has one.
+//! The log does not record reasons. But a broker event that changed a partition (fencing, unfencing, registration,
+//! controlled shutdown, unregistration) is in the same batch as the change, or in the same run of full batches if it
+//! took several steps. A change without such an event came from an ISR proposal, an election, a reassignment or a
+//! directory assignment, and the change itself shows which. The history starts at the snapshot, if the log has one.
 
 mod cause;
 
 use chronik_types::{LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, TopicId};
 
-use crate::cluster::Partition;
+use crate::cluster::{Partition, STEP_PARTITIONS};
 use crate::records::{BrokerRegistrationChangeRecord, Change, Name, Record};
 
 pub use cause::{BrokerEvent, Cause};
@@ -87,6 +87,8 @@ pub struct Why {
     steps: Vec<Step>,
     /// The batch being read, with its broker events and its changes to the partition.
     batch: Option<Offset>,
+    /// How many partitions the batch has changed so far.
+    changed: usize,
     events: Vec<(Place, BrokerEvent)>,
     pending: Vec<Step>,
     before_transaction: Option<Box<Why>>,
@@ -102,6 +104,7 @@ impl Why {
             now: None,
             steps: Vec::new(),
             batch: None,
+            changed: 0,
             events: Vec::new(),
             pending: Vec::new(),
             before_transaction: None,
@@ -122,9 +125,12 @@ impl Why {
     /// Reads a committed record of the log.
     pub fn read(&mut self, place: Place, change: &Change) {
         if self.batch != Some(place.batch) {
-            self.finish_batch();
+            if std::mem::take(&mut self.changed) != STEP_PARTITIONS {
+                self.finish_batch();
+            }
             self.batch = Some(place.batch);
         }
+        self.changed += usize::from(change.partition().is_some());
         match &change.record {
             Record::Topic(record) if record.name == self.topic => self.id = Some(record.topic_id),
             Record::RemoveTopic(record) if Some(record.topic_id) == self.id && self.now.is_some() => {

@@ -41,7 +41,7 @@ fn kafkas_log_adds_up_to_kafkas_image() {
         lines.sort();
         lines.join("\n")
     };
-    let ours = text(state.snapshot());
+    let ours = text(state.snapshot().collect());
     let kafkas = text(changes(include_str!("../fixtures/kafka-4.3.1-snapshot.txt")));
     assert!(ours == kafkas, "ours:\n{ours}\nKafka's:\n{kafkas}");
 }
@@ -52,7 +52,7 @@ fn a_snapshot_of_any_moment_restores_it() {
     for change in log() {
         state.apply(&change);
         if !state.in_transaction() {
-            assert_eq!(restore(&state.snapshot()), state);
+            assert_eq!(restore(&state.snapshot().collect::<Vec<_>>()), state);
         }
     }
 }

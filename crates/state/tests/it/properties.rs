@@ -169,6 +169,17 @@ impl Move {
 /// Asserts the invariants of a cluster state.
 fn check(state: &ClusterState) {
     assert!(state.index_is_consistent());
+    let all = || state.topics().flat_map(|topic| topic.partitions.values());
+    assert_eq!(state.partition_count(), all().count());
+    for id in (1..5).map(NodeId) {
+        let led = || all().filter(|p| p.leader == id);
+        let load = BrokerLoad {
+            replicas: all().filter(|p| p.replicas.contains(&id)).count(),
+            led: led().count(),
+            under_replicated: led().filter(|p| p.isr.len() < p.replicas.len()).count(),
+        };
+        assert_eq!(state.load_of(id), load);
+    }
     for topic in state.topics() {
         assert_eq!(state.topic_id(&topic.name), Some(topic.id));
         for (at, (index, p)) in topic.partitions.iter().enumerate() {
@@ -189,15 +200,14 @@ fn check(state: &ClusterState) {
 
 proptest! {
     #[test]
-    fn random_commands_keep_the_invariants(moves in moves(), lag in 0usize..4, version in versions()) {
-        let mut cluster = Cluster::at(version, 0);
+    fn random_commands_keep_the_invariants(moves in moves(), lag in 0usize..4, version in versions(), step in 1usize..12) {
+        let mut cluster = Cluster::at(version, 0).succeeded(step);
         let mut committed = ImageBuilder::new(cluster.committed.state().clone(), cluster.leader.end(), LeaderEpoch(1));
         let mut uncommitted: Vec<(Offset, Change)> = Vec::new();
         let mut answered = 0;
         for (asked, step) in (1..).zip(moves) {
             let command = step.command(cluster.leader.machine().state());
-            let batch = cluster.leader.submit(Millis(1), command, ());
-            if let Some(batch) = batch {
+            for batch in cluster.decide(command) {
                 let offsets = (0..).map(|at| batch.base_offset.plus(at));
                 uncommitted.extend(offsets.zip(batch.changes));
             }
@@ -217,7 +227,7 @@ proptest! {
             let published = committed.publish();
             if let Some(published) = published {
                 let state = &published.image.state;
-                let snapshot = state.snapshot();
+                let snapshot: Vec<Change> = state.snapshot().collect();
                 prop_assert!(snapshot.iter().all(|change| state.metadata_version().allows(change)));
                 prop_assert_eq!(&restore(&snapshot), state);
                 check_delta(&published);
@@ -261,7 +271,7 @@ fn many_partitions_are_made_and_handed_over() {
     }
     assert_eq!(partitions, 20_000);
     let epoch = cluster.epoch(1);
-    cluster.leader.submit(Millis(1), FenceBrokers::one(NodeId(1), epoch).into(), ());
+    assert_eq!(cluster.decide(FenceBrokers::one(NodeId(1), epoch).into()).len(), 5);
     let state = cluster.state();
     assert!(
         state

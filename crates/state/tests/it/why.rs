@@ -170,7 +170,7 @@ fn an_unclean_election_is_reported_ahead_of_broker_events() {
 fn a_history_starts_at_the_snapshot() {
     let mut recorder = recorder();
     recorder.fence(1);
-    let snapshot = recorder.cluster.leader.machine().state().snapshot();
+    let snapshot = recorder.cluster.leader.machine().state().snapshot().collect::<Vec<_>>();
     let end = recorder.cluster.leader.end();
     let in_snapshot = Offset(end.0 - 1);
     let from = recorder.log.len();

@@ -10,7 +10,7 @@ use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, PartitionEpoch,
 
 use super::{Change, CommandError, Context, Decision, broker_in_epoch};
 use crate::cluster::leadership::{self, Target, TopicRules};
-use crate::cluster::{LOST_DIRECTORY, Partition, UNAVAILABLE_DIRECTORY};
+use crate::cluster::{LOST_DIRECTORY, Nodes, Partition, UNAVAILABLE_DIRECTORY};
 use crate::records::Record;
 
 /// A leader proposes in-sync replicas.
@@ -92,7 +92,7 @@ fn alter(
     let topic = context.state.topic(proposal.topic).ok_or(ErrorCode::UnknownTopicId)?;
     let partition = topic.partition(proposal.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     check(context, broker, partition, proposal)?;
-    let isr = proposal.isr.iter().map(|(node, _)| *node).collect();
+    let isr: Nodes = proposal.isr.iter().map(|(node, _)| *node).collect();
     let acceptable = |node: NodeId| leadership::may_lead(context, partition, node);
     let change = Target::of(partition).isr(isr).recovering(proposal.recovering).change(
         topic.id,
@@ -127,7 +127,7 @@ fn check(
     if proposal.partition_epoch < partition.partition_epoch {
         return Err(ErrorCode::InvalidUpdateVersion);
     }
-    let nodes: Vec<NodeId> = proposal.isr.iter().map(|(node, _)| *node).collect();
+    let nodes: Nodes = proposal.isr.iter().map(|(node, _)| *node).collect();
     let is_repeated = |(at, node): (usize, &NodeId)| nodes[..at].contains(node);
     if !nodes.contains(&partition.leader)
         || nodes.iter().any(|node| !partition.replicas.contains(node))

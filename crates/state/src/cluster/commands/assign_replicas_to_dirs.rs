@@ -68,11 +68,15 @@ pub(super) fn decide(
     }
     // A lost replica counts as an unclean shutdown, so it also leaves the ELR: the replica that replaces it must not be
     // elected.
-    let broker = [command.broker];
-    for (mut gone, event) in [(offline, Event::Gone(&broker)), (lost, Event::Crashed(command.broker))] {
+    let broker = command.broker;
+    for (mut gone, event) in [(offline, Event::Gone(vec![broker])), (lost, Event::Crashed(broker))] {
         gone.sort_by_key(|(topic, index, _)| (topic.id, *index));
         gone.dedup_by_key(|(topic, index, _)| (topic.id, *index));
-        changes.extend(leadership::changes_of(context, event, gone.into_iter()));
+        changes.extend(leadership::changes_of(context, &event, gone.into_iter()).map(|(_, change)| change));
+    }
+    if changes.len() > context.options.step_partitions {
+        // So many changes may be divided into batches, which is done only between partitions.
+        changes.sort_by_cached_key(Change::partition);
     }
     Decision { changes, reply: Ok(results) }
 }

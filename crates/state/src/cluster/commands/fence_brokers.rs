@@ -2,13 +2,14 @@
 //! ISR is never emptied), and their partitions get new leaders where possible
 //! (`ReplicationControlManager.handleBrokerFenced`).
 //!
-//! Brokers that fail at the same time are fenced in one step. If they were fenced one by one, the last would appear to
+//! Brokers that fail at the same time are fenced by one command. If they were fenced one by one, the last would appear to
 //! be the only replica with all acknowledged records, although nothing was written after the first one failed.
 
 use chronik_types::{BrokerEpoch, NodeId};
 
-use super::{Change, CommandError, Context, Decision, broker_in_epoch};
-use crate::cluster::leadership::{self, Event};
+use super::next_step::{Outcome, Unfinished, with_partitions};
+use super::{Change, Command, CommandError, Context, Decision, broker_in_epoch};
+use crate::cluster::leadership::Event;
 use crate::records::BrokerRegistrationChangeRecord;
 
 /// Fences brokers whose sessions have ended.
@@ -26,13 +27,10 @@ impl FenceBrokers {
 }
 
 /// A stale broker epoch is an error only if no broker is fenced by the command.
-pub(super) fn decide(
-    context: &Context<'_>,
-    command: FenceBrokers,
-) -> Decision<Change, Result<(), CommandError>> {
+pub(super) fn decide(context: &Context<'_>, command: FenceBrokers) -> Outcome<Result<(), CommandError>> {
     let mut unfenced = Vec::new();
     let mut reply = Ok(());
-    for (id, epoch) in command.brokers {
+    for &(id, epoch) in &command.brokers {
         match broker_in_epoch(context, id, epoch) {
             Err(refused) => reply = Err(refused),
             Ok(broker) if broker.fenced => {}
@@ -40,15 +38,19 @@ pub(super) fn decide(
         }
     }
     if unfenced.is_empty() {
-        return Decision::reply(reply);
+        return Ok(Decision::reply(reply));
     }
-    Decision { changes: fence(context, &unfenced), reply: Ok(()) }
+    Ok(Decision { changes: fence(context, &unfenced, &command)?, reply: Ok(()) })
 }
 
 /// The changes that fence brokers: their partitions first, so that none is ever led by a fenced broker.
-pub(super) fn fence(context: &Context<'_>, brokers: &[(NodeId, BrokerEpoch)]) -> Vec<Change> {
+pub(super) fn fence(
+    context: &Context<'_>,
+    brokers: &[(NodeId, BrokerEpoch)],
+    command: &(impl Clone + Into<Command>),
+) -> Result<Vec<Change>, Box<Unfinished>> {
     let ids: Vec<NodeId> = brokers.iter().map(|(id, _)| *id).collect();
-    let mut changes = leadership::changes(context, Event::Gone(&ids));
+    let mut changes = with_partitions(context, Vec::new(), Event::Gone(ids), command)?;
     changes.extend(brokers.iter().map(|(id, epoch)| {
         Change::new(BrokerRegistrationChangeRecord {
             broker_id: *id,
@@ -57,5 +59,5 @@ pub(super) fn fence(context: &Context<'_>, brokers: &[(NodeId, BrokerEpoch)]) ->
             ..Default::default()
         })
     }));
-    changes
+    Ok(changes)
 }

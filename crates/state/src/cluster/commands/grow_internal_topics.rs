@@ -48,7 +48,7 @@ fn growing<'a>(
     let unset = TOPICS.into_iter().filter(|(_, key)| !options.file.contains_key(*key));
     unset.filter_map(|(name, _)| state.topic_named(name)).flat_map(move |topic| {
         topic.partitions.iter().filter_map(move |(index, partition)| {
-            Some((&**topic, (*index, &**partition), more_replicas(state, *index, partition)?))
+            Some((&**topic, (*index, partition), more_replicas(state, *index, partition)?))
         })
     })
 }

@@ -9,8 +9,9 @@ use chronik_types::{BrokerEpoch, NodeId, Offset};
 use uuid::Uuid;
 
 use super::fence_brokers::fence;
+use super::next_step::{Outcome, Unfinished, with_partitions};
 use super::{Change, CommandError, Context, Decision, broker_in_epoch};
-use crate::cluster::leadership::{self, Event};
+use crate::cluster::leadership::Event;
 use crate::cluster::{Broker, ClusterState};
 use crate::records::BrokerRegistrationChangeRecord;
 
@@ -59,27 +60,28 @@ enum Stage {
 pub(super) fn decide(
     context: &Context<'_>,
     command: Heartbeat,
-) -> Decision<Change, Result<BrokerStatus, CommandError>> {
+) -> Outcome<Result<BrokerStatus, CommandError>> {
     let broker = match broker_in_epoch(context, command.id, command.epoch) {
         Ok(broker) => broker,
-        Err(refused) => return Decision::reply(Err(refused)),
+        Err(refused) => return Ok(Decision::reply(Err(refused))),
     };
     let is_caught_up = command.metadata_offset.0 >= broker.epoch.0;
     let now = stage(broker);
     let next = next_stage(context.state, &command, now, is_caught_up);
-    let mut changes = Vec::new();
-    if next != now {
-        match next {
-            Stage::Unfenced => changes.extend(unfence(context, &command)),
-            Stage::ControlledShutdown => changes.extend(enter_controlled_shutdown(context, &command)),
-            // A broker that is fenced already needs no fencing to shut down.
-            Stage::Fenced | Stage::ShutDownNow if now == Stage::Fenced => {}
-            Stage::Fenced | Stage::ShutDownNow => {
-                changes.extend(fence(context, &[(command.id, command.epoch)]));
-            }
+    let changes = match (now, next) {
+        (Stage::Fenced, Stage::Unfenced) => unfence(context, &command)?,
+        (Stage::Unfenced, Stage::ControlledShutdown) => enter_controlled_shutdown(context, &command)?,
+        // The previous controller failed between the steps of the handover.
+        (Stage::ControlledShutdown, Stage::ControlledShutdown) if context.state.leads(command.id) => {
+            with_partitions(context, Vec::new(), Event::ShuttingDown(command.id), &command)?
         }
-    }
-    changes.extend(directories_failed(context, broker, &command));
+        // A broker that is fenced already needs no fencing to shut down.
+        (Stage::Unfenced | Stage::ControlledShutdown, Stage::Fenced | Stage::ShutDownNow) => {
+            fence(context, &[(command.id, command.epoch)], &command)?
+        }
+        _ => Vec::new(),
+    };
+    let mut changes = directories_failed(context, changes, broker, &command)?;
     changes.extend(directories_cordoned(context, broker, &command));
     let status = BrokerStatus {
         is_caught_up,
@@ -87,7 +89,7 @@ pub(super) fn decide(
         in_controlled_shutdown: next == Stage::ControlledShutdown,
         should_shut_down: next == Stage::ShutDownNow,
     };
-    Decision { changes, reply: Ok(status) }
+    Ok(Decision { changes, reply: Ok(status) })
 }
 
 fn stage(broker: &Broker) -> Stage {
@@ -123,37 +125,38 @@ fn registration_change(command: &Heartbeat) -> BrokerRegistrationChangeRecord {
 }
 
 /// Unfences the broker and elects it leader of the leaderless partitions that it can lead.
-fn unfence(context: &Context<'_>, command: &Heartbeat) -> Vec<Change> {
-    let mut changes =
-        vec![Change::new(BrokerRegistrationChangeRecord { fenced: -1, ..registration_change(command) })];
-    changes.extend(leadership::changes(context, Event::Back(command.id)));
-    changes
+fn unfence(context: &Context<'_>, command: &Heartbeat) -> Result<Vec<Change>, Box<Unfinished>> {
+    let record = BrokerRegistrationChangeRecord { fenced: -1, ..registration_change(command) };
+    with_partitions(context, vec![Change::new(record)], Event::Back(command.id), command)
 }
 
 /// Moves the broker's leaderships to other replicas and removes it from the ISRs. It keeps following until it stops.
-fn enter_controlled_shutdown(context: &Context<'_>, command: &Heartbeat) -> Vec<Change> {
+fn enter_controlled_shutdown(
+    context: &Context<'_>,
+    command: &Heartbeat,
+) -> Result<Vec<Change>, Box<Unfinished>> {
     let record = BrokerRegistrationChangeRecord { in_controlled_shutdown: 1, ..registration_change(command) };
-    let mut changes = vec![Change::versioned(record, 1)];
-    changes.extend(leadership::changes(context, Event::Gone(&[command.id])));
-    changes
+    with_partitions(context, vec![Change::versioned(record, 1)], Event::ShuttingDown(command.id), command)
 }
 
-/// Records failed log directories. The replicas in them lose leadership and leave the ISR.
-fn directories_failed(context: &Context<'_>, broker: &Broker, command: &Heartbeat) -> Vec<Change> {
+/// Adds the changes for failed log directories to `before`. The replicas in them lose leadership and leave the ISR.
+fn directories_failed(
+    context: &Context<'_>,
+    before: Vec<Change>,
+    broker: &Broker,
+    command: &Heartbeat,
+) -> Result<Vec<Change>, Box<Unfinished>> {
     let failed = &command.offline_log_dirs;
     let online: Vec<Uuid> =
         broker.log_dirs.iter().copied().filter(|directory| !failed.contains(directory)).collect();
     if online.len() == broker.log_dirs.len() || !context.state.metadata_version().has_directories() {
-        return Vec::new();
+        return Ok(before);
     }
-    let is_there = |directory: Uuid| failed.contains(&directory);
-    let concerned = context.state.partitions_of(command.id);
-    let concerned =
-        concerned.filter(|(_, _, partition)| partition.directory(command.id).is_some_and(is_there));
-    let mut changes = leadership::changes_of(context, Event::Gone(&[command.id]), concerned);
+    let event = Event::DirectoriesFailed(command.id, failed.clone());
+    let mut changes = with_partitions(context, before, event, command)?;
     let record = BrokerRegistrationChangeRecord { log_dirs: online, ..registration_change(command) };
     changes.push(Change::versioned(record, 2));
-    changes
+    Ok(changes)
 }
 
 fn directories_cordoned(context: &Context<'_>, broker: &Broker, command: &Heartbeat) -> Option<Change> {

@@ -18,11 +18,13 @@ mod create_token;
 mod create_topics;
 mod delete_acls;
 mod delete_topics;
+mod elect_leaderless;
 mod elect_leaders;
 mod elect_unclean_leaders;
 mod fence_brokers;
 mod grow_internal_topics;
 mod heartbeat;
+mod next_step;
 mod register_broker;
 mod register_controller;
 mod remove_expired_tokens;
@@ -56,11 +58,13 @@ pub use create_token::CreateToken;
 pub use create_topics::{CreateTopics, CreatedTopic, NewTopic, PARTITIONS_MAX};
 pub use delete_acls::{DeleteAcls, DeletedAcls};
 pub use delete_topics::{DeleteTopics, DeletedTopic, TopicRef};
+pub use elect_leaderless::ElectLeaderless;
 pub use elect_leaders::{ElectLeaders, Election, ElectionResults};
 pub use elect_unclean_leaders::ElectUncleanLeaders;
 pub use fence_brokers::FenceBrokers;
 pub use grow_internal_topics::GrowInternalTopics;
 pub use heartbeat::{BrokerStatus, Heartbeat};
+pub use next_step::NextStep;
 pub use register_broker::RegisterBroker;
 pub use register_controller::RegisterController;
 pub use remove_expired_tokens::RemoveExpiredTokens;
@@ -112,6 +116,13 @@ pub(super) fn decide(context: &Context<'_>, command: Command) -> Decision<Change
         return Decision::reply(CommandReply::TooLarge);
     }
     decision
+}
+
+fn finish<R>(outcome: next_step::Outcome<R>, wrap: fn(R) -> CommandReply) -> Decision<Change, CommandReply> {
+    match outcome {
+        Ok(Decision { changes, reply }) => Decision { changes, reply: wrap(reply) },
+        Err(step) => Decision { changes: step.changes, reply: CommandReply::Unfinished(Box::new(step.next)) },
+    }
 }
 
 /// Why a command was rejected: an error code and, where Kafka has one, a message.
@@ -190,6 +201,8 @@ macro_rules! commands {
             $($(#[$doc])* $name($answer),)*
             /// The command was rejected because its records would exceed the size limit for a record or a batch.
             TooLarge,
+            /// The command has more steps, and this is the next.
+            Unfinished(Box<Command>),
         }
 
         $(
@@ -213,10 +226,7 @@ macro_rules! commands {
 
         fn decide_unlimited(context: &Context<'_>, command: Command) -> Decision<Change, CommandReply> {
             match command {
-                $(Command::$name(command) => {
-                    let Decision { changes, reply } = $module::decide(context, command);
-                    Decision { changes, reply: CommandReply::$name(reply) }
-                })*
+                $(Command::$name(command) => finish($module::decide(context, command).into(), CommandReply::$name),)*
             }
         }
     };
@@ -233,6 +243,10 @@ commands! {
     Heartbeat in heartbeat -> Result<BrokerStatus, CommandError>;
     /// Fence brokers whose sessions have ended.
     FenceBrokers in fence_brokers -> Result<(), CommandError>;
+    /// Finish the elections that the previous controller had begun.
+    ElectLeaderless in elect_leaderless -> ();
+    /// Continue one of the commands above, or the unregistration of a broker.
+    NextStep in next_step -> std::convert::Infallible;
     /// Create topics.
     CreateTopics in create_topics -> Vec<(crate::records::Name, Result<CreatedTopic, CommandError>)>;
     /// Create a new cluster's change feed topic.

@@ -10,8 +10,9 @@ use std::collections::BTreeSet;
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId, uuid_to_text};
 use uuid::Uuid;
 
-use super::{Change, CommandError, Context, Decision};
-use crate::cluster::leadership::{self, Event};
+use super::next_step::{Outcome, with_partitions};
+use super::{CommandError, Context, Decision};
+use crate::cluster::leadership::Event;
 use crate::cluster::{
     Broker, ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, METADATA_VERSION, RESERVED_DIRECTORIES,
 };
@@ -43,30 +44,12 @@ pub struct RegisterBroker {
 pub(super) fn decide(
     context: &Context<'_>,
     command: RegisterBroker,
-) -> Decision<Change, Result<BrokerEpoch, CommandError>> {
-    match register(context, command) {
-        Ok((changes, epoch)) => Decision { changes, reply: Ok(epoch) },
-        Err(refused) => Decision::reply(Err(refused)),
-    }
-}
-
-fn register(
-    context: &Context<'_>,
-    command: RegisterBroker,
-) -> Result<(Vec<Change>, BrokerEpoch), CommandError> {
-    if command.cluster_id != context.options.cluster_id {
-        let expected = &context.options.cluster_id;
-        let message = format!("Expected cluster ID {expected}, but got cluster ID {}", command.cluster_id);
-        return Err(CommandError::new(ErrorCode::InconsistentClusterId, message));
-    }
+) -> Outcome<Result<BrokerEpoch, CommandError>> {
     let existing = context.state.broker(command.id).map(|broker| &**broker);
     let same_process = existing.filter(|broker| broker.incarnation == command.incarnation);
-    if existing.is_some() && same_process.is_none() && command.session_is_valid {
-        let message = "Another broker is registered with that broker id. If the broker was recently restarted this should self-resolve once the heartbeat manager expires the broker's session.";
-        return Err(CommandError::new(ErrorCode::DuplicateBrokerRegistration, message));
+    if let Err(refused) = check(context, &command, existing.is_some() && same_process.is_none()) {
+        return Ok(Decision::reply(Err(refused)));
     }
-    check_directories(context, &command)?;
-    check_features(context, &command)?;
     let mut changes = Vec::new();
     let epoch = match same_process {
         Some(broker) => broker.epoch,
@@ -74,7 +57,8 @@ fn register(
             // A broker that was unregistered counts as unclean: it may still be in an ELR, and we do not know what it
             // has lost since.
             let clean = existing.is_some_and(|broker| broker.epoch == command.previous_epoch);
-            changes = remove_previous_incarnation(context, command.id, clean);
+            let event = end_of_previous_incarnation(context, command.id, clean);
+            changes = with_partitions(context, changes, event, &command)?;
             BrokerEpoch(context.at.end.0)
         }
     };
@@ -92,15 +76,28 @@ fn register(
         cordoned_log_dirs: None,
     };
     changes.push(broker.to_change(context.state.metadata_version()));
-    Ok((changes, epoch))
+    Ok(Decision { changes, reply: Ok(epoch) })
 }
 
-/// Removes the broker's previous incarnation from leaderships and ISRs and, after an unclean shutdown, from ELRs.
-fn remove_previous_incarnation(context: &Context<'_>, id: NodeId, clean: bool) -> Vec<Change> {
+/// The broker's previous incarnation leaves its leaderships and ISRs and, after an unclean shutdown, its ELRs.
+fn end_of_previous_incarnation(context: &Context<'_>, id: NodeId, clean: bool) -> Event {
     let elr = context.state.feature_level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0;
-    let gone = [id];
-    let event = if elr && !clean { Event::Crashed(id) } else { Event::Gone(&gone) };
-    leadership::changes(context, event)
+    if elr && !clean { Event::Crashed(id) } else { Event::Gone(vec![id]) }
+}
+
+/// `replaces` tells whether another process is registered with this id.
+fn check(context: &Context<'_>, command: &RegisterBroker, replaces: bool) -> Result<(), CommandError> {
+    if command.cluster_id != context.options.cluster_id {
+        let expected = &context.options.cluster_id;
+        let message = format!("Expected cluster ID {expected}, but got cluster ID {}", command.cluster_id);
+        return Err(CommandError::new(ErrorCode::InconsistentClusterId, message));
+    }
+    if replaces && command.session_is_valid {
+        let message = "Another broker is registered with that broker id. If the broker was recently restarted this should self-resolve once the heartbeat manager expires the broker's session.";
+        return Err(CommandError::new(ErrorCode::DuplicateBrokerRegistration, message));
+    }
+    check_directories(context, command)?;
+    check_features(context, command)
 }
 
 fn check_directories(context: &Context<'_>, command: &RegisterBroker) -> Result<(), CommandError> {

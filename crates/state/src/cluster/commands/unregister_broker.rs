@@ -6,8 +6,9 @@
 
 use chronik_types::{ErrorCode, NodeId};
 
+use super::next_step::{Outcome, with_partitions};
 use super::{Change, CommandError, Context, Decision};
-use crate::cluster::leadership::{self, Event};
+use crate::cluster::leadership::Event;
 use crate::records::UnregisterBrokerRecord;
 
 /// Removes a broker's registration.
@@ -17,24 +18,17 @@ pub struct UnregisterBroker {
     pub id: NodeId,
 }
 
-pub(super) fn decide(
-    context: &Context<'_>,
-    command: UnregisterBroker,
-) -> Decision<Change, Result<(), CommandError>> {
+pub(super) fn decide(context: &Context<'_>, command: UnregisterBroker) -> Outcome<Result<(), CommandError>> {
     let UnregisterBroker { id } = command;
     let Some(broker) = context.state.broker(id) else {
         let message = format!("Broker ID {id} is not currently registered");
-        return Decision::reply(Err(CommandError::new(ErrorCode::BrokerIdNotRegistered, message)));
+        return Ok(Decision::reply(Err(CommandError::new(ErrorCode::BrokerIdNotRegistered, message))));
     };
-    let concerned = context
-        .state
-        .partitions_of(id)
-        .filter(|(_, _, partition)| partition.isr.contains(&id) || partition.elr.contains(&id));
-    let mut changes = leadership::changes_of(context, Event::Gone(&[id]), concerned);
+    let mut changes = with_partitions(context, Vec::new(), Event::Unregistered(id), &command)?;
     changes.push(Change::new(UnregisterBrokerRecord {
         broker_id: id,
         broker_epoch: broker.epoch,
         ..Default::default()
     }));
-    Decision { changes, reply: Ok(()) }
+    Ok(Decision { changes, reply: Ok(()) })
 }

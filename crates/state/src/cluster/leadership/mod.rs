@@ -3,20 +3,25 @@
 //!
 //! [`Target`] builds the change record for one partition. This file has the per-topic election rules, the check for
 //! which brokers may lead, and the changes that one broker event causes across all partitions
-//! (`ReplicationControlManager.generateLeaderAndIsrUpdates`).
+//! (`ReplicationControlManager.generateLeaderAndIsrUpdates`), which `steps` divides into batches.
 
+mod steps;
 mod target;
 
-use std::collections::BTreeMap;
+use std::cell::Cell;
 
 use chronik_config::{Lookup, NoOverrides, TopicConfig};
-use chronik_types::NodeId;
+use chronik_types::{NodeId, TopicId};
+use uuid::Uuid;
 
 use super::{
-    ConfigResource, Context, ELIGIBLE_LEADER_REPLICAS_VERSION, Located, Partition, Topic, configuration,
+    ConfigResource, Context, ELIGIBLE_LEADER_REPLICAS_VERSION, Located, Partition, PartitionKey, Topic,
+    configuration,
 };
 use crate::records::Change;
 
+pub use steps::STEP_PARTITIONS;
+pub(crate) use steps::{Rest, Step, first_step, next_step};
 pub(crate) use target::Target;
 
 /// The settings that govern leader elections for the partitions of one topic.
@@ -67,18 +72,25 @@ pub(crate) struct TopicRules<'a> {
     context: &'a Context<'a>,
     /// The rules for a topic that overrides nothing.
     default: Rules,
+    /// The last topic that was looked up, since the partitions of a topic come together.
+    last: Cell<Option<(TopicId, Rules)>>,
 }
 
 impl<'a> TopicRules<'a> {
     /// Resolves the default rules from the current state.
     pub(crate) fn open(context: &'a Context<'a>) -> Self {
-        TopicRules { context, default: Rules::resolve(context, &NoOverrides) }
+        TopicRules { context, default: Rules::resolve(context, &NoOverrides), last: Cell::new(None) }
     }
 
     /// The rules for a topic.
     pub(crate) fn of(&self, topic: &Topic) -> Rules {
+        if let Some((_, rules)) = self.last.get().filter(|(id, _)| *id == topic.id) {
+            return rules;
+        }
         let overrides = self.context.state.config(&ConfigResource::topic(topic.name.clone()));
-        overrides.map_or(self.default, |overrides| Rules::resolve(self.context, overrides)).within(topic)
+        let rules = overrides.map_or(self.default, |it| Rules::resolve(self.context, it)).within(topic);
+        self.last.set(Some((topic.id, rules)));
+        rules
     }
 }
 
@@ -95,73 +107,55 @@ fn has_replica_online(context: &Context<'_>, partition: &Partition, node: NodeId
 }
 
 /// A broker event that can change many partitions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Event<'a> {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Event {
     /// These brokers lose their leaderships and leave the ISRs, all at once. Without ELR, an ISR that would become
     /// empty stays as it is.
-    Gone(&'a [NodeId]),
+    Gone(Vec<NodeId>),
+    /// As `Gone`, for a broker in controlled shutdown.
+    ShuttingDown(NodeId),
+    /// As `Gone`, for a broker whose registration is removed.
+    Unregistered(NodeId),
+    /// As `Gone`, for the broker's replicas in these log directories.
+    DirectoriesFailed(NodeId, Vec<Uuid>),
     /// This broker shut down uncleanly and may have lost data, so it also leaves every ELR.
     Crashed(NodeId),
     /// This broker is being unfenced and may lead again.
     Back(NodeId),
 }
 
-/// The changes of every partition that the event concerns, in order of topic id and index.
-pub(crate) fn changes(context: &Context<'_>, event: Event<'_>) -> Vec<Change> {
-    let state = context.state;
-    match event {
-        Event::Gone(nodes) => {
-            let of_one = |node: &NodeId| {
-                let node = *node;
-                state.partitions_of(node).filter(move |(_, _, partition)| partition.isr.contains(&node))
-            };
-            let in_sync: BTreeMap<_, _> =
-                nodes.iter().flat_map(of_one).map(|located| ((located.0.id, located.1), located)).collect();
-            changes_of(context, event, in_sync.into_values())
+impl Event {
+    /// The brokers that lose their leaderships and leave the ISRs.
+    fn leaving(&self) -> &[NodeId] {
+        match self {
+            Event::Gone(nodes) => nodes,
+            Event::ShuttingDown(node)
+            | Event::Unregistered(node)
+            | Event::DirectoriesFailed(node, _)
+            | Event::Crashed(node) => std::slice::from_ref(node),
+            Event::Back(_) => &[],
         }
-        Event::Crashed(node) => {
-            let concerned =
-                |partition: &Partition| partition.isr.contains(&node) || partition.elr.contains(&node);
-            changes_of(
-                context,
-                event,
-                state.partitions_of(node).filter(|(_, _, partition)| concerned(partition)),
-            )
-        }
-        Event::Back(_) => changes_of(context, event, state.leaderless()),
     }
 }
 
 /// Returns the changes that `event` causes in `partitions`, which should be sorted by topic.
 pub(crate) fn changes_of<'a>(
-    context: &Context<'_>,
-    event: Event<'_>,
+    context: &'a Context<'a>,
+    event: &'a Event,
     partitions: impl Iterator<Item = Located<'a>>,
-) -> Vec<Change> {
+) -> impl Iterator<Item = (PartitionKey, Change)> {
     let topic_rules = TopicRules::open(context);
-    let mut changes = Vec::new();
-    let mut of_topic = None;
-    for (topic, index, partition) in partitions {
-        let rules = match of_topic {
-            Some((id, rules)) if id == topic.id => rules,
-            _ => topic_rules.of(topic),
-        };
-        of_topic = Some((topic.id, rules));
+    let leaving = event.leaving();
+    partitions.filter_map(move |(topic, index, partition)| {
         let acceptable = |node: NodeId| match event {
-            Event::Gone(gone) => !gone.contains(&node) && may_lead(context, partition, node),
-            Event::Crashed(gone) => node != gone && may_lead(context, partition, node),
-            Event::Back(back) if node == back => has_replica_online(context, partition, node),
-            Event::Back(_) => may_lead(context, partition, node),
+            Event::Back(back) if node == *back => has_replica_online(context, partition, node),
+            _ => !leaving.contains(&node) && may_lead(context, partition, node),
         };
-        let target = Target::of(partition);
-        let without =
-            |gone: &[NodeId]| partition.isr.iter().copied().filter(|node| !gone.contains(node)).collect();
-        let target = match event {
-            Event::Gone(gone) => target.isr(without(gone)),
-            Event::Crashed(gone) => target.isr(without(&[gone])).unclean_shutdown(gone),
-            Event::Back(_) => target,
-        };
-        changes.extend(target.change(topic.id, index, &rules, &acceptable));
-    }
-    changes
+        let mut isr = partition.isr.clone();
+        isr.retain(|node| !leaving.contains(node));
+        let target = Target::of(partition).isr(isr);
+        let target = if let Event::Crashed(node) = event { target.unclean_shutdown(*node) } else { target };
+        let change = target.change(topic.id, index, &topic_rules.of(topic), &acceptable)?;
+        Some(((topic.id, index), change))
+    })
 }

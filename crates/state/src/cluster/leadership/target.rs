@@ -6,23 +6,22 @@
 //! Leaders are chosen only from the ISR and the ELR, except in an unclean election, which marks the partition as
 //! recovering. If both are empty, the last leader is elected in that way even if the topic forbids unclean elections.
 
-use std::collections::BTreeSet;
-
 use chronik_types::{NodeId, PartitionIndex, TopicId};
+use smallvec::SmallVec;
 use uuid::Uuid;
 
 use super::Rules;
-use crate::cluster::{Partition, UNASSIGNED_DIRECTORY};
+use crate::cluster::{Nodes, Partition, UNASSIGNED_DIRECTORY};
 use crate::records::{Change, NO_LEADER_CHANGE, NO_RECOVERY_CHANGE, PartitionChangeRecord};
 
 /// The target state of a partition, before its leader is elected.
 pub(crate) struct Target<'a> {
     partition: &'a Partition,
-    replicas: Vec<NodeId>,
-    isr: Vec<NodeId>,
-    elr: Vec<NodeId>,
-    removing: Vec<NodeId>,
-    adding: Vec<NodeId>,
+    replicas: Nodes,
+    isr: Nodes,
+    elr: Nodes,
+    removing: Nodes,
+    adding: Nodes,
     recovering: bool,
     unclean_shutdown: Option<NodeId>,
     /// New or changed log directory assignments.
@@ -35,8 +34,8 @@ impl<'a> Target<'a> {
     pub(crate) fn of(partition: &'a Partition) -> Self {
         Target {
             partition,
-            replicas: partition.replicas.to_vec(),
-            isr: partition.isr.to_vec(),
+            replicas: partition.replicas.clone(),
+            isr: partition.isr.clone(),
             elr: partition.elr.clone(),
             removing: partition.removing_replicas.clone(),
             adding: partition.adding_replicas.clone(),
@@ -48,8 +47,8 @@ impl<'a> Target<'a> {
     }
 
     /// Sets the target ISR.
-    pub(crate) fn isr(mut self, isr: Vec<NodeId>) -> Self {
-        self.isr = isr;
+    pub(crate) fn isr(mut self, isr: impl Into<Nodes>) -> Self {
+        self.isr = isr.into();
         self
     }
 
@@ -78,7 +77,7 @@ impl<'a> Target<'a> {
         adding: Vec<NodeId>,
         removing: Vec<NodeId>,
     ) -> Self {
-        (self.replicas, self.adding, self.removing) = (replicas, adding, removing);
+        (self.replicas, self.adding, self.removing) = (replicas.into(), adding.into(), removing.into());
         self
     }
 
@@ -102,11 +101,8 @@ impl<'a> Target<'a> {
             self.settle_elr(rules);
         }
         self.elect(rules, acceptable, &mut record);
-        if record.isr.is_none()
-            && (rules.elr || !self.isr.is_empty())
-            && self.isr != self.partition.isr.to_vec()
-        {
-            record.isr = Some(self.isr.clone());
+        if record.isr.is_none() && (rules.elr || !self.isr.is_empty()) && self.isr != self.partition.isr {
+            record.isr = Some(self.isr.to_vec());
         }
         self.raise_epoch(rules, &mut record);
         if rules.elr {
@@ -127,8 +123,8 @@ impl<'a> Target<'a> {
             return;
         }
         let stays = |node: &NodeId| !self.removing.contains(node);
-        let isr: Vec<NodeId> = self.isr.iter().copied().filter(stays).collect();
-        let replicas: Vec<NodeId> = self.replicas.iter().copied().filter(stays).collect();
+        let isr: Nodes = self.isr.iter().copied().filter(stays).collect();
+        let replicas: Nodes = self.replicas.iter().copied().filter(stays).collect();
         let original = self.replicas.len().saturating_sub(self.adding.len());
         // A reassignment that lowers the replication factor completes only when all target replicas are in sync.
         let enough = !isr.is_empty() && (replicas.len() >= original || isr.len() == replicas.len());
@@ -148,7 +144,9 @@ impl<'a> Target<'a> {
             self.elr.clear();
             return;
         }
-        let before: BTreeSet<NodeId> = self.elr.iter().chain(&self.partition.isr).copied().collect();
+        let mut before: SmallVec<[NodeId; 8]> = self.elr.iter().chain(&self.partition.isr).copied().collect();
+        before.sort_unstable();
+        before.dedup();
         let is_eligible = |node: &NodeId| {
             !self.isr.contains(node) && self.unclean_shutdown != Some(*node) && self.replicas.contains(node)
         };
@@ -164,7 +162,7 @@ impl<'a> Target<'a> {
         let (leader, unclean) = self.candidate(rules, acceptable);
         if leader != NodeId::NONE && !self.isr.contains(&leader) && (unclean || self.elr.contains(&leader)) {
             // A leader elected from outside the ISR becomes its only member.
-            self.isr = vec![leader];
+            self.isr = Nodes::from_slice(&[leader]);
             if unclean {
                 self.elr.clear();
             }
@@ -172,7 +170,7 @@ impl<'a> Target<'a> {
             if rules.clear_elr_at_min_isr && self.isr.len() >= rules.min_isr {
                 self.elr.clear();
             }
-            record.isr = Some(self.isr.clone());
+            record.isr = Some(self.isr.to_vec());
             if unclean && !self.partition.recovering {
                 record.leader_recovery_state = 1;
             }
@@ -227,7 +225,7 @@ impl<'a> Target<'a> {
 
     fn record_elr(&self, record: &mut PartitionChangeRecord) {
         if self.elr != self.partition.elr {
-            record.eligible_leader_replicas = Some(self.elr.clone());
+            record.eligible_leader_replicas = Some(self.elr.to_vec());
         }
         // While the partition is leaderless, `last_known_elr` holds only the last leader, for as long as that broker
         // has a replica.
@@ -244,23 +242,23 @@ impl<'a> Target<'a> {
     }
 
     fn record_assignment(&self, rules: &Rules, record: &mut PartitionChangeRecord) {
-        if self.replicas != self.partition.replicas.to_vec() {
-            record.replicas = Some(self.replicas.clone());
+        if self.replicas != self.partition.replicas {
+            record.replicas = Some(self.replicas.to_vec());
         }
         let named = |node: NodeId| self.directories.iter().rfind(|(named, _)| *named == node);
         let directory = |node: &NodeId| {
             let known = named(*node).map(|(_, directory)| *directory);
             known.or_else(|| self.partition.directory(*node)).unwrap_or(UNASSIGNED_DIRECTORY)
         };
-        let directories: Vec<Uuid> = self.replicas.iter().map(directory).collect();
-        if rules.has_directories && directories != self.partition.directories.to_vec() {
-            record.directories = Some(directories);
+        let directories = || self.replicas.iter().map(directory);
+        if rules.has_directories && directories().ne(self.partition.directories.iter().copied()) {
+            record.directories = Some(directories().collect());
         }
         if self.removing != self.partition.removing_replicas {
-            record.removing_replicas = Some(self.removing.clone());
+            record.removing_replicas = Some(self.removing.to_vec());
         }
         if self.adding != self.partition.adding_replicas {
-            record.adding_replicas = Some(self.adding.clone());
+            record.adding_replicas = Some(self.adding.to_vec());
         }
     }
 }
@@ -272,7 +270,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::cluster::{MetadataVersion, Nodes};
+    use crate::cluster::MetadataVersion;
     use crate::records::Record;
 
     /// Random partitions and the changes that Kafka's `PartitionChangeBuilder` computes for them, generated by
@@ -308,12 +306,12 @@ mod tests {
         };
         let partition = Partition {
             directories: replicas.iter().map(|node| directory(7, NodeId(node.0 + 1000))).collect(),
-            replicas: Nodes::from_vec(replicas),
-            isr: Nodes::from_vec(nodes(words[5])),
-            removing_replicas: nodes(words[6]),
-            adding_replicas: nodes(words[7]),
-            elr: nodes(words[8]),
-            last_known_elr: nodes(words[9]),
+            replicas: replicas.into(),
+            isr: nodes(words[5]).into(),
+            removing_replicas: nodes(words[6]).into(),
+            adding_replicas: nodes(words[7]).into(),
+            elr: nodes(words[8]).into(),
+            last_known_elr: nodes(words[9]).into(),
             leader: NodeId(words[10].parse().unwrap()),
             recovering: words[11] == "true",
             leader_epoch: LeaderEpoch(3),

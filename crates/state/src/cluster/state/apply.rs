@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use chronik_types::TopicId;
+use imbl::OrdMap;
 
 use super::config::{ConfigResource, ResourceKind};
 use super::nodes::{Broker, Controller};
@@ -111,7 +112,7 @@ impl ClusterState {
         let topic =
             self.topics.remove(&id).unwrap_or_else(|| panic!("topic {id} is removed, but there is none"));
         for (index, partition) in &topic.partitions {
-            self.index_partition((id, *index), Some(partition));
+            self.index.note((id, *index), Some(partition), None);
         }
         self.topic_ids.remove(&topic.name);
         self.configs.remove(&ConfigResource::topic(topic.name.clone()));
@@ -125,27 +126,21 @@ impl ClusterState {
         }
     }
 
-    fn topic_mut(&mut self, id: TopicId) -> &mut Topic {
-        let topic =
-            self.topics.get_mut(&id).unwrap_or_else(|| panic!("topic {id} changes, but there is none"));
-        Arc::make_mut(topic)
-    }
-
     fn set_partition(&mut self, record: &PartitionRecord) {
-        let partition = Arc::new(Partition::from_record(record));
-        let before = self.topic_mut(record.topic_id).partitions.insert(record.partition_id, partition);
-        self.index_partition((record.topic_id, record.partition_id), before.as_deref());
+        let partitions = &mut topic_mut(&mut self.topics, record.topic_id).partitions;
+        let (before, after) = partitions.insert(record.partition_id, Partition::from_record(record));
+        self.index.note((record.topic_id, record.partition_id), before.as_ref(), Some(after));
     }
 
     fn change_partition(&mut self, record: &PartitionChangeRecord) {
-        let topic = self.topic_mut(record.topic_id);
+        let topic = topic_mut(&mut self.topics, record.topic_id);
         let index = record.partition_id;
-        let Some(partition) = topic.partitions.get_mut(&index) else {
+        let Some(partition) = topic.partitions.get_mut(index) else {
             panic!("partition {}-{index} changes, but there is none", topic.name)
         };
-        let before = Partition::clone(partition);
-        Arc::make_mut(partition).merge(record);
-        self.index_partition((record.topic_id, index), Some(&before));
+        let before = partition.clone();
+        partition.merge(record);
+        self.index.note((record.topic_id, index), Some(&before), Some(partition));
     }
 
     fn clear_elr(&mut self, name: &Name) {
@@ -240,6 +235,10 @@ impl ClusterState {
             }
         }
     }
+}
+
+fn topic_mut(topics: &mut OrdMap<TopicId, Arc<Topic>>, id: TopicId) -> &mut Topic {
+    Arc::make_mut(topics.get_mut(&id).unwrap_or_else(|| panic!("topic {id} changes, but there is none")))
 }
 
 /// The name that a topic's metrics would get, if it has a character that metrics replace

@@ -9,7 +9,10 @@ mod apply;
 mod config;
 mod features;
 mod index;
+mod node_list;
 mod nodes;
+mod partition_set;
+mod partitions;
 mod snapshot;
 mod topics;
 
@@ -31,11 +34,15 @@ pub use features::{
     MetadataVersion, SHARE_VERSION, STREAMS_VERSION, SUPPORTED_FEATURES, TRANSACTION_VERSION,
     missing_dependency, unsupported_level,
 };
-pub use index::Located;
+pub use index::{BrokerLoad, Located};
+pub use node_list::Nodes;
 pub use nodes::{Broker, Controller};
+pub(crate) use partition_set::FIRST_KEY;
+pub use partition_set::{PartitionKey, PartitionSet};
+pub use partitions::Partitions;
 pub use snapshot::restore;
 pub use topics::{
-    LOST_DIRECTORY, MIGRATING_DIRECTORY, Nodes, Partition, RESERVED_DIRECTORIES, Topic, UNASSIGNED_DIRECTORY,
+    LOST_DIRECTORY, MIGRATING_DIRECTORY, Partition, RESERVED_DIRECTORIES, Topic, UNASSIGNED_DIRECTORY,
     UNAVAILABLE_DIRECTORY,
 };
 

@@ -22,31 +22,34 @@ pub fn restore<'a>(records: impl IntoIterator<Item = &'a Change>) -> ClusterStat
 }
 
 impl ClusterState {
-    /// Returns the records that rebuild this state, in Kafka's order.
+    /// Returns the records that rebuild this state, in Kafka's order. Those of topics, their configurations and ACLs
+    /// are made as they are consumed.
     ///
     /// # Panics
     /// If a metadata transaction is open: it may still be aborted, so it cannot be in a snapshot.
-    pub fn snapshot(&self) -> Vec<Change> {
+    pub fn snapshot(&self) -> impl Iterator<Item = Change> {
         assert!(!self.in_transaction(), "a snapshot is taken inside a metadata transaction");
-        let mut out = Vec::with_capacity(self.topics.len() * 2 + 64);
-        self.snapshot_features(&mut out);
-        self.snapshot_nodes(&mut out);
-        self.snapshot_topics(&mut out);
-        self.snapshot_configs(&mut out);
-        self.snapshot_quotas(&mut out);
+        let (mut before, mut after) = (Vec::new(), Vec::new());
+        self.snapshot_features(&mut before);
+        self.snapshot_nodes(&mut before);
+        self.snapshot_quotas(&mut after);
         if let Some(next_producer_id) = self.next_producer_id {
-            out.push(Change::new(ProducerIdsRecord {
+            after.push(Change::new(ProducerIdsRecord {
                 broker_id: NodeId::NONE,
                 broker_epoch: BrokerEpoch(-1),
                 next_producer_id,
                 ..Default::default()
             }));
         }
-        out.extend(self.acls.values().map(|acl| Change::new((**acl).clone())));
-        out.extend(self.scram.values().map(|credential| Change::new((**credential).clone())));
-        out.extend(self.tokens.values().map(|token| Change::new((**token).clone())));
-        out.extend(self.unknown.iter().cloned());
-        out
+        before
+            .into_iter()
+            .chain(self.snapshot_topics())
+            .chain(self.snapshot_configs())
+            .chain(after)
+            .chain(self.acls.values().map(|acl| Change::new((**acl).clone())))
+            .chain(self.scram.values().map(|credential| Change::new((**credential).clone())))
+            .chain(self.tokens.values().map(|token| Change::new((**token).clone())))
+            .chain(self.unknown.iter().cloned())
     }
 
     fn snapshot_features(&self, out: &mut Vec<Change>) {
@@ -68,21 +71,19 @@ impl ClusterState {
         out.extend(self.controllers.values().map(|controller| controller.to_change()));
     }
 
-    fn snapshot_topics(&self, out: &mut Vec<Change>) {
+    fn snapshot_topics(&self) -> impl Iterator<Item = Change> {
         let version = self.metadata_version();
-        for topic in self.topics.values() {
-            out.push(Change::new(TopicRecord {
-                name: topic.name.clone(),
-                topic_id: topic.id,
-                ..Default::default()
-            }));
-            out.extend(topic.partitions.iter().map(|(index, p)| p.to_change(topic.id, *index, version)));
-        }
+        self.topics.values().flat_map(move |topic| {
+            let record = TopicRecord { name: topic.name.clone(), topic_id: topic.id, ..Default::default() };
+            let partitions =
+                topic.partitions.iter().map(move |(index, p)| p.to_change(topic.id, *index, version));
+            std::iter::once(Change::new(record)).chain(partitions)
+        })
     }
 
-    fn snapshot_configs(&self, out: &mut Vec<Change>) {
-        for (resource, overrides) in &self.configs {
-            out.extend(overrides.iter().map(|(name, value)| {
+    fn snapshot_configs(&self) -> impl Iterator<Item = Change> {
+        self.configs.iter().flat_map(|(resource, overrides)| {
+            overrides.iter().map(move |(name, value)| {
                 Change::new(ConfigRecord {
                     resource_type: resource.kind.code(),
                     resource_name: resource.name.clone(),
@@ -90,8 +91,8 @@ impl ClusterState {
                     value: Some(value.clone()),
                     ..Default::default()
                 })
-            }));
-        }
+            })
+        })
     }
 
     fn snapshot_quotas(&self, out: &mut Vec<Change>) {

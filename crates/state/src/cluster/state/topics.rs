@@ -3,17 +3,13 @@
 use std::sync::Arc;
 
 use chronik_types::{LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId};
-use imbl::OrdMap;
-use smallvec::SmallVec;
 use uuid::Uuid;
 
 use super::features::MetadataVersion;
+use super::{Nodes, Partitions};
 use crate::records::{
     Change, NO_LEADER_CHANGE, NO_RECOVERY_CHANGE, Name, PartitionChangeRecord, PartitionRecord,
 };
-
-/// A list of nodes in a partition: replicas, in-sync replicas and the like.
-pub type Nodes = SmallVec<[NodeId; 4]>;
 
 /// The replica was made before directories were recorded (`DirectoryId.MIGRATING`).
 pub const MIGRATING_DIRECTORY: Uuid = Uuid::from_u128(0);
@@ -33,7 +29,7 @@ pub struct Topic {
     pub id: TopicId,
     pub name: Name,
     /// Its partitions, by index.
-    pub partitions: OrdMap<PartitionIndex, Arc<Partition>>,
+    pub partitions: Partitions,
 }
 
 impl Topic {
@@ -43,8 +39,8 @@ impl Topic {
     }
 
     /// One of its partitions.
-    pub fn partition(&self, index: PartitionIndex) -> Option<&Arc<Partition>> {
-        self.partitions.get(&index)
+    pub fn partition(&self, index: PartitionIndex) -> Option<&Partition> {
+        self.partitions.get(index)
     }
 }
 
@@ -54,18 +50,18 @@ pub struct Partition {
     /// The replicas, the preferred leader first.
     pub replicas: Nodes,
     /// The log directory of each replica, in the replicas' order.
-    pub directories: SmallVec<[Uuid; 1]>,
+    pub directories: Arc<[Uuid]>,
     /// The in-sync replicas.
     pub isr: Nodes,
     /// The replicas being removed.
-    pub removing_replicas: Vec<NodeId>,
+    pub removing_replicas: Nodes,
     /// The replicas being added.
-    pub adding_replicas: Vec<NodeId>,
+    pub adding_replicas: Nodes,
     /// The eligible leader replicas (KIP-966): outside the ISR, but they hold all acknowledged records and may be
     /// elected.
-    pub elr: Vec<NodeId>,
+    pub elr: Nodes,
     /// Kafka's last known ELR. While the partition is leaderless, it holds the last leader.
-    pub last_known_elr: Vec<NodeId>,
+    pub last_known_elr: Nodes,
     /// The leader; [`NodeId::NONE`] if there is none.
     pub leader: NodeId,
     /// Whether the leader was elected uncleanly and is still recovering.
@@ -100,7 +96,8 @@ impl Partition {
 
     /// Returns the new leader if `change` is an unclean election.
     pub fn unclean_leader(&self, change: &PartitionChangeRecord) -> Option<NodeId> {
-        if change.leader == NO_LEADER_CHANGE || change.leader == NodeId::NONE {
+        let recovers = self.recovering || change.leader_recovery_state == 1;
+        if !recovers || change.leader == NO_LEADER_CHANGE || change.leader == NodeId::NONE {
             return None;
         }
         let mut after = self.clone();
@@ -111,6 +108,9 @@ impl Partition {
     /// Returns the broker, if `change` moves the only complete replica of a leaderless partition to another log
     /// directory. That means that the broker's disk was lost, or that the directory's contents were moved.
     pub fn last_copy_moved(&self, change: &PartitionChangeRecord) -> Option<NodeId> {
+        if self.has_leader() {
+            return None;
+        }
         let mut having = [&self.isr[..], &self.elr, &self.last_known_elr].into_iter().flatten().copied();
         let last = having.next().filter(|last| having.all(|other| other == *last))?;
         let mut after = self.clone();
@@ -118,7 +118,7 @@ impl Partition {
         let is_real = |directory: &Uuid| *directory >= RESERVED_DIRECTORIES;
         let was = self.directory(last).filter(is_real)?;
         let is = after.directory(last).filter(is_real)?;
-        (!self.has_leader() && was != is).then_some(last)
+        (was != is).then_some(last)
     }
 
     /// Whether replicas are being moved.
@@ -133,16 +133,14 @@ impl Partition {
     }
 
     pub(crate) fn from_record(record: &PartitionRecord) -> Partition {
-        let mut directories = SmallVec::from_slice(&record.directories);
-        directories.resize(record.replicas.len(), MIGRATING_DIRECTORY);
         Partition {
             replicas: Nodes::from_slice(&record.replicas),
-            directories,
+            directories: padded(&record.directories, record.replicas.len(), MIGRATING_DIRECTORY),
             isr: Nodes::from_slice(&record.isr),
-            removing_replicas: record.removing_replicas.clone(),
-            adding_replicas: record.adding_replicas.clone(),
-            elr: record.eligible_leader_replicas.clone().unwrap_or_default(),
-            last_known_elr: record.last_known_elr.clone().unwrap_or_default(),
+            removing_replicas: Nodes::from_slice(&record.removing_replicas),
+            adding_replicas: Nodes::from_slice(&record.adding_replicas),
+            elr: Nodes::from_slice(record.eligible_leader_replicas.as_deref().unwrap_or_default()),
+            last_known_elr: Nodes::from_slice(record.last_known_elr.as_deref().unwrap_or_default()),
             leader: record.leader,
             recovering: record.leader_recovery_state == 1,
             leader_epoch: record.leader_epoch,
@@ -162,8 +160,8 @@ impl Partition {
             topic_id: topic,
             replicas: self.replicas.to_vec(),
             isr: self.isr.to_vec(),
-            removing_replicas: self.removing_replicas.clone(),
-            adding_replicas: self.adding_replicas.clone(),
+            removing_replicas: self.removing_replicas.to_vec(),
+            adding_replicas: self.adding_replicas.to_vec(),
             leader: self.leader,
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
@@ -179,29 +177,25 @@ impl Partition {
     /// Applies a change record to the partition (`PartitionRegistration.merge`).
     pub(crate) fn merge(&mut self, change: &PartitionChangeRecord) {
         if let Some(replicas) = &change.replicas {
-            let moved: SmallVec<[Uuid; 1]> =
+            let moved =
                 replicas.iter().map(|&node| self.directory(node).unwrap_or(UNASSIGNED_DIRECTORY)).collect();
             self.replicas = Nodes::from_slice(replicas);
             self.directories = moved;
         }
         if let Some(directories) = &change.directories {
-            self.directories = SmallVec::from_slice(directories);
-            self.directories.resize(self.replicas.len(), UNASSIGNED_DIRECTORY);
+            self.directories = padded(directories, self.replicas.len(), UNASSIGNED_DIRECTORY);
         }
-        if let Some(isr) = &change.isr {
-            self.isr = Nodes::from_slice(isr);
-        }
-        if let Some(removing) = &change.removing_replicas {
-            self.removing_replicas.clone_from(removing);
-        }
-        if let Some(adding) = &change.adding_replicas {
-            self.adding_replicas.clone_from(adding);
-        }
-        if let Some(elr) = &change.eligible_leader_replicas {
-            self.elr.clone_from(elr);
-        }
-        if let Some(last_known_elr) = &change.last_known_elr {
-            self.last_known_elr.clone_from(last_known_elr);
+        let lists = [
+            (&mut self.isr, &change.isr),
+            (&mut self.removing_replicas, &change.removing_replicas),
+            (&mut self.adding_replicas, &change.adding_replicas),
+            (&mut self.elr, &change.eligible_leader_replicas),
+            (&mut self.last_known_elr, &change.last_known_elr),
+        ];
+        for (list, changed) in lists {
+            if let Some(nodes) = changed {
+                *list = Nodes::from_slice(nodes);
+            }
         }
         if change.leader != NO_LEADER_CHANGE {
             self.leader = change.leader;
@@ -212,6 +206,11 @@ impl Partition {
         }
         self.partition_epoch = PartitionEpoch(self.partition_epoch.0.wrapping_add(1));
     }
+}
+
+/// Returns exactly `len` directories: those given, then `missing`.
+fn padded(directories: &[Uuid], len: usize, missing: Uuid) -> Arc<[Uuid]> {
+    (0..len).map(|at| directories.get(at).copied().unwrap_or(missing)).collect()
 }
 
 #[cfg(test)]

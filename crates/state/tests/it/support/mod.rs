@@ -4,11 +4,11 @@
 use std::fmt::Write;
 
 use chronik_state::cluster::{
-    Activate, Ask, ClusterMachine, ClusterOptions, ClusterState, CreateTopics, Heartbeat, InitialLevels,
-    MetadataVersion, NewTopic, Partition, RegisterBroker, SUPPORTED_FEATURES, Seed,
+    Activate, Ask, ClusterMachine, ClusterOptions, ClusterState, Command, CreateTopics, Heartbeat,
+    InitialLevels, MetadataVersion, NewTopic, Partition, RegisterBroker, SUPPORTED_FEATURES, Seed,
 };
 use chronik_state::image::ImageBuilder;
-use chronik_state::leader::Leader;
+use chronik_state::leader::{Batch, Leader};
 use chronik_state::records::{Change, EndpointRecord, FeatureRangeRecord, Name, Record};
 use chronik_types::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex};
 use uuid::Uuid;
@@ -52,6 +52,26 @@ impl Cluster {
         cluster
     }
 
+    /// Returns the cluster under a new controller that has all decided changes, and takes steps of this size.
+    pub fn succeeded(&self, step_partitions: usize) -> Cluster {
+        let (state, end) = (self.state().clone(), self.leader.end());
+        let machine = ClusterMachine::new(ClusterOptions { step_partitions, ..options() }, state.clone());
+        Cluster {
+            leader: Leader::new(machine, LeaderEpoch(1), end, end),
+            committed: ImageBuilder::new(state, end, LeaderEpoch(1)),
+            transcript: String::new(),
+        }
+    }
+
+    /// Decides all steps of a command, without committing them.
+    pub fn decide(&mut self, command: Command) -> Vec<Batch<Change>> {
+        let mut batches = Vec::from_iter(self.leader.submit(Millis(1), command, ()));
+        while self.leader.is_busy() {
+            batches.extend(self.leader.resume(Millis(1)));
+        }
+        batches
+    }
+
     pub fn state(&self) -> &ClusterState {
         self.leader.machine().state()
     }
@@ -61,9 +81,9 @@ impl Cluster {
     where
         A::Answer: std::fmt::Debug,
     {
-        let batch = self.leader.submit(Millis(1), command.into(), ());
-        for (at, change) in batch.iter().flat_map(|batch| batch.changes.iter().enumerate()) {
-            let offset = batch.as_ref().unwrap().base_offset.plus(at as i64);
+        let batches = self.decide(command.into());
+        for (at, change) in batches.iter().flat_map(|batch| &batch.changes).enumerate() {
+            let offset = batches[0].base_offset.plus(at as i64);
             writeln!(self.transcript, "{offset} {}", show(change)).unwrap();
             // Round-trip through the encoding, as replication to other nodes does.
             let decoded = Change::decode(&change.encode()).unwrap();
