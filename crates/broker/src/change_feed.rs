@@ -3,6 +3,9 @@
 //! The partition's leader writes the feed from its own metadata log, and resumes after the key of the feed's last
 //! record. A new leader has every acknowledged feed record, so none is duplicated or skipped, except for records that
 //! were already deleted from the metadata log. Nothing in the broker depends on the feed.
+//!
+//! A burst of changes, such as a failover, is written a piece at a time with pauses, and compressed, so that the feed
+//! takes little from the work that the burst causes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,18 +16,23 @@ use chronik_log::batch::{
 };
 use chronik_quorum::Committed;
 use chronik_replica::partition::{AppendOptions, Fence, Partition};
+use chronik_runtime::blocking;
+use chronik_runtime::env::Urgency;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_state::cluster::META_TOPIC;
-use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
+use chronik_state::image::MetadataImage;
+use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 use crate::replicas::Replicas;
 
-/// How long to wait after a change, so that nearby changes share a batch.
+/// How long to wait after a change, so that nearby changes share a batch, and between the pieces of a burst.
 const LINGER: Duration = Duration::from_millis(50);
 /// The backoff after a failed write to the feed.
 const RETRY: Duration = Duration::from_secs(1);
 /// The most JSON bytes per batch. A larger record gets a batch of its own.
 const BATCH_BYTES: usize = 256 << 10;
+/// A batch of at least this many records is compressed.
+const COMPRESSED_RECORDS_MIN: usize = 256;
 
 /// Why the feed could not be written.
 #[derive(Debug, thiserror::Error)]
@@ -38,6 +46,7 @@ enum FeedError {
 }
 
 /// The writer's position, valid while this broker leads the partition in `epoch`.
+#[derive(Clone, Copy)]
 struct Position {
     epoch: LeaderEpoch,
     /// The next metadata offset to write.
@@ -49,57 +58,65 @@ pub(crate) fn start(replicas: &Arc<Replicas>) {
     let replicas = Arc::clone(replicas);
     let tasks = Arc::clone(&replicas.cluster.tasks);
     tasks.spawn(async move {
-        let mut position = None;
+        let mut position: Option<Position> = None;
         loop {
             let changed = replicas.cluster.quorum.image_changed();
-            let wait = match write(&replicas, &mut position) {
-                Ok(()) => Duration::MAX,
-                Err(error) => {
-                    tracing::debug!(%error, "the change feed is waiting");
-                    position = None;
-                    RETRY
+            let written = match led(&replicas, &replicas.cluster.image()) {
+                None => Ok(None),
+                Some(_) => {
+                    let (writer, from) = (Arc::clone(&replicas), position.take());
+                    blocking::run_as(&*replicas.cluster.env, Urgency::Maintenance, move || {
+                        write(&writer, from)
+                    })
+                    .await
                 }
             };
-            if wait == Duration::MAX {
-                std::future::poll_fn(|cx| changed.poll(cx)).await;
-            } else {
-                let mut deadline = replicas.cluster.env.sleep(wait);
-                WaitOrDeadline { wait: &changed, deadline: &mut deadline }.await;
+            match written {
+                Ok(reached) => {
+                    position = reached;
+                    if position.is_none_or(|at| at.next >= replicas.cluster.image().end) {
+                        std::future::poll_fn(|cx| changed.poll(cx)).await;
+                    }
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "the change feed is waiting");
+                    let mut deadline = replicas.cluster.env.sleep(RETRY);
+                    WaitOrDeadline { wait: &changed, deadline: &mut deadline }.await;
+                }
             }
             replicas.cluster.env.sleep(LINGER).await;
         }
     });
 }
 
-fn write(replicas: &Replicas, position: &mut Option<Position>) -> Result<(), FeedError> {
+/// Returns the feed's topic and leader epoch, if this broker leads its partition.
+fn led(replicas: &Replicas, image: &MetadataImage) -> Option<(TopicId, LeaderEpoch)> {
+    let topic = image.state.topic_named(META_TOPIC)?;
+    let registered = topic.partition(PartitionIndex(0))?;
+    (registered.leader == replicas.cluster.node_id()).then_some((topic.id, registered.leader_epoch))
+}
+
+/// Writes the next piece of the feed. Returns the position after it, or `None` if this broker does not lead.
+fn write(replicas: &Replicas, position: Option<Position>) -> Result<Option<Position>, FeedError> {
     let image = replicas.cluster.image();
-    let feed = image.state.topic_named(META_TOPIC).and_then(|topic| {
-        let registered = topic.partition(PartitionIndex(0))?;
-        let leads = registered.leader == replicas.cluster.node_id();
-        leads.then(|| (topic.id, registered.leader_epoch))
-    });
-    let Some((topic, epoch)) = feed else {
-        *position = None;
-        return Ok(());
-    };
+    let Some((topic, epoch)) = led(replicas, &image) else { return Ok(None) };
     let Some(partition) = replicas.partitions.get(topic, PartitionIndex(0)) else {
         return Err(FeedError::Partition(ErrorCode::NotLeaderOrFollower));
     };
     if partition.leader_epoch() != epoch || !replicas.cluster.has_caught_up() {
         return Err(FeedError::Partition(ErrorCode::NotLeaderOrFollower));
     }
-    let mut at = match position.take().filter(|position| position.epoch == epoch) {
+    let mut at = match position.filter(|position| position.epoch == epoch) {
         Some(position) => position,
         None => Position { epoch, next: last_key(&partition, image.end)?.map_or(Offset::ZERO, Offset::next) },
     };
-    while at.next < image.end {
+    if at.next < image.end {
         let (committed, next) = replicas.cluster.quorum.committed_from(at.next, image.end)?;
         append(replicas, &partition, epoch, &committed)?;
         at.next = next;
     }
     partition.sync(&replicas.cluster.env);
-    *position = Some(at);
-    Ok(())
+    Ok(Some(at))
 }
 
 fn append(
@@ -119,7 +136,11 @@ fn append(
             is_first || bytes <= BATCH_BYTES
         });
         let (now, later) = rest.split_at(fits.count());
-        let mut builder = BatchBuilder::new(Compression::None);
+        let mut builder = BatchBuilder::new(if now.len() < COMPRESSED_RECORDS_MIN {
+            Compression::None
+        } else {
+            Compression::Lz4
+        });
         for record in now {
             let key = record.offset.0.to_string();
             builder.push(NewRecord {
