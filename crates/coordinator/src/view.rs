@@ -4,7 +4,7 @@
 use chronik_state::cluster::{ClusterState, ConfigResource, ResourceKind, TRANSACTION_VERSION};
 use chronik_state::image::MetadataImage;
 use chronik_types::Name;
-use chronik_types::{Millis, PartitionIndex, TopicId};
+use chronik_types::{Millis, Offset, PartitionIndex, TopicId};
 
 /// The time and cluster view for one event. The engine supplies both clocks. Wall-clock time goes into records; the
 /// monotonic clock drives timers and is never compared with another node's.
@@ -44,6 +44,14 @@ impl TopicView {
 pub trait View {
     /// Returns a number that changes whenever the result of any other method may have changed.
     fn version(&self) -> i64;
+    /// The topics whose existence, partitions or racks have changed since `version`; `None` if any may have.
+    fn topics_changed_since(&self, version: i64) -> Option<Vec<Name>> {
+        (version == self.version()).then(Vec::new)
+    }
+    /// Whether the topics' names, or who may see them, may have changed since `version`.
+    fn has_listing_changed_since(&self, version: i64) -> bool {
+        version < self.version()
+    }
     /// The level of the feature `transaction.version`.
     fn transaction_version(&self) -> i16;
     /// A topic by its name.
@@ -61,6 +69,16 @@ pub trait View {
 impl View for MetadataImage {
     fn version(&self) -> i64 {
         self.end.0
+    }
+
+    fn topics_changed_since(&self, version: i64) -> Option<Vec<Name>> {
+        // Requests that run side by side may bring their images out of order.
+        let changed = self.recent.topics_since(Offset(version)).filter(|_| version <= self.end.0)?;
+        Some(changed.cloned().collect())
+    }
+
+    fn has_listing_changed_since(&self, version: i64) -> bool {
+        self.recent.has_listing_changed_since(Offset(version))
     }
 
     fn transaction_version(&self) -> i16 {

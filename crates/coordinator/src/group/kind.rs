@@ -12,6 +12,9 @@ use super::records::Change;
 use super::shard::{ClassicGroup, ClassicState};
 use super::{GroupShard, GroupState};
 
+/// Tells whether a member of a group uses a topic's offsets.
+pub(in crate::group) type Subscriptions<'a> = Box<dyn Fn(&str) -> bool + 'a>;
+
 /// The kinds of groups that are a [`Policy`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::group) enum ModernKind {
@@ -108,7 +111,7 @@ pub(in crate::group) trait AnyGroup {
     fn kind(&self) -> ModernKind;
     fn has_members(&self) -> bool;
     fn state_name(&self) -> &'static str;
-    fn is_subscribed_to(&self, topic: &str) -> bool;
+    fn subscriptions(&self) -> Subscriptions<'_>;
     fn check_commit(&self, request: &OffsetCommit) -> Result<(), ErrorCode>;
     fn check_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode>;
     fn snapshot(&self, name: &Name) -> Vec<Change>;
@@ -128,8 +131,8 @@ impl<P: Policy> AnyGroup for Group<P> {
         P::state_name(self)
     }
 
-    fn is_subscribed_to(&self, topic: &str) -> bool {
-        P::is_subscribed_to(self, topic)
+    fn subscriptions(&self) -> Subscriptions<'_> {
+        P::subscriptions(self)
     }
 
     fn check_commit(&self, request: &OffsetCommit) -> Result<(), ErrorCode> {

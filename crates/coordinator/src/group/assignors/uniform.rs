@@ -23,7 +23,7 @@ pub(in crate::group) fn uniform(spec: &Spec) -> BTreeMap<Name, Assignment> {
     if is_homogeneous {
         give_up_surplus(spec, &mut owned, &mut free);
     }
-    assign_free(spec, &mut owned, free);
+    assign_free(spec, &mut owned, free, is_homogeneous);
     if !is_homogeneous {
         balance(spec, &mut owned);
     }
@@ -82,11 +82,11 @@ fn give_up_surplus(spec: &Spec, owned: &mut BTreeMap<Name, Owned>, free: &mut Ow
 }
 
 /// Assigns each free partition to the least loaded subscriber of its topic.
-fn assign_free(spec: &Spec, owned: &mut BTreeMap<Name, Owned>, free: Owned) {
+fn assign_free(spec: &Spec, owned: &mut BTreeMap<Name, Owned>, free: Owned, is_homogeneous: bool) {
     let mut topic = None;
     let mut order: BTreeSet<(usize, Name)> = BTreeSet::new();
     for one in free {
-        if topic != Some(one.0) {
+        if topic.is_none_or(|topic| topic != one.0 && !is_homogeneous) {
             topic = Some(one.0);
             let is_subscriber = |id: &Name| spec.members[id].topics.binary_search(&one.0).is_ok();
             let subscribers = owned.iter().filter(|(id, _)| is_subscriber(id));

@@ -30,6 +30,7 @@ impl<T> GroupShard<T> {
         let mut changes = Vec::new();
         let pending = self.pending_partitions(name);
         let mut all = pending.is_empty();
+        let is_subscribed = self.subscriptions(name);
         for (topic, partition, value) in self.state().offsets(name).into_iter().flat_map(|of| of.iter()) {
             let base = match self.expiry_base(name) {
                 ExpiryBase::Never => None,
@@ -42,7 +43,7 @@ impl<T> GroupShard<T> {
             let is_pending =
                 || is_pending() && self.planted != Some(chronik_runtime::PlantedFault::ExpirePendingOffsets);
             let expires = base.is_some_and(|base| is_expired(value, base, at.now, retention_ms))
-                && !self.is_subscribed(name, topic)
+                && !is_subscribed(topic)
                 && !is_pending();
             if expires {
                 changes.push(tombstone(name, topic, partition));
@@ -50,6 +51,7 @@ impl<T> GroupShard<T> {
                 all = false;
             }
         }
+        drop(is_subscribed);
         self.write_many(changes);
         if all && self.may_expire(name) {
             self.forget_group(name);

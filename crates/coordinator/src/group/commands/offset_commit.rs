@@ -4,6 +4,9 @@
 //! In a transaction (TxnOffsetCommit) clients need not identify themselves, a rebalance in progress is no error, and a
 //! stale epoch or an epoch for an unknown group is ILLEGAL_GENERATION before v6. The offsets take effect only with the
 //! transaction's commit marker.
+//!
+//! A commit is one batch. Outside a transaction, one of more than [`ATOMIC_MAX`] partitions may take several, so that a
+//! member can commit however many partitions it has.
 
 use chronik_types::{ErrorCode, Millis};
 use chronik_wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -19,6 +22,8 @@ use crate::view::EventContext;
 
 /// The maximum size of an offset record, excluding its strings.
 const OFFSET_OVERHEAD: usize = 96;
+/// The most partitions of a commit that is refused rather than divided if it exceeds a batch.
+const ATOMIC_MAX: usize = 1000;
 
 impl<T> GroupShard<T> {
     pub(in crate::group) fn offset_commit(&mut self, at: &EventContext<'_>, request: OffsetCommit, token: T) {
@@ -38,6 +43,11 @@ impl<T> GroupShard<T> {
         let bytes = texts.sum::<usize>() + count * (request.group_id.len() + OFFSET_OVERHEAD);
         // Skip the exact size check if the upper bound is within the limit.
         if bytes + BATCH_OVERHEAD > self.options.batch_bytes_max && !self.fits(&changes) {
+            let is_divisible = request.producer.is_none() && count > ATOMIC_MAX;
+            if is_divisible && changes.chunks(1).all(|change| self.fits(change)) {
+                self.write_many(changes);
+                return self.reply(token, GroupReply::OffsetCommit(errors));
+            }
             let errors = vec![ErrorCode::InvalidCommitOffsetSize; count];
             return self.reply(token, GroupReply::OffsetCommit(errors));
         }

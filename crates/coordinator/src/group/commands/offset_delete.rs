@@ -10,7 +10,7 @@ use chronik_wire::messages::OffsetDeleteRequest;
 
 use crate::group::GroupShard;
 use crate::group::api::GroupReply;
-use crate::group::kind::Existing;
+use crate::group::kind::{Existing, Subscriptions};
 use crate::group::records::{Change, OffsetKey, OffsetValue};
 use crate::group::shard::ClassicState;
 
@@ -27,8 +27,9 @@ impl<T> GroupShard<T> {
             .topics
             .iter()
             .flat_map(|topic| topic.partitions.iter().map(move |each| (&topic.name, &each.partition_index)));
+        let is_subscribed = self.subscriptions(name);
         for (topic, partition) in partitions {
-            if self.is_subscribed(name, topic) {
+            if is_subscribed(topic) {
                 errors.push(ErrorCode::GroupSubscribedToTopic);
                 continue;
             }
@@ -38,6 +39,7 @@ impl<T> GroupShard<T> {
                 deleted.insert((topic, *partition));
             }
         }
+        drop(is_subscribed);
         self.write_many(
             deleted.into_iter().map(|(topic, partition)| tombstone(name, topic, partition)).collect(),
         );
@@ -61,13 +63,12 @@ impl<T> GroupShard<T> {
         }
     }
 
-    /// Whether a member of the group uses the topic's offsets.
-    pub(super) fn is_subscribed(&self, name: &Name, topic: &Name) -> bool {
+    pub(super) fn subscriptions(&self, name: &Name) -> Subscriptions<'_> {
         if let Some(group) = self.state().modern(name) {
-            return group.is_subscribed_to(topic);
+            return group.subscriptions();
         }
         let group = self.classic.get(name).filter(|group| group.state != ClassicState::Empty);
-        group.is_some_and(|group| group.is_subscribed_to(topic))
+        Box::new(move |topic| group.is_some_and(|group| group.is_subscribed_to(topic)))
     }
 
     /// Deletes all groups' offsets for deleted topics. Offsets of a newer topic with the same name are kept.

@@ -5,6 +5,9 @@
 //! response is held until that is done, so that a new member gets partitions with its first response. A member that
 //! still has none and can expect some is given a short heartbeat interval.
 
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
+
 use chronik_types::{ErrorCode, Name, Offset, TopicId};
 use chronik_wire::messages::ShareGroupHeartbeatResponse;
 use chronik_wire::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
@@ -115,7 +118,7 @@ impl<T> GroupShard<T> {
         let resubscribed = metadata.subscribed_topic_names != before.metadata.subscribed_topic_names;
         draft.set_metadata(id, metadata);
         // Comparing all partitions is only needed after something has changed.
-        let may_differ = resubscribed || self.hashed.get(&draft.name) != Some(&at.view.version());
+        let may_differ = resubscribed || self.may_topics_differ(at, &draft);
         let recheck = self.shares.recheck_from(&draft.name).map(|from| from <= at.clock);
         let may_initialize = recheck.unwrap_or(may_differ) && !self.shares.is_running(&draft.name);
         let missing = may_initialize.then(|| self.begin_initializing(at, &mut draft));
@@ -126,12 +129,15 @@ impl<T> GroupShard<T> {
         if has_unassigned || self.is_target_due(at, &draft) {
             draft.set_target(at, |group| assign(group, at.view));
         }
+        let subscribed: OnceCell<BTreeSet<TopicId>> = OnceCell::new();
         let input: ReconcileInput<'_, Share> = ReconcileInput {
             owned: Some(NOTHING),
             resubscribed,
             is_subscribed: &|_, member, topic| {
-                let names = &member.metadata.subscribed_topic_names;
-                at.view.topic_by_id(*topic).is_some_and(|topic| names.contains(&topic.name))
+                let names = member.metadata.subscribed_topic_names.iter();
+                subscribed
+                    .get_or_init(|| names.filter_map(|name| Some(at.view.topic(name)?.id)).collect())
+                    .contains(topic)
             },
             must_wait: &|_, _, _, _| false,
         };

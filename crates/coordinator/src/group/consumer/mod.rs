@@ -123,10 +123,6 @@ impl Policy for Consumer {
         true
     }
 
-    fn is_subscribed_to(group: &ConsumerGroup, topic: &str) -> bool {
-        group.members.values().any(|member| group.own.topic_names(member).any(|name| **name == *topic))
-    }
-
     /// A new group starts at epoch 1 even without subscriptions, because a member with epoch 0 would look as if it were
     /// still joining. A first subscription by topic name bumps the epoch once more, like any later one.
     fn first_epoch(group: &ConsumerGroup) -> i32 {

@@ -1,5 +1,5 @@
-//! Regex subscriptions. The topics that a pattern matches are stored in the log, and refreshed by heartbeats after the
-//! metadata has changed or an interval has passed.
+//! Regex subscriptions. The topics that a pattern matches are stored in the log, and refreshed by heartbeats after a
+//! topic was created or deleted, an ACL has changed, or an interval has passed.
 //!
 //! As in Kafka, a pattern has RE2 syntax and must match the whole topic name. Unused patterns are deleted.
 
@@ -16,7 +16,7 @@ use crate::re2::{Pattern, PatternError};
 use crate::view::EventContext;
 use crate::view::View;
 
-/// The minimum age of a resolved pattern before a metadata change refreshes it.
+/// The minimum age of a resolved pattern before such a change refreshes it.
 const REFRESH_PAUSE_MS: i64 = 10_000;
 /// How many known patterns one heartbeat checks again. The others wait for later heartbeats.
 const REFRESHES_MAX: usize = 4;
@@ -49,7 +49,7 @@ fn matching(pattern: &str, view: &dyn View, visible: &Visible) -> Result<Vec<Nam
 }
 
 /// Updates the group's resolved patterns: resolves new ones, deletes unused ones, and refreshes known ones after a
-/// metadata change or after `interval_ms`. Resolving needs `visible`, the topics that the heartbeating regex subscriber
+/// change of topics or after `interval_ms`. Resolving needs `visible`, the topics that the heartbeating regex subscriber
 /// may describe; without it, only unused patterns are deleted. Returns whether the subscribed topics may have changed.
 pub(in crate::group) fn refresh_patterns(
     draft: &mut Draft<'_, Consumer>,
@@ -78,7 +78,8 @@ pub(in crate::group) fn refresh_patterns(
             // A timestamp in the future comes from a previous coordinator's clock.
             let is_of_another_clock = age_ms < 0;
             age_ms > interval_ms
-                || (known.version < version && (age_ms > REFRESH_PAUSE_MS || is_of_another_clock))
+                || (at.view.has_listing_changed_since(known.version)
+                    && (age_ms > REFRESH_PAUSE_MS || is_of_another_clock))
         });
         if !is_due || (known.is_some() && refreshed >= REFRESHES_MAX) {
             continue;

@@ -1,7 +1,7 @@
 //! The steps of a heartbeat, in the order in which a policy calls them: start a draft, check the size limit, bump the
 //! group epoch, compute the target assignment, reconcile the member, and write it all as one batch.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_types::{ErrorCode, Name};
 
@@ -71,7 +71,7 @@ impl<T> GroupShard<T> {
     ) -> Option<GroupEpoch<P::Extra>> {
         let group = draft.group();
         let is_due = is_due || group.epoch == 0;
-        if !is_due && self.hashed.get(&draft.name) == Some(&at.view.version()) {
+        if !is_due && !self.may_topics_differ(at, draft) {
             return None;
         }
         let metadata_hash = metadata_hash(&P::topics(group), at.view);
@@ -80,6 +80,19 @@ impl<T> GroupShard<T> {
             epoch,
             metadata_hash,
             extra: group.extra.clone(),
+        })
+    }
+
+    /// Whether any of the group's topics may have changed since its metadata hash was last checked.
+    pub(in crate::group) fn may_topics_differ<P: Policy>(
+        &self,
+        at: &EventContext<'_>,
+        draft: &Draft<'_, P>,
+    ) -> bool {
+        let changed = self.hashed.get(&draft.name).and_then(|version| at.view.topics_changed_since(*version));
+        changed.is_none_or(|changed| {
+            let topics = if changed.is_empty() { BTreeSet::new() } else { P::topics(draft.group()) };
+            changed.iter().any(|name| topics.contains(name))
         })
     }
 

@@ -13,6 +13,7 @@ mod reconcile;
 mod record;
 mod sessions;
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
@@ -27,7 +28,7 @@ pub(in crate::group) use metadata_hash::metadata_hash;
 pub(in crate::group) use reconcile::{Owned, ReconcileInput};
 pub(in crate::group) use record::{GroupEpoch, Record};
 
-use super::kind::ModernKind;
+use super::kind::{ModernKind, Subscriptions};
 use super::records::Change;
 use super::{GroupShard, GroupState};
 use crate::view::EventContext;
@@ -68,9 +69,11 @@ pub(in crate::group) trait Policy: Clone + Debug + Default + PartialEq + 'static
         None
     }
 
-    /// Whether the group uses the topic's committed offsets, so that they neither expire nor may be deleted.
-    fn is_subscribed_to(group: &Group<Self>, topic: &str) -> bool {
-        Self::topics(group).contains(topic)
+    /// Returns a test of whether the group uses a topic's committed offsets, so that they neither expire nor may be
+    /// deleted.
+    fn subscriptions(group: &Group<Self>) -> Subscriptions<'_> {
+        let topics = OnceCell::new();
+        Box::new(move |topic| topics.get_or_init(|| Self::topics(group)).contains(topic))
     }
 
     /// The epoch of a new group. Epoch 1 stands for the empty assignment that precedes the first computed one.

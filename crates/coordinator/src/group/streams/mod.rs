@@ -26,7 +26,7 @@ pub(in crate::group) use live::Live;
 pub use status::{StreamsStatus, summarize};
 
 use self::topology::Topology;
-use super::kind::ModernKind;
+use super::kind::{ModernKind, Subscriptions};
 use super::modern::{Group, Limits, Member, Partitions, Policy, Record, Setting};
 use super::records::{Change, GroupKey, StreamsEpochValue, StreamsMemberValue};
 use super::{GroupShard, GroupState};
@@ -137,8 +137,9 @@ impl Policy for Streams {
         (*role == Role::Active).then(|| (Role::Standby, subtopology.clone()))
     }
 
-    fn is_subscribed_to(group: &StreamsGroup, topic: &str) -> bool {
-        !group.members.is_empty() && group.own.topology.as_ref().is_some_and(|of| of.reader(topic).is_some())
+    fn subscriptions(group: &StreamsGroup) -> Subscriptions<'_> {
+        let topology = group.own.topology.as_ref().filter(|_| !group.members.is_empty());
+        Box::new(move |topic| topology.is_some_and(|topology| topology.reader(topic).is_some()))
     }
 
     fn instance_id(metadata: &StreamsMemberValue) -> Option<&Name> {

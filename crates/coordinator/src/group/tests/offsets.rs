@@ -128,6 +128,22 @@ fn a_commit_that_no_batch_takes_is_refused() {
 }
 
 #[test]
+fn a_commit_of_many_partitions_takes_several_batches() {
+    let mut world = World::new(GroupConfig { batch_bytes_max: 10_000, ..GroupConfig::default() });
+    for (count, code) in [(1000, ErrorCode::InvalidCommitOffsetSize), (1001, ErrorCode::None)] {
+        let mut request = commit("g", -1, "", 42);
+        let partitions = &mut request.body.topics[0].partitions;
+        partitions.resize(count, partitions[0].clone());
+        (0..).zip(partitions).for_each(|(index, partition)| partition.partition_index.0 = index);
+        assert_eq!(
+            world.ask(GroupRequest::OffsetCommit(request)),
+            GroupReply::OffsetCommit(vec![code; count])
+        );
+    }
+    assert_eq!(world.log.len(), 1001);
+}
+
+#[test]
 fn thousands_of_partitions_are_committed_at_once() {
     let mut world = World::new(GroupConfig::default());
     let mut request = commit("group-of-many", -1, "", 42);
