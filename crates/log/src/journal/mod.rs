@@ -237,7 +237,7 @@ impl Journal {
     /// be flushed; a disk that has no room for the journal itself is not an error.
     pub fn make_room(&self) -> Result<(), LogError> {
         self.rotating(|rotation| {
-            self.empty_previous(rotation)?;
+            self.resume(rotation)?;
             self.prepare_spare(rotation)?;
             self.rotate(rotation)?;
             self.prepare_spare(rotation)?;
@@ -272,10 +272,7 @@ impl Journal {
             return Ok(());
         }
         self.rotating(|rotation| {
-            if self.state.lock().previous.is_some() {
-                self.empty_previous(rotation)?;
-                self.state.lock().is_room_claimed = false;
-            }
+            self.resume(rotation)?;
             let current = self.state.lock().current.clone();
             if self.room() < rotation.len {
                 FILES.iter().try_for_each(|_| self.rotate(rotation))?;
@@ -337,7 +334,7 @@ impl Journal {
     fn rotate(&self, rotation: &mut Rotation) -> Result<(), SyncError> {
         assert!(rotation.failure.is_none(), "a journal that has failed is never emptied");
         assert!(!rotation.is_closed || rotation.spare.is_none(), "a closed journal takes no more entries");
-        self.empty_previous(rotation)?;
+        self.resume(rotation)?;
         // Allow only half of the available room, so that growth does not bring the file near the threshold at which it
         // is removed.
         let len_max = rotation.len_max.min(self.room() / 2 / SECTOR * SECTOR);
@@ -349,6 +346,15 @@ impl Journal {
             state.previous = std::mem::replace(&mut state.current, next);
         }
         self.empty_previous(rotation)
+    }
+
+    /// Completes a rotation that a full disk has interrupted, if there is one.
+    fn resume(&self, rotation: &mut Rotation) -> Result<(), SyncError> {
+        if self.state.lock().previous.is_some() {
+            self.empty_previous(rotation)?;
+            self.state.lock().is_room_claimed = false;
+        }
+        Ok(())
     }
 
     /// Syncs the segments that the previous file covers, if there is one, and recycles or removes it.

@@ -16,11 +16,18 @@ use crate::error::LogError;
 use crate::segment::{BUFFER_BYTES_MAX, BufferedFile, Segment, WriteBuffers};
 
 impl Log {
-    /// Passes buffered batches to the operating system, so that they outlive this process. Returns false if they must
-    /// wait for a sync instead, because the log has no files yet or the write failed.
-    #[must_use]
-    pub fn write_through(&mut self) -> bool {
-        self.buffered().is_none_or(|file| !file.is_missing() && file.flush().is_ok())
+    /// Runs `append` so that its batches reach the operating system, and so outlive this process, unless the log has no
+    /// files yet ([`Log::is_buffered`]).
+    pub fn write_through<T>(&mut self, append: impl FnOnce(&mut Log) -> T) -> T {
+        self.sync.writes_through = true;
+        let appended = append(self);
+        self.sync.writes_through = false;
+        appended
+    }
+
+    /// Whether the last batches are in a write buffer, so that only a sync makes them outlive this process.
+    pub fn is_buffered(&self) -> bool {
+        self.buffered().is_some()
     }
 
     /// Whether the log has batches but no folder yet.
@@ -59,6 +66,9 @@ impl Log {
     /// Appends to the write buffer and returns it, or returns `None` if the bytes are to be written to the file.
     pub(super) fn buffer(&self, parts: &[IoSlice<'_>]) -> Option<Arc<BufferedFile>> {
         let ((buffers, name), active) = (self.buffers()?, self.segments.last()?);
+        if self.sync.writes_through && !self.lacks_folder() {
+            return None;
+        }
         if let Some(file) = active.files.buffered() {
             return buffers.append(&file, active.size, parts).then_some(file);
         }

@@ -95,6 +95,7 @@ impl Log {
     pub(super) fn set_unlisted(&mut self) -> Result<(), LogError> {
         let is_listed_by_name = self.topic_id != TopicId::ZERO && self.topic_id != TopicId::METADATA;
         if is_listed_by_name {
+            self.flush_buffer()?;
             self.create_marker()?;
             self.unlisted = true;
         }

@@ -45,6 +45,8 @@ pub(super) struct SyncState {
     pub(super) needs_files: bool,
     /// Whether every job syncs the files, because the log is about to move.
     pub(super) avoids_journal: bool,
+    /// Set during [`Log::write_through`].
+    pub(super) writes_through: bool,
     next_id: u64,
     under_way: VecDeque<UnderWay>,
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_log::batch::{Origin, Validated};
-use chronik_log::{AppendError, Appended};
+use chronik_log::{AppendError, Appended, Log};
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::wait::Wait;
 use chronik_state::cluster::Nodes;
@@ -238,7 +238,9 @@ impl Partition {
         let epoch = state.leader_epoch;
         let Some(log) = &mut state.log else { return Err(Refusal::Code(ErrorCode::NotLeaderOrFollower)) };
         let end = log.end_offset();
-        let appended = match log.append(batch, epoch, origin, now) {
+        // Without acks=all the batch must at least outlive this process before it is acknowledged.
+        let mut append = |log: &mut Log| log.append(batch, epoch, origin, now);
+        let appended = match if all { append(log) } else { log.write_through(append) } {
             Ok(appended) => appended,
             Err(error) => {
                 if let AppendError::Log(fault) = &error {
@@ -247,8 +249,7 @@ impl Partition {
                 return Err(error.into());
             }
         };
-        // Without acks=all the batch must at least outlive this process before it is acknowledged.
-        let awaits_sync = !all && !log.write_through() && log.durable_offset() <= appended.last_offset;
+        let awaits_sync = !all && log.is_buffered() && log.durable_offset() <= appended.last_offset;
         self.dir().note_room();
         if !appended.duplicate {
             state.dirty_bytes += batch.size() as u64;

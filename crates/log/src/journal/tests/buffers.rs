@@ -49,8 +49,8 @@ fn a_new_log_is_read_from_memory_until_its_files_are_created() {
     let (dir, _) = start(&disk);
     let mut log = open(&dir, 0).unwrap();
     append(&mut log, 10);
-    append(&mut log, 20);
-    assert!(!log.write_through(), "acks=1 waits for the sync");
+    log.write_through(|log| append(log, 20));
+    assert!(log.is_buffered(), "acks=1 waits for the sync");
     assert_eq!(sync_without_creation(&mut log).unwrap(), Offset(2));
     assert!(!disk.exists(log.dir()).unwrap() && log.begin_checkpoint().unwrap().is_none());
     let buffered = content(&log);
@@ -66,9 +66,10 @@ fn a_read_joins_the_file_and_the_buffer() {
     let (_dir, mut logs) = crowd(&disk);
     let log = buffering(&disk, &mut logs);
     let joined = content(log);
-    assert!(log.write_through());
-    assert_eq!((joined.len() as u64, file_len(&disk, log)), (log.size_bytes(), log.size_bytes()));
-    assert_eq!(content(log), joined);
+    assert_eq!(joined.len() as u64, log.size_bytes());
+    log.write_through(|log| append(log, 10));
+    assert_eq!((log.is_buffered(), file_len(&disk, log)), (false, log.size_bytes()));
+    assert!(content(log).starts_with(&joined));
 }
 
 #[test]
