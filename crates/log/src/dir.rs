@@ -288,6 +288,9 @@ impl LogDir {
         &self,
         logs: impl IntoIterator<Item = (TopicPartition, Uuid)>,
     ) -> Result<Vec<PathBuf>, LogError> {
+        let logs: Vec<_> = logs.into_iter().collect();
+        // Release all first, so that a full disk does not leave some of them renamed.
+        logs.iter().try_for_each(|(name, _)| self.leave_journal(name))?;
         let renamed = logs.into_iter().map(|(name, unique)| self.rename(&name, DirKind::Deleted, unique));
         let renamed = renamed.filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()?;
         if !renamed.is_empty() {
@@ -345,9 +348,7 @@ impl LogDir {
         kind: DirKind,
         unique: Uuid,
     ) -> Result<Option<PathBuf>, LogError> {
-        if let Some(journal) = &self.journal {
-            journal.release(&topic_partition.to_string(), Offset(i64::MAX))?;
-        }
+        self.leave_journal(topic_partition)?;
         let from = self.log_path(topic_partition);
         let to = self.path.join(DirName::with_suffix(topic_partition, kind, unique));
         match self.files.disk().rename(&from, &to) {
@@ -355,6 +356,12 @@ impl LogDir {
             other => other.context("rename", &from)?,
         }
         Ok(Some(to))
+    }
+
+    fn leave_journal(&self, topic_partition: &TopicPartition) -> Result<(), LogError> {
+        self.journal
+            .iter()
+            .try_for_each(|journal| journal.release(&topic_partition.to_string(), Offset(i64::MAX)))
     }
 
     /// Syncs the entries of this directory.

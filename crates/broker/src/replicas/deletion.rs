@@ -18,27 +18,37 @@ impl Reconcile {
     /// Queues a log for deletion with the default delay, because its topic's settings are unknown.
     pub(super) fn delete_files(&mut self, at: usize, name: &TopicPartition) {
         let delay_ms = self.plain.topic.file_delete_delay_ms;
-        self.pending_deletions.entry((at, delay_ms)).or_default().push(name.clone());
+        self.pending_deletions.entry((at, delay_ms)).or_default().insert(name.clone());
     }
 
     /// Renames the directories of all logs queued for deletion, and removes them after their delay
-    /// (`LogManager.asyncDelete`). If the node stops first, its next start removes them.
+    /// (`LogManager.asyncDelete`). If the node stops first, its next start removes them. Logs that cannot be renamed on a
+    /// full disk stay queued.
     pub(super) fn start_deletions(&mut self) {
         for ((at, delay_ms), names) in std::mem::take(&mut self.pending_deletions) {
             let dir = &self.dirs[at];
             for name in &names {
                 dir.entries.lock().remove(name);
             }
-            let names = names.into_iter().map(|name| (name, Uuid::from_u128(self.env.random())));
-            match dir.log_dir.mark_all_deleted(names) {
+            let unique = names.iter().map(|name| (name.clone(), Uuid::from_u128(self.env.random())));
+            match dir.log_dir.mark_all_deleted(unique) {
                 Ok(paths) if paths.is_empty() => {}
                 Ok(paths) => self.remove_later(delay_ms, at, paths),
                 Err(error) => {
                     dir.has_unknown_folders.store(true, Ordering::Relaxed);
                     dir.data.failed(&error);
+                    if error.is_disk_full() {
+                        dir.awaits_room.store(true, Ordering::Release);
+                        self.pending_deletions.insert((at, delay_ms), names);
+                    }
                 }
             }
         }
+    }
+
+    /// Whether a deleted log still has this name in the directory with index `at`.
+    pub(super) fn awaits_deletion(&self, at: usize, name: &TopicPartition) -> bool {
+        self.pending_deletions.range((at, 0)..(at + 1, 0)).any(|(_, names)| names.contains(name))
     }
 
     /// Removes in the background what the start has found marked as deleted.

@@ -80,7 +80,7 @@ pub(crate) struct Reconcile {
     /// Partitions per log directory, to place new ones. A move is counted just after its switch.
     pub(crate) load: Vec<isize>,
     /// Logs queued for deletion, by directory index and delete delay in ms. Each group is renamed together.
-    pub(crate) pending_deletions: BTreeMap<(usize, u64), Vec<TopicPartition>>,
+    pub(crate) pending_deletions: BTreeMap<(usize, u64), BTreeSet<TopicPartition>>,
     /// `chronik.log.dirs.lost`.
     pub(crate) lost_dirs: Vec<Uuid>,
     /// The ids of the tiered topics and missing directories for which an error was already logged.
@@ -202,11 +202,12 @@ impl Reconcile {
         self.metrics.partitions.set(self.partitions.count() as i64);
     }
 
-    /// Returns the partitions whose logs failed to open on a full disk, for a retry.
-    pub(crate) fn waiting_for_space(&self) -> Vec<(TopicId, PartitionIndex)> {
+    /// Retries the deletions that failed on a full disk, and returns the partitions whose logs failed to open on one.
+    pub(crate) fn waiting_for_space(&mut self) -> Vec<(TopicId, PartitionIndex)> {
         for dir in self.dirs.iter() {
             dir.awaits_room.store(false, Ordering::Release);
         }
+        self.start_deletions();
         let waiting = self.unopened.iter().filter(|(_, unopened)| unopened.why == OpenFailure::NoRoom);
         waiting.map(|(key, _)| *key).collect()
     }
@@ -315,6 +316,9 @@ impl Reconcile {
         let opened = self.opened.swap_remove(&(topic.id, index));
         let dir = &self.dirs[at];
         let opened = opened.unwrap_or_else(|| {
+            if self.awaits_deletion(at, &name) {
+                return Err(OpenFailure::NoRoom);
+            }
             let on_damage = on_damage(topic, index);
             let open = self.open_options((&name, topic.id), at, claimed.as_ref(), &settings, on_damage);
             // An operator may have copied the folder of an older partition here since the start.
@@ -327,9 +331,13 @@ impl Reconcile {
         let mut log = match opened {
             Ok(log) => log,
             Err(why) => {
+                if claimed.is_none() && why == OpenFailure::NoRoom {
+                    // The retry treats it as a log that was found.
+                    dir.unrecovered.fetch_add(1, Ordering::AcqRel);
+                }
                 // A damaged log may have no files left at all.
-                let claimed =
-                    claimed.or_else(|| (why == OpenFailure::Damaged).then(|| FoundLog::nothing(at)));
+                let is_kept = matches!(why, OpenFailure::Damaged | OpenFailure::NoRoom);
+                let claimed = claimed.or_else(|| is_kept.then(|| FoundLog::nothing(at)));
                 if let Some(found) = claimed {
                     dir.awaits_room.fetch_or(why == OpenFailure::NoRoom, Ordering::AcqRel);
                     self.unopened.insert((topic.id, index), Unopened { name, found, why });
@@ -558,6 +566,6 @@ impl Reconcile {
         let Some((partition, at)) = open else { return };
         let delay_ms = partition.settings().topic.file_delete_delay_ms;
         let name = TopicPartition { topic: name.clone(), partition: index };
-        self.pending_deletions.entry((at, delay_ms)).or_default().push(name);
+        self.pending_deletions.entry((at, delay_ms)).or_default().insert(name);
     }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::support::records::{batch, create, delete_records, fetch, produce, produce_request};
 use crate::support::{Client, node_and_tasks};
 use chronik_log::disk::Disk;
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_log::disk::memory::{Failure, Fault, MemoryDisk, Operation};
 use chronik_types::ErrorCode;
 use chronik_wire::Listener;
 use chronik_wire::messages::{DeleteTopicsRequest, delete_topics_request};
@@ -56,6 +56,25 @@ fn a_deleted_topics_files_are_removed_after_their_delay() {
     disk.kill();
     let _node = crate::support::node(&disk, &[]);
     assert_eq!(folders(&disk), (names(&[]), names(&[])));
+}
+
+#[test]
+fn a_deletion_that_finds_the_disk_full_is_repeated_before_the_name_is_used_again() {
+    let disk = MemoryDisk::new(1);
+    let (node, tasks) = node_and_tasks(&disk, &[]);
+    let mut client = Client::new(&node, Listener::Broker);
+    create(&mut client, "orders", &[]);
+    assert_eq!(produce(&mut client, "orders", batch(&["a"])), Ok(0));
+    let (operation, failure) = (Some(Operation::Rename), Failure::Error(std::io::ErrorKind::StorageFull));
+    disk.inject(Fault { operation, path: "orders-0".into(), after: 0, times: 1000, failure });
+    delete(&mut client, "orders");
+    create(&mut client, "orders", &[]);
+    assert!(produce(&mut client, "orders", batch(&["b"])).is_err());
+    disk.clear_faults();
+    tasks.run_spawned();
+    tasks.wake_all();
+    assert_eq!(produce(&mut client, "orders", batch(&["b"])), Ok(0));
+    tasks.end_spawned();
 }
 
 /// Checkpoints are keyed by topic name, so a deleted topic's entries must not apply to a new topic of that name.

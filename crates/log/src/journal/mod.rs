@@ -367,6 +367,7 @@ impl Journal {
                 || self.files.is_crowded()
                 || state.current.as_deref().is_none_or(Generation::is_mostly_full)
         })?;
+        self.bounds.write_noted();
         rotation.len = rotation.len.max(file.len);
         rotation.generation += 1;
         let is_kept = !rotation.is_closed && self.room() >= rotation.len;

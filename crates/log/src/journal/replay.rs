@@ -17,7 +17,7 @@ use super::{FILES, FOLDER, read};
 use crate::bounds::{Bounds, LogBounds};
 use crate::checkpoint::{clean_shutdown, partition_metadata};
 use crate::dir_name::DirName;
-use crate::disk::{Disk, File, Mode, is_full, read_file, sync_all};
+use crate::disk::{Disk, File, Mode, is_full, map_parallel, read_file, sync_all};
 use crate::error::{Context, LogError};
 use crate::segment::Kind;
 
@@ -71,18 +71,18 @@ pub(crate) fn replay(disk: &dyn Disk, dir: &Path, bounds: &LogBounds) -> Result<
     }
     replayed.logs = logs.len();
     let is_complete = replayed.damage.is_empty() && replayed.torn_writes.is_empty();
-    let mut rewritten = Vec::new();
-    for (name, entries) in &mut logs {
-        entries.sort_by_key(|entry| (entry.segment, entry.position));
-        let log = dir.join(&**name);
-        if !is_complete && let Some(first) = entries.first_mut() {
-            // The entry that creates the log may be among the missing ones.
-            let segment = log.join(Kind::Log.name(first.segment));
-            first.is_first |= !disk.exists(&segment).context("stat", &segment)?;
-        }
-        rewritten
-            .push(rewrite(disk, &log, entries).context("replay the journal (do not delete it) into", &log)?);
-    }
+    let rewritten =
+        map_parallel(disk, logs.iter_mut().collect(), |(name, entries): (&Arc<str>, &mut Vec<Entry>)| {
+            entries.sort_by_key(|entry| (entry.segment, entry.position));
+            let log = dir.join(&**name);
+            if !is_complete && let Some(first) = entries.first_mut() {
+                // The entry that creates the log may be among the missing ones.
+                let segment = log.join(Kind::Log.name(first.segment));
+                first.is_first |= !disk.exists(&segment).context("stat", &segment)?;
+            }
+            rewrite(disk, &log, entries).context("replay the journal (do not delete it) into", &log)
+        });
+    let rewritten = rewritten.into_iter().collect::<Result<Vec<_>, _>>()?;
     let sync = |log: &Rewritten| {
         log.files.iter().try_for_each(|path| disk.open(path, Mode::Write)?.sync_data())?;
         log.new_dir.iter().try_for_each(|dir| disk.sync_dir(dir))
@@ -91,6 +91,7 @@ pub(crate) fn replay(disk: &dyn Disk, dir: &Path, bounds: &LogBounds) -> Result<
         sync_all(whole.as_deref(), &rewritten, sync, |error| error).into_iter().collect();
     synced.and_then(|()| disk.sync_dir(dir)).context("sync the logs in", dir)?;
     logs.values().filter_map(|entries| entries.last()).for_each(|last| raise(bounds, last));
+    bounds.write_noted();
     if !is_complete {
         bounds.mark_lossy()?;
     }
@@ -146,11 +147,12 @@ fn rewrite(disk: &dyn Disk, dir: &Path, entries: &[Entry]) -> io::Result<Rewritt
             write_again(&*disk.open(&metadata, Mode::Create)?, &[text.as_bytes()], 0)?;
             rewritten.files.push(metadata);
             rewritten.new_dir = Some(dir.to_owned());
-        } else if !disk.exists(&path)? {
-            // The segment was durable and is now missing. Opening the log reports the loss.
-            continue;
         }
-        let file = disk.open(&path, Mode::Create)?;
+        let file = match disk.open(&path, if first.is_first { Mode::Create } else { Mode::Write }) {
+            // The segment was durable and is now missing. Opening the log reports the loss.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !first.is_first => continue,
+            file => file?,
+        };
         for run in of_segment.chunk_by(|a, b| a.position as usize + a.batches.len() == b.position as usize) {
             let parts: Vec<_> = run.iter().map(|entry| &entry.batches[..]).collect();
             write_again(&*file, &parts, u64::from(run[0].position))?;
@@ -177,5 +179,5 @@ fn raise(bounds: &LogBounds, last: &Entry) {
     let Some(name) = DirName::parse(&last.log) else { return };
     let partition = name.topic_partition.partition;
     let known = bounds.get(last.topic_id, partition).unwrap_or(last.bounds);
-    bounds.note(last.topic_id, partition, Bounds { end: known.end.max(last.bounds.end), ..known });
+    bounds.note_in_memory(last.topic_id, partition, Bounds { end: known.end.max(last.bounds.end), ..known });
 }

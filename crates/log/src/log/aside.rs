@@ -30,6 +30,7 @@ impl Log {
     /// Creates the file for batches from `from` on, truncated for a leader in `epoch`. A file with that name
     /// is from an attempt that a crash interrupted, and is written again.
     pub fn create_truncated_file(&self, from: Offset, epoch: LeaderEpoch) -> Result<TruncatedFile, LogError> {
+        self.flush_buffer()?;
         let path = self.dir.join(format!("{:020}-{epoch}.{SUFFIX}", from.0));
         let file = self.files.disk().open(&path, Mode::Truncate).context("create", &path)?;
         let mut flush = self.flush_from(usize::MAX);

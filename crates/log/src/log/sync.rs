@@ -197,6 +197,11 @@ pub struct Synced {
 }
 
 impl Synced {
+    /// Whether the job used the journal.
+    pub fn is_journaled(&self) -> bool {
+        self.job.is_journaled()
+    }
+
     /// Returns the failure of a sync in the log directory `dir`, for when its log is no longer there to take it.
     pub fn into_error(self, dir: &Path) -> Option<LogError> {
         let Err(SyncError::Failed(source)) = self.result else { return None };

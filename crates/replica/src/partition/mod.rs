@@ -32,10 +32,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
-use chronik_log::{AppendError, Bounds, Log, LogError};
+use chronik_log::{AppendError, Bounds, Log, LogBounds, LogError};
 use chronik_runtime::metrics::{Metrics, Traffic};
 use chronik_runtime::wait::Wait;
-use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset, PartitionEpoch, TopicId, TopicPartition};
+use chronik_types::{
+    ErrorCode, LeaderEpoch, Millis, Offset, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
+};
 use parking_lot::Mutex;
 
 use crate::data_dir::DataDir;
@@ -237,11 +239,15 @@ impl Partition {
 
     /// Records the log's start and durable end in the log bounds, so that the next startup can detect data loss.
     fn note_bounds(&self, state: &State) {
+        self.note_bounds_by(state, LogBounds::note);
+    }
+
+    fn note_bounds_by(&self, state: &State, note: fn(&LogBounds, TopicId, PartitionIndex, Bounds)) {
         // During a truncation the bounds have been lowered, and a sync that finishes meanwhile must not raise them.
         let Some(log) = state.log.as_ref().filter(|_| !state.is_truncating) else { return };
         let bounds = Bounds { start: log.start_offset(), end: log.durable_offset() };
         if bounds != Bounds::default() {
-            self.dir().bounds.note(self.topic_id, self.name.partition, bounds);
+            note(&self.dir().bounds, self.topic_id, self.name.partition, bounds);
         }
     }
 

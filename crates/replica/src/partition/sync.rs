@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use chronik_log::{SyncJob, Synced};
+use chronik_log::{LogBounds, SyncJob, Synced};
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::wait::Wait;
 use chronik_types::{ErrorCode, Millis, Offset};
@@ -140,6 +140,8 @@ impl Partition {
             self.dir().failed(&synced.into_error(&self.dir().path)?);
             return None;
         }
+        // A journal entry has the bounds too, so they can wait until the end of the round.
+        let note = if synced.is_journaled() { LogBounds::note_in_memory } else { LogBounds::note };
         if let Err(error) = state.log.as_mut()?.finish_sync(synced) {
             self.dir().failed(&error);
             state.is_sync_owed = error.is_disk_full();
@@ -147,7 +149,7 @@ impl Partition {
             return None;
         }
         // Record the bounds before the data is reported as durable.
-        self.note_bounds(&state);
+        self.note_bounds_by(&state, note);
         state.synced();
         let is_left_to_others =
             || urgency == Urgency::Inline && state.durable.is_empty() && state.hand_over();

@@ -158,5 +158,7 @@ fn run_round(dir: &DataDir, logs: Vec<Unsynced>) -> Vec<Unsynced> {
     let _turns: Vec<_> = owners.iter().map(|owner| owner.sync_lock()).collect();
     let whole = dir.whole.as_deref().filter(|_| jobs.len() > FEW);
     let ended = owners.iter().zip(SyncJob::run_together(jobs, whole));
-    ended.filter_map(|(owner, synced)| Some((Arc::clone(owner), owner.synced(synced)?))).collect()
+    let next = ended.filter_map(|(owner, synced)| Some((Arc::clone(owner), owner.synced(synced)?))).collect();
+    dir.bounds.write_noted();
+    next
 }

@@ -204,12 +204,12 @@ impl Partition {
             return Ok(());
         }
         let base = first_batches.map_or(start, Verified::first_offset);
-        (state.high_watermark, state.dirty_bytes, state.durable_start) = (base, 0, None);
         log.truncate_fully_and_start_at(base, now)?;
+        (state.high_watermark, state.dirty_bytes, state.durable_start) = (base, 0, None);
         if let Some(batches) = first_batches {
             let appended = log.append_as_follower(batches, now);
             // Sync even after an error, since some batches may have been appended.
-            log.sync()?;
+            log.sync().inspect_err(|error| state.is_sync_owed = error.is_disk_full())?;
             log.delete_records(start);
             state.high_watermark = log.start_offset();
             appended?;
