@@ -214,7 +214,7 @@ impl Raft {
     }
 
     /// Records the high watermark that a replica reported in its fetch. The replica has applied everything below
-    /// `mark`, since it fetches again only after applying.
+    /// `mark`, since it fetches again only after applying, unless that was so much that it is applied in pieces.
     fn note_high_watermark(&mut self, replica: ReplicaKey, mark: Offset) {
         let key = self.progress_key(replica);
         if let Some(progress) = self.leading().and_then(|leading| leading.replicas.get_mut(&key)) {

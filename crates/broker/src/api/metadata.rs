@@ -82,19 +82,11 @@ async fn handle(context: RequestContext, request: MetadataRequest) -> Reply {
     let image = confirmed_image(cluster, few).await;
     let with_operations = request.include_topic_authorized_operations && version >= 8;
     let wanted = (!all).then_some(wanted);
-    let topics = if is_large {
-        let (context, image) = (context.clone(), Arc::clone(&image));
-        let encode = move || {
-            let began = context.cluster().env.elapsed();
-            let topics =
-                View::new(&image.state, &context, with_operations).topics(wanted.as_deref(), &refused);
-            context.charge_time(context.cluster().env.elapsed().saturating_sub(began));
-            topics
-        };
-        blocking::run_as(&*cluster.env, Urgency::Heavy, encode).await
-    } else {
-        View::new(&image.state, &context, with_operations).topics(wanted.as_deref(), &refused)
+    let encode = move |context: &RequestContext, state: &ClusterState| {
+        View::new(state, context, with_operations).topics(wanted.as_deref(), &refused)
     };
+    let topics =
+        if is_large { in_background(&context, &image, encode).await } else { encode(&context, &image.state) };
     let brokers = |is_listed: &dyn Fn(&Broker) -> bool| brokers(&context, &image.state, is_listed);
     let now = cluster.env.elapsed();
     let active = brokers(&Broker::is_active);
@@ -114,6 +106,26 @@ async fn handle(context: RequestContext, request: MetadataRequest) -> Reply {
         };
     }
     Reply::Metadata(Box::new((response, topics)))
+}
+
+/// Runs `encode` on another thread, and charges its time to the client's quota.
+async fn in_background(
+    context: &RequestContext,
+    image: &Arc<MetadataImage>,
+    encode: impl FnOnce(&RequestContext, &ClusterState) -> EncodedTopics + Send + 'static,
+) -> EncodedTopics {
+    // A client that closes its connection leaves no work behind, and keeps no image in memory.
+    let inputs = Arc::new((context.clone(), Arc::clone(image)));
+    let wanted = Arc::downgrade(&inputs);
+    let work = move || {
+        let (context, image) = &*wanted.upgrade()?;
+        let began = context.cluster().env.elapsed();
+        let topics = encode(context, &image.state);
+        context.charge_time(context.cluster().env.elapsed().saturating_sub(began));
+        Some(topics)
+    };
+    let topics = blocking::run_as(&*context.cluster().env, Urgency::Heavy, work).await;
+    topics.expect("the inputs live as long as this request")
 }
 
 /// Moves the topics that fail `check` from `wanted` to `refused`, with their error.
