@@ -24,6 +24,11 @@ const VERSION: i16 = 12;
 
 /// Registers and unfences a second broker, at an address where nothing listens. Returns its heartbeat request.
 fn register(node: &Arc<Node>, controller: &mut Client) -> BrokerHeartbeatRequest {
+    register_as(node, controller, OTHER.0)
+}
+
+/// Like [`register`], with this broker id.
+pub fn register_as(node: &Arc<Node>, controller: &mut Client, id: i32) -> BrokerHeartbeatRequest {
     let listener =
         Advertised { name: "PLAINTEXT".into(), host: "dead".into(), port: 9092, ..Default::default() };
     let features = SUPPORTED_FEATURES.iter().map(|feature| Feature {
@@ -32,18 +37,18 @@ fn register(node: &Arc<Node>, controller: &mut Client) -> BrokerHeartbeatRequest
         max_supported_version: feature.max,
     });
     let registration = BrokerRegistrationRequest {
-        broker_id: OTHER,
+        broker_id: NodeId(id),
         cluster_id: node.cluster_id().clone(),
-        incarnation_id: Uuid::from_u128(2),
+        incarnation_id: Uuid::from_u128(id as u128),
         listeners: vec![listener],
         features: features.collect(),
-        log_dirs: vec![Uuid::from_u128(200)],
+        log_dirs: vec![Uuid::from_u128(100 * id as u128)],
         ..Default::default()
     };
     let registered = controller.call(4, &registration);
     assert_eq!(registered.error_code, ErrorCode::None, "{registered:?}");
     let alive = BrokerHeartbeatRequest {
-        broker_id: OTHER,
+        broker_id: NodeId(id),
         broker_epoch: registered.broker_epoch,
         current_metadata_offset: Offset(i64::MAX),
         ..Default::default()

@@ -5,6 +5,7 @@
 
 mod absence;
 mod administration;
+mod controller_steps;
 mod dead_letters;
 mod deletion;
 mod every_version;

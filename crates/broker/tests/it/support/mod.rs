@@ -44,8 +44,8 @@ pub struct TestEnv {
     spawned: Mutex<Vec<Task>>,
     /// Deferred maintenance and heavy jobs, while the test holds them back.
     held: Mutex<Option<Vec<Blocking>>>,
-    /// Background syncs, while the test intercepts them.
-    caught: Mutex<Option<Vec<Blocking>>>,
+    /// The jobs of one urgency, while the test intercepts them.
+    caught: Mutex<Option<(Urgency, Vec<Blocking>)>>,
     /// The body of every HTTP POST.
     pub posted: Mutex<Vec<Bytes>>,
     /// The error that every POST ends with.
@@ -95,9 +95,18 @@ impl TestEnv {
 
     /// Runs `act` and returns the background syncs that it scheduled, without running them.
     pub fn catch_syncs(&self, act: impl FnOnce()) -> Vec<Blocking> {
-        *self.caught.lock().unwrap() = Some(Vec::new());
+        self.catch(Urgency::Background, act)
+    }
+
+    /// Runs `act` and returns the jobs that it scheduled for the quorum, without running them.
+    pub fn catch_control(&self, act: impl FnOnce()) -> Vec<Blocking> {
+        self.catch(Urgency::Control, act)
+    }
+
+    fn catch(&self, urgency: Urgency, act: impl FnOnce()) -> Vec<Blocking> {
+        *self.caught.lock().unwrap() = Some((urgency, Vec::new()));
         act();
-        self.caught.lock().unwrap().take().unwrap()
+        self.caught.lock().unwrap().take().unwrap().1
     }
 
     /// Lets time pass without firing any timer.
@@ -164,8 +173,7 @@ impl Env for TestEnv {
     }
 
     fn block(&self, urgency: Urgency, work: Blocking) {
-        if let Some(caught) = self.caught.lock().unwrap().as_mut().filter(|_| urgency == Urgency::Background)
-        {
+        if let Some((_, caught)) = self.caught.lock().unwrap().as_mut().filter(|(of, _)| *of == urgency) {
             return caught.push(work);
         }
         if let Some(held) = &mut *self.held.lock().unwrap()
