@@ -75,6 +75,8 @@ pub(crate) struct Client {
     pub(crate) waiting: Mutex<Option<Arc<Wait>>>,
     /// The memory held by this client's unsent responses.
     pub(crate) unread: Unread,
+    /// Completes when the last job that reads ahead for this client has ended.
+    pub(crate) read_ahead: Mutex<Option<Arc<Wait>>>,
     /// Paces a consumer that reads a backlog.
     pub(crate) pace: Mutex<Pace>,
     /// The broker whose heartbeats use this connection.

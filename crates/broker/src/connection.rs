@@ -36,6 +36,7 @@ use crate::forward;
 use crate::login::Login;
 use crate::order;
 use crate::reply::{Reply, Started};
+use crate::unsent::Unread;
 
 /// The most requests in progress per connection.
 const REQUESTS_MAX: usize = 1024;
@@ -126,7 +127,7 @@ pub struct Connection {
 
 impl Connection {
     /// Creates the state for a newly accepted connection.
-    pub(crate) fn new(services: Arc<Services>, peer: Peer) -> Self {
+    pub(crate) fn new(services: Arc<Services>, peer: Peer, unread: Unread) -> Self {
         let (principal, login) = match &peer.identification {
             Identification::Known(principal) => (Arc::clone(principal), None),
             Identification::Sasl => (Arc::new(Principal::anonymous()), Some(Login::default())),
@@ -140,7 +141,8 @@ impl Connection {
             refused_batches: Mutex::default(),
             shards: Mutex::default(),
             waiting: Mutex::default(),
-            unread: services.unsent.connection(),
+            unread,
+            read_ahead: Mutex::default(),
             pace: Mutex::default(),
             broker: Mutex::default(),
             software: Mutex::default(),
@@ -462,11 +464,11 @@ impl Connection {
     }
 
     /// Starts syncing what this connection appended. A small sync completes inline, so the responses that waited for it
-    /// are ready on return.
-    pub fn settle(&mut self) {
+    /// are ready on return. Returns whether there was anything to sync.
+    pub fn settle(&mut self) -> bool {
         self.is_unsettled = false;
         if self.client.dirty.lock().is_empty() {
-            return;
+            return false;
         }
         let dirty = std::mem::take(&mut *self.client.dirty.lock());
         for partition in sync_together(dirty.into_vec(), &self.services.cluster.env) {
@@ -476,6 +478,7 @@ impl Connection {
         for shard in shards {
             shard.after_sync(&*self.services.coordinators);
         }
+        true
     }
 }
 

@@ -11,6 +11,7 @@
 mod patient;
 
 use std::io;
+use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -84,8 +85,16 @@ impl File for Held {
         self.file.len()
     }
 
-    fn is_cached(&self, at: u64) -> bool {
-        self.file.is_cached(at)
+    fn is_cached(&self, at: u64, len: usize) -> bool {
+        self.file.is_cached(at, len)
+    }
+
+    fn evict(&self, at: u64) -> bool {
+        self.file.evict(at)
+    }
+
+    fn descriptor(&self, end: u64) -> Option<BorrowedFd<'_>> {
+        self.file.descriptor(end)
     }
 }
 

@@ -37,8 +37,10 @@ pub use index::AbortedTxn;
 pub use journal::{Journal, Replayed};
 pub use log::{
     Appended, COPY_STEP_BYTES, CheckpointJob, Checkpointed, Copied, CopyPlan, Flush, Folder, FutureLog,
-    Located, Log, LogToClean, Lookup, MoveError, OnDamage, Open, ReadSlice, Recovery, RemovalJob, Repairs,
-    RetentionBlock, SyncJob, Synced, TimestampQuery, TruncatedFile, TruncatedTail, Truncation,
+    LENT_BYTES_MIN, LentBatches, Located, Log, LogToClean, Lookup, MoveError, OnDamage, Open, ReadAhead,
+    ReadSlice, Recovery, RemovalJob, Repairs, RetentionBlock, SyncJob, Synced, TimestampQuery, TruncatedFile,
+    TruncatedTail, Truncation,
 };
 pub use options::{LogOptions, ProducerOptions};
 pub use producers::{ProducerError, ProducerSummary};
+pub use segment::AbortedSearch;

@@ -104,6 +104,9 @@ pub enum Urgency {
     Handover,
     /// Longer work that a client waits for. It should run on another thread.
     Background,
+    /// Sequential reads of data that is not cached. They should have few threads of their own, so that syncs wait
+    /// neither for a thread nor behind many reads in the disk's queue.
+    ReadAhead,
     /// Work that nothing waits for, so it may be delayed.
     Maintenance,
     /// Long CPU-bound work. It should run on dedicated threads, so that it delays neither clients nor disk I/O.

@@ -80,14 +80,14 @@ pub(crate) struct ConnectionLimits {
 }
 
 /// Serves a connection until it ends, and returns the reason.
-pub(crate) async fn serve(
-    transport: impl Transport,
+pub(crate) async fn serve<T: Transport>(
+    transport: T,
     node: Arc<Node>,
     peer: Peer,
     limits: ConnectionLimits,
 ) -> Ended {
     let splitter = Splitter::new(node.config().network.request_bytes_max as usize);
-    let connection = node.connect(peer);
+    let connection = if T::SENDS_FILES { node.connect_with_sendfile(peer) } else { node.connect(peer) };
     let is_logged_in = connection.is_authenticated();
     let idle_max = if is_logged_in { limits.idle_max } else { Some(LOGIN_MAX) };
     let mut socket = Socket {
@@ -173,6 +173,14 @@ enum Step {
     Stuck,
 }
 
+/// Why reading ended.
+enum Read {
+    /// Every complete request has started, and the task is woken when more bytes arrive.
+    Drained,
+    /// A limit was reached.
+    Paused(Step),
+}
+
 impl<T: Transport> Socket<T> {
     /// Makes as much progress as possible. Returns `Ready(Some)` when the connection has ended, and `Ready(None)` when
     /// it must yield.
@@ -215,16 +223,24 @@ impl<T: Transport> Socket<T> {
             let read = self.read(cx)?;
             self.answer(cx)?;
             let written = self.write(cx)?;
-            self.connection.settle();
-            self.answer(cx)?;
-            let settled = self.write(cx)?;
+            let mut settled = Step::Stuck;
+            if self.connection.settle() {
+                self.answer(cx)?;
+                settled = self.write(cx)?;
+            }
             if let Some(reason) = self.connection.is_over()
                 && self.outgoing.is_empty()
                 && !self.transport.has_buffered_output()
             {
                 return Err(reason.into());
             }
-            let is_stuck = [read, written, settled].iter().all(|step| *step == Step::Stuck);
+            // A response that was written may have made room for reading, or for the next response.
+            let is_stuck = match read {
+                Read::Drained => {
+                    self.connection.is_idle() || written == Step::Stuck && settled == Step::Stuck
+                }
+                Read::Paused(step) => [step, written, settled].iter().all(|step| *step == Step::Stuck),
+            };
             if self.needs_permit || self.is_slice_over() {
                 return Ok(Step::Forward);
             }
@@ -234,7 +250,7 @@ impl<T: Transport> Socket<T> {
         }
     }
 
-    fn read(&mut self, cx: &mut Context<'_>) -> Result<Step, Ended> {
+    fn read(&mut self, cx: &mut Context<'_>) -> Result<Read, Ended> {
         let mut turn = 0;
         let mut step = Step::Stuck;
         while turn < TURN_BYTES && self.outgoing.bytes() < UNSENT_BYTES_MAX {
@@ -244,7 +260,7 @@ impl<T: Transport> Socket<T> {
                 let is_expensive = Connection::is_expensive(&frame);
                 if is_expensive && !self.has_permit() {
                     self.deferred = Some(frame);
-                    return Ok(Step::Forward);
+                    return Ok(Read::Paused(Step::Forward));
                 }
                 isolated_if(is_expensive, || self.connection.start(frame, cx))?;
                 self.arriving = None;
@@ -253,16 +269,16 @@ impl<T: Transport> Socket<T> {
                 }
                 step = Step::Forward;
                 if self.is_slice_over() {
-                    return Ok(step);
+                    return Ok(Read::Paused(step));
                 }
             }
             if !self.connection.wants_more() {
-                return Ok(step);
+                return Ok(Read::Paused(step));
             }
             let size = self.splitter.announced(&self.incoming.bytes);
             self.connection.check_size(size)?;
             if !self.connection.reserve_room(size, cx) {
-                return Ok(step);
+                return Ok(Read::Paused(step));
             }
             self.incoming.take_spare();
             self.splitter.reserve(&mut self.incoming.bytes);
@@ -270,7 +286,7 @@ impl<T: Transport> Socket<T> {
                 Poll::Pending => {
                     let missing = (4 + size).saturating_sub(self.incoming.bytes.len());
                     self.low_water.wait_for(missing, self.transport.socket());
-                    return Ok(step);
+                    return Ok(Read::Drained);
                 }
                 Poll::Ready(0) => return Err(Ended::Closed),
                 Poll::Ready(count) => {
@@ -283,7 +299,7 @@ impl<T: Transport> Socket<T> {
                 }
             }
         }
-        Ok(step)
+        Ok(Read::Paused(step))
     }
 
     fn answer(&mut self, cx: &mut Context<'_>) -> Result<(), Ended> {
@@ -296,7 +312,7 @@ impl<T: Transport> Socket<T> {
                 return Ok(());
             };
             let Some(frame) = answer else { return Ok(()) };
-            frame.chunks.into_iter().for_each(|chunk| self.outgoing.push(chunk));
+            self.outgoing.push_frame(frame);
             if is_expensive && self.is_slice_over() {
                 break;
             }

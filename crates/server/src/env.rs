@@ -31,8 +31,8 @@ use super::lane::Lane;
 use super::link::Connector;
 use crate::logging;
 
-/// The number of threads for background work, and again for maintenance. They mostly wait for the disk, so they may
-/// outnumber the cores.
+/// The number of threads for background work, and again for reading ahead and for maintenance. They mostly wait for
+/// the disk, so they may outnumber the cores.
 const THREADS: usize = 3;
 /// A sync that takes longer counts as stuck, and another thread is started so that other disks are not blocked.
 const SYNC_STUCK_AFTER: Duration = Duration::from_millis(100);
@@ -45,6 +45,7 @@ pub(crate) struct TokioEnv {
     started: Instant,
     control: Lane,
     background: Lane,
+    read_ahead: Lane,
     maintenance: Lane,
     heavy: Lane,
     connector: Arc<Connector>,
@@ -68,6 +69,7 @@ impl TokioEnv {
         let processors = thread::available_parallelism().map_or(1, usize::from);
         let control = Lane::new("chronik-control", 1, Some(Duration::ZERO), &span)?;
         let background = Lane::new("chronik-disk", THREADS, Some(SYNC_STUCK_AFTER), &span)?;
+        let read_ahead = Lane::new("chronik-read", THREADS, Some(SYNC_STUCK_AFTER), &span)?;
         let maintenance = Lane::new("chronik-maint", THREADS, Some(MAINTENANCE_STUCK_AFTER), &span)?;
         let heavy = Lane::new("chronik-heavy", (processors / 2).max(1), None, &span)?;
         let connector = Arc::new(span.in_scope(|| Connector::new(node, in_force))?);
@@ -77,6 +79,7 @@ impl TokioEnv {
             started,
             control,
             background,
+            read_ahead,
             maintenance,
             heavy,
             connector,
@@ -162,6 +165,7 @@ impl Env for TokioEnv {
             Urgency::Inline => tokio::task::block_in_place(work),
             Urgency::Control | Urgency::Handover => self.control.push(work),
             Urgency::Background => self.background.push(work),
+            Urgency::ReadAhead => self.read_ahead.push(work),
             Urgency::Maintenance => self.maintenance.push(work),
             Urgency::Heavy => self.heavy.push(catching_panics(work)),
         }

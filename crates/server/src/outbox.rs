@@ -1,23 +1,55 @@
-//! A queue of outgoing chunks, written many at a time with vectored writes.
+//! A queue of outgoing chunks: bytes in memory, written many at a time with vectored writes, and ranges of files, sent
+//! from the page cache.
 
 use std::collections::VecDeque;
-use std::io::{self, IoSlice};
+use std::fs::File;
+use std::io::{self, ErrorKind, IoSlice};
+use std::os::fd::BorrowedFd;
+use std::os::unix::fs::FileExt;
+use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
+use chronik_wire::Outgoing;
+use chronik_wire::file_range::FileRange;
+use rustix::io::Errno;
 
 const SLICES_MAX: usize = 64;
+
+/// How long a file range counts as cached after that was checked. A slow client may leave it waiting for minutes.
+const CACHED_FOR: Duration = Duration::from_millis(100);
 
 /// The chunks that have yet to be written, in order.
 #[derive(Default)]
 pub(crate) struct Outbox {
-    chunks: VecDeque<Bytes>,
+    chunks: VecDeque<Chunk>,
     bytes: usize,
+}
+
+enum Chunk {
+    Memory(Bytes),
+    /// The unsent rest of a range, and when it was last found in the page cache.
+    File(FileRange, Instant),
 }
 
 impl Outbox {
     pub(crate) fn push(&mut self, chunk: Bytes) {
-        self.bytes += chunk.len();
-        self.chunks.push_back(chunk);
+        if !chunk.is_empty() {
+            self.bytes += chunk.len();
+            self.chunks.push_back(Chunk::Memory(chunk));
+        }
+    }
+
+    pub(crate) fn push_frame(&mut self, frame: Outgoing) {
+        let mut files = frame.files.into_iter().peekable();
+        for (at, chunk) in frame.chunks.into_iter().enumerate() {
+            match files.next_if(|(place, _)| *place == at) {
+                Some((_, range)) => {
+                    self.bytes += range.len;
+                    self.chunks.push_back(Chunk::File(range, Instant::now()));
+                }
+                None => self.push(chunk),
+            }
+        }
     }
 
     /// Returns the number of unwritten bytes.
@@ -29,28 +61,74 @@ impl Outbox {
         self.chunks.is_empty()
     }
 
-    /// Passes the first chunks to `write`, and removes as many bytes as it reports written.
+    /// Whether the next bytes are in a file, and must be sent with [`Outbox::send_file`].
+    pub(crate) fn is_at_file(&self) -> bool {
+        matches!(self.chunks.front(), Some(Chunk::File(..)))
+    }
+
+    /// Passes the first chunks to `write`, with whether a file range follows them, and removes as many bytes as it
+    /// reports written.
     ///
     /// # Errors
     /// `write` failed, in which case nothing is removed.
     pub(crate) fn drain_into(
         &mut self,
-        write: impl FnOnce(&[IoSlice<'_>]) -> io::Result<usize>,
+        write: impl FnOnce(&[IoSlice<'_>], bool) -> io::Result<usize>,
     ) -> io::Result<usize> {
+        assert!(!self.is_at_file(), "only transports that send files are given any");
         let mut slices = [IoSlice::new(&[]); SLICES_MAX];
         let mut count = 0;
         for (slice, chunk) in slices.iter_mut().zip(&self.chunks) {
-            *slice = IoSlice::new(chunk);
+            let Chunk::Memory(bytes) = chunk else { break };
+            *slice = IoSlice::new(bytes);
             count += 1;
         }
-        let taken = write(&slices[..count])?;
+        let taken = write(&slices[..count], matches!(self.chunks.get(count), Some(Chunk::File(..))))?;
         self.written(taken);
         Ok(taken)
     }
 
+    /// Sends as much of the file range at the front as `socket` takes. Returns the number of bytes.
+    ///
+    /// # Errors
+    /// `WouldBlock`; the socket failed; or the bytes cannot be read any more, so that the message cannot be completed.
+    pub(crate) fn send_file(&mut self, socket: BorrowedFd<'_>) -> io::Result<usize> {
+        let Some(Chunk::File(range, checked)) = self.chunks.front_mut() else { return Ok(0) };
+        let gone =
+            || io::Error::new(ErrorKind::UnexpectedEof, "the log was truncated while it was being sent");
+        let file = range.source.descriptor().ok_or_else(gone)?;
+        let send = || rustix::fs::sendfile(socket, file, Some(&mut { range.position }), range.len);
+        let sent = if checked.elapsed() < CACHED_FOR {
+            send()
+        } else if range.source.is_cached() {
+            *checked = Instant::now();
+            send()
+        } else {
+            tokio::task::block_in_place(send)
+        };
+        if matches!(sent, Err(Errno::INVAL | Errno::NOSYS)) {
+            // The file system does not support `sendfile`.
+            let mut bytes = vec![0; range.len];
+            let file = File::from(file.try_clone_to_owned()?);
+            tokio::task::block_in_place(|| file.read_exact_at(&mut bytes, range.position))?;
+            self.chunks[0] = Chunk::Memory(bytes.into());
+            return Ok(0);
+        }
+        let sent = sent?;
+        if sent == 0 {
+            return Err(gone());
+        }
+        (range.position, range.len) = (range.position + sent as u64, range.len - sent);
+        self.bytes -= sent;
+        if range.len == 0 {
+            self.chunks.pop_front();
+        }
+        Ok(sent)
+    }
+
     fn written(&mut self, mut count: usize) {
         self.bytes -= count;
-        while let Some(first) = self.chunks.front_mut() {
+        while let Some(Chunk::Memory(first)) = self.chunks.front_mut() {
             if first.len() > count {
                 first.advance(count);
                 return;
@@ -58,5 +136,67 @@ impl Outbox {
             count -= first.len();
             self.chunks.pop_front();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::os::fd::AsFd;
+    use std::sync::Arc;
+
+    use chronik_wire::file_range::Source;
+    use tokio::io::AsyncReadExt;
+    use tokio::net::{TcpListener, TcpStream};
+
+    use super::*;
+    use crate::transport::Transport;
+
+    #[derive(Debug)]
+    struct Evicted(File);
+
+    impl Source for Evicted {
+        fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+            Some(self.0.as_fd())
+        }
+
+        fn is_cached(&self) -> bool {
+            false
+        }
+    }
+
+    /// Sends `head`, a range of a file of `content`, and `tail`. Returns the outcome and what arrived.
+    async fn send(content: &[u8], position: u64, len: usize) -> (io::Result<()>, Vec<u8>) {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(content).unwrap();
+        let mut frame = Outgoing::single(Bytes::from_static(b"head"));
+        frame.chunks.extend([Bytes::new(), Bytes::from_static(b"tail")]);
+        frame.files.push((1, FileRange { source: Arc::new(Evicted(file)), position, len }));
+        let mut outbox = Outbox::default();
+        outbox.push_frame(frame);
+        assert_eq!(outbox.bytes(), len + 8);
+        if let Chunk::File(_, checked) = &mut outbox.chunks[1] {
+            *checked -= CACHED_FOR;
+        }
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut server = listener.accept().await.unwrap().0;
+        let sending = std::future::poll_fn(move |cx| match Transport::write(&mut server, &mut outbox, cx) {
+            Ok(_) if !outbox.is_empty() => std::task::Poll::Pending,
+            outcome => std::task::Poll::Ready(outcome.map(drop)),
+        });
+        let mut received = Vec::new();
+        let (sent, _) = tokio::join!(sending, client.read_to_end(&mut received));
+        (sent, received)
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_file_range_is_sent_in_its_place_or_the_frame_stays_incomplete() {
+        let content: Vec<u8> = (0..2_000_000_u32).flat_map(u32::to_be_bytes).collect();
+        let (sent, received) = send(&content, 3, content.len() - 5).await;
+        sent.unwrap();
+        assert!(received == [b"head", &content[3..content.len() - 2], b"tail"].concat());
+        let (sent, received) = send(b"short", 0, 100).await;
+        assert_eq!((sent.unwrap_err().kind(), &received[..]), (ErrorKind::UnexpectedEof, &b"headshort"[..]));
     }
 }

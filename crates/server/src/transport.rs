@@ -4,6 +4,8 @@
 
 use std::future::poll_fn;
 use std::io::{self, BufRead, ErrorKind, IoSlice, Read, Write};
+use std::os::fd::AsFd;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
@@ -11,6 +13,8 @@ use bytes::{Buf, BytesMut};
 use chronik_security::tls::unwrap_refusal;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
+use socket2::SockRef;
+use tokio::io::{AsyncReadExt, Interest};
 use tokio::net::TcpStream;
 
 use super::outbox::Outbox;
@@ -25,6 +29,9 @@ const COPY_BYTES: usize = 2 << 10;
 
 /// A non-blocking byte stream.
 pub(crate) trait Transport {
+    /// Whether bytes can go from a file to the socket without a copy.
+    const SENDS_FILES: bool;
+
     /// Reads available bytes into the buffer's spare capacity. Returns 0 if the peer has closed the connection. On
     /// `Pending`, the task is woken when more data arrives.
     fn poll_read(&mut self, into: &mut BytesMut, cx: &mut Context<'_>) -> Poll<io::Result<usize>>;
@@ -41,10 +48,12 @@ pub(crate) trait Transport {
 }
 
 impl Transport for TcpStream {
+    const SENDS_FILES: bool = true;
+
     fn poll_read(&mut self, into: &mut BytesMut, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        // Unlike `try_read`, this takes a short read to mean that the socket is drained, which saves a system call.
         loop {
-            match self.try_read_buf(into) {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => ready!(self.poll_read_ready(cx))?,
+            match ready!(pin!(self.read_buf(into)).poll(cx)) {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 read => return Poll::Ready(read),
             }
@@ -54,7 +63,21 @@ impl Transport for TcpStream {
     fn write(&mut self, outgoing: &mut Outbox, cx: &mut Context<'_>) -> io::Result<usize> {
         let mut written = 0;
         while !outgoing.is_empty() {
-            match outgoing.drain_into(|slices| self.try_write_vectored(slices)) {
+            let socket = SockRef::from(&*self);
+            let sent = self.try_io(Interest::WRITABLE, || {
+                if outgoing.is_at_file() {
+                    return outgoing.send_file(socket.as_fd());
+                }
+                outgoing.drain_into(|slices, is_before_file| {
+                    // The fields before a file's records should not be a packet of their own.
+                    let flags = libc::MSG_NOSIGNAL | if is_before_file { libc::MSG_MORE } else { 0 };
+                    match slices {
+                        [only] => socket.send_with_flags(only, flags),
+                        _ => socket.send_vectored_with_flags(slices, flags),
+                    }
+                })
+            });
+            match sent {
                 Ok(count) => written += count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
                     if self.poll_write_ready(cx)?.is_pending() {
@@ -174,6 +197,8 @@ impl Tls {
 }
 
 impl Transport for Tls {
+    const SENDS_FILES: bool = false;
+
     fn poll_read(&mut self, into: &mut BytesMut, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let before = into.len();
         loop {
@@ -212,7 +237,7 @@ impl Transport for Tls {
             if outgoing.is_empty() || self.session.wants_write() {
                 return Ok(written);
             }
-            outgoing.drain_into(|slices| self.session.writer().write_vectored(slices))?;
+            outgoing.drain_into(|slices, _| self.session.writer().write_vectored(slices))?;
         }
     }
 
@@ -230,7 +255,7 @@ struct Ciphertext<'a>(&'a [u8]);
 
 impl Read for Ciphertext<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        into.chunks_mut(COPY_BYTES).map(|piece| self.0.read(piece)).sum()
+        into.chunks_mut(COPY_BYTES).map(|piece| Read::read(&mut self.0, piece)).sum()
     }
 }
 

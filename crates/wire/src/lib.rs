@@ -11,6 +11,7 @@
 pub mod api;
 pub mod client;
 pub mod fetch;
+pub mod file_range;
 pub mod frame;
 pub mod header;
 pub mod messages;

@@ -293,7 +293,7 @@ impl Node {
             recently_fenced,
             logins: Logins::default(),
             in_flight: InFlight::new(bytes_max),
-            unsent: Unsent::default(),
+            unsent: Unsent::new(options.open_files_max),
             refusals: LineLimit::default(),
             quota_usage: QuotaUsage::default(),
         });
@@ -355,7 +355,13 @@ impl Node {
 
     /// Creates the state for a new client connection.
     pub fn connect(&self, peer: Peer) -> Connection {
-        Connection::new(Arc::clone(&self.services), peer)
+        Connection::new(Arc::clone(&self.services), peer, self.services.unsent.connection())
+    }
+
+    /// Like [`Node::connect`], for a socket that can send from files: responses may have
+    /// [`chronik_wire::Outgoing::files`].
+    pub fn connect_with_sendfile(&self, peer: Peer) -> Connection {
+        Connection::new(Arc::clone(&self.services), peer, self.services.unsent.connection_with_sendfile())
     }
 
     /// Counts a new connection against `connection_creation_rate` (KIP-612). If the address is over its quota, returns

@@ -163,9 +163,12 @@ impl Queue {
             shares.buffers.hold(self.run(is_quick, move || source.load(epoch, &planned)).await?);
         // Old messages have to be converted, and precede all batches in a log.
         let is_quick = !matches!(Entry::parse(&read), Ok(Entry::Message(_)));
-        let last = || Entries::new(&read).map_while(Result::ok).last();
+        let last = || Entries::new(&read).map_while(Result::ok).last().map(Entry::next_offset);
         let aborted = match rules.read_committed.then(last).flatten() {
-            Some(last) => self.source.aborted_in(epoch, &slice, last.next_offset())?,
+            Some(end) => {
+                let (source, is_quick) = (self.source.clone(), !self.source.has_aborted_in_files(&slice));
+                self.run(is_quick, move || source.aborted_in(epoch, &slice, end)).await?
+            }
             None => Vec::new(),
         };
         let buffers = shares.buffers.clone();

@@ -18,6 +18,24 @@ fn client() -> Client {
 }
 
 #[test]
+fn a_backlog_that_is_not_cached_is_read_in_full() {
+    let disk = MemoryDisk::new(1);
+    let mut client = Client::new(&node(&disk, &[]), Listener::Broker);
+    create(&mut client, "orders", &[]);
+    let values: Vec<String> = (0..150).map(|number| format!("{number:40000}")).collect();
+    for value in &values {
+        produce(&mut client, "orders", batch(&[value])).unwrap();
+    }
+    let mut read = Vec::new();
+    for fetches in 0..10 {
+        // The pages that were read ahead may be gone again.
+        disk.set_cached(fetches % 3 == 1);
+        read.extend(fetch(&mut client, "orders", read.len() as i64).unwrap());
+    }
+    assert!(read == values);
+}
+
+#[test]
 fn a_duplicate_is_answered_with_its_original_and_stored_once() {
     let mut client = client();
     create(&mut client, "orders", &[]);

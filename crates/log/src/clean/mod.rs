@@ -29,7 +29,7 @@ use crate::error::{Context, LogError};
 use crate::files::Files;
 use crate::index::AbortedTxn;
 use crate::options::LogOptions;
-use crate::segment::{BatchScan, Kind, ScanError, SegmentFiles};
+use crate::segment::{AbortedSearch, BatchScan, Kind, ScanError, SegmentFiles};
 
 pub use offset_map::OffsetMap;
 pub use output::Cleaned;
@@ -74,6 +74,8 @@ pub struct Cleaning {
 /// The phase and progress of a compaction job.
 #[derive(Debug)]
 pub(crate) enum Phase {
+    /// The aborted transactions have yet to be read. Mapping begins with source `at`, whose base offset is `base`.
+    Starting { at: usize, base: Offset, aborted: AbortedSearch },
     /// The offset map is being built.
     Mapping { at: usize, position: u32, transactions: Transactions },
     /// Segment groups are being copied. The first group is in progress if `output` is set.
@@ -105,12 +107,6 @@ enum Pause {
     End,
 }
 
-impl Phase {
-    pub(crate) fn mapping(at: usize, aborted: Vec<AbortedTxn>) -> Phase {
-        Phase::Mapping { at, position: 0, transactions: Transactions::new(aborted) }
-    }
-}
-
 impl Cleaning {
     /// Returns the log's generation at the time the job was created.
     pub fn generation(&self) -> u64 {
@@ -129,6 +125,13 @@ impl Cleaning {
     /// error, call [`Cleaning::abandon`].
     pub fn step(&mut self, bytes: u64) -> Result<Step, LogError> {
         let until = self.io_bytes + bytes;
+        if let Phase::Starting { at, base, aborted } = &self.phase {
+            self.aborted = aborted.run().context("read the transaction indexes of", &self.dir)?;
+            // Mapping never sees the markers of transactions that ended before its first segment, so exclude those or
+            // they would stay open.
+            let mapped = self.aborted.iter().filter(|txn| txn.last_offset >= *base).copied().collect();
+            self.phase = Phase::Mapping { at: *at, position: 0, transactions: Transactions::new(mapped) };
+        }
         if matches!(self.phase, Phase::Mapping { .. }) {
             self.map_keys(until)?;
             return Ok(Step::More);

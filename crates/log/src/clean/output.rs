@@ -133,6 +133,7 @@ impl Output {
         let mut aborted = Vec::new();
         segment.aborted.iter().for_each(|entry| entry.encode(&mut aborted));
         segment.aborted_written = segment.aborted.len();
+        segment.unload_aborted(false);
         if let Some(last) = originals.last() {
             segment.begun = last.begun;
         }

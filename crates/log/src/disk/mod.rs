@@ -5,10 +5,12 @@
 //! a directory's entries (creations, renames, removals) by [`Disk::sync_dir`].
 
 pub mod memory;
+mod page_cache;
 pub mod real;
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
+use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -55,9 +57,20 @@ pub trait File: Send + Sync + Debug {
         Ok(self.len()? == 0)
     }
 
-    /// Whether the byte at `at` is in the page cache, as far as can be determined.
-    fn is_cached(&self, _at: u64) -> bool {
+    /// Whether `len` bytes at `at` are in the page cache, as far as can be determined.
+    fn is_cached(&self, _at: u64, _len: usize) -> bool {
         true
+    }
+
+    /// Drops the synced page at `at` from the page cache. Returns false if it stays there, as it does while a socket
+    /// refers to it.
+    fn evict(&self, _at: u64) -> bool {
+        false
+    }
+
+    /// Returns a descriptor from which the first `end` bytes can be sent without a copy, if there is one.
+    fn descriptor(&self, _end: u64) -> Option<BorrowedFd<'_>> {
+        None
     }
 }
 

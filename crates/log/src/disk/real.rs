@@ -1,8 +1,9 @@
 //! The operating system's files. Positional reads and writes only, so that threads share a descriptor.
 
 use std::fs;
-use std::io::{self, IoSlice, IoSliceMut};
+use std::io::{self, IoSlice};
 use std::ops::RangeInclusive;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
@@ -14,9 +15,9 @@ use chronik_types::Millis;
 
 use rustix::buffer::spare_capacity;
 use rustix::fs::{CWD, FlockOperation, RenameFlags};
-use rustix::io::{Errno, ReadWriteFlags};
+use rustix::io::Errno;
 
-use super::{Disk, Entry, File, FileSystem, Lock, Mode, Space, is_exhausted};
+use super::{Disk, Entry, File, FileSystem, Lock, Mode, Space, is_exhausted, page_cache};
 
 /// The most parts one `pwritev` takes (`IOV_MAX`).
 const PARTS_MAX: usize = 1024;
@@ -203,11 +204,16 @@ impl File for RealFile {
         Ok(self.0.metadata()?.len())
     }
 
-    fn is_cached(&self, at: u64) -> bool {
-        let mut byte = [0];
-        let read =
-            rustix::io::preadv2(&self.0, &mut [IoSliceMut::new(&mut byte)], at, ReadWriteFlags::NOWAIT);
-        read != Err(Errno::AGAIN)
+    fn is_cached(&self, at: u64, len: usize) -> bool {
+        page_cache::holds(self.0.as_fd(), at, len as u64)
+    }
+
+    fn evict(&self, at: u64) -> bool {
+        page_cache::evict(self.0.as_fd(), at)
+    }
+
+    fn descriptor(&self, _end: u64) -> Option<BorrowedFd<'_>> {
+        Some(self.0.as_fd())
     }
 }
 
@@ -387,7 +393,7 @@ mod tests {
         assert_eq!(roomy.len(), 12);
         let mut buf = [0; 8];
         assert_eq!(file.read_at(&mut buf, 12_001).unwrap(), 4);
-        assert!(file.is_cached(12_000) && file.is_cached(1 << 20));
+        assert!(file.is_cached(5, 12_000) && file.is_cached(1 << 20, 1));
         file.set_len(3).unwrap();
         assert_eq!(file.len().unwrap(), 3);
     }

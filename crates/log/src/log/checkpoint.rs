@@ -189,6 +189,7 @@ impl Log {
         }
         self.seal_rest()?;
         self.write_indexes(false)?;
+        self.unload_aborted();
         self.snapshot_now_and_then()?;
         Ok(Some(self.checkpoint_job()))
     }

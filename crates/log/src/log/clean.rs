@@ -134,10 +134,7 @@ impl Log {
         let sources: Vec<Source> = (0..count).map(source).collect();
         let first = sources.partition_point(|source| source.next <= log_to_clean.first_dirty);
         let base = sources.get(first)?.files.base();
-        // Mapping never sees the markers of transactions that ended before its first segment, so exclude those or they
-        // would stay open.
-        let mapped = crate::segment::aborted_in(&self.segments, base, upper);
-        let aborted = crate::segment::aborted_in(&self.segments, sources[0].files.base(), upper);
+        let aborted = self.aborted_transactions(sources[0].files.base(), upper);
         Some(Cleaning {
             files: Arc::clone(&self.files),
             dir: Arc::clone(&self.dir),
@@ -145,7 +142,7 @@ impl Log {
             generation: self.generation,
             sources,
             first_dirty: log_to_clean.first_dirty,
-            aborted,
+            aborted: Vec::new(),
             rules: Rules {
                 last_records: self.producers.last_records(),
                 last_mapped: BTreeMap::new(),
@@ -163,7 +160,7 @@ impl Log {
             },
             upgrade: Upgrade::new(self.epochs.clone()),
             map,
-            phase: Phase::mapping(first, mapped),
+            phase: Phase::Starting { at: first, base, aborted },
             io_bytes: 0,
         })
     }

@@ -65,7 +65,7 @@ struct Candidate {
     files: Arc<SegmentFiles>,
     size: u32,
     newest: Option<Newest>,
-    /// The start position of the search, if the segment's index is in memory.
+    /// The start position of the search, if that part of the segment's index is in memory.
     position: Option<u32>,
 }
 
@@ -162,6 +162,7 @@ impl Candidate {
 
     /// Scans the segment for the largest timestamp of the records from `start` on.
     fn max_timestamp_from(&self, files: &Files, start: Offset) -> io::Result<Millis> {
+        self.files.readers.note_disk_read(0, self.size);
         let log = self.files.log(files)?;
         let mut max = Millis::NONE;
         for header in HeaderScan::new(&*log, 0, self.size) {
@@ -185,6 +186,7 @@ impl Candidate {
         interesting: impl Fn(Millis, Offset) -> bool,
         find: impl Fn(Batch<'_>) -> Result<Option<TimestampedOffset>, BatchError>,
     ) -> io::Result<Option<Located>> {
+        self.files.readers.note_disk_read(position, self.size);
         let log = self.files.log(files)?;
         for header in HeaderScan::new(&*log, position, self.size) {
             let (position, header) = header.map_err(ScanError::into_io)?;
@@ -227,12 +229,11 @@ impl Log {
             files: segment.files.clone(),
             size: segment.size,
             newest: segment.newest.or_else(|| (segment.size == 0).then(|| none(segment.base()))),
-            position: segment.gauge.as_ref().map(|gauge| match query {
-                TimestampQuery::AtOrAfter(timestamp) => {
-                    let before = |entry: &TimeEntry| entry.timestamp < timestamp.0;
-                    index::search(&gauge.times, before).map_or(0, |entry| gauge.floor(entry.offset))
-                }
-                _ => segment.newest.map_or(0, |newest| gauge.floor(segment.files.relative(newest.offset))),
+            position: segment.gauge.as_ref().and_then(|gauge| match query {
+                TimestampQuery::AtOrAfter(timestamp) => gauge.floor_by_time(timestamp.0),
+                _ => segment
+                    .newest
+                    .map_or(Some(0), |newest| gauge.floor(segment.files.relative(newest.offset))),
             }),
         };
         let first = self.segments.partition_point(|segment| segment.base() <= self.start).saturating_sub(1);

@@ -20,10 +20,12 @@ mod close;
 mod damage;
 mod flush;
 mod future;
+mod lend;
 mod lookup;
 mod open;
 mod open_together;
 mod read;
+mod read_ahead;
 mod recover;
 mod retention;
 mod roll;
@@ -40,11 +42,10 @@ use chronik_types::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Topi
 use crate::epochs::{EpochEnd, Epochs};
 use crate::error::{Context, LogError};
 use crate::files::Files;
-use crate::index::AbortedTxn;
 use crate::journal::Journal;
 use crate::options::LogOptions;
 use crate::producers::{ProducerSummary, Producers};
-use crate::segment::Segment;
+use crate::segment::{AbortedSearch, Segment};
 
 pub use append::Appended;
 pub use aside::TruncatedFile;
@@ -53,10 +54,12 @@ pub use clean::LogToClean;
 pub use damage::{OnDamage, Repairs};
 pub use flush::Flush;
 pub use future::{COPY_STEP_BYTES, Copied, CopyPlan, FutureLog, MoveError};
+pub use lend::{LENT_BYTES_MIN, LentBatches};
 pub use lookup::{Located, Lookup, TimestampQuery};
 pub use open::Open;
 pub use open_together::Folder;
 pub use read::ReadSlice;
+pub use read_ahead::ReadAhead;
 pub use recover::{Recovery, TruncatedTail};
 pub use retention::{RemovalJob, RetentionBlock};
 pub use sync::{SyncJob, Synced};
@@ -67,6 +70,8 @@ use checkpoint::CheckpointState;
 pub(crate) use open::read_text;
 use sync::SyncState;
 
+#[cfg(test)]
+mod index_tests;
 #[cfg(test)]
 mod tests;
 
@@ -221,10 +226,24 @@ impl Log {
         self.producers.has_transaction(producer, epoch)
     }
 
-    /// Returns the aborted transactions that overlap `[from, to)`, ordered by last offset. `read_committed` consumers
-    /// need them to skip aborted records (`UnifiedLog.collectAbortedTransactions`).
-    pub fn aborted_transactions(&self, from: Offset, to: Offset) -> Vec<AbortedTxn> {
-        crate::segment::aborted_in(&self.segments, from, to)
+    /// Plans a search for the aborted transactions that overlap `[from, to)`. `read_committed` consumers need them to
+    /// skip aborted records.
+    pub fn aborted_transactions(&self, from: Offset, to: Offset) -> AbortedSearch {
+        AbortedSearch::new(&self.files, &self.segments, from, to)
+    }
+
+    /// Whether a search for aborted transactions from `from` on may have to read a file.
+    pub fn has_aborted_in_files(&self, from: Offset) -> bool {
+        let first = self.segments.partition_point(|segment| segment.base() <= from).saturating_sub(1);
+        self.segments[first..].iter().any(|segment| segment.has_aborted_in_file(from))
+    }
+
+    /// Drops most aborted transactions that are in their files from memory.
+    fn unload_aborted(&mut self) {
+        let count = self.segments.len();
+        for (at, segment) in self.segments.iter_mut().enumerate() {
+            segment.unload_aborted(at + 1 == count);
+        }
     }
 
     /// The producers that the log remembers, by id (DescribeProducers).

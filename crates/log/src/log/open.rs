@@ -107,6 +107,7 @@ impl Log {
             log.handle_missing_files(open, &mut recovery)?;
         }
         log.sync.durable = log.end;
+        log.unload_aborted();
         log.cleaned_to = log.cleaned_to.map(|to| to.min(log.end));
         if log.segments.is_empty() {
             log.checkpoint.recovery_point = log.end;

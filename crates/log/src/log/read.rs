@@ -7,7 +7,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use chronik_types::Offset;
@@ -18,35 +17,50 @@ use crate::batch::{BatchError, Entries, Entry, Header, OwnedHeader};
 use crate::disk::File;
 use crate::error::ReadError;
 use crate::files::Files;
-use crate::segment::{HeaderScan, ScanError, SegmentFiles};
+use crate::segment::{HEADERS_CHUNK, HeaderScan, Hint, ScanError, SegmentFiles};
+
+/// How far beyond its batches a read may look if it starts with a search: two batches of the usual largest size.
+const SEARCHED_BYTES: usize = 2 << 20;
 
 /// A planned read of batches, which can be loaded without access to the log.
 #[derive(Clone, Debug)]
 pub struct ReadSlice {
-    plan: Option<Plan>,
+    pub(super) plan: Option<Plan>,
     size_hint: usize,
     is_partial: bool,
 }
 
 #[derive(Clone, Debug)]
-struct Plan {
-    files: Arc<Files>,
-    segment: Arc<SegmentFiles>,
-    start: Start,
-    /// The segment's size when the plan was made.
-    end: u32,
-    from: Offset,
-    upper: Offset,
+pub(super) struct Plan {
+    pub(super) files: Arc<Files>,
+    pub(super) segment: Arc<SegmentFiles>,
+    pub(super) start: Start,
+    /// The segment's size when the plan was made, and how often it had been truncated.
+    pub(super) end: u32,
+    pub(super) truncations: u32,
+    pub(super) from: Offset,
+    pub(super) upper: Offset,
     /// Where the log ended when the plan was made.
     log_end: Offset,
-    max_bytes: usize,
-    at_least_one: bool,
+    pub(super) max_bytes: usize,
+    pub(super) at_least_one: bool,
     /// The next segment, read if this one has no batch at or after `from`. Compaction can leave such gaps.
     next: Option<(Arc<SegmentFiles>, u32)>,
+    /// Whether this read continues one that had to wait for the disk.
+    pub(super) continues_cold: bool,
+}
+
+/// The first batch of a read.
+pub(super) struct First {
+    pub(super) position: u32,
+    /// Its size, if its header was read.
+    size: Option<usize>,
+    /// Whether the read has to wait for the disk.
+    pub(super) is_cold: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Start {
+pub(super) enum Start {
     /// The exact position of the batch that holds `from`, which was appended recently.
     Recent(u32),
     /// The exact position of the batch, known from an earlier read.
@@ -77,10 +91,9 @@ impl ReadSlice {
         self.plan.is_none()
     }
 
-    /// Whether loading is unlikely to wait for the disk, because the batches were appended recently or their first and
-    /// last bytes are in the page cache.
+    /// Whether the batches are in the page cache, so that loading them does not wait for the disk.
     pub fn is_cached(&self) -> bool {
-        self.plan.as_ref().is_none_or(|plan| plan.is_cached(self.size_hint))
+        self.plan.as_ref().is_none_or(Plan::is_cached)
     }
 
     /// Returns the offset at which the read starts, or `Offset::NONE` if the slice is empty.
@@ -109,43 +122,54 @@ impl ReadSlice {
 }
 
 impl Plan {
-    fn is_cached(&self, size: usize) -> bool {
-        let position = match self.start {
-            Start::Recent(_) => return true,
-            Start::Exact(position) | Start::Floor(position) => u64::from(position),
-            Start::Index => return false,
+    fn is_cached(&self) -> bool {
+        let (Start::Recent(position) | Start::Exact(position) | Start::Floor(position)) = self.start else {
+            return false;
         };
         // An error in opening a file is reported when it is read.
         let Ok(log) = self.segment.log(&self.files) else { return true };
-        log.is_cached(position) && log.is_cached(position + size.saturating_sub(1) as u64)
+        // Where compaction has left nothing more of this segment, the next one is read.
+        position < self.end && log.is_cached(position.into(), self.reach(self.start, self.end - position))
+    }
+
+    /// Returns how many of the `left` bytes from the start position on the read may touch.
+    fn reach(&self, start: Start, left: u32) -> usize {
+        let beyond = match start {
+            Start::Recent(_) => 0,
+            Start::Exact(_) => HEADERS_CHUNK,
+            Start::Floor(_) | Start::Index => SEARCHED_BYTES,
+        };
+        self.max_bytes.saturating_add(beyond).min(left as usize)
     }
 
     fn load_into(&self, into: &mut Vec<u8>) -> io::Result<usize> {
-        if let Some((position, first_size)) = self.find(&self.segment, self.start, self.end)? {
-            return self.read(&self.segment, position, first_size, self.end, into);
+        if let Some(first) = self.find(&self.segment, self.start, self.end)? {
+            return self.read(&self.segment, &first, self.end, into);
         }
         let Some((next, end)) = &self.next else { return Ok(0) };
         match self.find(next, Start::Exact(0), *end)? {
-            Some((position, first_size)) => self.read(next, position, first_size, *end, into),
+            Some(first) => self.read(next, &first, *end, into),
             None => Ok(0),
         }
     }
 
-    /// Returns the position of the first batch that ends at or after `from`, and its size if its header was read.
-    fn find(
-        &self,
-        segment: &SegmentFiles,
-        start: Start,
-        end: u32,
-    ) -> io::Result<Option<(u32, Option<usize>)>> {
+    /// Finds the first batch that ends at or after `from`.
+    pub(super) fn find(&self, segment: &SegmentFiles, start: Start, end: u32) -> io::Result<Option<First>> {
+        let exact =
+            |position, is_cold| Ok((position < end).then_some(First { position, size: None, is_cold }));
         let floor = match start {
-            Start::Recent(position) | Start::Exact(position) => {
-                return Ok((position < end).then_some((position, None)));
-            }
-            Start::Floor(position) => position,
+            Start::Recent(position) => return exact(position, false),
+            Start::Exact(position) | Start::Floor(position) => position,
             Start::Index => segment.floor_in_file(&self.files, self.from)?,
         };
         let log = segment.log(&self.files)?;
+        let is_cold = !log.is_cached(floor.into(), self.reach(start, end.saturating_sub(floor)));
+        if is_cold {
+            segment.readers.note_disk_read(floor, end);
+        }
+        if let Start::Exact(position) = start {
+            return exact(position, is_cold);
+        }
         let floor = if floor == 0 || is_floor(&*log, floor, end, self.from) { floor } else { 0 };
         let (mut next, mut is_in_order) = (segment.base(), true);
         for found in HeaderScan::new(&*log, floor, end) {
@@ -159,20 +183,14 @@ impl Plan {
                 if !is_in_order && header.base_offset() > self.from {
                     return Err(misplaced(position, header.base_offset(), self.from));
                 }
-                return Ok(Some((position, Some(header.size()))));
+                return Ok(Some(First { position, size: Some(header.size()), is_cold }));
             }
         }
         Ok(None)
     }
 
-    fn read(
-        &self,
-        segment: &SegmentFiles,
-        position: u32,
-        first_size: Option<usize>,
-        end: u32,
-        into: &mut Vec<u8>,
-    ) -> io::Result<usize> {
+    fn read(&self, segment: &SegmentFiles, first: &First, end: u32, into: &mut Vec<u8>) -> io::Result<usize> {
+        let &First { position, size: first_size, is_cold } = first;
         let log = segment.log(&self.files)?;
         let start = into.len();
         let left = (end - position) as usize;
@@ -189,6 +207,9 @@ impl Plan {
             let Some(header) = HeaderScan::new(&*log, position, end).next() else { return Ok(0) };
             let (_, header) = header.map_err(ScanError::into_io)?;
             if header.view().base_offset() < self.upper {
+                if !log.is_cached(position.into(), header.view().size()) {
+                    segment.readers.note_disk_read(position, end);
+                }
                 into.truncate(start);
                 log.read_append(into, u64::from(position), header.view().size())?;
                 whole = self.whole_batches(&into[start..], position)?;
@@ -206,17 +227,32 @@ impl Plan {
             }
         }
         if !matches!(self.start, Start::Recent(_)) {
-            let is_known = segment.verified_to.load(Ordering::Relaxed) >= position + whole.len as u32;
-            if !is_known {
-                whole = self.verify_last_offset(segment, &into[start..start + whole.len], position, end)?;
-                whole = segment.verify_checksums(&into[start..start + whole.len], position, whole)?;
+            whole = self.verify_last_offset(segment, &into[start..start + whole.len], position, end)?;
+            if segment.readers.verified_to(position) < position + whole.len as u32 {
+                whole = verify_checksums(&into[start..start + whole.len], whole)?;
+                if self.starts_in(segment) {
+                    segment.readers.note_verified(position..position + whole.len as u32, self.truncations);
+                }
             }
         }
         into.truncate(start + whole.len);
         if whole.len > 0 {
-            segment.set_hint(whole.next_offset, position + whole.len as u32);
+            self.note_end(segment, whole.next_offset, position + whole.len as u32, is_cold);
         }
         Ok(whole.len)
+    }
+
+    /// Remembers where the read ended, for the reader's next one. Recent batches are found without that.
+    pub(super) fn note_end(&self, segment: &SegmentFiles, offset: Offset, position: u32, is_cold: bool) {
+        if !matches!(self.start, Start::Recent(_)) && self.starts_in(segment) {
+            let is_cold = is_cold || self.continues_cold;
+            segment.readers.set_hint(Hint { offset, position, is_cold }, self.truncations);
+        }
+    }
+
+    /// Whether this is the planned segment and not the next one, about whose truncations the plan knows nothing.
+    fn starts_in(&self, segment: &SegmentFiles) -> bool {
+        segment.base() == self.segment.base()
     }
 
     /// Whether the batch at `position` has an impossible base offset: beyond the log end, or overlapping the next
@@ -291,32 +327,27 @@ impl Plan {
     }
 }
 
+#[derive(Clone, Copy)]
 struct Whole {
     len: usize,
     next_offset: Offset,
 }
 
-impl SegmentFiles {
-    /// Verifies the checksums of the batches in `bytes`, advances `verified_to` where possible, and returns the prefix
-    /// before the first damaged batch. Fails if the first batch is damaged.
-    fn verify_checksums(&self, bytes: &[u8], position: u32, whole: Whole) -> io::Result<Whole> {
-        let end = position + whole.len as u32;
-        let mut sound = Whole { len: 0, next_offset: whole.next_offset };
-        for batch in Entries::new(bytes).map_while(Result::ok) {
-            if let Err(error) = batch.verify_crc() {
-                if sound.len > 0 {
-                    return Ok(sound);
-                }
-                let reason = format!("the batch at offset {}: {error}", batch.stored_offset());
-                return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+/// Verifies the checksums of the `whole` batches in `bytes`, and returns the prefix before the first damaged one. Fails
+/// if the first batch is damaged.
+fn verify_checksums(bytes: &[u8], whole: Whole) -> io::Result<Whole> {
+    let mut sound = Whole { len: 0, next_offset: whole.next_offset };
+    for batch in Entries::new(bytes).map_while(Result::ok) {
+        if let Err(error) = batch.verify_crc() {
+            if sound.len > 0 {
+                return Ok(sound);
             }
-            sound = Whole { len: sound.len + batch.as_bytes().len(), next_offset: batch.next_offset() };
+            let reason = format!("the batch at offset {}: {error}", batch.stored_offset());
+            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
-        if self.verified_to.load(Ordering::Relaxed) >= position {
-            self.verified_to.fetch_max(end, Ordering::Relaxed);
-        }
-        Ok(whole)
+        sound = Whole { len: sound.len + batch.as_bytes().len(), next_offset: batch.next_offset() };
     }
+    Ok(whole)
 }
 
 fn misplaced(position: u32, found: Offset, wanted: Offset) -> io::Error {
@@ -352,6 +383,7 @@ impl Log {
         let relative = segment.files.relative(from);
         let recent = segment.gauge.as_ref().and_then(|gauge| gauge.recent_from(relative));
         let mut is_partial = next.is_some_and(|next| next.base() < upper);
+        let mut continues_cold = false;
         let (start, size_hint) = if let Some(recent) = recent {
             let upper = segment.files.relative(upper);
             let (mut start, mut size) = (0, 0);
@@ -370,9 +402,11 @@ impl Log {
             }
             (Start::Recent(start), size)
         } else {
-            let start = match (segment.files.hint(from), &segment.gauge) {
-                (Some(position), _) => Start::Exact(position),
-                (None, Some(gauge)) => Start::Floor(gauge.floor(relative)),
+            let hint = segment.files.readers.hint(from);
+            continues_cold = hint.is_some_and(|hint| hint.is_cold);
+            let start = match (hint, &segment.gauge) {
+                (Some(hint), _) => Start::Exact(hint.position),
+                (None, Some(gauge)) => gauge.floor(relative).map_or(Start::Index, Start::Floor),
                 (None, None) => Start::Index,
             };
             let before = match start {
@@ -394,6 +428,8 @@ impl Log {
             segment: segment.files.clone(),
             start,
             end: segment.size,
+            truncations: segment.files.readers.truncations(),
+            continues_cold,
             from,
             upper,
             log_end: self.end,

@@ -53,7 +53,7 @@ impl Log {
         Ok(waited > segment_ms - jitter)
     }
 
-    /// Brings the active segment's index into memory.
+    /// Brings the end of the active segment's index into memory.
     pub(super) fn load_active_index(&mut self) -> io::Result<()> {
         let files = self.files.clone();
         let Some(segment) = self.segments.last_mut() else { return Ok(()) };
@@ -62,7 +62,7 @@ impl Log {
         }
         let mut gauge = MemoryIndex::default();
         if segment.size > 0 {
-            gauge = MemoryIndex::load(&files, &segment.files, u32::MAX)?;
+            gauge = MemoryIndex::load_tail(&files, &segment.files)?;
             let last = gauge.offsets.last().map_or(0, |entry| entry.position);
             gauge.set_since_entry(segment.size.saturating_sub(last));
             segment.newest(&files)?;

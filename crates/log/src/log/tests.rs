@@ -27,8 +27,11 @@ fn try_open(
     point: i64,
     clean: bool,
 ) -> Result<(Log, Recovery), LogError> {
-    let files = Files::new(Arc::new(disk.clone()), 8);
-    let open = Open {
+    Log::open(&Files::new(Arc::new(disk.clone()), 8), opening(options, start, point, clean))
+}
+
+pub(super) fn opening(options: LogOptions, start: i64, point: i64, clean: bool) -> Open {
+    Open {
         dir: DIR.into(),
         topic_id: TopicId(uuid::Uuid::from_u128(3)),
         options: Arc::new(options),
@@ -41,8 +44,7 @@ fn try_open(
         rewrite: true,
         journal: None,
         now: Millis(0),
-    };
-    Log::open(&files, open)
+    }
 }
 
 fn new() -> (MemoryDisk, Log) {
@@ -52,7 +54,7 @@ fn new() -> (MemoryDisk, Log) {
 }
 
 /// A batch of about 100 bytes for each record.
-fn batch(records: usize, timestamp: i64) -> Validated {
+pub(super) fn batch(records: usize, timestamp: i64) -> Validated {
     let mut builder = BatchBuilder::new(Compression::of(Codec::None));
     for _ in 0..records {
         let timestamp = Millis(timestamp);
@@ -601,13 +603,16 @@ fn a_damaged_transaction_index_is_rebuilt() {
     ];
     for (damage, is_clean) in damages.iter().flat_map(|damage| [(damage, true), (damage, false)]) {
         let (disk, log, point) = with_aborted_transaction();
-        let aborted = log.aborted_transactions(Offset::ZERO, point);
+        let aborted = log.aborted_transactions(Offset::ZERO, point).run().unwrap();
         if is_clean {
             log.close().unwrap();
         }
         damage(&disk);
         let (log, recovery) = open_with(&disk, options(), 0, point.0, is_clean);
-        assert_eq!((log.aborted_transactions(Offset::ZERO, point), recovery.repairs.len()), (aborted, 1));
+        assert_eq!(
+            (log.aborted_transactions(Offset::ZERO, point).run().unwrap(), recovery.repairs.len()),
+            (aborted, 1)
+        );
         log.close().unwrap();
         assert_eq!(open_with(&disk, options(), 0, point.0, true).1, Recovery::default(), "it is whole again");
     }
@@ -622,6 +627,6 @@ fn a_recovery_that_is_followed_by_a_crash_forgets_no_aborted_transaction() {
     file.set_len(file.len().unwrap() + 70).unwrap();
     for start in ["first", "second"] {
         let (log, _) = open_with(&disk, options(), 0, point.0, false);
-        assert_eq!(log.aborted_transactions(Offset::ZERO, point).len(), 1, "{start} start");
+        assert_eq!(log.aborted_transactions(Offset::ZERO, point).run().unwrap().len(), 1, "{start} start");
     }
 }

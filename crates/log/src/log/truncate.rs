@@ -154,13 +154,14 @@ impl Log {
         self.remove_segments_from(keep)?;
         self.load_active_index().context("read the index of", &self.dir.clone())?;
         let (position, end) = self.place_of(keep - 1, end)?;
+        self.active().files.readers.note_truncation();
+        self.detach_lent_bytes(position)?;
         let files = self.files.clone();
         let segment = self.active();
         let path = segment.files.path(Kind::Log);
         let log = segment.files.log(&files).context("open", &path)?;
-        segment.files.note_truncation();
         log.set_len(u64::from(position)).context("truncate", &path)?;
-        segment.files.clear_hints();
+        segment.files.readers.clear();
         segment.size = position;
         segment.forget_aborted_from(&files, end).context("truncate the transaction index of", &path)?;
         let base = segment.base();
@@ -225,6 +226,9 @@ impl Log {
         let files = self.files.clone();
         let segment = self.active();
         let path = segment.files.path(Kind::Log);
+        if let Some(gauge) = &mut segment.gauge {
+            gauge.load_all(&files, &segment.files).context("read the index of", &path)?;
+        }
         let from = segment.restart_index(size);
         let log = segment.files.log(&files).context("open", &path)?;
         for found in HeaderScan::new(&*log, from, size) {

@@ -376,9 +376,16 @@ impl File for BufferedFile {
         len.map_or_else(|| self.on_disk()?.len(), Ok)
     }
 
-    fn is_cached(&self, at: u64) -> bool {
+    fn is_cached(&self, at: u64, len: usize) -> bool {
         let buffer = self.buffer.lock();
-        !buffer.is_closed && at >= u64::from(buffer.position)
+        let before = if buffer.is_closed {
+            len
+        } else {
+            len.min(u64::from(buffer.position).saturating_sub(at) as usize)
+        };
+        drop(buffer);
+        before == 0
+            || self.segment.is_log_open() && self.on_disk().is_ok_and(|file| file.is_cached(at, before))
     }
 }
 

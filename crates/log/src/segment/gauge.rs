@@ -2,6 +2,7 @@
 //!
 //! Entries are added as in Kafka: when a batch comes more than `index.interval.bytes` after the last entry, its last
 //! offset and position go to the offset index, and the largest timestamp so far, if it has grown, to the time index.
+//! Entries that have been written leave memory, except the last few, and are then searched in the files.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -13,6 +14,8 @@ use crate::index::{self, IndexEntry, OffsetEntry, TimeEntry};
 
 /// The number of recent batches whose positions are kept, so that reading them needs no index search.
 const RECENT_MAX: usize = 64;
+/// How many entries of each index stay in memory after they have been written.
+const KEPT: usize = 256;
 
 /// The location of a recent batch. Offsets are relative to the segment's base offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,8 +31,12 @@ pub(crate) struct Recent {
 pub(crate) struct MemoryIndex {
     pub(crate) offsets: Vec<OffsetEntry>,
     pub(crate) times: Vec<TimeEntry>,
-    offsets_written: usize,
-    times_written: usize,
+    /// How many of those are in the files.
+    offsets_written: u32,
+    times_written: u32,
+    /// How many entries precede those, and are only in the files.
+    offsets_unloaded: u32,
+    times_unloaded: u32,
     since_entry: u32,
     recent: VecDeque<Recent>,
 }
@@ -47,12 +54,41 @@ impl MemoryIndex {
         let mut times: Vec<TimeEntry> = read(files, segment, Kind::TimeIndex)?;
         times.truncate(times.partition_point(|entry| entry.offset <= last));
         Ok(MemoryIndex {
-            offsets_written: offsets.len(),
-            times_written: times.len(),
+            offsets_written: offsets.len() as u32,
+            times_written: times.len() as u32,
             offsets,
             times,
             ..MemoryIndex::default()
         })
+    }
+
+    /// Loads the last entries of the index files, or all that are in order if the last ones are not.
+    pub(crate) fn load_tail(files: &Files, segment: &SegmentFiles) -> io::Result<MemoryIndex> {
+        let (offsets_unloaded, offsets) = read_tail(files, segment, Kind::OffsetIndex)?;
+        let (times_unloaded, times) = read_tail(files, segment, Kind::TimeIndex)?;
+        Ok(MemoryIndex {
+            offsets_written: offsets.len() as u32,
+            times_written: times.len() as u32,
+            offsets_unloaded,
+            times_unloaded,
+            offsets,
+            times,
+            ..MemoryIndex::default()
+        })
+    }
+
+    /// Brings all entries back into memory, for a truncation. If a file has lost some, the index starts over.
+    pub(crate) fn load_all(&mut self, files: &Files, segment: &SegmentFiles) -> io::Result<()> {
+        let offsets = prepended(files, segment, Kind::OffsetIndex, self.offsets_unloaded, &self.offsets)?;
+        let times = prepended(files, segment, Kind::TimeIndex, self.times_unloaded, &self.times)?;
+        let Some(all) = offsets.zip(times) else {
+            *self = MemoryIndex::default();
+            return Ok(());
+        };
+        (self.offsets, self.times) = all;
+        self.offsets_written += std::mem::take(&mut self.offsets_unloaded);
+        self.times_written += std::mem::take(&mut self.times_unloaded);
+        Ok(())
     }
 
     pub(super) fn note(&mut self, batch: Recent, newest: Option<TimeEntry>, interval: u32) {
@@ -82,17 +118,31 @@ impl MemoryIndex {
     /// Whether one more entry would exceed `segment.index.bytes`; the time index keeps room for the one at sealing.
     pub(crate) fn is_full(&self, index_bytes: u32) -> bool {
         let entries = |len: usize| index_bytes as usize / len;
-        self.offsets.len() >= entries(OffsetEntry::LEN) || self.times.len() + 1 >= entries(TimeEntry::LEN)
+        self.offsets_unloaded as usize + self.offsets.len() >= entries(OffsetEntry::LEN)
+            || self.times_unloaded as usize + self.times.len() + 1 >= entries(TimeEntry::LEN)
     }
 
-    /// The position of an indexed batch at or before the one that holds `offset`.
-    pub(crate) fn floor(&self, offset: u32) -> u32 {
-        index::search(&self.offsets, |entry| entry.offset <= offset).map_or(0, |entry| entry.position)
+    /// The position of an indexed batch at or before the one that holds `offset`; `None` if only the file has it.
+    pub(crate) fn floor(&self, offset: u32) -> Option<u32> {
+        self.last_position(|entry| entry.offset <= offset)
     }
 
-    /// The position of an indexed batch at or before `position`.
-    pub(super) fn floor_position(&self, position: u32) -> u32 {
-        index::search(&self.offsets, |entry| entry.position <= position).map_or(0, |entry| entry.position)
+    /// The position of an indexed batch at or before `position`; `None` if only the file has it.
+    pub(super) fn floor_position(&self, position: u32) -> Option<u32> {
+        self.last_position(|entry| entry.position <= position)
+    }
+
+    /// The position from which to scan for `timestamp`; `None` if only the files have it.
+    pub(crate) fn floor_by_time(&self, timestamp: i64) -> Option<u32> {
+        match index::search(&self.times, |entry| entry.timestamp < timestamp) {
+            Some(entry) => self.floor(entry.offset),
+            None => (self.times_unloaded == 0).then_some(0),
+        }
+    }
+
+    fn last_position(&self, is_before: impl Fn(&OffsetEntry) -> bool) -> Option<u32> {
+        let found = index::search(&self.offsets, is_before).map(|entry| entry.position);
+        found.or((self.offsets_unloaded == 0).then_some(0))
     }
 
     /// The batches from the one that holds `offset` on, if it is among the recent ones.
@@ -105,8 +155,9 @@ impl MemoryIndex {
 
     /// Drops the offset index entries at byte position `size` and beyond.
     pub(crate) fn truncate(&mut self, size: u32) {
+        assert!(self.offsets_unloaded + self.times_unloaded == 0, "only a whole index is truncated");
         self.offsets.truncate(self.offsets.partition_point(|entry| entry.position < size));
-        self.offsets_written = self.offsets_written.min(self.offsets.len());
+        self.offsets_written = self.offsets_written.min(self.offsets.len() as u32);
     }
 
     /// Prepares to re-index the batches from the last offset index entry on. `last` is that entry's offset, or `None`
@@ -114,17 +165,25 @@ impl MemoryIndex {
     pub(crate) fn restart(&mut self, last: Option<u32>) {
         let kept = |entry: &TimeEntry| last.is_some_and(|last| entry.offset <= last);
         self.times.truncate(self.times.partition_point(kept));
-        self.times_written = self.times_written.min(self.times.len());
+        self.times_written = self.times_written.min(self.times.len() as u32);
         self.recent.clear();
         self.since_entry = 0;
     }
 
     /// Appends the unwritten entries to the index files and trims the files to their exact length.
     pub(crate) fn write(&mut self, files: &Files, segment: &SegmentFiles) -> io::Result<()> {
-        write(files, segment, Kind::OffsetIndex, &self.offsets, self.offsets_written)?;
-        self.offsets_written = self.offsets.len();
-        write(files, segment, Kind::TimeIndex, &self.times, self.times_written)?;
-        self.times_written = self.times.len();
+        write(
+            files,
+            segment,
+            Kind::OffsetIndex,
+            &self.offsets,
+            (self.offsets_unloaded, self.offsets_written),
+        )?;
+        self.offsets_unloaded += unload(&mut self.offsets);
+        self.offsets_written = self.offsets.len() as u32;
+        write(files, segment, Kind::TimeIndex, &self.times, (self.times_unloaded, self.times_written))?;
+        self.times_unloaded += unload(&mut self.times);
+        self.times_written = self.times.len() as u32;
         Ok(())
     }
 }
@@ -137,18 +196,63 @@ fn read<E: IndexEntry>(files: &Files, segment: &SegmentFiles, kind: Kind) -> io:
     }
 }
 
+/// Returns the number of entries before the last ones of a file, and those.
+fn read_tail<E: IndexEntry>(files: &Files, segment: &SegmentFiles, kind: Kind) -> io::Result<(u32, Vec<E>)> {
+    let file = match files.disk().open(&segment.path(kind), Mode::Read) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((0, Vec::new())),
+        other => other?,
+    };
+    let skipped = (file.len()? as usize / E::LEN).saturating_sub(KEPT);
+    let mut bytes = Vec::new();
+    file.read_append(&mut bytes, (skipped * E::LEN) as u64, KEPT * E::LEN)?;
+    let tail = index::decode(&bytes);
+    if skipped == 0 || tail.len() == KEPT {
+        Ok((skipped as u32, tail))
+    } else {
+        Ok((0, read(files, segment, kind)?))
+    }
+}
+
+/// Returns the first `count` entries of a file followed by `tail`, or `None` if they are missing or out of order.
+fn prepended<E: IndexEntry>(
+    files: &Files,
+    segment: &SegmentFiles,
+    kind: Kind,
+    count: u32,
+    tail: &[E],
+) -> io::Result<Option<Vec<E>>> {
+    if count == 0 {
+        return Ok(Some(tail.to_vec()));
+    }
+    let mut all: Vec<E> = read(files, segment, kind)?;
+    all.truncate(count as usize);
+    let fits = all.len() == count as usize && tail.first().is_none_or(|first| first.follows(all.last()));
+    all.extend_from_slice(tail);
+    Ok(fits.then_some(all))
+}
+
+/// Drops all but the last entries. Returns how many it dropped.
+fn unload<E: IndexEntry>(entries: &mut Vec<E>) -> u32 {
+    let count = entries.len().saturating_sub(KEPT);
+    if count > 0 {
+        *entries = entries.split_off(count);
+    }
+    count as u32
+}
+
 fn write<E: IndexEntry>(
     files: &Files,
     segment: &SegmentFiles,
     kind: Kind,
     entries: &[E],
-    written: usize,
+    (unloaded, written): (u32, u32),
 ) -> io::Result<()> {
+    let (unloaded, written) = (unloaded as usize, written as usize);
     let file = files.disk().open(&segment.path(kind), Mode::Create)?;
     let bytes = index::encode(&entries[written..]);
-    file.write_all_at(&mut [IoSlice::new(&bytes)], (written * E::LEN) as u64)?;
+    file.write_all_at(&mut [IoSlice::new(&bytes)], ((unloaded + written) * E::LEN) as u64)?;
     // The file may be too long, because Kafka preallocated it or the log was truncated.
-    let len = (entries.len() * E::LEN) as u64;
+    let len = ((unloaded + entries.len()) * E::LEN) as u64;
     if file.len()? != len { file.set_len(len) } else { Ok(()) }
 }
 
@@ -172,9 +276,9 @@ mod tests {
         assert_eq!(positions, [300, 600, 900]);
         let times: Vec<i64> = gauge.times.iter().map(|entry| entry.timestamp).collect();
         assert_eq!(times, [1000, 1001, 1002]);
-        assert_eq!(gauge.floor(38), 0);
-        assert_eq!(gauge.floor(39), 300);
-        assert_eq!(gauge.floor(1000), 900);
+        assert_eq!(gauge.floor(38), Some(0));
+        assert_eq!(gauge.floor(39), Some(300));
+        assert_eq!(gauge.floor(1000), Some(900));
         assert!(gauge.is_full(24) && !gauge.is_full(100));
     }
 

@@ -2,13 +2,14 @@
 //!
 //! [`SegmentFiles`] holds what readers need outside of the log's lock and is shared with them. The log owns the rest.
 
+mod aborted;
 mod buffered;
 mod gauge;
+mod readers;
 mod scan;
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use chronik_types::{Millis, Offset};
@@ -21,9 +22,11 @@ use crate::error::{Context, LogError};
 use crate::files::{Files, Handle};
 use crate::index::{self, AbortedTxn, TimeEntry};
 
+pub use aborted::AbortedSearch;
 pub(crate) use buffered::{BUFFER_BYTES_MAX, BufferedFile, WriteBuffers};
 pub(crate) use gauge::{MemoryIndex, Recent};
-pub(crate) use scan::{BatchScan, HeaderScan, ScanError};
+pub(crate) use readers::{Hint, Loan, Readers};
+pub(crate) use scan::{BatchScan, HEADERS_CHUNK, HeaderScan, ScanError};
 
 /// The kinds of files that are named after a segment's base offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,14 +68,12 @@ impl Kind {
     }
 }
 
-/// The number of recent read end positions remembered per segment.
-const HINTS: usize = 4;
-
 #[derive(Debug)]
 struct Retired {
     log: Arc<dyn File>,
     /// The offset index. Without one, reads scan from the first batch.
     offset_index: Option<Arc<dyn File>>,
+    txn_index: Option<Arc<dyn File>>,
 }
 
 /// The files of a segment, as readers use them.
@@ -87,12 +88,7 @@ pub(crate) struct SegmentFiles {
     buffered: Mutex<Weak<BufferedFile>>,
     /// The open files of a segment that was replaced or deleted. Its file names may now refer to another segment.
     retired: OnceLock<Retired>,
-    /// Where the last reads ended: offset and position of the batch that comes next. A reader that continues
-    /// needs no search.
-    hints: Mutex<([(Offset, u32); HINTS], u8)>,
-    /// The byte position up to which checksums have been verified since the segment was opened.
-    pub(crate) verified_to: AtomicU32,
-    truncations: AtomicU32,
+    pub(crate) readers: Readers,
 }
 
 impl SegmentFiles {
@@ -104,9 +100,7 @@ impl SegmentFiles {
             offset_index: Arc::default(),
             buffered: Mutex::default(),
             retired: OnceLock::new(),
-            hints: Mutex::new(([(Offset::NONE, 0); HINTS], 0)),
-            verified_to: AtomicU32::new(0),
-            truncations: AtomicU32::new(0),
+            readers: Readers::default(),
         })
     }
 
@@ -122,23 +116,13 @@ impl SegmentFiles {
     pub(crate) fn relocate(&self, dir: &Arc<Path>) {
         *self.dir.write() = Arc::clone(dir);
         self.close();
-        self.verified_to.store(0, Ordering::Relaxed);
+        self.readers.clear();
     }
 
     /// Opens the time index, which is not cached.
     pub(crate) fn time_index(&self, files: &Files) -> io::Result<Arc<dyn File>> {
         let dir = self.dir.read();
         files.disk().open(&dir.join(Kind::TimeIndex.name(self.base)), Mode::Read)
-    }
-
-    /// How often the `.log` file has been truncated. Bytes were read intact if this is the same before and after.
-    pub(crate) fn truncations(&self) -> u32 {
-        self.truncations.load(Ordering::SeqCst)
-    }
-
-    /// Counts a truncation that is about to begin.
-    pub(crate) fn note_truncation(&self) {
-        self.truncations.fetch_add(1, Ordering::SeqCst);
     }
 
     /// The `.log` file, including the bytes that are still in its write buffer.
@@ -178,14 +162,26 @@ impl SegmentFiles {
         }
     }
 
+    /// Opens the transaction index, which is not cached.
+    fn txn_index(&self, files: &Files) -> io::Result<Arc<dyn File>> {
+        let dir = self.dir.read();
+        let file = files.disk().open(&dir.join(Kind::TxnIndex.name(self.base)), Mode::Read);
+        match self.retired.get() {
+            Some(retired) => retired.txn_index.clone().ok_or_else(|| io::ErrorKind::NotFound.into()),
+            None => file,
+        }
+    }
+
     /// Keeps the files open for current readers: they are about to be removed, or replaced by others with the
     /// same names.
     pub(crate) fn retire(&self, files: &Files) -> io::Result<()> {
-        let offset_index = match self.offset_index(files) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            other => Some(other?),
+        let if_there = |file: io::Result<Arc<dyn File>>| match file {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            other => other.map(Some),
         };
-        let retired = Retired { log: self.log(files)?, offset_index };
+        let (offset_index, txn_index) =
+            (if_there(self.offset_index(files))?, if_there(self.txn_index(files))?);
+        let retired = Retired { log: self.log(files)?, offset_index, txn_index };
         // `retired` is already set if a failed swap is being retried.
         let _ = self.retired.set(retired);
         Ok(())
@@ -195,24 +191,6 @@ impl SegmentFiles {
     pub(crate) fn close(&self) {
         self.log.close();
         self.offset_index.close();
-    }
-
-    pub(crate) fn hint(&self, offset: Offset) -> Option<u32> {
-        let hints = self.hints.lock();
-        hints.0.iter().find(|&&(at, _)| at == offset).map(|&(_, position)| position)
-    }
-
-    pub(crate) fn set_hint(&self, offset: Offset, position: u32) {
-        let mut hints = self.hints.lock();
-        let at = usize::from(hints.1) % HINTS;
-        hints.0[at] = (offset, position);
-        hints.1 = hints.1.wrapping_add(1);
-    }
-
-    /// Clears the read hints and the verified position after a truncation.
-    pub(crate) fn clear_hints(&self) {
-        *self.hints.lock() = ([(Offset::NONE, 0); HINTS], 0);
-        self.verified_to.store(0, Ordering::Relaxed);
     }
 
     /// The position of an indexed batch at or before the one that holds `offset`, from the index file.
@@ -262,9 +240,11 @@ pub(crate) struct Segment {
     pub(crate) newest: Option<Newest>,
     /// The first batch's max timestamp; `None` if the segment is empty or the batch has not been read yet.
     pub(crate) first_timestamp: Option<Millis>,
-    /// The index entries, in memory while the segment is written or recovered. `None`: they are only in the files.
+    /// The last index entries, in memory while the segment is written or recovered. `None`: they are only in the files.
     pub(crate) gauge: Option<Box<MemoryIndex>>,
-    /// The transaction index, all of it.
+    /// The first entries of the transaction index, if they have left memory.
+    aborted_in_file: Option<Box<aborted::InFile>>,
+    /// The other entries of the transaction index.
     pub(crate) aborted: Vec<AbortedTxn>,
     /// The number of entries of `aborted` that have been written to the file.
     pub(crate) aborted_written: usize,
@@ -292,6 +272,7 @@ impl Segment {
             newest: None,
             first_timestamp: None,
             gauge: None,
+            aborted_in_file: None,
             aborted: Vec::new(),
             aborted_written: 0,
             txn_checksum: None,
@@ -319,6 +300,7 @@ impl Segment {
         if let Some(gauge) = &mut self.gauge {
             gauge.note(Recent { first, last, position, size }, newest, interval);
         }
+        self.files.readers.note_written(position);
         self.size = position + size;
     }
 
@@ -326,6 +308,7 @@ impl Segment {
     /// reads verify its checksum.
     pub(crate) fn note_unchecked(&mut self, header: Header<'_>, position: u32, interval: u32) {
         self.note(header, position, interval);
+        self.files.readers.note_unchecked();
         if let Some(gauge) = &mut self.gauge {
             gauge.forget_recent();
         }
@@ -333,18 +316,16 @@ impl Segment {
 
     /// The position of an indexed batch at or before the one that holds `offset`.
     pub(crate) fn floor(&self, files: &Files, offset: Offset) -> io::Result<u32> {
-        match &self.gauge {
-            Some(gauge) => Ok(gauge.floor(self.files.relative(offset))),
-            None => self.files.floor_in_file(files, offset),
-        }
+        let in_memory = self.gauge.as_ref().and_then(|gauge| gauge.floor(self.files.relative(offset)));
+        in_memory.map_or_else(|| self.files.floor_in_file(files, offset), Ok)
     }
 
     /// The position of an indexed batch about `window` bytes before `offset`.
     pub(crate) fn floor_near(&self, files: &Files, offset: Offset, window: u32) -> io::Result<u32> {
         let position = self.floor(files, offset)?.saturating_sub(window);
-        match &self.gauge {
+        match self.gauge.as_ref().and_then(|gauge| gauge.floor_position(position)) {
             _ if position == 0 => Ok(0),
-            Some(gauge) => Ok(gauge.floor_position(position)),
+            Some(floor) => Ok(floor),
             None => self.files.floor_position_in_file(files, position),
         }
     }
@@ -359,18 +340,26 @@ impl Segment {
         for entry in &self.aborted[self.aborted_written..] {
             entry.encode(&mut bytes);
         }
-        let at = self.aborted_written * index::txn::ENTRY_LEN;
+        let at = self.txn_entries_written() * index::txn::ENTRY_LEN;
         file.write_all_at(&mut [io::IoSlice::new(&bytes)], at as u64)?;
         file.set_len((at + bytes.len()) as u64)?;
         self.aborted_written = self.aborted.len();
         Ok(true)
     }
 
+    fn txn_entries_written(&self) -> usize {
+        self.aborted_in_file.as_ref().map_or(0, |in_file| in_file.entries) + self.aborted_written
+    }
+
     /// The checksum of the transaction index file; `None` if it has no entries.
     pub(crate) fn txn_checksum(&mut self) -> Option<TxnChecksum> {
-        let entries = self.aborted_written;
+        let entries = self.txn_entries_written();
         if self.txn_checksum.map_or(0, |known| known.entries) != entries {
-            let crc = index::txn::checksum(&self.aborted[..entries]);
+            let written = &self.aborted[..self.aborted_written];
+            let crc = match &self.aborted_in_file {
+                Some(in_file) => in_file.checksum_with(written),
+                None => index::txn::checksum(written),
+            };
             self.txn_checksum = Some(TxnChecksum { segment: self.base(), entries, crc });
         }
         self.txn_checksum
@@ -378,6 +367,7 @@ impl Segment {
 
     /// Forgets aborted transactions whose markers are at `end` or beyond, in the file too.
     pub(crate) fn forget_aborted_from(&mut self, files: &Files, end: Offset) -> io::Result<()> {
+        self.load_aborted(files)?;
         let in_file = self.take_aborted_from(end);
         self.confirm_aborted(files, &in_file)
     }
@@ -386,6 +376,10 @@ impl Segment {
     /// those that are in the file. The file keeps them, because this scan may start below the recovery point, where a
     /// later recovery would trust the file.
     pub(crate) fn take_aborted_from(&mut self, end: Offset) -> Vec<AbortedTxn> {
+        assert!(
+            self.aborted_in_file.is_none(),
+            "aborted transactions are removed only while all are in memory"
+        );
         let kept = self.aborted.iter().take_while(|entry| entry.last_offset < end).count();
         let mut taken = self.aborted.split_off(kept);
         self.txn_checksum = None;
@@ -408,7 +402,7 @@ impl Segment {
     }
 
     /// Drops the index entries for batches at or beyond `size`. Returns the position of the last indexed batch, from
-    /// which the caller must re-index. The index must be in memory.
+    /// which the caller must re-index. The whole index must be in memory.
     pub(crate) fn restart_index(&mut self, size: u32) -> u32 {
         let base = self.base();
         let (mut from, mut newest) = (0, None);
@@ -469,26 +463,6 @@ pub(crate) fn newest_in_file(files: &Files, segment: &SegmentFiles) -> io::Resul
     }))
 }
 
-/// Returns the aborted transactions that overlap `[from, to)` (`UnifiedLog.collectAbortedTransactions`).
-pub(crate) fn aborted_in(segments: &[Segment], from: Offset, to: Offset) -> Vec<AbortedTxn> {
-    let first = segments.partition_point(|segment| segment.base() <= from).saturating_sub(1);
-    let mut found = Vec::new();
-    let entries = segments[first..].iter().flat_map(|segment| {
-        &segment.aborted[segment.aborted.partition_point(|entry| entry.last_offset < from)..]
-    });
-    for entry in entries {
-        if entry.first_offset < to {
-            found.push(*entry);
-        }
-        // Every transaction that started below `to` was complete at this point, so later entries cannot overlap the
-        // range.
-        if entry.last_stable_offset >= to {
-            break;
-        }
-    }
-    found
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -509,18 +483,5 @@ mod tests {
         }
         // The metadata log's snapshots are not a segment's.
         assert_eq!(Kind::parse("00000000000000000000-0000000000.checkpoint"), None);
-    }
-
-    #[test]
-    fn hints_are_few_and_the_last_ones() {
-        let segment = SegmentFiles::new(&Path::new("/d").into(), Offset(10));
-        for n in 0..6 {
-            segment.set_hint(Offset(n), n as u32 * 100);
-        }
-        assert_eq!(segment.hint(Offset(1)), None);
-        assert_eq!(segment.hint(Offset(2)), Some(200));
-        assert_eq!(segment.hint(Offset(5)), Some(500));
-        segment.clear_hints();
-        assert_eq!(segment.hint(Offset(5)), None);
     }
 }

@@ -7,7 +7,9 @@ use crate::disk::File;
 
 /// How much is read at a time when only headers are wanted, in bytes: several small batches, and not much of a large
 /// one.
-const HEADERS_CHUNK: usize = 8 * 1024;
+pub(crate) const HEADERS_CHUNK: usize = 8 * 1024;
+/// After a batch of at least this many bytes, the next header is read alone.
+const LARGE_BATCH: usize = HEADERS_CHUNK / 2;
 /// How much is read at a time when everything is wanted, in bytes.
 const BATCHES_CHUNK: usize = 1 << 20;
 
@@ -39,11 +41,13 @@ pub(crate) struct HeaderScan<'a> {
     end: u32,
     buffer: Vec<u8>,
     buffer_at: u32,
+    /// How many bytes the next read asks for.
+    chunk: usize,
 }
 
 impl<'a> HeaderScan<'a> {
     pub(crate) fn new(file: &'a dyn File, position: u32, end: u32) -> HeaderScan<'a> {
-        HeaderScan { file, position, end, buffer: Vec::new(), buffer_at: position }
+        HeaderScan { file, position, end, buffer: Vec::new(), buffer_at: position, chunk: HEADERS_CHUNK }
     }
 
     fn header(&mut self) -> Result<OwnedHeader, ScanError> {
@@ -74,7 +78,7 @@ impl<'a> HeaderScan<'a> {
         if from + len > self.buffer.len() {
             self.buffer.clear();
             (self.buffer_at, from) = (self.position, 0);
-            let len = HEADERS_CHUNK.max(len).min((self.end - self.position) as usize);
+            let len = self.chunk.max(len).min((self.end - self.position) as usize);
             self.file.read_append(&mut self.buffer, u64::from(self.position), len).map_err(ScanError::Io)?;
         }
         Ok(&self.buffer[from..])
@@ -92,7 +96,11 @@ impl Iterator for HeaderScan<'_> {
         let position = self.position;
         let header = self.header();
         match &header {
-            Ok(header) => self.position += header.view().size() as u32,
+            Ok(header) => {
+                let size = header.view().size();
+                self.position += size as u32;
+                self.chunk = if size < LARGE_BATCH { HEADERS_CHUNK } else { HEADER_LEN };
+            }
             Err(_) => self.end = position,
         }
         Some(header.map(|header| (position, header)))
@@ -106,11 +114,17 @@ pub(crate) struct BatchScan<'a> {
     end: u32,
     buffer: Vec<u8>,
     buffer_at: u32,
+    chunk: usize,
 }
 
 impl<'a> BatchScan<'a> {
     pub(crate) fn new(file: &'a dyn File, position: u32, end: u32) -> BatchScan<'a> {
-        BatchScan { file, position, end, buffer: Vec::new(), buffer_at: position }
+        BatchScan { file, position, end, buffer: Vec::new(), buffer_at: position, chunk: BATCHES_CHUNK }
+    }
+
+    /// Reads `chunk` bytes at a time, or one batch if that is larger.
+    pub(crate) fn in_chunks_of(self, chunk: usize) -> BatchScan<'a> {
+        BatchScan { chunk, ..self }
     }
 
     /// The next batch and its position; `None` at the end. Nothing about it has been checked but its length.
@@ -147,7 +161,7 @@ impl<'a> BatchScan<'a> {
         self.buffer.drain(..from);
         self.buffer_at = self.position;
         let left = (self.end - self.position) as usize;
-        let more = left.min(BATCHES_CHUNK.max(len)) - self.buffer.len();
+        let more = left.min(self.chunk.max(len)) - self.buffer.len();
         let at = u64::from(self.position) + self.buffer.len() as u64;
         self.file.read_append(&mut self.buffer, at, more).map_err(ScanError::Io)?;
         Ok(())

@@ -106,7 +106,7 @@ fn check_content(name: &str, log: &mut Log) {
             assert_eq!(values, (0..240).map(value).collect::<Vec<_>>());
             let end = log.end_offset();
             assert_eq!(log.last_stable_offset(end), end);
-            let aborted = log.aborted_transactions(Offset::ZERO, end);
+            let aborted = log.aborted_transactions(Offset::ZERO, end).run().unwrap();
             assert_eq!(aborted.len(), 5);
             // A transaction's marker follows its last record.
             for entry in aborted {

@@ -95,8 +95,10 @@ impl Node {
         for log in &self.logs {
             let end = log.end_offset();
             let epochs: Vec<_> = (0..end.0).map(|offset| log.epoch_at(Offset(offset))).collect();
-            let (producers, aborted) =
-                (log.producers().collect::<Vec<_>>(), log.aborted_transactions(Offset(0), end));
+            let (producers, aborted) = (
+                log.producers().collect::<Vec<_>>(),
+                log.aborted_transactions(Offset(0), end).run().unwrap(),
+            );
             writeln!(text, "{end} {epochs:?} {producers:?} {aborted:?}").unwrap();
         }
         text

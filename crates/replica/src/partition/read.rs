@@ -165,9 +165,11 @@ impl Partition {
         Ok(bytes)
     }
 
-    /// The aborted transactions with records in what was loaded from `slice`, which ends at `end`.
+    /// The aborted transactions with records in what was loaded from `slice`, which ends at `end`. Blocks if
+    /// [`Partition::has_aborted_in_files`].
     ///
-    /// Errors: `NOT_LEADER_OR_FOLLOWER` if the log no longer has those records, so that the client fetches again.
+    /// Errors: `NOT_LEADER_OR_FOLLOWER` if the log no longer has those records, so that the client fetches again;
+    /// those of [`Partition::unreadable`].
     pub fn aborted_in(
         &self,
         epoch: LeaderEpoch,
@@ -177,7 +179,17 @@ impl Partition {
         let state = self.state.lock();
         // Compaction and retention remove the entries of the transaction index together with the records.
         let log = state.log.as_ref().filter(|log| state.leader_epoch == epoch && log.has_segments_of(slice));
-        Ok(log.ok_or(ErrorCode::NotLeaderOrFollower)?.aborted_transactions(slice.from(), end))
+        let search = log.ok_or(ErrorCode::NotLeaderOrFollower)?.aborted_transactions(slice.from(), end);
+        drop(state);
+        search.run().map_err(|error| match error.kind() {
+            std::io::ErrorKind::Interrupted => ErrorCode::NotLeaderOrFollower,
+            _ => self.read_failed(epoch, slice.from(), error),
+        })
+    }
+
+    /// Whether finding the aborted transactions in `slice` may have to read a file.
+    pub fn has_aborted_in_files(&self, slice: &ReadSlice) -> bool {
+        self.state.lock().log.as_ref().is_some_and(|log| log.has_aborted_in_files(slice.from()))
     }
 
     /// Returns this replica's offsets, whether it leads or follows, after checking the request's leader `epoch`.

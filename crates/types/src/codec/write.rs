@@ -191,6 +191,16 @@ impl Writer {
         self.buffer.len()
     }
 
+    /// Writes the length of `len` bytes that are not in memory. Returns the index of the empty chunk that stands for
+    /// them in the frame.
+    pub fn bytes_elsewhere(&mut self, len: usize) -> usize {
+        assert_eq!(self.tags_open, 0, "the bytes of a tagged field are contiguous");
+        self.length(Some(len));
+        self.push(Bytes::new());
+        self.done += len;
+        self.chunks.len() - 1
+    }
+
     pub fn array<T>(&mut self, elements: &[T], mut element: impl FnMut(&mut Self, &T)) {
         self.length(Some(elements.len()));
         for each in elements {

@@ -6,6 +6,7 @@ use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Prod
 use smallvec::SmallVec;
 
 use crate::body::ResponseBody;
+use crate::file_range::FileRange;
 use crate::header::RequestHeader;
 use crate::out::Outgoing;
 use crate::topic::TopicKey;
@@ -91,6 +92,8 @@ pub enum Records {
     Null,
     /// Whole batches.
     Bytes(Bytes),
+    /// Whole batches that are sent from their file.
+    File(FileRange),
 }
 
 impl Records {
@@ -102,6 +105,7 @@ impl Records {
         match self {
             Records::Null => 0,
             Records::Bytes(bytes) => bytes.len(),
+            Records::File(range) => range.len,
         }
     }
 
@@ -175,6 +179,7 @@ impl ResponseBody for FetchResponse {
     fn encode(self, header: &RequestHeader) -> Result<Outgoing, EncodeError> {
         let version = header.response_version();
         let mut out = header.respond(capacity(&self));
+        let mut files = Vec::new();
         out.i32(self.throttle_time_ms);
         if version >= 7 {
             out.i16(self.error.code());
@@ -185,12 +190,12 @@ impl ResponseBody for FetchResponse {
             topic.topic.write(&mut out);
             out.length(Some(topic.partitions.len()));
             for partition in topic.partitions {
-                write_partition(&mut out, partition, version);
+                write_partition(&mut out, partition, version, &mut files);
             }
             out.tag_count(0);
         }
         write_endpoints(&mut out, &self.node_endpoints, version);
-        Outgoing::of(out)
+        Ok(Outgoing { files, ..Outgoing::of(out)? })
     }
 }
 
@@ -210,7 +215,12 @@ fn capacity(response: &FetchResponse) -> usize {
     64 + 300 * response.node_endpoints.len() + response.topics.iter().map(topic).sum::<usize>()
 }
 
-fn write_partition(out: &mut Writer, partition: FetchedPartition, version: i16) {
+fn write_partition(
+    out: &mut Writer,
+    partition: FetchedPartition,
+    version: i16,
+    files: &mut Vec<(usize, FileRange)>,
+) {
     out.i32(partition.index.0);
     out.i16(partition.error.code());
     out.i64(partition.high_watermark.0);
@@ -232,6 +242,7 @@ fn write_partition(out: &mut Writer, partition: FetchedPartition, version: i16) 
     match partition.records {
         Records::Null => out.nullable_bytes(None),
         Records::Bytes(bytes) => out.nullable_bytes(Some(&bytes)),
+        Records::File(range) => files.push((out.bytes_elsewhere(range.len), range)),
     }
     if version < 12 {
         return;

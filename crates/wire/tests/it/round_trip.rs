@@ -145,6 +145,39 @@ fn fetched(topic: TopicKey) -> FetchResponse {
 }
 
 #[test]
+fn records_in_a_file_are_framed_like_those_in_memory() {
+    #[derive(Debug)]
+    struct Closed;
+
+    impl chronik_wire::file_range::Source for Closed {
+        fn descriptor(&self) -> Option<std::os::fd::BorrowedFd<'_>> {
+            None
+        }
+
+        fn is_cached(&self) -> bool {
+            false
+        }
+    }
+
+    for version in [4, 12] {
+        let (header, _) = arrive(&encode_request(version, 3, "", &FetchRequest::default()).unwrap());
+        let in_memory = fetched(TopicKey::Name("orders".into()));
+        let mut in_file = in_memory.clone();
+        let range = chronik_wire::file_range::FileRange {
+            source: std::sync::Arc::new(Closed),
+            position: 9,
+            len: 5000,
+        };
+        in_file.topics[0].partitions[1].records = Records::File(range.clone());
+        let mut frame = encode_response(&header, in_file.into()).unwrap();
+        let len = frame.len();
+        assert_eq!(std::mem::take(&mut frame.files), [(3, range)]);
+        frame.chunks[3] = vec![7; 5000].into();
+        assert_eq!((frame.len(), frame), (len, encode_response(&header, in_memory.into()).unwrap()));
+    }
+}
+
+#[test]
 fn fetched_records_stay_where_they_are() {
     for version in 4..=18i16 {
         let (header, body) = arrive(&encode_request(version, 3, "", &FetchRequest::default()).unwrap());
@@ -157,7 +190,7 @@ fn fetched_records_stay_where_they_are() {
         let response = fetched(topic);
         let in_memory = match &response.topics[0].partitions[0].records {
             Records::Bytes(bytes) => bytes.as_ptr(),
-            Records::Null => panic!("there are records"),
+            Records::Null | Records::File(_) => panic!("there are records"),
         };
         let frame = encode_response(&header, response.into()).unwrap();
         let [_, first, _, _, _] = &frame.chunks[..] else {

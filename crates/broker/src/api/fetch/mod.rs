@@ -15,6 +15,7 @@
 //! A follower (`replica_id >= 0`) reads up to the log end offset, and its fetch offset advances the high watermark. Its
 //! wait ends with the next append, or when it sends another request on the same connection.
 
+mod found;
 mod pass;
 
 use std::future::poll_fn;
@@ -98,7 +99,7 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
     }
     let mut first = Some(Pass::scan(replicas, &context, &limits));
     if let Some(pass) = first.take_if(|pass| pass.is_enough(&limits) && pass.can_read_inline()) {
-        let pass = pass.load_now(client);
+        let pass = pass.load_now(replicas, client);
         if pass.is_enough(&limits) {
             return pass.answer(&limits, &context).into();
         }

@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use chronik_log::ReadSlice;
-use chronik_log::batch::{Entries, Header};
 use chronik_replica::fetch_sessions::{
     FetchContext, PartitionKey, ReportedState, Session, SessionTopic, Turn,
 };
@@ -14,16 +12,16 @@ use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::wait::Wait;
 use chronik_state::image::MetadataImage;
-use chronik_types::{ErrorCode, LeaderEpoch, NodeId};
-use chronik_wire::fetch::{AbortedTransaction, FetchResponse, FetchedPartition, FetchedTopic, Records};
+use chronik_types::{ErrorCode, NodeId};
+use chronik_wire::fetch::{FetchResponse, FetchedPartition, FetchedTopic};
 use smallvec::SmallVec;
 
+use super::found::{Found, Read, read_ahead};
 use super::{Limits, response, topic_key};
 use crate::api::topics::endpoints;
 use crate::client::Client;
 use crate::cost::INLINE_READ_BYTES_MAX;
 use crate::replicas::{Replicas, replication};
-use crate::unsent::Unread;
 
 /// The most partitions with records in a response of a fetch session. Each costs a read here and an append on a
 /// follower, and every partition of the session waits for that.
@@ -40,6 +38,8 @@ pub(super) struct Pass {
     found: SmallVec<[Found; 1]>,
     /// Total record bytes: an estimate until the records are read, then exact.
     bytes: usize,
+    /// An estimate of the number of records that were read.
+    records: usize,
     /// Whether the leader's replication quota is exceeded. `None` for consumers, or if there is no quota.
     quota: Option<bool>,
     /// Bytes read from throttled replicas.
@@ -70,19 +70,6 @@ struct Scan<'a> {
     image: &'a MetadataImage,
     context: &'a FetchContext,
     limits: &'a Limits,
-}
-
-/// The located records of one partition, read only when the response is built.
-struct Found {
-    /// The index in the pass's `partitions`.
-    at: usize,
-    slice: ReadSlice,
-    partition: Arc<Partition>,
-    epoch: LeaderEpoch,
-    /// Whether these bytes count against the replication quota.
-    throttled: bool,
-    for_consumer: bool,
-    read_committed: bool,
 }
 
 impl Pass {
@@ -210,6 +197,7 @@ impl Pass {
                 slice,
                 partition,
                 epoch,
+                high_watermark: answer.high_watermark,
                 throttled,
                 for_consumer: is_consumer,
                 read_committed,
@@ -220,14 +208,23 @@ impl Pass {
 
     /// Whether the read is cheap enough for the thread that serves connections.
     pub(super) fn can_read_inline(&self) -> bool {
-        self.bytes <= INLINE_READ_BYTES_MAX && self.found.iter().all(|found| found.slice.is_cached())
+        self.bytes <= INLINE_READ_BYTES_MAX && self.found.iter().all(Found::is_in_memory)
     }
 
     /// Reads the located records, on a blocking thread unless the read is cheap.
     pub(super) async fn load(mut self, replicas: &Replicas, client: &Client) -> Pass {
-        if self.can_read_inline() {
-            return self.load_now(client);
+        // The job that is running may end before these records. The next one covers them.
+        for _ in 0..2 {
+            if self.found.iter().any(|found| found.slice.awaits_read_ahead())
+                && let Some(job) = read_ahead(&self.found, replicas, client)
+            {
+                job.over().await;
+            }
         }
+        if self.can_read_inline() {
+            return self.load_now(replicas, client);
+        }
+        read_ahead(&self.found, replicas, client);
         let found = std::mem::take(&mut self.found);
         let unread = client.unread.clone();
         let read = move || found.into_iter().map(|found| found.read(&unread)).collect::<Vec<_>>();
@@ -236,21 +233,23 @@ impl Pass {
     }
 
     /// Reads the located records on the current thread.
-    pub(super) fn load_now(mut self, client: &Client) -> Pass {
+    pub(super) fn load_now(mut self, replicas: &Replicas, client: &Client) -> Pass {
+        read_ahead(&self.found, replicas, client);
         let found = std::mem::take(&mut self.found);
         self.take(found.into_iter().map(|found| found.read(&client.unread)))
     }
 
     fn take(mut self, read: impl IntoIterator<Item = Read>) -> Pass {
         self.bytes = 0;
-        for Read { at, throttled, records } in read {
+        for Read { at, throttled, loaded } in read {
             let (_, answer) = &mut self.partitions[at];
-            match records {
-                Ok((records, aborted)) => {
-                    answer.aborted_transactions = aborted;
-                    self.bytes += records.len();
-                    self.throttled_bytes += if throttled { records.len() as u64 } else { 0 };
-                    answer.records = Records::Bytes(records);
+            match loaded {
+                Ok(loaded) => {
+                    let len = loaded.records.len();
+                    self.bytes += len;
+                    self.records += loaded.count;
+                    self.throttled_bytes += if throttled { len as u64 } else { 0 };
+                    (answer.records, answer.aborted_transactions) = (loaded.records, loaded.aborted);
                 }
                 Err(code) => {
                     self.is_urgent = true;
@@ -288,9 +287,7 @@ impl Pass {
             requester.services.metrics.bytes_consumed.inc_by(self.bytes as u64);
             let mut pace = requester.client.pace.lock();
             if self.is_full {
-                let records =
-                    self.partitions.iter().filter_map(|(_, answer)| estimate_count(&answer.records));
-                pace.sent_backlog(requester.cluster().env.elapsed(), self.bytes, records.sum());
+                pace.sent_backlog(requester.cluster().env.elapsed(), self.bytes, self.records);
             } else {
                 pace.caught_up();
             }
@@ -368,43 +365,6 @@ fn turn(examined: Examined, answer: &FetchedPartition) -> Turn {
     } else {
         Turn::Done
     }
-}
-
-/// The result of reading a [`Found`].
-struct Read {
-    at: usize,
-    throttled: bool,
-    /// The records and, for `READ_COMMITTED`, the aborted transactions among them.
-    records: Result<(Bytes, Option<Vec<AbortedTransaction>>), ErrorCode>,
-}
-
-impl Found {
-    fn read(self, unread: &Unread) -> Read {
-        let records = self.partition.load(self.epoch, &self.slice).and_then(|bytes| {
-            let aborted = self.read_committed.then(|| self.aborted_in(&bytes)).transpose()?;
-            if self.for_consumer {
-                self.partition.traffic.bytes_consumed.inc_by(bytes.len() as u64);
-            }
-            Ok((unread.hold(bytes), aborted))
-        });
-        Read { at: self.at, throttled: self.throttled, records }
-    }
-
-    fn aborted_in(&self, records: &[u8]) -> Result<Vec<AbortedTransaction>, ErrorCode> {
-        let Some(last) = Entries::new(records).map_while(Result::ok).last() else { return Ok(Vec::new()) };
-        let aborted = self.partition.aborted_in(self.epoch, &self.slice, last.next_offset())?;
-        let aborted = aborted
-            .iter()
-            .map(|txn| AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset });
-        Ok(aborted.collect())
-    }
-}
-
-/// Estimates the number of records, assuming that all batches are like the first.
-fn estimate_count(records: &Records) -> Option<usize> {
-    let Records::Bytes(bytes) = records else { return None };
-    let first = Header::parse(bytes).ok()?;
-    (usize::try_from(first.record_count()).ok()? * bytes.len()).checked_div(first.size())
 }
 
 fn reported_state(answer: &FetchedPartition) -> ReportedState {

@@ -57,6 +57,8 @@ pub(super) struct Faults {
     /// The number of mutating operations attempted so far.
     pub(super) count: u64,
     pub(super) off: bool,
+    /// Whether files report that nothing is in the page cache.
+    pub(super) is_uncached: bool,
 }
 
 impl Faults {

@@ -104,6 +104,11 @@ impl MemoryDisk {
         self.state.lock().capacity = bytes;
     }
 
+    /// Sets whether files report their content to be in the page cache, as they do at first.
+    pub fn set_cached(&self, is_cached: bool) {
+        self.state.lock().faults.is_uncached = !is_cached;
+    }
+
     /// Injects a fault.
     pub fn inject(&self, fault: Fault) {
         self.state.lock().faults.add(fault);
@@ -326,6 +331,10 @@ impl File for MemoryFile {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.state()?.file(self.node)?.live.len() as u64)
+    }
+
+    fn is_cached(&self, _at: u64, _len: usize) -> bool {
+        !self.state.lock().faults.is_uncached
     }
 }
 

@@ -75,7 +75,7 @@ impl Log {
         let segments = self.segments.iter().enumerate().map(|(at, segment)| Planned {
             files: Arc::clone(&segment.files),
             size: segment.size,
-            truncations: segment.files.truncations(),
+            truncations: segment.files.readers.truncations(),
             is_sealed: at + 1 < self.segments.len() && segment.gauge.is_none(),
         });
         CopyPlan {
@@ -327,7 +327,7 @@ impl FutureLog {
             buffer.clear();
             let wanted = (end - position).min(BUFFER_BYTES) as usize;
             let read = source.read_append(&mut buffer, position, wanted);
-            if planned.files.truncations() != planned.truncations {
+            if planned.files.readers.truncations() != planned.truncations {
                 break;
             }
             if read.context("read", &from).map_err(MoveError::Source)? < wanted {

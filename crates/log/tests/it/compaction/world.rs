@@ -516,7 +516,7 @@ impl World {
     fn check_values(&mut self, batches: &[Vec<u8>]) {
         let (start, end) = (self.log().start_offset(), self.log().end_offset());
         let stable = self.log().last_stable_offset(end);
-        let aborted = self.log().aborted_transactions(start, stable);
+        let aborted = self.log().aborted_transactions(start, stable).run().unwrap();
         let found = last_values(&read_committed(batches, &aborted, stable));
         let expected = last_values(&self.committed(stable));
         // Records below the log start offset may still be returned if their batch extends past it, so ignore them.

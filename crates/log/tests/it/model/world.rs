@@ -585,7 +585,7 @@ impl World {
         }
         // The model cannot check transactions that began before the first remaining batch.
         let first = batches.first().map_or(end, |batch| header(batch).base_offset());
-        let found = self.log().aborted_transactions(start, end);
+        let found = self.log().aborted_transactions(start, end).run().unwrap();
         for entry in found.iter().filter(|entry| entry.first_offset >= first) {
             assert!(aborted.contains(&(entry.first_offset, entry.last_offset)), "{entry:?} {aborted:?}");
         }

@@ -1,0 +1,125 @@
+//! Turns the located records of a partition into those of the response: a range of their file where that is possible,
+//! and otherwise a copy.
+
+use std::sync::Arc;
+
+use chronik_log::batch::{Entries, Header};
+use chronik_log::{LENT_BYTES_MIN, ReadAhead, ReadSlice};
+use chronik_replica::partition::Partition;
+use chronik_runtime::env::Urgency;
+use chronik_runtime::wait::Wait;
+use chronik_types::{ErrorCode, LeaderEpoch, Offset};
+use chronik_wire::fetch::{AbortedTransaction, Records};
+
+use crate::client::Client;
+use crate::replicas::Replicas;
+use crate::unsent::Unread;
+
+/// The located records of one partition, read only when the response is built.
+pub(super) struct Found {
+    /// The index in the pass's `partitions`.
+    pub(super) at: usize,
+    pub(super) slice: ReadSlice,
+    pub(super) partition: Arc<Partition>,
+    pub(super) epoch: LeaderEpoch,
+    pub(super) high_watermark: Offset,
+    /// Whether these bytes count against the replication quota.
+    pub(super) throttled: bool,
+    pub(super) for_consumer: bool,
+    pub(super) read_committed: bool,
+}
+
+/// The result of reading a [`Found`].
+pub(super) struct Read {
+    pub(super) at: usize,
+    pub(super) throttled: bool,
+    pub(super) loaded: Result<Loaded, ErrorCode>,
+}
+
+/// The records of one partition's response.
+pub(super) struct Loaded {
+    pub(super) records: Records,
+    /// An estimate of the number of records.
+    pub(super) count: usize,
+    /// For `READ_COMMITTED`, the aborted transactions among them.
+    pub(super) aborted: Option<Vec<AbortedTransaction>>,
+}
+
+impl Found {
+    /// Whether reading neither waits for the disk nor repeats the work of a job that reads ahead.
+    pub(super) fn is_in_memory(&self) -> bool {
+        !self.slice.awaits_read_ahead()
+            && self.slice.is_cached()
+            && !(self.read_committed && self.partition.has_aborted_in_files(&self.slice))
+    }
+
+    pub(super) fn read(self, unread: &Unread) -> Read {
+        let loaded = self.lend(unread).unwrap_or_else(|| self.copy(unread));
+        if let Ok(loaded) = &loaded
+            && self.for_consumer
+        {
+            self.partition.traffic.bytes_consumed.inc_by(loaded.records.len() as u64);
+        }
+        Read { at: self.at, throttled: self.throttled, loaded }
+    }
+
+    fn lend(&self, unread: &Unread) -> Option<Result<Loaded, ErrorCode>> {
+        let permit = (self.slice.size_hint() >= LENT_BYTES_MIN).then(|| unread.file_permit())??;
+        let batches = self.slice.lend(self.high_watermark)?;
+        let count = estimate_count(batches.first.view(), batches.len);
+        let aborted = self.aborted_before(|| Some(batches.next_offset));
+        Some(aborted.map(|aborted| Loaded { records: Records::File(permit.hold(batches)), count, aborted }))
+    }
+
+    fn copy(&self, unread: &Unread) -> Result<Loaded, ErrorCode> {
+        let bytes = self.partition.load(self.epoch, &self.slice)?;
+        let count = Header::parse(&bytes).map_or(0, |first| estimate_count(first, bytes.len()));
+        let aborted =
+            self.aborted_before(|| Some(Entries::new(&bytes).map_while(Result::ok).last()?.next_offset()))?;
+        Ok(Loaded { records: Records::Bytes(unread.hold(bytes)), count, aborted })
+    }
+
+    /// For `READ_COMMITTED`, returns the aborted transactions among the records. `end` gives the offset after them, or
+    /// `None` if there are none.
+    fn aborted_before(
+        &self,
+        end: impl FnOnce() -> Option<Offset>,
+    ) -> Result<Option<Vec<AbortedTransaction>>, ErrorCode> {
+        if !self.read_committed {
+            return Ok(None);
+        }
+        let Some(end) = end() else { return Ok(Some(Vec::new())) };
+        let aborted = self.partition.aborted_in(self.epoch, &self.slice, end)?;
+        let aborted = aborted
+            .iter()
+            .map(|txn| AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset });
+        Ok(Some(aborted.collect()))
+    }
+}
+
+/// Starts reading what the client will ask for next, if it reads from the disk. A client has one such job at a time;
+/// returns the wait for its end.
+pub(super) fn read_ahead(found: &[Found], replicas: &Replicas, client: &Client) -> Option<Arc<Wait>> {
+    let jobs: Vec<ReadAhead> = found.iter().filter_map(|found| found.slice.read_ahead()).collect();
+    if jobs.is_empty() {
+        return None;
+    }
+    let mut last = client.read_ahead.lock();
+    if let Some(running) = last.as_ref().filter(|last| last.outcome().is_none()) {
+        return Some(Arc::clone(running));
+    }
+    let ended = Arc::clone(last.insert(Wait::new()));
+    drop(last);
+    let wait = Arc::clone(&ended);
+    let run = move || {
+        jobs.into_iter().for_each(ReadAhead::run);
+        ended.complete(ErrorCode::None);
+    };
+    replicas.cluster.env.block(Urgency::ReadAhead, Box::new(run));
+    Some(wait)
+}
+
+/// Estimates the number of records in `len` bytes of batches, assuming that all are like the first.
+fn estimate_count(first: Header<'_>, len: usize) -> usize {
+    (usize::try_from(first.record_count()).unwrap_or(0) * len).checked_div(first.size()).unwrap_or(0)
+}

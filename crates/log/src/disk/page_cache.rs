@@ -1,0 +1,54 @@
+//! Asks Linux which parts of a file are in the page cache, without waiting for the disk.
+
+use std::io::IoSliceMut;
+use std::os::fd::{AsRawFd, BorrowedFd};
+
+use rustix::io::{Errno, ReadWriteFlags};
+
+/// The smallest page size.
+const PAGE: u64 = 4096;
+/// The distance between probes where pages cannot be counted. The kernel reads and evicts runs of pages.
+const PROBE_STEP: usize = 64 << 10;
+/// The number of `cachestat(2)`, which is the same on the supported architectures.
+const SYS_CACHESTAT: libc::c_long = 451;
+
+/// Whether `len` bytes at `at` can be read from memory. Bytes beyond the end of the file may count as not cached.
+pub(super) fn holds(file: BorrowedFd<'_>, at: u64, len: u64) -> bool {
+    let Some(last) = len.checked_sub(1).map(|rest| at + rest) else { return true };
+    let counted = if last / PAGE - at / PAGE < 2 { None } else { count(file, at, len) };
+    // A page that is still being read counts as cached, so the last one is probed in any case.
+    let holds_first = match counted {
+        // File systems that pass reads on to another file, such as overlayfs, count nothing.
+        None | Some((0, _)) => (at..last / PAGE * PAGE).step_by(PROBE_STEP).all(|at| probe(file, at)),
+        Some((pages, page_bytes)) => pages > last / page_bytes - at / page_bytes,
+    };
+    holds_first && probe(file, last)
+}
+
+/// Drops the clean page at `at` from the cache. Returns false if it stays, as it does while a socket refers to it.
+pub(super) fn evict(file: BorrowedFd<'_>, at: u64) -> bool {
+    // The kernel caches aligned runs of up to 2 MiB as one unit, and skips those that the range covers only in part.
+    let from = at / (2 << 20) * (2 << 20);
+    if rustix::fs::fadvise(file, from, None, rustix::fs::Advice::DontNeed).is_err() {
+        return false;
+    }
+    !probe(file, at)
+}
+
+fn probe(file: BorrowedFd<'_>, at: u64) -> bool {
+    let read = rustix::io::preadv2(file, &mut [IoSliceMut::new(&mut [0])], at, ReadWriteFlags::NOWAIT);
+    read != Err(Errno::AGAIN)
+}
+
+/// Returns the number of cached pages in a range, and the page size. Returns `None` before Linux 6.5, or if a sandbox
+/// forbids the call.
+#[expect(unsafe_code, reason = "a system call that no crate wraps")]
+fn count(file: BorrowedFd<'_>, at: u64, len: u64) -> Option<(u64, u64)> {
+    let (range, mut counts) = ([at, len], [0_u64; 5]);
+    // SAFETY: `cachestat` reads two and writes five 64-bit numbers, and both arrays live until it returns.
+    let (done, page_bytes) = unsafe {
+        let done = libc::syscall(SYS_CACHESTAT, file.as_raw_fd(), range.as_ptr(), counts.as_mut_ptr(), 0);
+        (done, libc::sysconf(libc::_SC_PAGESIZE))
+    };
+    (done == 0).then_some((counts[0], u64::try_from(page_bytes).ok()?))
+}

@@ -1,0 +1,159 @@
+//! Lends batches to a response as a range of their file, so that a socket can send them from the page cache.
+//!
+//! A socket refers to the file's pages until the client has received them, so **lent bytes must never change**. Only
+//! committed batches are lent, and only an unclean election truncates those. If a response or a socket still refers to
+//! them then, the truncation works on a copy of the file ([`Log::detach_lent_bytes`]).
+//!
+//! Bytes that are [known to be intact](crate::segment::Readers) are lent after reading their headers alone.
+
+use std::io::{self, IoSlice};
+use std::os::fd::BorrowedFd;
+use std::path::Path;
+use std::sync::Arc;
+
+use chronik_types::Offset;
+
+use super::read::{First, Plan, ReadSlice};
+use super::{Context, Log};
+use crate::batch::OwnedHeader;
+use crate::disk::{Disk, File, Mode, is_full};
+use crate::error::LogError;
+use crate::segment::{HeaderScan, Kind, Loan};
+
+/// Fewer bytes than this are copied, which is cheaper than a system call of their own and a check of the page cache.
+pub const LENT_BYTES_MIN: usize = 32 << 10;
+
+/// The number of bytes copied at a time when a file is replaced.
+const COPY_CHUNK: usize = 1 << 20;
+
+/// Whole, intact batches in a segment file. Keeps the file open.
+#[derive(Debug)]
+pub struct LentBatches {
+    file: Arc<dyn File>,
+    loan: Loan,
+    /// Where the batches start in the file, in bytes.
+    pub position: u64,
+    /// The size of the batches in bytes.
+    pub len: usize,
+    /// The header of the first batch.
+    pub first: OwnedHeader,
+    /// The offset after the last batch.
+    pub next_offset: Offset,
+}
+
+impl LentBatches {
+    /// Returns the file's descriptor, or `None` if the batches are gone and the response must not be completed.
+    pub fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        self.file.descriptor(self.position + self.len as u64).filter(|_| !self.loan.is_revoked())
+    }
+
+    /// Whether the batches are still in the page cache.
+    pub fn is_cached(&self) -> bool {
+        self.file.is_cached(self.position, self.len)
+    }
+}
+
+impl ReadSlice {
+    /// Returns the batches that [`ReadSlice::load`] would, without reading their records. Blocks unless
+    /// [`ReadSlice::is_cached`].
+    ///
+    /// Returns `None` if they must be loaded instead: they are few, not cached, not known to be intact, or not all
+    /// below the offset `committed`; or there is an error, which loading reports.
+    pub fn lend(&self, committed: Offset) -> Option<LentBatches> {
+        let plan = self.plan.as_ref().filter(|plan| plan.from < committed)?;
+        (self.size_hint() >= LENT_BYTES_MIN).then(|| plan.lend(committed))?
+    }
+}
+
+impl Plan {
+    fn lend(&self, committed: Offset) -> Option<LentBatches> {
+        let (segment, readers) = (&self.segment, &self.segment.readers);
+        let file = segment.log(&self.files).ok()?;
+        file.descriptor(0)?;
+        let First { position, is_cold, .. } = self.find(segment, self.start, self.end).ok()??;
+        if is_cold || readers.intact_to(position) == position {
+            return None;
+        }
+        let (mut first, mut len, mut next_offset) = (None, 0, self.from);
+        for found in HeaderScan::new(&*file, position, self.end) {
+            let (_, described) = found.ok()?;
+            let header = described.view();
+            let fits = len + header.size() <= self.max_bytes || len == 0 && self.at_least_one;
+            if !fits || header.base_offset() >= self.upper {
+                break;
+            }
+            // The checksum does not cover offsets. Loading tells a gap that compaction left from damage.
+            let continues =
+                header.base_offset() == next_offset || len == 0 && header.base_offset() < self.from;
+            if !continues || header.next_offset() <= next_offset || header.next_offset() > committed {
+                return None;
+            }
+            (len, next_offset) = (len + header.size(), header.next_offset());
+            first.get_or_insert(described);
+            if len >= self.max_bytes {
+                break;
+            }
+        }
+        let end = position + len as u32;
+        if len < LENT_BYTES_MIN || !file.is_cached(position.into(), len) || readers.intact_to(position) < end
+        {
+            return None;
+        }
+        file.descriptor(end.into())?;
+        let loan = readers.lend(end, self.truncations)?;
+        self.note_end(segment, next_offset, end, false);
+        Some(LentBatches { file, loan, position: position.into(), len, first: first?, next_offset })
+    }
+}
+
+impl Log {
+    /// Makes sure that truncating the active segment to `size` bytes changes no lent bytes. The kernel zeroes the rest
+    /// of the last page in place and later appends fill it, so a client could get other records in a response that was
+    /// already sent. The truncation must have been noted, so that no new loan begins.
+    pub(super) fn detach_lent_bytes(&mut self, size: u32) -> Result<(), LogError> {
+        let (files, segment) = (self.files.clone(), self.active().files.clone());
+        let Some(loans) = segment.readers.loans_beyond(size) else { return Ok(()) };
+        let path = segment.path(Kind::Log);
+        let log = segment.log(&files).context("open", &path)?;
+        log.sync_data().context("sync", &path)?;
+        // The pages after the last one leave the file unchanged.
+        if !loans.is_outstanding() && log.evict(size.into()) {
+            return Ok(());
+        }
+        let copy = path.with_extension("log.tmp");
+        match copy_prefix(&**files.disk(), &*log, &copy, size.into()) {
+            Ok(()) => {
+                files.disk().rename(&copy, &path).context("rename to", &path)?;
+                segment.close();
+                files.disk().sync_dir(&self.dir).context("sync", &self.dir)?;
+            }
+            Err(error) if is_full(&error) => {
+                // The truncation frees space, so it must go on. Unsent responses end their connections.
+                loans.revoke();
+                // If the removal fails, the file is deleted when the log is next opened.
+                let _ = files.disk().remove_file(&copy);
+            }
+            Err(error) => return Err(LogError::io("write", &copy, error)),
+        }
+        segment.readers.forget_loans();
+        Ok(())
+    }
+}
+
+/// Durably writes the first `len` bytes of `from` to a new file.
+fn copy_prefix(disk: &dyn Disk, from: &dyn File, to: &Path, len: u64) -> io::Result<()> {
+    let copy = disk.open(to, Mode::Truncate)?;
+    let mut buffer = Vec::new();
+    for at in (0..len).step_by(COPY_CHUNK) {
+        buffer.clear();
+        let wanted = COPY_CHUNK.min((len - at) as usize);
+        if from.read_append(&mut buffer, at, wanted)? < wanted {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        copy.write_all_at(&mut [IoSlice::new(&buffer)], at)?;
+    }
+    copy.sync_data()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,142 @@
+//! Lending needs real files. The choice of batches is compared with that of a copying read.
+
+use std::io::Read;
+use std::os::unix::fs::FileExt;
+use std::os::unix::net::UnixStream;
+
+use chronik_types::{LeaderEpoch, Millis};
+
+use super::*;
+use crate::batch::Origin;
+use crate::disk::memory::{Failure, Fault, MemoryDisk};
+use crate::disk::real::RealDisk;
+use crate::log::Open;
+use crate::log::tests::{batch, opening};
+use crate::{Files, LogOptions};
+
+fn open_on(disk: Arc<dyn Disk>, dir: &Path, clean: bool) -> Log {
+    let open = Open { dir: dir.join("t-0"), ..opening(LogOptions::default(), 0, 0, clean) };
+    Log::open(&Files::new(disk, 8), open).unwrap().0
+}
+
+/// Appends batches of about 100 bytes for each record. Until they are synced, the kernel cannot drop them.
+fn append(log: &mut Log, batches: usize, records: usize, timestamp: i64) {
+    for _ in 0..batches {
+        log.append(&mut batch(records, timestamp), LeaderEpoch(0), Origin::Client, Millis(0)).unwrap();
+    }
+}
+
+fn plan(log: &Log, from: i64, max_bytes: usize) -> ReadSlice {
+    log.read(Offset(from), max_bytes, log.end_offset(), true).unwrap()
+}
+
+fn content(lent: &LentBatches) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    lent.file.read_append(&mut bytes, lent.position, lent.len).unwrap();
+    bytes
+}
+
+#[test]
+fn what_is_lent_is_what_would_be_loaded() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open_on(RealDisk::shared(), dir.path(), false);
+    for (batches, records) in [(2, 900), (300, 2), (100, 70)] {
+        append(&mut log, batches, records, 1);
+    }
+    let mut count = 0;
+    for (from, upper) in [(0, 9400), (901, 9400), (1803, 2400), (2300, 3100), (8000, 9400)] {
+        for max_bytes in [40_000, 100_000, 1 << 20] {
+            let slice = log.read(Offset(from), max_bytes, Offset(upper), true).unwrap();
+            let Some(lent) = slice.lend(Offset(upper)) else { continue };
+            assert!(content(&lent) == slice.load().unwrap(), "{from}, {upper}, {max_bytes}");
+            assert!(slice.lend(lent.next_offset.plus(-1)).is_none(), "the last batch is not committed");
+            count += 1;
+        }
+    }
+    assert!(count >= 12, "{count}");
+    assert!(plan(&log, 2000, 1000).lend(log.end_offset()).is_none());
+}
+
+#[test]
+fn bytes_from_the_disk_are_lent_only_once_they_are_verified() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open_on(RealDisk::shared(), dir.path(), false);
+    append(&mut log, 100, 100, 1);
+    let (path, end) = (log.file_of(Offset(0)), log.end_offset());
+    log.segments[0].files.readers.note_disk_read(0, log.segments[0].size);
+    assert!(plan(&log, 0, 100_000).lend(end).is_none());
+    log.close().unwrap();
+    std::fs::OpenOptions::new().write(true).open(path).unwrap().write_all_at(b"?", 150_000).unwrap();
+    let log = open_on(RealDisk::shared(), dir.path(), true);
+    assert!(plan(&log, 0, 200_000).lend(end).is_none());
+    let intact = plan(&log, 0, 100_000).load().unwrap();
+    assert!(plan(&log, 0, 100_000).lend(end).is_none_or(|lent| content(&lent) == intact));
+    assert!(plan(&log, 0, 200_000).load().unwrap().len() < 150_000);
+    assert!(plan(&log, 0, 200_000).lend(end).is_none());
+}
+
+#[test]
+fn a_truncation_changes_no_byte_in_a_response_or_a_socket() {
+    for is_in_socket in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = open_on(RealDisk::shared(), dir.path(), false);
+        append(&mut log, 8, 50, 1);
+        let slice = plan(&log, 0, 1 << 20);
+        let before = slice.load().unwrap();
+        let lent = slice.lend(log.end_offset()).unwrap();
+        let (server, mut client) = UnixStream::pair().unwrap();
+        let send = |lent: LentBatches| {
+            let sent = rustix::fs::sendfile(&server, lent.descriptor().unwrap(), Some(&mut 0), lent.len);
+            assert_eq!(sent, Ok(lent.len));
+        };
+        let mut unsent = Some(lent);
+        unsent.take_if(|_| is_in_socket).into_iter().for_each(send);
+        log.truncate_to(Offset(50), Millis(0)).unwrap();
+        append(&mut log, 7, 50, 2);
+        assert!(slice.lend(log.end_offset()).is_none(), "it was planned before the truncation");
+        unsent.into_iter().for_each(send);
+        let mut received = vec![0; before.len()];
+        client.read_exact(&mut received).unwrap();
+        assert!(received == before, "{is_in_socket}");
+        let after = plan(&log, 0, 1 << 20).load().unwrap();
+        assert!(after != before && after == std::fs::read(log.file_of(Offset(0))).unwrap());
+    }
+}
+
+/// A log of 400 records, all of which are lent.
+fn lent_in_memory(seed: u64) -> (MemoryDisk, Log, Loan) {
+    let disk = MemoryDisk::new(seed);
+    disk.create_dir_all(Path::new("/data")).and_then(|()| disk.sync_dir(Path::new("/"))).unwrap();
+    let mut log = open_on(Arc::new(disk.clone()), Path::new("/data"), false);
+    append(&mut log, 8, 50, 1);
+    log.sync().unwrap();
+    let loan = log.segments[0].files.readers.lend(log.segments[0].size, 0).unwrap();
+    (disk, log, loan)
+}
+
+#[test]
+fn power_may_fail_at_every_step_of_replacing_a_file() {
+    for after in 0.. {
+        let (disk, mut log, _loan) = lent_in_memory(after);
+        let failure = Failure::PowerOff;
+        disk.inject(Fault { operation: None, path: String::new(), after, times: 1, failure });
+        let is_done = log.truncate_to(Offset(100), Millis(0)).is_ok();
+        drop(log);
+        disk.crash();
+        let end = open_on(Arc::new(disk.clone()), Path::new("/data"), false).end_offset();
+        assert!(end == Offset(100) || !is_done && end == Offset(400), "{after}: {end}");
+        assert!(!disk.exists(Path::new("/data/t-0/00000000000000000000.log.tmp")).unwrap());
+        if is_done {
+            break;
+        }
+    }
+}
+
+#[test]
+fn on_a_full_disk_the_truncation_revokes_the_loans() {
+    let (disk, mut log, loan) = lent_in_memory(1);
+    let failure = Failure::Error(io::ErrorKind::StorageFull);
+    disk.inject(Fault { operation: None, path: ".log.tmp".into(), after: 1, times: 1, failure });
+    log.truncate_to(Offset(100), Millis(0)).unwrap();
+    assert!(loan.is_revoked() && log.end_offset() == Offset(100));
+}

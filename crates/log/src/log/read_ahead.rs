@@ -1,0 +1,146 @@
+//! Reads ahead of a reader that goes through a segment which is not cached, so that the disk works while a response is
+//! being sent.
+//!
+//! The job leaves the batches in the page cache, with their checksums verified, and holds one batch at a time. It reads
+//! in order and waits for each read. Asking the kernel for the whole range at once would fill the disk's queue, and
+//! every sync would wait behind it.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::read::{Plan, ReadSlice, Start};
+use crate::files::Files;
+use crate::segment::{BatchScan, SegmentFiles};
+
+/// How many reads of the current size the job gets ahead.
+const READS_AHEAD: usize = 2;
+/// The limits of that distance, in bytes.
+const AHEAD_MIN: usize = 256 << 10;
+const AHEAD_MAX: usize = 8 << 20;
+/// How much is read at a time, unless a batch is larger.
+const CHUNK: usize = 128 << 10;
+
+/// A job that brings batches into the page cache and verifies them.
+#[derive(Debug)]
+#[must_use]
+pub struct ReadAhead {
+    files: Arc<Files>,
+    segment: Arc<SegmentFiles>,
+    /// The batches that start in this range are read.
+    positions: Range<u32>,
+    /// The segment's size when the job was made, and how often it had been truncated.
+    size: u32,
+    truncations: u32,
+}
+
+impl ReadSlice {
+    /// Whether this read continues one from the disk, and [`ReadSlice::read_ahead`] has not covered it yet.
+    pub fn awaits_read_ahead(&self) -> bool {
+        let range = self.plan.as_ref().and_then(Plan::prepared);
+        range.is_some_and(|prepared| prepared.len() < self.size_hint())
+    }
+
+    /// Returns a job for this read and the next ones, if it continues one from the disk and enough is left to do.
+    pub fn read_ahead(&self) -> Option<ReadAhead> {
+        let plan = self.plan.as_ref()?;
+        let prepared = plan.prepared()?;
+        let ahead = (READS_AHEAD * self.size_hint()).clamp(AHEAD_MIN, AHEAD_MAX);
+        let end = (prepared.start as usize + self.size_hint() + ahead).min(plan.end as usize) as u32;
+        let is_due = prepared.len() < self.size_hint() + ahead * 3 / 4 && prepared.end < end;
+        is_due.then(|| ReadAhead {
+            files: Arc::clone(&plan.files),
+            segment: Arc::clone(&plan.segment),
+            positions: prepared.end..end,
+            size: plan.end,
+            truncations: plan.truncations,
+        })
+    }
+}
+
+impl Plan {
+    /// For a read that continues one from the disk, returns the bytes from its start on that are known to be intact.
+    fn prepared(&self) -> Option<Range<u32>> {
+        let Start::Exact(position) = self.start else { return None };
+        (self.continues_cold && position < self.end)
+            .then(|| position..self.segment.readers.intact_to(position).min(self.end))
+    }
+}
+
+impl ReadAhead {
+    /// Runs the job. Blocks, and needs no lock. It ends at the first error, which the read that gets there reports.
+    pub fn run(self) {
+        let Ok(log) = self.segment.log(&self.files) else { return };
+        let (readers, Range { start, end }) = (&self.segment.readers, self.positions);
+        readers.note_disk_read(start, self.size);
+        let mut scan = BatchScan::new(&*log, start, self.size).in_chunks_of(CHUNK);
+        let mut verified = start;
+        while verified < end
+            && let Ok(Some((_, batch))) = scan.next()
+            && batch.verify_crc().is_ok()
+        {
+            verified += batch.as_bytes().len() as u32;
+        }
+        readers.note_verified(start..verified, self.truncations);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_types::{LeaderEpoch, Millis, Offset};
+
+    use super::*;
+    use crate::batch::Origin;
+    use crate::disk::memory::MemoryDisk;
+    use crate::log::tests::{batch, opening};
+    use crate::{Log, LogOptions};
+
+    /// A log of 100 batches of 100 records, of about 10 KB each.
+    fn filled() -> (MemoryDisk, Log) {
+        let disk = MemoryDisk::new(1);
+        let files = Files::new(Arc::new(disk.clone()), 8);
+        let mut log = Log::open(&files, opening(LogOptions::default(), 0, 0, false)).unwrap().0;
+        for _ in 0..100 {
+            log.append(&mut batch(100, 1), LeaderEpoch(0), Origin::Client, Millis(0)).unwrap();
+        }
+        (disk, log)
+    }
+
+    fn plan(log: &Log, from: i64) -> ReadSlice {
+        log.read(Offset(from), 15_000, log.end_offset(), true).unwrap()
+    }
+
+    #[test]
+    fn only_a_reader_that_continues_from_the_disk_is_read_ahead_of_and_not_far() {
+        let (disk, log) = filled();
+        plan(&log, 0).load().unwrap();
+        assert!(plan(&log, 100).read_ahead().is_none() && !plan(&log, 100).awaits_read_ahead());
+        disk.set_cached(false);
+        plan(&log, 100).load().unwrap();
+        disk.set_cached(true);
+        assert!(plan(&log, 300).read_ahead().is_none() && plan(&log, 200).awaits_read_ahead());
+        let mut jobs = 0;
+        for from in (200..3000).step_by(100) {
+            if let Some(job) = plan(&log, from).read_ahead() {
+                assert!(job.positions.len() <= 15_000 + AHEAD_MIN);
+                job.run();
+                jobs += 1;
+            }
+            assert!(!plan(&log, from).awaits_read_ahead());
+            plan(&log, from).load().unwrap();
+        }
+        assert!((2..8).contains(&jobs), "{jobs}");
+    }
+
+    #[test]
+    fn damage_ends_the_job_and_fails_the_read_that_gets_there() {
+        let (disk, log) = filled();
+        let size = plan(&log, 0).load().unwrap().len();
+        disk.flip(&log.file_of(Offset(0)), 3 * size + 500, 0);
+        disk.set_cached(false);
+        plan(&log, 100).load().unwrap();
+        disk.set_cached(true);
+        plan(&log, 200).read_ahead().unwrap().run();
+        assert_eq!(plan(&log, 200).load().unwrap().len(), size);
+        assert!(plan(&log, 300).load().is_err());
+    }
+}

@@ -1,0 +1,192 @@
+//! A segment's aborted transactions. The latest are in memory; the others are read from the transaction index file.
+//!
+//! For each block of entries in the file, memory holds the offsets that it spans and its checksum. A search therefore
+//! reads only the blocks that matter, and damage to the file cannot show aborted records to a consumer.
+
+use std::io;
+use std::sync::Arc;
+
+use chronik_types::Offset;
+use crc_fast::CrcAlgorithm;
+
+use super::{Segment, SegmentFiles};
+use crate::files::Files;
+use crate::index::{AbortedTxn, txn};
+
+/// The most entries in a block. The active segment keeps at least as many in memory.
+const BLOCK_ENTRIES: usize = 256;
+
+/// The first entries of a transaction index, which are only in its file.
+#[derive(Debug, Default)]
+pub(super) struct InFile {
+    blocks: Vec<Block>,
+    pub(super) entries: usize,
+    /// The checksum of all of them.
+    crc: u32,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Block {
+    /// The index of its first entry in the file, and the number of its entries.
+    at: u32,
+    entries: u32,
+    crc: u32,
+    /// The smallest first offset of its entries.
+    first_offset: Offset,
+    /// These two are those of its last entry.
+    last_offset: Offset,
+    last_stable_offset: Offset,
+}
+
+/// A planned search for aborted transactions, which can run without access to the log.
+#[derive(Debug)]
+#[must_use]
+pub struct AbortedSearch {
+    files: Arc<Files>,
+    from: Offset,
+    to: Offset,
+    parts: Vec<Part>,
+}
+
+#[derive(Debug)]
+enum Part {
+    Found(AbortedTxn),
+    Unread { segment: Arc<SegmentFiles>, truncations: u32, block: Block },
+}
+
+impl AbortedSearch {
+    /// Plans a search for the transactions that overlap `[from, to)` (`UnifiedLog.collectAbortedTransactions`).
+    pub(crate) fn new(files: &Arc<Files>, segments: &[Segment], from: Offset, to: Offset) -> AbortedSearch {
+        let mut search = AbortedSearch { files: Arc::clone(files), from, to, parts: Vec::new() };
+        let first = segments.partition_point(|segment| segment.base() <= from).saturating_sub(1);
+        // Once the last stable offset has reached `to`, every transaction that started below it was complete, so later
+        // entries cannot overlap the range.
+        for segment in &segments[first..] {
+            let blocks = segment.aborted_in_file.as_ref().map_or(&[][..], |in_file| &in_file.blocks);
+            for &block in &blocks[blocks.partition_point(|block| block.last_offset < from)..] {
+                if block.first_offset < to {
+                    let truncations = segment.files.readers.truncations();
+                    search.parts.push(Part::Unread {
+                        segment: Arc::clone(&segment.files),
+                        truncations,
+                        block,
+                    });
+                }
+                if block.last_stable_offset >= to {
+                    return search;
+                }
+            }
+            for entry in &segment.aborted[segment.aborted.partition_point(|entry| entry.last_offset < from)..]
+            {
+                if entry.first_offset < to {
+                    search.parts.push(Part::Found(*entry));
+                }
+                if entry.last_stable_offset >= to {
+                    return search;
+                }
+            }
+        }
+        search
+    }
+
+    /// Returns the transactions, ordered by last offset. Blocks if it has to read a file.
+    ///
+    /// Errors: `Interrupted` if the log was truncated meanwhile; `InvalidData` if an index is damaged; I/O errors.
+    pub fn run(&self) -> io::Result<Vec<AbortedTxn>> {
+        let mut found = Vec::new();
+        for part in &self.parts {
+            match part {
+                Part::Found(entry) => found.push(*entry),
+                Part::Unread { segment, truncations, block } => {
+                    let entries = block.read(&self.files, segment).map_err(|error| {
+                        let is_stale = segment.readers.truncations() != *truncations;
+                        if is_stale { io::ErrorKind::Interrupted.into() } else { error }
+                    })?;
+                    let overlaps =
+                        |entry: &AbortedTxn| entry.last_offset >= self.from && entry.first_offset < self.to;
+                    found.extend(entries.into_iter().filter(overlaps));
+                }
+            }
+        }
+        Ok(found)
+    }
+}
+
+impl Block {
+    fn read(&self, files: &Files, segment: &SegmentFiles) -> io::Result<Vec<AbortedTxn>> {
+        let (at, len) = (u64::from(self.at) * txn::ENTRY_LEN as u64, self.entries as usize * txn::ENTRY_LEN);
+        let mut bytes = Vec::new();
+        match segment.txn_index(files) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            file => drop(file?.read_append(&mut bytes, at, len)?),
+        }
+        let is_intact = bytes.len() == len && crc_fast::crc32_iscsi(&bytes) == self.crc;
+        txn::decode(&bytes, segment.base()).filter(|_| is_intact).ok_or_else(|| {
+            let reason =
+                format!("the transaction index of segment {} is damaged at position {at}", segment.base());
+            io::Error::new(io::ErrorKind::InvalidData, reason)
+        })
+    }
+}
+
+impl InFile {
+    /// Returns the checksum of these entries followed by `more`.
+    pub(super) fn checksum_with(&self, more: &[AbortedTxn]) -> u32 {
+        let len = (more.len() * txn::ENTRY_LEN) as u64;
+        if len == 0 {
+            return self.crc;
+        }
+        crc_fast::checksum_combine(CrcAlgorithm::Crc32Iscsi, self.crc.into(), txn::checksum(more).into(), len)
+            as u32
+    }
+}
+
+impl Segment {
+    /// Drops the aborted transactions that are in the file from memory, except the latest ones of the active segment.
+    pub(crate) fn unload_aborted(&mut self, is_active: bool) {
+        let written = self.aborted_written;
+        let count =
+            if is_active { (written / BLOCK_ENTRIES).saturating_sub(1) * BLOCK_ENTRIES } else { written };
+        if count == 0 {
+            return;
+        }
+        let in_file = self.aborted_in_file.get_or_insert_default();
+        in_file.crc = in_file.checksum_with(&self.aborted[..count]);
+        for entries in self.aborted[..count].chunks(BLOCK_ENTRIES) {
+            let last = entries[entries.len() - 1];
+            in_file.blocks.push(Block {
+                at: in_file.entries as u32,
+                entries: entries.len() as u32,
+                crc: txn::checksum(entries),
+                first_offset: entries
+                    .iter()
+                    .map(|entry| entry.first_offset)
+                    .fold(last.first_offset, Offset::min),
+                last_offset: last.last_offset,
+                last_stable_offset: last.last_stable_offset,
+            });
+            in_file.entries += entries.len();
+        }
+        self.aborted = self.aborted.split_off(count);
+        self.aborted_written -= count;
+    }
+
+    /// Brings all aborted transactions back into memory.
+    pub(super) fn load_aborted(&mut self, files: &Files) -> io::Result<()> {
+        let Some(in_file) = &self.aborted_in_file else { return Ok(()) };
+        let mut all = Vec::with_capacity(in_file.entries + self.aborted.len());
+        for block in &in_file.blocks {
+            all.extend(block.read(files, &self.files)?);
+        }
+        self.aborted_written += all.len();
+        all.append(&mut self.aborted);
+        (self.aborted, self.aborted_in_file) = (all, None);
+        Ok(())
+    }
+
+    /// Whether a search from `from` on may have to read this segment's file.
+    pub(crate) fn has_aborted_in_file(&self, from: Offset) -> bool {
+        let last = self.aborted_in_file.as_ref().and_then(|in_file| in_file.blocks.last());
+        last.is_some_and(|block| block.last_offset >= from)
+    }
+}
