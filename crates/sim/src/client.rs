@@ -35,6 +35,8 @@ pub struct Session {
     link: Socket,
     /// The client id of the requests.
     pub client_id: &'static str,
+    /// The size of all responses so far.
+    pub received_bytes: u64,
     correlation: i32,
 }
 
@@ -50,7 +52,13 @@ impl Session {
             Poll::Ready(link) => Poll::Ready(link.map_err(|_| Lost)),
             Poll::Pending => timeout.as_mut().poll(cx).map(|()| Err(Lost)),
         });
-        Ok(Session { world: world.clone(), link: link.await?, client_id: "sim", correlation: 0 })
+        Ok(Session {
+            world: world.clone(),
+            link: link.await?,
+            client_id: "sim",
+            received_bytes: 0,
+            correlation: 0,
+        })
     }
 
     /// The lifetime of the node's end of the connection.
@@ -73,7 +81,9 @@ impl Session {
             Poll::Ready(frame) => Poll::Ready(frame.map_err(|_| Lost)),
             Poll::Pending => timeout.as_mut().poll(cx).map(|()| Err(Lost)),
         });
-        let (_, response) = decode_response::<R>(version, frame.await?).map_err(|_| Lost)?;
+        let frame = frame.await?;
+        self.received_bytes += 4 + frame.len() as u64;
+        let (_, response) = decode_response::<R>(version, frame).map_err(|_| Lost)?;
         Ok(response)
     }
 

@@ -9,6 +9,7 @@
 pub mod client;
 pub mod clients;
 pub mod cluster;
+pub mod controller_cost;
 pub mod env;
 pub mod faults;
 pub mod invariants;

@@ -6,16 +6,20 @@
 //! --echo`. `--traces` prints a hash of each run, which is equal for two versions of the code that behave the same.
 //! `--planted FAULT` plants a bug in all nodes; `--find-planted` checks that every bug in [`search::SEARCHES`] is
 //! detected.
+//!
+//! `--controller-cost PARTITIONS [--brokers N]` runs no scenario, and prints what such a cluster costs its controller.
 
 use std::io::Write;
 use std::ops::Range;
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use chronik_runtime::PlantedFault;
 use chronik_sim::cluster::Tally;
+use chronik_sim::controller_cost::{self, Cost, PER_TOPIC, Size};
 use chronik_sim::scenarios::{self, Outcome, Scenario};
 use chronik_sim::world::quiet_halts;
 use chronik_sim::{journal, search};
@@ -61,6 +65,8 @@ struct Arguments {
     traces: bool,
     planted: Option<PlantedFault>,
     find_planted: bool,
+    controller_cost: Option<u64>,
+    brokers: u64,
 }
 
 impl Arguments {
@@ -73,6 +79,8 @@ impl Arguments {
             traces: false,
             planted: None,
             find_planted: false,
+            controller_cost: None,
+            brokers: 100,
         };
         let mut arguments = std::env::args().skip(1);
         while let Some(argument) = arguments.next() {
@@ -85,10 +93,13 @@ impl Arguments {
                 "--from" => options.from = number(value()?)?,
                 "--planted" => options.planted = Some(planted(&value()?)?),
                 "--find-planted" => options.find_planted = true,
+                "--controller-cost" => options.controller_cost = Some(number(value()?)?),
+                "--brokers" => options.brokers = number(value()?)?,
                 "--echo" => options.echo = true,
                 "--traces" => options.traces = true,
                 other => bail!(
-                    "{other}: unknown; use --scenario NAME, --seeds N, --from SEED, --planted FAULT, --find-planted, --traces and --echo"
+                    "{other}: unknown; use --scenario NAME, --seeds N, --from SEED, --planted FAULT, --find-planted, --traces and --echo, \
+                     or --controller-cost PARTITIONS and --brokers N"
                 ),
             }
         }
@@ -117,6 +128,10 @@ fn run() -> Result<bool> {
     if options.find_planted {
         return Ok(find_planted());
     }
+    if let Some(partitions) = options.controller_cost {
+        let (brokers, topics) = (options.brokers.try_into()?, usize::try_from(partitions)? / PER_TOPIC);
+        return print_controller_cost(Size { brokers, topics, idle: Duration::from_mins(1) }).map(|()| true);
+    }
     let chosen = |name: &str| options.scenario.as_ref().is_none_or(|wanted| wanted == name);
     if !SCENARIOS.iter().any(|(name, _)| chosen(name)) {
         let names = SCENARIOS.map(|(name, _)| name).join(", ");
@@ -127,6 +142,30 @@ fn run() -> Result<bool> {
         all_passed &= run_seeds(name, *scenario, &options)?;
     }
     Ok(all_passed)
+}
+
+fn print_controller_cost(size: Size) -> Result<()> {
+    let mut out = std::io::stdout();
+    writeln!(
+        out,
+        "{} brokers, {} topics of {PER_TOPIC} partitions with 3 replicas\n",
+        size.brokers, size.topics
+    )?;
+    writeln!(out, "| phase | simulated s | records | log, kB | requests | sent, kB | processor, ms |")?;
+    writeln!(out, "|{}", " --- |".repeat(7))?;
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the real time is reported, and the simulation never sees it"
+    )]
+    let began = Instant::now();
+    controller_cost::measure(size, &|| began.elapsed(), &mut |cost| {
+        let Cost { phase, lasted, records, log_bytes, requests, sent_bytes, processor } = cost;
+        let (seconds, [log, sent]) =
+            (lasted.as_secs_f64(), [log_bytes, sent_bytes].map(|bytes| bytes / 1000));
+        let millis = processor.as_millis();
+        let _ =
+            writeln!(out, "| {phase} | {seconds:.2} | {records} | {log} | {requests} | {sent} | {millis} |");
+    })
 }
 
 /// Calls `work` with each number of the range, on as many threads as there are processors.

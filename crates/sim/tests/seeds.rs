@@ -1,6 +1,9 @@
 //! Runs a few seeds of each scenario and checks that runs are deterministic. `cargo run -p chronik-sim` runs many more.
 
+use std::time::Duration;
+
 use chronik_sim::cluster::Tally;
+use chronik_sim::controller_cost::{self, Size};
 use chronik_sim::journal;
 use chronik_sim::scenarios::{self, Outcome, Scenario};
 use chronik_sim::world::quiet_halts;
@@ -122,4 +125,16 @@ fn a_replica_that_was_away_ends_with_the_same_keys() {
 fn the_topic_client_loses_nothing_and_reads_in_order() {
     let tally = run(scenarios::topic_client::run, 0).tally;
     assert!(tally.crashes > 1 && tally.records > 100, "too little happened: {tally}");
+}
+
+#[test]
+fn a_brokers_failure_costs_the_controller_a_record_for_each_of_its_replicas() {
+    let (size, mut costs) = (Size { brokers: 10, topics: 10, idle: Duration::from_secs(2) }, Vec::new());
+    controller_cost::measure(size, &|| Duration::ZERO, &mut |cost| costs.push(cost)).unwrap();
+    let [_, created, idle, killed, returned, leads, stopped] = &costs[..] else { panic!("{costs:#?}") };
+    assert!(created.records > 1000 && created.sent_bytes > 9 * created.log_bytes, "{created:?}");
+    assert!(idle.records < 10 && idle.requests < 300, "{idle:?}");
+    for (cost, partitions) in [(killed, 300), (returned, 300), (leads, 100), (stopped, 300)] {
+        assert!(cost.records.abs_diff(partitions) < 50, "{cost:?}");
+    }
 }
