@@ -22,7 +22,8 @@ pub fn compare(options: &Options, tools: &Tools, other: &Path, home: &Path) -> R
     let both = [tools.clone(), Tools { chronik, ..tools.clone() }];
     let mut table = table(&["row", "unit", "this", "other", "speed, this / other", "95 % interval"]);
     for row in options.rows() {
-        let is_rate = matches!(row.work, Work::Produce { .. } | Work::Consume { .. } | Work::Commit { .. });
+        let is_rate =
+            !matches!(row.work, Work::Latency { .. } | Work::EndToEnd { .. } | Work::FirstWrites { .. });
         let mut pairs = vec![[0.0; 2]; options.repeat.unwrap_or(PAIRS)];
         for (number, pair) in pairs.iter_mut().enumerate() {
             for at in [number % 2, 1 - number % 2] {

@@ -2,13 +2,14 @@
 //! ApiVersions 0, Metadata 4, CreateTopics 2, Produce 7, ListOffsets 1 and FindCoordinator 0. They time the startup,
 //! and check that a peer holds what it acknowledged. Most of the load comes from librdkafka.
 
-use std::io::{Read, Write};
+use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-const PRODUCE: i16 = 0;
+pub const PRODUCE: i16 = 0;
+pub const FETCH: i16 = 1;
 const LIST_OFFSETS: i16 = 2;
 const METADATA: i16 = 3;
 pub const FIND_COORDINATOR: i16 = 10;
@@ -19,7 +20,7 @@ const LATEST: i64 = -1;
 
 /// A blocking connection to one broker.
 pub struct Client {
-    stream: TcpStream,
+    stream: BufReader<TcpStream>,
     correlation: i32,
 }
 
@@ -27,31 +28,38 @@ impl Client {
     pub fn connect(port: u16) -> Result<Self> {
         let stream = TcpStream::connect(("127.0.0.1", port))?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(Duration::from_secs(10)))?;
-        Ok(Self { stream, correlation: 0 })
+        stream.set_read_timeout(Some(Duration::from_mins(1)))?;
+        Ok(Self { stream: BufReader::new(stream), correlation: 0 })
     }
 
     /// Sends a request with a v1 header and returns the response body.
     fn call(&mut self, key: i16, version: i16, body: &[u8]) -> Result<Answer> {
         self.correlation += 1;
-        let mut frame = Vec::with_capacity(body.len() + 32);
-        frame.extend(key.to_be_bytes());
-        frame.extend(version.to_be_bytes());
-        frame.extend(self.correlation.to_be_bytes());
-        put_string(&mut frame, "bench");
-        frame.extend(body);
-        let mut out = (frame.len() as i32).to_be_bytes().to_vec();
-        out.extend(frame);
-        self.stream.write_all(&out)?;
+        self.send(&frame(key, version, self.correlation, body))?;
+        self.receive()
+    }
+
+    /// Sends a frame. Outside of `call`, its correlation id must be 0, on a connection that makes no calls.
+    pub fn send(&mut self, frame: &[u8]) -> Result<()> {
+        Ok(self.stream.get_mut().write_all(frame)?)
+    }
+
+    /// Returns the body of the next response.
+    pub fn receive(&mut self) -> Result<Answer> {
+        let mut answer = Answer { bytes: Vec::new(), at: 0 };
+        self.receive_into(&mut answer.bytes)?;
+        ensure!(answer.i32()? == self.correlation, "an answer out of order");
+        Ok(answer)
+    }
+
+    /// Reads the next response into a buffer that can be reused.
+    pub fn receive_into(&mut self, bytes: &mut Vec<u8>) -> Result<()> {
         let mut size = [0; 4];
         self.stream.read_exact(&mut size)?;
         let size = usize::try_from(i32::from_be_bytes(size))?;
         ensure!((4..RESPONSE_BYTES_MAX).contains(&size), "a response of {size} bytes");
-        let mut bytes = vec![0; size];
-        self.stream.read_exact(&mut bytes)?;
-        let mut answer = Answer { bytes, at: 0 };
-        ensure!(answer.i32()? == self.correlation, "an answer out of order");
-        Ok(answer)
+        bytes.resize(size, 0);
+        Ok(self.stream.read_exact(bytes)?)
     }
 
     pub fn api_versions(&mut self) -> Result<()> {
@@ -133,31 +141,8 @@ impl Client {
     /// Produces one record to each of the partitions `0..partitions`, with acks=all. Returns the first non-zero error
     /// code, or 0 if all succeed.
     pub fn produce_one(&mut self, topic: &str, partitions: i32) -> Result<i16> {
-        let batch = one_record_batch();
-        let mut body = (-1_i16).to_be_bytes().to_vec(); // no transactional id
-        body.extend((-1_i16).to_be_bytes());
-        body.extend(10_000_i32.to_be_bytes());
-        body.extend(1_i32.to_be_bytes());
-        put_string(&mut body, topic);
-        body.extend(partitions.to_be_bytes());
-        for partition in 0..partitions {
-            body.extend(partition.to_be_bytes());
-            body.extend((batch.len() as i32).to_be_bytes());
-            body.extend(&batch);
-        }
-        let mut answer = self.call(PRODUCE, 7, &body)?;
-        answer.i32()?; // one topic
-        answer.string()?;
-        let mut first = 0;
-        for _ in 0..answer.i32()? {
-            answer.i32()?;
-            let error = answer.i16()?;
-            first = if first == 0 { error } else { first };
-            for _ in 0..3 {
-                answer.i64()?; // offset, time, start of the log
-            }
-        }
-        Ok(first)
+        let indexes: Vec<i32> = (0..partitions).collect();
+        self.call(PRODUCE, 7, &produce_body(topic, &indexes, &batch(1, 1)))?.produce_error()
     }
 
     /// Sends FindCoordinator, which makes the broker create the offsets topic if necessary.
@@ -194,11 +179,45 @@ impl Client {
     }
 }
 
-/// Encodes a v2 batch with one record that has no key and a one-byte value.
-fn one_record_batch() -> Vec<u8> {
-    let record = [0, 0, 0, 1, 2, b'x', 0]; // attributes, deltas, no key, value, no headers
+/// Encodes a request with a v1 header.
+pub fn frame(key: i16, version: i16, correlation: i32, body: &[u8]) -> Vec<u8> {
+    let mut header = [key, version].map(i16::to_be_bytes).concat();
+    header.extend(correlation.to_be_bytes());
+    put_string(&mut header, "bench");
+    [&((header.len() + body.len()) as i32).to_be_bytes()[..], &header, body].concat()
+}
+
+/// Encodes a Produce request with acks=all, with the same batch for each partition.
+pub fn produce_body(topic: &str, partitions: &[i32], batch: &[u8]) -> Vec<u8> {
+    let mut body = (-1_i16).to_be_bytes().to_vec(); // no transactional id
+    body.extend((-1_i16).to_be_bytes());
+    body.extend(30_000_i32.to_be_bytes());
+    body.extend(1_i32.to_be_bytes());
+    put_string(&mut body, topic);
+    body.extend((partitions.len() as i32).to_be_bytes());
+    for partition in partitions {
+        body.extend(partition.to_be_bytes());
+        body.extend((batch.len() as i32).to_be_bytes());
+        body.extend(batch);
+    }
+    body
+}
+
+/// Appends a number as the signed varint of records.
+fn put_varint(out: &mut Vec<u8>, number: usize) {
+    let mut rest = number << 1;
+    while rest >= 0x80 {
+        out.push(rest as u8 | 0x80);
+        rest >>= 7;
+    }
+    out.push(rest as u8);
+}
+
+/// Encodes a v2 batch of records that have no key and a value of `value_bytes`.
+pub fn batch(count: usize, value_bytes: usize) -> Vec<u8> {
+    let value: Vec<u8> = (0..value_bytes).map(|at| (at * at / 7) as u8).collect();
     let mut checked = 0_i16.to_be_bytes().to_vec(); // attributes
-    checked.extend(0_i32.to_be_bytes()); // last offset delta
+    checked.extend((count as i32 - 1).to_be_bytes()); // last offset delta
     let now = std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)
         .map_or(0, |d| d.as_millis() as i64);
@@ -207,9 +226,17 @@ fn one_record_batch() -> Vec<u8> {
     checked.extend((-1_i64).to_be_bytes()); // producer id
     checked.extend((-1_i16).to_be_bytes());
     checked.extend((-1_i32).to_be_bytes());
-    checked.extend(1_i32.to_be_bytes());
-    checked.push((record.len() as u8) << 1);
-    checked.extend(record);
+    checked.extend((count as i32).to_be_bytes());
+    for offset_delta in 0..count {
+        let mut record = vec![0, 0]; // attributes, timestamp delta
+        put_varint(&mut record, offset_delta);
+        record.push(1); // no key
+        put_varint(&mut record, value_bytes);
+        record.extend(&value);
+        record.push(0); // no headers
+        put_varint(&mut checked, record.len());
+        checked.extend(record);
+    }
     let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, &checked) as u32;
     let mut batch = 0_i64.to_be_bytes().to_vec();
     batch.extend((4 + 1 + 4 + checked.len() as i32).to_be_bytes());
@@ -226,12 +253,27 @@ pub fn put_string(out: &mut Vec<u8>, text: &str) {
 }
 
 /// A response's body, read from front to back.
-struct Answer {
+pub struct Answer {
     bytes: Vec<u8>,
     at: usize,
 }
 
 impl Answer {
+    /// Reads a Produce response about one topic. Returns the first non-zero error code, or 0 if there is none.
+    pub fn produce_error(mut self) -> Result<i16> {
+        self.i32()?; // one topic
+        self.string()?;
+        for _ in 0..self.i32()? {
+            self.i32()?;
+            let error = self.i16()?;
+            if error != 0 {
+                return Ok(error);
+            }
+            self.take::<24>()?; // offset, time, start of the log
+        }
+        Ok(0)
+    }
+
     fn take<const N: usize>(&mut self) -> Result<[u8; N]> {
         let part = self.bytes.get(self.at..self.at + N).context("a response that ends early")?;
         self.at += N;

@@ -16,7 +16,7 @@ use super::client::FIND_COORDINATOR;
 use super::commits;
 use super::peer::{Peer, Running};
 use super::prepare::Tools;
-use super::proc;
+use super::{proc, raw};
 
 /// A row's workload. Counts are for a full run; `--quick` sends a tenth.
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +52,19 @@ pub enum Work {
     FirstWrites {
         partitions: i32,
     },
+    /// Writes so many prebuilt requests of 1 MB.
+    Flood {
+        partitions: i32,
+        requests: u64,
+    },
+    /// Reads batches of 1 MB that were just written.
+    Read,
+    /// Reads batches of 1 MB that are not in the page cache. The latencies are those of a producer beside the reader.
+    ColdRead,
+    /// So many producers send one small record in each request.
+    Crowd {
+        producers: usize,
+    },
 }
 
 pub struct Row {
@@ -60,14 +73,14 @@ pub struct Row {
 }
 
 impl Row {
-    /// Returns whether the row is run on clusters. The acks=1, offset commit and first-write rows are not.
+    /// Returns whether the row is run on clusters. The acks=1, offset commit, first-write and raw rows are not.
     pub fn is_for_clusters(&self) -> bool {
-        !matches!(
+        matches!(
             self.work,
-            Work::Produce { acks: 1, .. }
-                | Work::Latency { acks: 1, .. }
-                | Work::Commit { .. }
-                | Work::FirstWrites { .. }
+            Work::Produce { acks: -1, .. }
+                | Work::Consume { .. }
+                | Work::Latency { acks: -1, .. }
+                | Work::EndToEnd { .. }
         )
     }
 }
@@ -91,7 +104,11 @@ const fn latency(name: &'static str, rate: u64, acks: i8, partitions: i32) -> Ro
 /// with `--rows`.
 pub const FILL: &str = "fill 10 GB into a thousand logs";
 
-pub static ROWS: [Row; 19] = [
+/// The size of the partition that the raw rows read, in batches of 1 MB.
+const BACKLOG_BATCHES: u64 = 1500;
+const CROWD_PARTITIONS: i32 = 100;
+
+pub static ROWS: [Row; 24] = [
     produce("produce 100 B acks=1", 100, 1, 1, &[]),
     produce("produce 1 KiB acks=all", 1024, -1, 1, &[]),
     Row { name: "consume 1 KiB", work: Work::Consume { size: 1024 } },
@@ -110,6 +127,14 @@ pub static ROWS: [Row; 19] = [
     Row { name: "produce to consume 1 KiB, 1000/s", work: Work::EndToEnd { size: 1024, rate: 1000 } },
     Row { name: "commit an offset, 1000 groups", work: Work::Commit { groups: 1000 } },
     Row { name: "first write to 300 partitions at once", work: Work::FirstWrites { partitions: 300 } },
+    Row { name: "raw: write 1 MB batches", work: Work::Flood { partitions: 1, requests: BACKLOG_BATCHES } },
+    Row {
+        name: "raw: write 16 KB batches to 100 partitions",
+        work: Work::Flood { partitions: 100, requests: 1000 },
+    },
+    Row { name: "raw: read what was just written", work: Work::Read },
+    Row { name: "raw: read what is not cached, beside 1000/s", work: Work::ColdRead },
+    Row { name: "raw: 1000 producers of one record a request", work: Work::Crowd { producers: 1000 } },
     Row {
         name: FILL,
         work: Work::Produce { size: 1024, count: 10_000_000, acks: -1, partitions: 1000, options: &[] },
@@ -128,6 +153,7 @@ pub struct Run {
     pub p99: Option<f64>,
     pub p999: Option<f64>,
     pub broker_cpu_s_per_gb: f64,
+    pub broker_cpu_us_per_record: f64,
     pub client_cpu_s_per_gb: f64,
     pub peak_rss_mib: f64,
     /// CPU that neither the broker nor the client used, in percent of the machine.
@@ -192,6 +218,7 @@ impl<'a> Loader<'a> {
     /// Runs a row once. Lost records or a timeout are an error, so that they are never averaged away.
     pub fn run(&mut self, broker: &Running, row: &Row, repetition: usize) -> Result<Run> {
         let context = || format!("{} on {}", row.name, broker.peer.name());
+        let topic = &self.prepare(broker, row.work).with_context(context)?;
         broker.reset_memory_peak();
         let (cpu, client, machine, own) = (
             broker.cpu_seconds(),
@@ -200,24 +227,7 @@ impl<'a> Loader<'a> {
             proc::own_cpu_seconds(),
         );
         let begin = Instant::now();
-        let (report, size) = match row.work {
-            Work::Produce { size, count, acks, partitions, options } => (
-                self.produce(broker, size, count / self.scale.divide, acks, partitions, options)
-                    .with_context(context)?,
-                size,
-            ),
-            Work::Consume { size } => (self.consume(broker).with_context(context)?, size),
-            Work::Latency { size, rate, acks, partitions } => {
-                (self.latency(broker, size, rate, acks, partitions).with_context(context)?, size)
-            }
-            Work::EndToEnd { size, rate } => {
-                (self.end_to_end(broker, size, rate).with_context(context)?, size)
-            }
-            Work::Commit { groups } => self.commit(broker, groups).with_context(context)?,
-            Work::FirstWrites { partitions } => {
-                (self.first_writes(broker, partitions).with_context(context)?, 1)
-            }
-        };
+        let (report, size) = self.work(broker, row.work, topic).with_context(context)?;
         let wall = begin.elapsed().as_secs_f64();
         let cpu = broker.cpu_seconds() - cpu;
         let client = proc::children_cpu_seconds() - client;
@@ -235,11 +245,81 @@ impl<'a> Loader<'a> {
             p99: at(0.99),
             p999: at(0.999),
             broker_cpu_s_per_gb: cpu / gb,
+            broker_cpu_us_per_record: cpu * 1e6 / report.records as f64,
             client_cpu_s_per_gb: client / gb,
             peak_rss_mib: broker.memory_mib("VmHWM"),
             foreign_percent: (100.0 * foreign / (cores * wall)).max(0.0),
             noisy: false,
         })
+    }
+
+    /// Does what a raw row needs and does not measure. Returns its topic; the other rows make their own.
+    fn prepare(&mut self, broker: &Running, work: Work) -> Result<String> {
+        match work {
+            Work::Flood { partitions, .. } => self.served_topic(broker, partitions),
+            Work::Crowd { .. } => self.served_topic(broker, CROWD_PARTITIONS),
+            Work::Read | Work::ColdRead => {
+                let topic = self.served_topic(broker, 1)?;
+                raw::flood(broker.port()?, &topic, 1, BACKLOG_BATCHES / self.scale.divide)?;
+                if matches!(work, Work::ColdRead) {
+                    raw::evict(broker.directory(), &topic)?;
+                }
+                Ok(topic)
+            }
+            _ => Ok(String::new()),
+        }
+    }
+
+    /// Does the measured part of a row. Also returns the size of a record.
+    fn work(&mut self, broker: &Running, work: Work, topic: &str) -> Result<(Report, u64)> {
+        let (port, divide) = (broker.port()?, self.scale.divide);
+        let read = || timed(BACKLOG_BATCHES / divide, |batches| raw::drain(port, topic, batches));
+        Ok(match work {
+            Work::Produce { size, count, acks, partitions, options } => {
+                (self.produce(broker, size, count / divide, acks, partitions, options)?, size)
+            }
+            Work::Consume { size } => (self.consume(broker)?, size),
+            Work::Latency { size, rate, acks, partitions } => {
+                (self.latency(broker, (size, rate, self.scale.seconds), acks, partitions)?, size)
+            }
+            Work::EndToEnd { size, rate } => (self.end_to_end(broker, size, rate)?, size),
+            Work::Commit { groups } => self.commit(broker, groups)?,
+            Work::FirstWrites { partitions } => (self.first_writes(broker, partitions)?, 1),
+            Work::Flood { partitions, requests } => {
+                let report =
+                    timed(requests / divide, |requests| raw::flood(port, topic, partitions, requests))?;
+                check_delivered(broker, topic, partitions, report.records, report.records)?;
+                (report, raw::RECORD_BYTES)
+            }
+            Work::Read => (read()?, raw::RECORD_BYTES),
+            Work::ColdRead => std::thread::scope(|scope| {
+                let reader = scope.spawn(|| {
+                    // The producer's first records are not measured.
+                    std::thread::sleep(Duration::from_secs(1));
+                    read()
+                });
+                let latencies = self.latency(broker, (1024, 1000, 4), -1, 1)?.latencies;
+                let report = reader.join().expect("the reader does not panic")?;
+                anyhow::Ok((Report { latencies, ..report }, raw::RECORD_BYTES))
+            })?,
+            Work::Crowd { producers } => {
+                let lasting = Duration::from_secs(self.scale.seconds) / 2;
+                let (records, elapsed) = raw::crowd(port, topic, CROWD_PARTITIONS, producers, lasting)?;
+                check_delivered(broker, topic, CROWD_PARTITIONS, records, records)?;
+                let milliseconds = elapsed.as_secs_f64() * 1e3;
+                (Report { records, milliseconds, latencies: Vec::new() }, raw::SMALL_BYTES)
+            }
+        })
+    }
+
+    /// Creates a topic and waits for its logs, because Kafka announces the leaders before it has created them.
+    fn served_topic(&mut self, broker: &Running, partitions: i32) -> Result<String> {
+        let (topic, created) = (self.topic(broker, partitions)?, Instant::now());
+        while let Err(error) = broker.records(&topic, partitions) {
+            ensure!(created.elapsed() < READY_MAX, error);
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        Ok(topic)
     }
 
     fn topic(&mut self, broker: &Running, partitions: i32) -> Result<String> {
@@ -290,13 +370,12 @@ impl<'a> Loader<'a> {
     fn latency(
         &mut self,
         broker: &Running,
-        size: u64,
-        rate: u64,
+        (size, rate, seconds): (u64, u64, u64),
         acks: i8,
         partitions: i32,
     ) -> Result<Report> {
         let topic = self.topic(broker, partitions)?;
-        let count = rate * self.scale.seconds;
+        let count = rate * seconds;
         let file = self.folder.join("latency.txt");
         let mut command = Command::new(&self.tools.paced);
         command.args([&broker.bootstrap(), &topic]).args([size, rate, count].map(|n| n.to_string()));
@@ -371,13 +450,7 @@ impl<'a> Loader<'a> {
     fn first_writes(&mut self, broker: &Running, partitions: i32) -> Result<Report> {
         let mut latencies = Vec::new();
         for _ in 0..5 {
-            let topic = self.topic(broker, partitions)?;
-            // Wait for the logs, because Kafka announces the leaders before it has created them.
-            let created = Instant::now();
-            while let Err(error) = broker.records(&topic, partitions) {
-                ensure!(created.elapsed() < READY_MAX, error);
-                std::thread::sleep(Duration::from_millis(10));
-            }
+            let topic = self.served_topic(broker, partitions)?;
             let mut client = broker.client()?;
             client.api_versions()?;
             let begin = Instant::now();
@@ -406,6 +479,14 @@ impl<'a> Loader<'a> {
         command.stdin(Stdio::null()).stdout(out.try_clone()?).stderr(out);
         command.spawn().context("start rdkafka_performance")
     }
+}
+
+/// Times the writing or reading of so many requests of 1 MB.
+fn timed(requests: u64, work: impl FnOnce(u64) -> Result<()>) -> Result<Report> {
+    let begin = Instant::now();
+    work(requests)?;
+    let milliseconds = begin.elapsed().as_secs_f64() * 1e3;
+    Ok(Report { records: requests * raw::RECORDS_PER_REQUEST, milliseconds, latencies: Vec::new() })
 }
 
 fn check_groups(broker: &Running) -> Result<()> {

@@ -17,6 +17,7 @@ mod load;
 mod peer;
 mod prepare;
 mod proc;
+mod raw;
 mod report;
 
 use std::fs;
@@ -25,6 +26,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use load::{Loader, ROWS, Row, Run, Scale, Work};
 use peer::{Peer, Running};
@@ -107,6 +109,9 @@ pub fn run(options: &Options) -> Result<()> {
         .clone()
         .unwrap_or_else(|| std::env::temp_dir().join(format!("chronik-bench-{}", std::process::id())));
     fs::create_dir_all(&home)?;
+    // A thousand connections exceed the usual soft limit, here and in the floor broker.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
     touch_memory(if options.quick { TOUCH_MIB / 4 } else { TOUCH_MIB });
     if let Some(other) = &options.against {
         println!("{}\n\n{}", machine(), against::compare(options, &tools, other, &home)?);
@@ -161,6 +166,9 @@ fn one_turn(
     // Warm up with a tenth of a produce row that is not measured: a JIT compiler needs work before it reaches full
     // speed.
     loader.run(&broker, &ROWS[1], repetition).context("warm up")?;
+    for row in options.rows().filter(|row| matches!(row.work, Work::Read | Work::Crowd { .. })) {
+        loader.run(&broker, row, repetition).context("warm up")?;
+    }
     loader.scale = scale;
     for row in options.rows() {
         match quiet_run(options, &mut loader, &broker, row, repetition) {
@@ -286,8 +294,14 @@ fn machine() -> String {
 }
 
 fn brief(run: &Run) -> String {
-    let speed = format!("{:.0} MB/s, {:.2} CPU s/GB", run.mb_per_s, run.broker_cpu_s_per_gb);
-    run.p50.map_or(speed, |p50| format!("p50 {p50:.0} us, p99 {:.0} us", run.p99.unwrap_or(0.0)))
+    let speed = format!(
+        "{:.0} MB/s, {:.2} CPU s/GB, {:.1} CPU us/record",
+        run.mb_per_s, run.broker_cpu_s_per_gb, run.broker_cpu_us_per_record
+    );
+    match run.p50.zip(run.p99) {
+        Some((p50, p99)) => format!("p50 {p50:.0} us, p99 {p99:.0} us, {speed}"),
+        None => speed,
+    }
 }
 
 fn progress(text: &str) {

@@ -208,6 +208,11 @@ impl Running {
         Ok(kib * 1024.0 / 1e9)
     }
 
+    /// Returns the folder with the data of all nodes.
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
     /// Returns the first node's port.
     pub fn port(&self) -> Result<u16> {
         Ok(self.nodes.first().context("a node")?.port)

@@ -81,9 +81,10 @@ impl Report {
             "MB/s (range)",
             "k rec/s",
             "p50 us",
-            "p99 us",
+            "p99 us (range)",
             "p99.9 us",
             "CPU s/GB",
+            "CPU us/rec",
             "peak RSS MiB",
             "vs kafka",
             "vs floor",
@@ -103,6 +104,7 @@ impl Report {
                     let values: Vec<f64> = runs.iter().filter_map(|r| f(r)).collect();
                     if values.is_empty() { "-".into() } else { format!("{:.0}", median(values)) }
                 };
+                let p99: Vec<f64> = runs.iter().filter_map(|r| r.p99).collect();
                 let noisy = if runs.iter().any(|r| r.noisy) { "*" } else { "" };
                 table.add_row([
                     std::mem::take(&mut label).to_owned(),
@@ -110,9 +112,10 @@ impl Report {
                     if rated { "-".into() } else { range(&speed) },
                     if rated { "-".into() } else { format!("{:.0}", figure(|r| r.records_per_s) / 1e3) },
                     latency(|r| r.p50),
-                    latency(|r| r.p99),
+                    if p99.is_empty() { "-".into() } else { range(&p99) },
                     latency(|r| r.p999),
                     format!("{:.2}", figure(|r| r.broker_cpu_s_per_gb)),
+                    format!("{:.1}", figure(|r| r.broker_cpu_us_per_record)),
                     format!("{:.0}", figure(|r| r.peak_rss_mib)),
                     self.ratio(row.name, peer, Peer::Kafka, rated),
                     self.ratio(row.name, peer, peer.floor(), rated),
@@ -163,7 +166,7 @@ impl Report {
     }
 
     /// Formats `peer`'s throughput (more is better) or, if `rated`, its p50 (less is better) as a ratio to `other`'s,
-    /// with the ratio of broker CPU in brackets.
+    /// with the ratios of p99 and of broker CPU in brackets.
     fn ratio(&self, row: &str, peer: Peer, other: Peer, rated: bool) -> String {
         let (ours, theirs) = (self.of(row, peer), self.of(row, other));
         if peer == other || ours.is_empty() || theirs.is_empty() {
@@ -172,7 +175,9 @@ impl Report {
         let figure = |r: &&Run| if rated { r.p50.unwrap_or(0.0) } else { r.mb_per_s };
         let cpu = |r: &&Run| r.broker_cpu_s_per_gb;
         let quotient = |f: &dyn Fn(&&Run) -> f64| median(ours.iter().map(f)) / median(theirs.iter().map(f));
-        format!("{:.2}x [cpu {:.2}x]", quotient(&figure), quotient(&cpu))
+        let p99 = quotient(&|r| r.p99.unwrap_or(f64::NAN));
+        let p99 = if p99.is_nan() { String::new() } else { format!("p99 {p99:.2}x, ") };
+        format!("{:.2}x [{p99}cpu {:.2}x]", quotient(&figure), quotient(&cpu))
     }
 }
 
