@@ -58,6 +58,11 @@ impl Brokers {
         self.0.contains_key(&id)
     }
 
+    /// Returns whether another one of `replicas` is in the rack of `id`.
+    fn shares_rack(&self, id: i32, mut replicas: impl Iterator<Item = i32>) -> bool {
+        self.rack(id).is_some_and(|rack| replicas.any(|other| other != id && self.rack(other) == Some(rack)))
+    }
+
     /// Returns how many racks `replicas` span. A broker without a rack counts as a rack of its own.
     fn racks(&self, replicas: &[i32]) -> usize {
         let racks: BTreeSet<(Option<&str>, i32)> = replicas

@@ -117,6 +117,29 @@ fn replicas_in_one_rack_are_spread_out() {
     assert_eq!(moves.iter().flat_map(Move::added).collect::<Vec<_>>(), [3]);
 }
 
+/// A planner that visits all partitions for each move does not end here.
+#[test]
+fn a_new_broker_gets_its_share_of_each_of_many_topics() {
+    let four = brokers(&[(1, ""), (2, ""), (3, ""), (4, "")]);
+    for per_topic in [4, 20_000] {
+        let partition = |at: i32| {
+            placed(&format!("t-{}", at / per_topic), at % per_topic, &[at % 3 + 1, (at + 1) % 3 + 1])
+        };
+        let partitions: Vec<Placed> = (0..20_000).map(partition).collect();
+        let moves = rebalance(&four, &partitions);
+        let mut gained: BTreeMap<&str, i32> = BTreeMap::new();
+        for one in moves.iter().filter(|one| one.added().eq([4])) {
+            *gained.entry(&one.name.0).or_default() += 1;
+        }
+        assert_eq!(moves.iter().flat_map(Move::added).count(), 10_000);
+        assert!(
+            gained.len() as i32 == 20_000 / per_topic
+                && gained.values().all(|count| (count - per_topic / 2).abs() <= 1)
+        );
+        assert_eq!(moves.iter().filter(|one| one.to[0] == 4).count(), 5_000);
+    }
+}
+
 prop_compose! {
     fn cluster()(nodes in 1..8_i32, racks in 0..4_i32)(
         replicas in vec((Just(nodes), vec(1..=nodes, 1..=5)), 0..40),
