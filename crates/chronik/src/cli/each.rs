@@ -3,6 +3,7 @@
 
 use anyhow::{Result, bail};
 use chronik_client::Error;
+use chronik_client::text::named;
 use serde_json::{Value, json};
 
 use crate::cli::Printer;
@@ -43,7 +44,7 @@ pub fn each(
     }
     let untried = &names[documents.len()..];
     if !untried.is_empty() {
-        failures.push(format!("not tried: {}", untried.join(", ")));
+        failures.push(format!("not tried: {}", named(untried)));
         documents.extend(untried.iter().map(|name| json!({ "name": name, "error": "not tried" })));
     }
     if printer.is_json() {

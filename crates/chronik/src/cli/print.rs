@@ -10,8 +10,8 @@ use std::borrow::Cow;
 use std::io::{self, BufWriter, IsTerminal, Write};
 
 use anyhow::{Context, Result};
-use comfy_table::{ContentArrangement, Table};
 use serde::Serialize;
+use unicode_width::UnicodeWidthStr;
 
 /// Output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -100,14 +100,24 @@ fn escape_controls<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
 
 /// Renders a table as text, without trailing whitespace.
 pub fn table(headings: &[&str], rows: Vec<Vec<String>>) -> String {
-    let mut table = Table::new();
-    table.load_style(comfy_table::presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
-    table.set_header(headings);
-    table.add_rows(rows.into_iter().map(|row| row.into_iter().map(|cell| printable(&cell).into_owned())));
-    for column in table.column_iter_mut() {
-        column.set_padding((0, 2));
+    let headings = headings.iter().map(ToString::to_string).collect();
+    let rows: Vec<Vec<String>> = std::iter::once(headings).chain(rows).collect();
+    let mut widths = vec![0; rows.iter().map(Vec::len).max().unwrap_or(0)];
+    for (column, cell) in rows.iter().flat_map(|row| row.iter().enumerate()) {
+        widths[column] = widths[column].max(printable(cell).width());
     }
-    table.lines().fold(String::new(), |text, line| text + line.trim_end() + "\n")
+    let mut text = String::new();
+    for row in rows {
+        let (mut line, mut gap) = (String::new(), 0);
+        for (cell, width) in row.iter().map(|cell| printable(cell)).zip(&widths) {
+            line.extend(std::iter::repeat_n(' ', gap));
+            line.push_str(&cell);
+            gap = width - cell.width() + 2;
+        }
+        text.push_str(line.trim_end());
+        text.push('\n');
+    }
+    text
 }
 
 /// Returns whether the error was caused by the reader closing our stdout.
@@ -168,6 +178,7 @@ mod tests {
     fn a_table_is_columns_without_lines() {
         let rows = vec![vec!["a".into(), "1".into()], vec!["long name".into(), String::new()]];
         assert_eq!(table(&["TOPIC", "PARTITIONS"], rows), "TOPIC      PARTITIONS\na          1\nlong name\n");
+        assert_eq!(table(&["A", "B"], vec![vec!["日本".into(), "1".into()]]), "A     B\n日本  1\n");
     }
 
     #[test]

@@ -350,3 +350,38 @@ fn a_visitor_sees_what_the_user_may_see() {
     visitor.send("/users", "name=carol&password=long+enough").says("carol");
     visitor.send("/quotas", "kind=user&name=carol&key=producer_byte_rate&value=1048576").says("1.0 MiB/s");
 }
+
+#[test]
+fn pages_and_commands_handle_more_partitions_than_one_request_takes() {
+    let (_dir, data) = data_dir();
+    let node = Node::start(&data, &["offsets.topic.num.partitions=1"]);
+    node.run(&["topic", "create", "wide-a", "wide-b", "-p", "5001"], "");
+    node.run(&["produce", "wide-b", "--partition", "5000"], "last\n");
+    // With a name so long, the offsets do not fit into one batch.
+    let group = "g".repeat(200);
+    node.run(
+        &["group", "reset", &group, "--topic", "wide-a", "--topic", "wide-b", "--to-earliest", "--execute"],
+        "",
+    );
+    let lag = node.run(&["group", "lag", &group], "");
+    assert_eq!(lag.matches(" wide-").count(), 10_002);
+    assert!(lag.ends_with("  1\n"), "the total lag is the one record");
+    let described = node.run(&["topic", "describe"], "");
+    let last: Vec<&str> = described.lines().last().unwrap().split_whitespace().collect();
+    assert_eq!(last, ["5000", "1", "0", "1", "1", "0", "1"]);
+
+    let mut visitor = Visitor::of(&node);
+    for (path, words) in [
+        ("/topic?name=wide-b&page=100".to_owned(), "partition=5000"),
+        (format!("/group?id={group}"), "page=1"),
+        (format!("/group/reset?id={group}&to=latest"), "<strong>1</strong> skipped"),
+        ("/records?topic=wide-b".to_owned(), "Only the first"),
+        ("/records?topic=wide-b&partition=5000".to_owned(), "last"),
+    ] {
+        let page = visitor.see(&path);
+        page.says(words);
+        assert!(page.body.len() < 100_000, "{path} has {} bytes", page.body.len());
+    }
+    let deleted = node.run(&["topic", "delete", "wide-*", "--execute"], "");
+    assert_eq!(deleted, "deleted topic wide-a\ndeleted topic wide-b\n");
+}

@@ -1,27 +1,31 @@
-//! The sizes of topics, from the log directories of their leaders.
+//! The sizes of partitions and topics, from the log directories of their leaders.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use chronik_types::NodeId;
+use crate::{Client, Topic, in_requests, led_partitions};
 
-use crate::{Client, Partition, Topic};
+/// Sizes in bytes, by topic and partition.
+pub type Sizes = BTreeMap<String, BTreeMap<i32, u64>>;
+
+/// Returns the size of each partition's leader replica. Partitions that their leader does not report are omitted.
+pub fn of_partitions(client: &mut Client, topics: &[Topic]) -> Sizes {
+    let mut sizes = Sizes::new();
+    for (leader, wanted) in led_partitions(topics) {
+        // Ignore errors, so that a list is still shown if the user is not authorized or the broker is unreachable.
+        let answers = in_requests(&wanted).map_while(|part| client.log_dirs_with(leader, &part).ok());
+        for replica in answers.flatten().flat_map(|dir| dir.replicas) {
+            sizes.entry(replica.topic).or_default().insert(replica.partition, replica.bytes);
+        }
+    }
+    sizes
+}
 
 /// Returns each topic's size in bytes, counting leader replicas only. Topics of unknown size are omitted.
 pub fn sizes(client: &mut Client, topics: &[Topic]) -> BTreeMap<String, u64> {
-    let mut of_replica = BTreeMap::new();
-    let leaders: BTreeSet<NodeId> =
-        topics.iter().flat_map(|topic| &topic.partitions).filter_map(|partition| partition.leader).collect();
-    for leader in leaders {
-        // Ignore errors, so that the list is still shown if the user is not authorized or the broker is unreachable.
-        for dir in client.log_dirs(leader).unwrap_or_default() {
-            of_replica
-                .extend(dir.replicas.into_iter().map(|one| ((leader, one.topic, one.partition), one.bytes)));
-        }
-    }
+    let known = of_partitions(client, topics);
     let size = |topic: &Topic| {
-        let of_partition =
-            |one: &Partition| of_replica.get(&(one.leader?, topic.name.clone(), one.index)).copied();
-        topic.partitions.iter().map(of_partition).sum::<Option<u64>>()
+        let sizes = known.get(&topic.name).filter(|sizes| sizes.len() == topic.partitions.len())?;
+        Some((topic.name.clone(), sizes.values().sum()))
     };
-    topics.iter().filter_map(|topic| Some((topic.name.clone(), size(topic)?))).collect()
+    topics.iter().filter_map(size).collect()
 }

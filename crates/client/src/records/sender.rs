@@ -4,7 +4,7 @@
 //! producer is idempotent: a batch that is retried after a lost response has the same sequence number, so the broker
 //! stores it once and in order.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
@@ -122,8 +122,8 @@ fn init_producer(client: &mut Client) -> Result<(ProducerId, ProducerEpoch), Err
     Ok((response.producer_id, response.producer_epoch))
 }
 
-/// Makes one attempt to send the waiting batches, and removes the acknowledged ones from `waiting`. Stops at the first
-/// leader that cannot be reached.
+/// Makes one attempt to send the waiting batches, and removes the acknowledged ones from `waiting`, which is sorted by
+/// partition. Stops at the first leader that cannot be reached.
 fn send(
     client: &mut Client,
     topic: &Topic,
@@ -135,18 +135,24 @@ fn send(
     let mut failed = None;
     for (leader, partitions) in topic.by_leader(&partitions)? {
         let results = send_to(client, topic, options, leader, waiting, &partitions)?;
+        let mut acknowledged = BTreeSet::new();
         for (partition, result) in results {
-            let Some(at) = waiting.iter().position(|ready| ready.partition == partition) else { continue };
+            let Some(ready) = find(waiting, partition) else { continue };
             match result {
-                Ok(first_offset) => {
-                    let records = waiting.remove(at).records;
-                    note(written.entry(partition).or_default(), records, first_offset);
+                Ok(first_offset) if acknowledged.insert(partition) => {
+                    note(written.entry(partition).or_default(), ready.records, first_offset);
                 }
+                Ok(_) => {}
                 Err(error) => failed = Some(error),
             }
         }
+        waiting.retain(|ready| !acknowledged.contains(&ready.partition));
     }
     failed.map_or(Ok(()), Err)
+}
+
+fn find(waiting: &[Ready], partition: i32) -> Option<&Ready> {
+    waiting.binary_search_by_key(&partition, |ready| ready.partition).ok().map(|at| &waiting[at])
 }
 
 fn note(written: &mut Written, records: usize, first_offset: Option<i64>) {
@@ -169,7 +175,7 @@ fn send_to(
     partitions: &[i32],
 ) -> Result<Results, Error> {
     let build = |version: i16| {
-        let ready = waiting.iter().filter(|ready| partitions.contains(&ready.partition));
+        let ready = partitions.iter().filter_map(|partition| find(waiting, *partition));
         let data = ready.map(|ready| PartitionProduceData {
             index: PartitionIndex(ready.partition),
             records: Some(ready.bytes.clone()),

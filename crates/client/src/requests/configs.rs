@@ -11,6 +11,8 @@ use super::{Client, Error};
 
 const DESCRIBE_VERSION_MAX: i16 = 4;
 const ALTER_VERSION_MAX: i16 = 1;
+/// The most resources in one request. Each has dozens of configs in a response, and may take several metadata records.
+const OWNERS_MAX: usize = 1000;
 /// `AlterConfigOp.OpType`.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -123,6 +125,18 @@ impl Client {
         owners: &[Owner],
         keys: Option<&[&'static str]>,
     ) -> Result<Vec<Vec<Setting>>, Error> {
+        let mut found = Vec::new();
+        for part in owners.chunks(OWNERS_MAX) {
+            found.extend(self.describe_configs(part, keys)?);
+        }
+        Ok(found)
+    }
+
+    fn describe_configs(
+        &mut self,
+        owners: &[Owner],
+        keys: Option<&[&'static str]>,
+    ) -> Result<Vec<Vec<Setting>>, Error> {
         let keys = keys.map(|keys| keys.iter().map(|key| (*key).into()).collect::<Vec<_>>());
         // Only the broker itself knows its static configs, so the request must go to it.
         let broker = owners.iter().find_map(|owner| match owner {
@@ -180,6 +194,10 @@ impl Client {
 
     /// Alters configs. The changes to each resource are applied atomically.
     pub fn alter_settings(&mut self, owners: &[(Owner, Changes)]) -> Result<(), Error> {
+        owners.chunks(OWNERS_MAX).try_for_each(|part| self.alter_configs(part))
+    }
+
+    fn alter_configs(&mut self, owners: &[(Owner, Changes)]) -> Result<(), Error> {
         self.retry(|client| {
             let resources = owners.iter().map(|(owner, changes)| AlterConfigsResource {
                 resource_type: owner.code(),
@@ -201,7 +219,7 @@ impl Client {
                 Some(id) => client.call_node(id, ALTER_VERSION_MAX, |_| request)?,
                 None => client.call_any(ALTER_VERSION_MAX, |_| request)?,
             };
-            for answered in response.responses {
+            for answered in response.responses.iter().filter(|answered| !answered.error_code.is_none()) {
                 let is_it = |owner: &&Owner| {
                     owner.code() == answered.resource_type && owner.name() == answered.resource_name
                 };

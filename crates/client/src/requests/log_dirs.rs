@@ -8,16 +8,13 @@ use chronik_wire::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir,
 use chronik_wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use chronik_wire::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse};
 
-use super::{Client, Error};
+use super::{Client, Error, Wanted};
 
 /// From version 4 on, the disk's free space is included (KIP-827), and from 5 on the cordon (KIP-1066).
 const VERSION_MAX: i16 = 5;
 const ALTER_VERSION_MAX: i16 = 2;
 /// A directory with less free space than this is full. The broker uses the same threshold.
 const FREE_BYTES_MIN: u64 = 1 << 20;
-
-/// The requested partitions, by topic.
-pub type Wanted = BTreeMap<String, Vec<i32>>;
 
 /// The names of the partitions whose replicas a broker cannot serve, by what it gives as reason and remedy.
 pub type Unserved = BTreeMap<String, Vec<String>>;

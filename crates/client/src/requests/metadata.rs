@@ -1,6 +1,6 @@
 //! The cluster's metadata: its brokers, topics, and the leader of each partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_state::cluster::META_TOPIC;
 use chronik_types::{ErrorCode, NodeId, TopicId};
@@ -8,6 +8,7 @@ use chronik_wire::messages::MetadataRequest;
 use chronik_wire::messages::metadata_request::MetadataRequestTopic;
 use chronik_wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
+use super::wanted::NAMED_MAX;
 use super::{Address, Client, Error};
 
 /// Metadata has topic ids from version 10 on. Nothing added after version 13 is used.
@@ -41,6 +42,14 @@ pub struct Partition {
     pub replicas: Vec<i32>,
     pub isr: Vec<i32>,
     pub offline: Vec<i32>,
+}
+
+impl Topic {
+    /// Returns the partition with this index.
+    pub fn partition(&self, index: i32) -> Option<&Partition> {
+        let at = self.partitions.binary_search_by_key(&index, |partition| partition.index).ok()?;
+        Some(&self.partitions[at])
+    }
 }
 
 impl Client {
@@ -80,6 +89,34 @@ impl Client {
             topics.sort_by(|a, b| a.name.cmp(&b.name));
         }
         Ok(topics)
+    }
+
+    /// Returns the metadata of any number of topics, each with its error.
+    pub(super) fn topics_named(&mut self, names: &[&str]) -> Result<Vec<Topic>, Error> {
+        let mut topics = Vec::new();
+        for part in names.chunks(NAMED_MAX) {
+            topics.extend(self.metadata(Some(part), false)?.topics);
+        }
+        Ok(topics)
+    }
+
+    /// Returns the named topics, in the order of `names`. Their partitions may lack leaders.
+    ///
+    /// # Errors
+    /// A topic does not exist, or the client may not describe it.
+    pub fn existing_topics(&mut self, names: &[&str]) -> Result<Vec<Topic>, Error> {
+        let distinct: Vec<&str> = names.iter().copied().collect::<BTreeSet<_>>().into_iter().collect();
+        self.retry(|client| {
+            let topics = client.topics_named(&distinct)?;
+            let topics: BTreeMap<&str, &Topic> = topics.iter().map(|topic| (&*topic.name, topic)).collect();
+            let find = |name: &&str| match topics.get(name) {
+                Some(topic) if topic.error != ErrorCode::UnknownTopicOrPartition => {
+                    Error::check(format!("topic {name}"), topic.error, None).map(|()| (*topic).clone())
+                }
+                _ => Err(Error::MissingTopic { name: (*name).to_owned() }),
+            };
+            names.iter().map(find).collect()
+        })
     }
 
     /// Returns the ids of the cluster's live brokers.

@@ -20,6 +20,7 @@ mod quotas;
 mod retry;
 mod security;
 mod topics;
+mod wanted;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -36,14 +37,16 @@ pub use address::Address;
 pub use configs::{Changes, Owner, Setting, Source};
 pub use connection::Connection;
 pub use coordinator::CoordinatorType;
+pub use ends::FoundOffsets;
 pub use error::Error;
 pub use features::Feature;
-pub use log_dirs::{LogDir, Replica, Storage, Unserved, Wanted};
+pub use log_dirs::{LogDir, Replica, Storage, Unserved};
 pub use metadata::{Partition, Topic};
 pub use offsets::{At, FoundOffset, Isolation};
 pub use quotas::{Entity, Quota};
 pub use security::Security;
 pub use topics::{Created, NewTopic};
+pub use wanted::{Wanted, by_topic, in_requests, led_partitions};
 
 /// How long to wait for a bootstrap broker before trying the next one.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(2);

@@ -4,10 +4,10 @@ use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 use chronik_wire::messages::ListOffsetsRequest;
 use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
-use super::{Client, Error, Topic};
+use super::{Client, Error, Topic, Wanted, in_requests};
 
 /// The client does not use the special timestamps for tiered storage, such as earliest local.
-pub(super) const VERSION_MAX: i16 = 9;
+const VERSION_MAX: i16 = 9;
 
 /// A position in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +35,22 @@ pub struct FoundOffset {
     pub offset: Option<i64>,
 }
 
+/// What a leader has answered about one partition.
+pub(super) struct Answer {
+    pub name: (String, i32),
+    pub error: ErrorCode,
+    pub offset: Option<i64>,
+}
+
+impl Answer {
+    pub(super) fn check(&self) -> Result<(), Error> {
+        if self.error.is_none() {
+            return Ok(());
+        }
+        Error::check(format!("{}-{}", self.name.0, self.name.1), self.error, None)
+    }
+}
+
 impl At {
     fn timestamp(self) -> i64 {
         match self {
@@ -56,7 +72,7 @@ impl Isolation {
 }
 
 impl Client {
-    /// Looks up the offset of `at` in each of a topic's `partitions`, with one request per leader.
+    /// Looks up the offset of `at` in each of a topic's `partitions`. The result is sorted by partition.
     pub fn offsets(
         &mut self,
         topic: &Topic,
@@ -67,51 +83,57 @@ impl Client {
         self.retry_at_leaders(topic, partitions, |client, leaders| {
             let mut found = Vec::new();
             for (leader, partitions) in leaders {
-                found.extend(client.offsets_of(*leader, &topic.name, partitions, at, isolation)?);
+                let wanted = Wanted::from([(topic.name.clone(), partitions.clone())]);
+                for answer in client.list_offsets(*leader, &wanted, at, isolation)? {
+                    answer.check()?;
+                    found.push(FoundOffset { partition: answer.name.1, offset: answer.offset });
+                }
             }
             found.sort_by_key(|offset| offset.partition);
             Ok(found)
         })
     }
 
-    fn offsets_of(
+    /// Asks one broker about any number of partitions.
+    pub(super) fn list_offsets(
         &mut self,
         leader: NodeId,
-        topic: &str,
-        partitions: &[i32],
+        wanted: &Wanted,
         at: At,
         isolation: Isolation,
-    ) -> Result<Vec<FoundOffset>, Error> {
-        let request = request(vec![wanted(topic, partitions, at)], isolation);
-        let response = self.call_node(leader, VERSION_MAX, |_| request)?;
-        let mut found = Vec::new();
-        for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
-            Error::check(format!("{topic}-{}", partition.partition_index), partition.error_code, None)?;
-            let offset = Some(partition.offset.0).filter(|offset| *offset >= 0);
-            found.push(FoundOffset { partition: partition.partition_index.0, offset });
+    ) -> Result<Vec<Answer>, Error> {
+        let mut answers = Vec::new();
+        for part in in_requests(wanted) {
+            for topic in self.call_node(leader, VERSION_MAX, |_| request(&part, at, isolation))?.topics {
+                answers.extend(topic.partitions.iter().map(|partition| Answer {
+                    name: (topic.name.to_string(), partition.partition_index.0),
+                    error: partition.error_code,
+                    offset: Some(partition.offset.0).filter(|offset| *offset >= 0),
+                }));
+            }
         }
-        if found.len() < partitions.len() {
-            let subject = format!("ListOffsets of {topic}");
+        if answers.len() < wanted.values().map(Vec::len).sum() {
+            let subject = format!("ListOffsets at node {leader}");
             return Err(Error::Refused { subject, code: ErrorCode::UnknownServerError, message: None });
         }
-        Ok(found)
+        Ok(answers)
     }
 }
 
-pub(super) fn wanted(topic: &str, partitions: &[i32], at: At) -> ListOffsetsTopic {
+fn request(wanted: &Wanted, at: At, isolation: Isolation) -> ListOffsetsRequest {
     let partition = |index: &i32| ListOffsetsPartition {
         partition_index: PartitionIndex(*index),
         timestamp: at.timestamp(),
         ..Default::default()
     };
-    ListOffsetsTopic { name: topic.into(), partitions: partitions.iter().map(partition).collect() }
-}
-
-pub(super) fn request(topics: Vec<ListOffsetsTopic>, isolation: Isolation) -> ListOffsetsRequest {
+    let topics = wanted.iter().map(|(name, partitions)| ListOffsetsTopic {
+        name: name.as_str().into(),
+        partitions: partitions.iter().map(partition).collect(),
+    });
     ListOffsetsRequest {
         replica_id: NodeId(-1),
         isolation_level: isolation.level(),
-        topics,
+        topics: topics.collect(),
         ..Default::default()
     }
 }
@@ -122,8 +144,7 @@ impl Topic {
         let mut groups: Vec<(NodeId, Vec<i32>)> = Vec::new();
         for &index in wanted {
             let subject = || format!("{}-{index}", self.name);
-            let partition = self.partitions.iter().find(|partition| partition.index == index);
-            let partition = partition.ok_or_else(|| Error::MissingPartition {
+            let partition = self.partition(index).ok_or_else(|| Error::MissingPartition {
                 topic: self.name.clone(),
                 partition: index,
                 count: self.partitions.len(),

@@ -1,10 +1,14 @@
-//! CreateTopics (19), DeleteTopics (20) and CreatePartitions (37), for one topic at a time.
+//! CreateTopics (19), DeleteTopics (20) and CreatePartitions (37).
+
+use std::collections::BTreeSet;
 
 use chronik_types::{ErrorCode, TopicId};
 use chronik_wire::messages::create_partitions_request::CreatePartitionsTopic;
 use chronik_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use chronik_wire::messages::delete_topics_request::DeleteTopicState;
-use chronik_wire::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
+use chronik_wire::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DeleteTopicsResponse,
+};
 
 use super::{Client, Error};
 
@@ -67,25 +71,36 @@ impl Client {
 
     /// Deletes a topic and all its records.
     pub fn delete_topic(&mut self, name: &str) -> Result<(), Error> {
-        let timeout_ms = self.timeout_ms();
         self.retry(|client| {
-            let response = client.call_any(DELETE_BY_STATE, |version| {
-                let topic = name.into();
-                let request = DeleteTopicsRequest { timeout_ms, ..Default::default() };
-                if version >= DELETE_BY_STATE {
-                    return DeleteTopicsRequest {
-                        topics: vec![DeleteTopicState { name: Some(topic), ..Default::default() }],
-                        ..request
-                    };
-                }
-                DeleteTopicsRequest { topic_names: vec![topic], ..request }
-            })?;
+            let response = client.send_deletion(&[name])?;
             let result = response.responses.into_iter().next().unwrap_or_default();
             // This code is normally retried, because a broker's metadata may lag. For a deletion it is final.
             if result.error_code == ErrorCode::UnknownTopicOrPartition {
                 return Err(Error::NothingToDelete { name: name.to_owned() });
             }
             Error::check(format!("delete topic {name}"), result.error_code, result.error_message.as_deref())
+        })
+    }
+
+    /// Tries once to delete several topics, and returns those that were deleted. [`Client::delete_topic`] says why
+    /// another one was not.
+    pub fn delete_topics(&mut self, names: &[&str]) -> Result<BTreeSet<String>, Error> {
+        let results = self.send_deletion(names)?.responses.into_iter();
+        let deleted = results.filter(|result| result.error_code.is_none());
+        Ok(deleted.filter_map(|result| Some(result.name?.to_string())).collect())
+    }
+
+    fn send_deletion(&mut self, names: &[&str]) -> Result<DeleteTopicsResponse, Error> {
+        let request = DeleteTopicsRequest { timeout_ms: self.timeout_ms(), ..Default::default() };
+        self.call_any(DELETE_BY_STATE, |version| {
+            if version < DELETE_BY_STATE {
+                return DeleteTopicsRequest {
+                    topic_names: names.iter().map(|name| (*name).into()).collect(),
+                    ..request
+                };
+            }
+            let topic = |name: &&str| DeleteTopicState { name: Some((*name).into()), ..Default::default() };
+            DeleteTopicsRequest { topics: names.iter().map(topic).collect(), ..request }
         })
     }
 

@@ -19,12 +19,17 @@ use problems::{Problem, problems};
 /// A short timeout for describing the quorum, because a broker keeps waiting when there is no controller.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns how many replicas a node hosts, and how many partitions it leads.
-fn load(cluster: &Facts, node: NodeId) -> (i64, i64) {
-    let partitions = || cluster.topics.iter().flat_map(|topic| &topic.partitions);
-    let has = partitions().filter(|partition| partition.replicas.contains(&node.0)).count();
-    let leads = partitions().filter(|partition| partition.leader == Some(node)).count();
-    (has as i64, leads as i64)
+/// Returns how many replicas each node hosts, and how many partitions it leads.
+fn loads(cluster: &Facts) -> BTreeMap<NodeId, (i64, i64)> {
+    let mut loads: BTreeMap<NodeId, (i64, i64)> = BTreeMap::new();
+    for partition in cluster.topics.iter().flat_map(|topic| &topic.partitions) {
+        for id in partition.replicas.iter().copied().map(NodeId) {
+            let (replicas, leads) = loads.entry(id).or_default();
+            *replicas += 1;
+            *leads += i64::from(partition.leader == Some(id));
+        }
+    }
+    loads
 }
 
 /// Returns every known node, with its quorum role and metadata lag where those are known.
@@ -92,6 +97,7 @@ fn render_problem(trouble: &Problem) -> Markup {
 }
 
 fn nodes(visit: &Visit, cluster: &Facts) -> Markup {
+    let loads = loads(cluster);
     html! {
         div.scroll { table {
             thead { tr {
@@ -101,7 +107,7 @@ fn nodes(visit: &Visit, cluster: &Facts) -> Markup {
             tbody {
                 @for (id, member) in members(cluster) {
                     @let broker = cluster.brokers.get(&id);
-                    @let (replicas, leads) = load(cluster, id);
+                    @let (replicas, leads) = loads.get(&id).copied().unwrap_or_default();
                     tr {
                         th scope="row" { (id) @if id == visit.console.node.id() { span.quiet { " (this node)" } } }
                         td { @match broker {

@@ -7,7 +7,7 @@ use chronik_client::admin::facts::{Facts, QuorumStatus};
 use chronik_client::text::named;
 use chronik_client::{Error, Partition};
 
-use super::load;
+use super::loads;
 use crate::parts::{bytes, counted, ids};
 
 /// A problem that needs attention.
@@ -20,6 +20,8 @@ pub(crate) struct Problem {
 
 /// A disk is nearly full when its free space is less than its size divided by this.
 const NEARLY_FULL: u64 = 100;
+/// How many problems of partitions are shown. With many nodes down, each combination of them is one.
+const CAUSES_MAX: usize = 20;
 
 /// Returns all problems: those of the quorum first, then of partitions, nodes and disks.
 pub(crate) fn problems(cluster: &Facts) -> Vec<Problem> {
@@ -42,8 +44,9 @@ pub(crate) fn problems(cluster: &Facts) -> Vec<Problem> {
         });
     }
     problems.extend(of_partitions(cluster));
+    let loads = loads(cluster);
     for (id, broker) in cluster.brokers.iter().filter(|(_, broker)| broker.fenced) {
-        let (replicas, _) = load(cluster, *id);
+        let (replicas, _) = loads.get(id).copied().unwrap_or_default();
         problems.push(Problem {
             what: format!("Node {id} is down"),
             why: format!(
@@ -108,6 +111,7 @@ fn of_partitions(cluster: &Facts) -> Vec<Problem> {
             }
         }
     }
+    let more = (leaderless.len() + lacking.len()).saturating_sub(CAUSES_MAX);
     let leaderless = leaderless.into_iter().map(|(last, names)| Problem {
         what: format!("{} without a leader", counted(names.len(), "partition")),
         why: format!(
@@ -129,7 +133,13 @@ fn of_partitions(cluster: &Facts) -> Vec<Problem> {
             remedy: remedy.to_owned(),
         }
     });
-    leaderless.chain(lacking).collect()
+    let rest = (more > 0).then(|| Problem {
+        what: format!("{} of partitions", counted(more, "more problem")),
+        why: "Further partitions lack a leader or replicas, on other combinations of nodes.".to_owned(),
+        remedy: "start the nodes that are down; `chronik cluster status --partitions` lists all partitions."
+            .to_owned(),
+    });
+    leaderless.chain(lacking).take(CAUSES_MAX).chain(rest).collect()
 }
 
 fn missing(partition: &Partition) -> Vec<i32> {

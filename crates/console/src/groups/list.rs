@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use chronik_client::admin::group::{self, Kind, Listed, share};
-use chronik_client::{Client, Error, Wanted};
+use chronik_client::{Client, Error, by_topic};
 use chronik_types::NodeId;
 use maud::html;
 
@@ -28,10 +28,8 @@ fn lags(client: &mut Client, groups: &[Listed]) -> Result<BTreeMap<String, i64>,
             committed.extend(group::committed_by(client, coordinator, &groups).unwrap_or_default());
         }
     }
-    let mut wanted = Wanted::new();
-    for (topic, partition) in committed.values().flat_map(BTreeMap::keys) {
-        wanted.entry(topic.clone()).or_default().push(*partition);
-    }
+    let all = committed.values().flat_map(BTreeMap::keys);
+    let mut wanted = by_topic(all.map(|(topic, partition): &(String, i32)| (topic.as_str(), *partition)));
     for partitions in wanted.values_mut() {
         partitions.sort_unstable();
         partitions.dedup();

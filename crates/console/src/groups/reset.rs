@@ -6,7 +6,7 @@ use chronik_client::admin::group::{self, Kind, Move, To};
 use maud::{Markup, html};
 
 use crate::page;
-use crate::parts::{command, confirm, count, quoted};
+use crate::parts::{Paged, command, confirm, count, quoted};
 use crate::visit::{Answer, Visit, link};
 
 /// The reset strategies: the form value, the label, and whether the strategy needs an argument.
@@ -69,19 +69,22 @@ fn plan(visit: &Visit, id: &str) -> Result<Markup> {
     let moves = group::plan(&mut client, id, kind, &topics(visit), &to)?;
     let again: i64 = moves.iter().filter_map(|one| Some((one.from? - one.to).max(0))).sum();
     let skipped: i64 = moves.iter().filter_map(|one| Some((one.to - one.from?).max(0))).sum();
-    let fields = ["to", "value", "topic"].map(|name| (name, visit.field(name)));
+    let fields =
+        [&[("id", id)], &["to", "value", "topic"].map(|name| (name, visit.field(name)))[..]].concat();
+    let page = Paged::new(visit, moves);
     let only = topics(visit).iter().fold(String::new(), |only, topic| only + " --topic " + &quoted(topic));
     Ok(html! {
         p { "About " strong { (count(again)) } " records will be read again, and " strong { (count(skipped)) } " skipped." }
         @if let Some(warning) = kind.reset_warning() { p { (warning) } }
         div.scroll { table {
             thead { tr { th { "Topic" } th.number { "Partition" } th.number { "Current offset" } th.number { "New offset" } th {} } }
-            tbody { @for one in &moves { (row(one)) } }
+            tbody { @for one in &page.rows { (row(one)) } }
         } }
+        (page.links("/group/reset", &fields))
         @if members > 0 {
             p.bad role="alert" { "The group has " (members) " members. Stop them first: they would keep reading from their current positions." }
         } @else {
-            section { (confirm(visit, "/group/reset", &[&[("id", id)], &fields[..]].concat(), "Reset offsets", true)) }
+            section { (confirm(visit, "/group/reset", &fields, "Reset offsets", true)) }
         }
         (command(visit, &format!("group reset {}{only} {words} --execute", quoted(id))))
     })

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 
 use super::{queue, shown, state, streams};
 use crate::page;
-use crate::parts::{badge, command, count, quoted};
+use crate::parts::{Paged, badge, command, count, quoted};
 use crate::visit::{Answer, Visit, link};
 
 /// Renders a group's page.
@@ -23,7 +23,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     } else {
         let rows = group::rows_of(&mut client, &group)?;
         let lag: i64 = rows.iter().filter_map(Row::lag).sum();
-        (html! { div { dt { "Lag" } dd { (count(lag)) } } }, table(&rows))
+        (html! { div { dt { "Lag" } dd { (count(lag)) } } }, table(visit, id, rows))
     };
     let statuses = group::streams::statuses(&mut client, &group)?;
     let settings = group::own_settings(&mut client, id)?.unwrap_or_default();
@@ -63,16 +63,17 @@ fn own_settings(settings: &BTreeMap<String, String>) -> Markup {
     } }
 }
 
-fn table(rows: &[Row]) -> Markup {
+fn table(visit: &Visit, id: &str, rows: Vec<Row>) -> Markup {
     if rows.is_empty() {
         return html! { p.quiet { "The group has no committed offsets and no assigned partitions." } };
     }
+    let page = Paged::new(visit, rows);
     html! {
         div.scroll { table {
             thead { tr {
                 th { "Topic" } th.number { "Partition" } th.number { "Committed offset" } th.number { "End offset" } th.number { "Lag" } th { "Consumer" }
             } }
-            tbody { @for row in rows { tr {
+            tbody { @for row in &page.rows { tr {
                 th scope="row" { a href=(link("/topic", &[("name", &row.topic)])) { (row.topic) } }
                 td.number { (row.partition) }
                 td.number { @match row.committed.as_ref().map(|committed| committed.offset) {
@@ -91,6 +92,7 @@ fn table(rows: &[Row]) -> Markup {
                 } }
             } } }
         } }
+        (page.links("/group", &[("id", id)]))
     }
 }
 

@@ -27,6 +27,8 @@ pub(crate) use read::{Filter, Reading};
 const ROWS: usize = 50;
 /// The fewest records read from each partition, however many partitions there are.
 const ROWS_MIN: usize = 5;
+/// The most partitions that are read together. Each takes a request, and a part of the next page's URL.
+const PARTITIONS_MAX: usize = 1000;
 /// How many of the topic's newest offsets a search from the end covers.
 const SEARCHED: i64 = 100_000;
 /// Longer keys, values and headers are truncated in the list. The record's own page shows up to `SHOWN_BYTES`.
@@ -61,7 +63,8 @@ impl Wanted {
             topic.by_leader(&[one])?;
             vec![one]
         } else {
-            let led = topic.partitions.iter().filter(|partition| partition.leader.is_some());
+            let led =
+                topic.partitions.iter().take(PARTITIONS_MAX).filter(|partition| partition.leader.is_some());
             led.map(|partition| partition.index).collect()
         };
         let at = visit.field("at").to_owned();
@@ -238,6 +241,12 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
             a.button href=(live) { @if is_live { "Stop" } @else { "Follow live" } }
         }
         (form(&wanted))
+        @if wanted.one.is_none() && wanted.topic.partitions.len() > PARTITIONS_MAX {
+            p role="note" {
+                "Only the first " (count(PARTITIONS_MAX as i64)) " of " (count(wanted.topic.partitions.len() as i64))
+                " partitions are read. Enter another partition above, or use the command below, which reads all."
+            }
+        }
         p.quiet aria-live="polite" {
             @if is_live { "New records appear at the top." }
             @else if !wanted.filter.is_empty() {
@@ -297,11 +306,15 @@ fn form(wanted: &Wanted) -> Markup {
                 (order("at", wanted.order == Order::At, "offset or time:"))
             } }
             label { "Offset or time (UTC)" input name="at" value=(wanted.at) placeholder="1500 or 2026-03-01T12:00" size="18"; }
-            label { "Partition" select name="partition" {
-                option value="" { "all" }
-                @for partition in &wanted.topic.partitions {
-                    option value=(partition.index) selected[wanted.one == Some(partition.index)] {
-                        (partition.index)
+            label { "Partition" @if wanted.topic.partitions.len() > PARTITIONS_MAX {
+                input type="number" name="partition" min="0" max=(wanted.topic.partitions.len() - 1) value=[wanted.one];
+            } @else {
+                select name="partition" {
+                    option value="" { "all" }
+                    @for partition in &wanted.topic.partitions {
+                        option value=(partition.index) selected[wanted.one == Some(partition.index)] {
+                            (partition.index)
+                        }
                     }
                 }
             } }

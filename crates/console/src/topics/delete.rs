@@ -3,8 +3,7 @@
 use anyhow::{Result, bail};
 use maud::html;
 
-use super::show::{find, offsets};
-use super::sizes::sizes;
+use super::show::{find, offsets, sizes};
 use crate::page;
 use crate::parts::{bytes, command, count, counted, quoted};
 use crate::visit::{Answer, Visit, link};
@@ -15,7 +14,7 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
     let mut client = visit.client();
     let topic = find(&mut client, name)?;
     let records: i64 = offsets(&mut client, &topic).values().map(|(first, end)| end - first).sum();
-    let size: i64 = sizes(&mut client, std::slice::from_ref(&topic)).values().sum();
+    let size: i64 = sizes(&mut client, &topic).values().sum();
     let body = html! {
         section.narrow.card {
             h1 { "Delete " (name) "?" }

@@ -1,10 +1,11 @@
 //! `/topics`: a paginated, searchable list of all topics, sorted by name.
 
 use anyhow::Result;
+use chronik_client::admin::sizes::of_partitions;
 use chronik_client::{Client, Topic};
 use maud::html;
 
-use super::{sizes::sizes, state};
+use super::state;
 use crate::page;
 use crate::parts::{Paged, badge, bytes, command, count, counted};
 use crate::visit::{Answer, Visit, link};
@@ -19,11 +20,11 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
     });
     let found = topics.len();
     let topics = Paged::new(visit, topics);
-    let sizes = sizes(&mut client, &topics.rows);
+    let sizes = of_partitions(&mut client, &topics.rows);
     let size = |topic: &Topic| {
-        let of = |index: i32| sizes.get(&(topic.name.clone(), index)).copied();
-        let known: Vec<i64> = topic.partitions.iter().filter_map(|partition| of(partition.index)).collect();
-        if known.is_empty() { "–".to_owned() } else { bytes(known.iter().sum()) }
+        sizes
+            .get(&topic.name)
+            .map_or_else(|| "–".to_owned(), |known| bytes(known.values().sum::<u64>() as i64))
     };
     let body = html! {
         div.title { h1 { "Topics" } a.button href="/topics/new" { "New topic" } }

@@ -6,7 +6,6 @@ mod delete;
 mod list;
 mod set;
 mod show;
-mod sizes;
 
 use chronik_client::{Partition, Topic};
 

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use chronik_client::admin::sizes::of_partitions;
 use chronik_client::{At, Client, Error, Isolation, Owner, Partition, Setting, Source, Topic};
 use maud::{Markup, html};
 
-use super::{sizes::sizes, state};
+use super::state;
 use crate::page;
-use crate::parts::{State, badge, bytes, command, count, ids, quoted};
+use crate::parts::{Paged, State, badge, bytes, command, count, ids, quoted};
 use crate::visit::{Answer, Visit, link};
 
 /// Fetches a topic's metadata.
@@ -16,17 +17,13 @@ use crate::visit::{Answer, Visit, link};
 /// # Errors
 /// The topic does not exist, or the visitor is not authorized to describe it.
 pub(crate) fn find(client: &mut Client, name: &str) -> Result<Topic, Error> {
-    client.retry(|client| {
-        let topic =
-            client.metadata(Some(&[name]), false)?.topics.into_iter().find(|topic| topic.name == name);
-        match topic {
-            Some(topic) if topic.error.is_none() => Ok(topic),
-            Some(topic) if !topic.error.is_retriable() => {
-                Error::check(format!("topic {name}"), topic.error, None).map(|()| topic)
-            }
-            _ => Err(Error::MissingTopic { name: name.to_owned() }),
-        }
-    })
+    Ok(client.existing_topics(&[name])?.remove(0))
+}
+
+/// Returns the size in bytes of each partition that its leader reports.
+pub(crate) fn sizes(client: &mut Client, topic: &Topic) -> BTreeMap<i32, i64> {
+    let known = of_partitions(client, std::slice::from_ref(topic)).into_values().flatten();
+    known.map(|(index, bytes)| (index, bytes as i64)).collect()
 }
 
 /// Returns the start and end offset of each partition whose leader responds.
@@ -60,7 +57,8 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         settings => Some(settings?),
     };
     let offsets = offsets(&mut client, &topic);
-    let sizes = sizes(&mut client, std::slice::from_ref(&topic));
+    let sizes = sizes(&mut client, &topic);
+    let page = Paged::new(visit, topic.partitions.iter().collect());
     let records: i64 = offsets.values().map(|(first, end)| end - first).sum();
     let (how, words) = state(&topic);
     let body = html! {
@@ -81,10 +79,11 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
                     th.number { "Partition" } th.number { "Leader" } th.number { "Epoch" } th { "Replicas" } th { "In sync" }
                     th.number { "First offset" } th.number { "End offset" } th.number { "Size" }
                 } }
-                tbody { @for partition in &topic.partitions {
-                    (row(name, partition, offsets.get(&partition.index), sizes.get(&(name.to_owned(), partition.index))))
+                tbody { @for partition in &page.rows {
+                    (row(name, partition, offsets.get(&partition.index), sizes.get(&partition.index)))
                 } }
             } }
+            (page.links("/topic", &[("name", name)]))
         }
         @match &settings {
             Some(settings) => { (shown(name, settings)) }

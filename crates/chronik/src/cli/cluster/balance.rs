@@ -1,6 +1,6 @@
 //! `chronik cluster drain` and `rebalance`: show a reassignment plan and, with `--execute`, run it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use chronik_client::Client;
@@ -124,9 +124,11 @@ fn plan_drain(node: i32, observed: &Observed, brokers: &Brokers) -> Result<Plan>
     let mut hand_over = plan::hand_over(node, brokers, partitions);
     hand_over.retain(|one| !one.to.iter().any(is_cordoned));
     let mut after = partitions.clone();
-    for one in &hand_over {
-        let partition = after.iter_mut().find(|partition| partition.name == one.name);
-        partition.expect("the plan is about these").replicas.clone_from(&one.to);
+    let targets: BTreeMap<&Name, &Vec<i32>> = hand_over.iter().map(|one| (&one.name, &one.to)).collect();
+    for partition in &mut after {
+        if let Some(target) = targets.get(&partition.name) {
+            partition.replicas.clone_from(target);
+        }
     }
     let moves = plan::drain(node, brokers, &after).map_err(|reason| anyhow::anyhow!(reason))?;
     Ok(Plan::new(observed, hand_over, moves))

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, anyhow, bail};
-use chronik_client::text::counted;
+use chronik_client::text::{counted, named};
 use chronik_client::{Client, LogDir, Owner, Replica, Wanted};
 use chronik_types::NodeId;
 use serde_json::json;
@@ -138,7 +138,7 @@ pub fn drain(node: i32, path: &str, execution: &Execution, printer: &mut Printer
     if let Some((reason, names)) = client.storage(Some(NodeId(node)))?.unserved.iter().next() {
         bail!(
             "{path} may still hold {}, which node {node} cannot serve or move: {reason}. Resolve that, and run this again",
-            names.join(", ")
+            named(names)
         );
     }
     if !printer.is_json() {

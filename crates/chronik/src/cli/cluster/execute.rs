@@ -24,6 +24,8 @@ const TIMEOUT_MS: i32 = 30_000;
 /// How often the progress is polled.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const PREFERRED: i8 = 0;
+/// The most partitions in one request to the controller, which writes a record for each in one batch.
+const CHANGED_MAX: usize = 1000;
 
 /// Reorders replica lists, which copies no data, and elects the new preferred leaders. Elections that fail now are
 /// retried at the end of the run.
@@ -94,6 +96,10 @@ pub fn run_moves(
 /// Starts the reassignments. The controller learns with a broker's next heartbeat that it is no longer cordoned, so
 /// that refusal is retried.
 fn submit(client: &mut Client, moves: &[Move]) -> Result<()> {
+    moves.chunks(CHANGED_MAX).try_for_each(|part| submit_at_once(client, part))
+}
+
+fn submit_at_once(client: &mut Client, moves: &[Move]) -> Result<()> {
     let deadline = client.deadline();
     loop {
         match reassign(client, moves) {
@@ -148,12 +154,17 @@ fn reassign(client: &mut Client, moves: &[Move]) -> Result<()> {
 /// Runs a preferred leader election for each partition. Returns the partitions whose preferred leader is down or not in
 /// sync.
 pub fn elect<'a>(client: &mut Client, names: impl Iterator<Item = &'a Name>) -> Result<Vec<Name>> {
+    let mut unable = Vec::new();
+    for part in names.collect::<Vec<_>>().chunks(CHANGED_MAX) {
+        unable.extend(elect_at_once(client, part)?);
+    }
+    Ok(unable)
+}
+
+fn elect_at_once(client: &mut Client, names: &[&Name]) -> Result<Vec<Name>> {
     let mut topics: BTreeMap<&str, Vec<PartitionIndex>> = BTreeMap::new();
     for (name, index) in names {
         topics.entry(name).or_default().push(PartitionIndex(*index));
-    }
-    if topics.is_empty() {
-        return Ok(Vec::new());
     }
     let topics: Vec<TopicPartitions> = topics
         .into_iter()

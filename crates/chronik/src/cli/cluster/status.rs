@@ -16,6 +16,9 @@ use crate::cli::print::Printer;
 /// Followers fetch twice a second, so one that caught up within this time is shown as up to date.
 const JUST_NOW_MS: i64 = 2_000;
 
+/// How many partitions with a problem are listed without `--partitions`. One failed broker may affect all of them.
+const LISTED_MAX: usize = 100;
+
 #[derive(clap::Args)]
 pub struct Arguments {
     /// List every partition, not only those with a problem; JSON always has all of them
@@ -53,8 +56,9 @@ fn judged(facts: &Facts) -> impl Iterator<Item = (&Topic, &Partition, Option<&'s
         facts.unserved().flat_map(|(id, _, names)| names.iter().map(move |name| (id, name.as_str())));
     let unserved: BTreeSet<(NodeId, &str)> = unserved.collect();
     partitions(facts).map(move |(topic, partition)| {
-        let name = format!("{}-{}", topic.name, partition.index);
-        let is_unserved = |id: NodeId| partition.offline.contains(&id.0) || unserved.contains(&(id, &name));
+        let is_named = |id: NodeId| unserved.contains(&(id, &format!("{}-{}", topic.name, partition.index)));
+        let is_unserved =
+            |id: NodeId| partition.offline.contains(&id.0) || (!unserved.is_empty() && is_named(id));
         let trouble = match partition.leader {
             None => Some(LEADERLESS),
             Some(leader) if is_unserved(leader) => Some(UNSERVED),
@@ -143,14 +147,23 @@ fn print(facts: &Facts, printer: &mut Printer, all: bool) -> Result<()> {
     printer.line("")?;
     let (headings, rows) = nodes(facts);
     printer.table(&headings, rows)?;
-    let shown: Vec<_> = judged(facts).filter(|(_, _, trouble)| all || trouble.is_some()).collect();
+    let mut shown: Vec<_> = judged(facts).filter(|(_, _, trouble)| all || trouble.is_some()).collect();
     if shown.is_empty() {
         return Ok(());
+    }
+    let more = if all { 0 } else { shown.len().saturating_sub(LISTED_MAX) };
+    if more > 0 {
+        shown.sort_by_key(|(_, _, trouble)| *trouble == Some(UNDER_REPLICATED));
+        shown.truncate(LISTED_MAX);
     }
     printer.line("")?;
     let headings = ["PARTITION", "LEADER", "REPLICAS", "ISR", "OFFLINE", "STATE"];
     let rows = shown.into_iter().map(|(topic, partition, trouble)| partition_row(topic, partition, trouble));
-    printer.table(&headings, rows.collect())
+    printer.table(&headings, rows.collect())?;
+    if more > 0 {
+        printer.line(format!("and {more} more; --partitions lists all"))?;
+    }
+    Ok(())
 }
 
 /// Returns the headings and one row per known node. The rack and quorum columns are omitted if there is no data for
@@ -360,6 +373,18 @@ mod tests {
             customer-orders-11  1       1,2,3     1,2  3        under-replicated
         "#]]
         .assert_eq(&shown(&facts(QuorumStatus::Quorum(quorum), true)));
+    }
+
+    #[test]
+    fn of_many_problems_the_worst_are_listed() {
+        let mut facts = facts(QuorumStatus::Hidden, true);
+        let partitions = &mut facts.topics[0].partitions;
+        *partitions = (0..1000).map(|index| Partition { index, ..partitions[0].clone() }).collect();
+        partitions[999].leader = None;
+        let text = shown(&facts);
+        let rows: Vec<&str> = text.lines().filter(|line| line.starts_with("customer-orders")).collect();
+        assert!(rows.len() == LISTED_MAX && rows[0].ends_with(LEADERLESS), "{text}");
+        assert!(text.ends_with("and 900 more; --partitions lists all\n"), "{text}");
     }
 
     #[test]

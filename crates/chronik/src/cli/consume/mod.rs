@@ -149,7 +149,12 @@ fn empty_note(name: &str, positions: &[Position]) -> Option<String> {
 /// A topic being read, with the position in each partition.
 struct Source {
     topic: Topic,
+    /// Sorted by partition.
     positions: Vec<Position>,
+}
+
+fn find(positions: &[Position], partition: i32) -> Option<usize> {
+    positions.binary_search_by_key(&partition, |position| position.partition).ok()
 }
 
 struct Reader<'a> {
@@ -204,10 +209,8 @@ impl Reader<'_> {
             return Ok(());
         }
         for fetched in self.fetch(source, &wanted, open)? {
-            let Some(position) = source.positions.iter_mut().find(|p| p.partition == fetched.partition)
-            else {
-                continue;
-            };
+            let Some(at) = find(&source.positions, fetched.partition) else { continue };
+            let position = &mut source.positions[at];
             let (left, layout, progress) = (&mut self.left, &self.layout, &mut self.progress);
             let (arguments, before, end) = (self.arguments, position.next, position.end);
             fetched.read(position, |timestamp_type, record| {
@@ -257,11 +260,8 @@ impl Reader<'_> {
             let wait_ms = WAIT_MS / i32::try_from(leaders.len() * open).unwrap_or(WAIT_MS).max(1);
             let mut all = Vec::new();
             for (leader, partitions) in leaders {
-                let positions: Vec<Position> = positions
-                    .iter()
-                    .filter(|position| partitions.contains(&position.partition))
-                    .copied()
-                    .collect();
+                let places = partitions.iter().filter_map(|partition| find(positions, *partition));
+                let positions: Vec<Position> = places.map(|at| positions[at]).collect();
                 all.extend(fetch(client, leader, topic, &positions, isolation, wait_ms)?);
             }
             Ok(all)

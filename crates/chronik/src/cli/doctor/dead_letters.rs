@@ -85,10 +85,10 @@ fn check_group(client: &mut Client, group: &str, exists: bool) -> Result<Vec<Fin
     if exists {
         let partitions = share::partitions_of(&share::starts(client, group, None)?);
         queue.blocked = share::blocked(&share::starts_at_leaders(client, group, &partitions)?);
-        for topic in partitions.into_keys() {
-            let limit = number(&client.settings(&Owner::Topic(topic.clone()))?, LIMIT_KEY);
-            queue.sources.push((topic, limit));
-        }
+        let owners: Vec<Owner> = partitions.keys().cloned().map(Owner::Topic).collect();
+        let limits = client.settings_of(&owners, Some(&[LIMIT_KEY]))?;
+        queue.sources =
+            partitions.into_keys().zip(limits.iter().map(|found| number(found, LIMIT_KEY))).collect();
     }
     Ok(judge(&queue, &brokers, level))
 }

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
+use chronik_client::text::named;
 use chronik_client::{Client, Error, Topic};
 use serde_json::json;
 
@@ -12,6 +13,9 @@ use crate::cli::Printer;
 use crate::cli::candidates::topics;
 use crate::cli::connect::Connect;
 use crate::cli::each::{Done, each};
+
+/// How many of the topics that match a pattern are deleted with one request.
+const DELETED_AT_ONCE: usize = 500;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -43,8 +47,16 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         let hint = if arguments.dry_run { "" } else { "; use --execute to do it" };
         return show(&names, hint, printer);
     }
+    let deleted = if arguments.names.iter().any(is_pattern) {
+        delete_in_bulk(&mut client, &names)
+    } else {
+        BTreeSet::new()
+    };
+    // What is deleted already is reported first, since a failure may end the report.
+    names.sort_by_key(|name| !deleted.contains(name));
     each(&names, printer, |name| {
-        let was_there = match client.delete_topic(name) {
+        let result = if deleted.contains(name) { Ok(()) } else { client.delete_topic(name) };
+        let was_there = match result {
             Ok(()) => true,
             Err(Error::NothingToDelete { .. }) if arguments.if_exists => false,
             Err(error) => return Err(error),
@@ -53,6 +65,21 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             if was_there { format!("deleted topic {name}") } else { format!("there is no topic {name}") };
         Ok(Done { document: json!({ "name": name, "deleted": was_there }), text })
     })
+}
+
+/// Deletes topics with few requests, and returns those that were deleted.
+fn delete_in_bulk(client: &mut Client, names: &[String]) -> BTreeSet<String> {
+    let mut deleted = BTreeSet::new();
+    for part in names.chunks(DELETED_AT_ONCE) {
+        match client.delete_topics(&part.iter().map(String::as_str).collect::<Vec<_>>()) {
+            Ok(done) => deleted.extend(done),
+            Err(error) => {
+                eprintln!("{} may or may not be deleted: {error}", named(part));
+                break;
+            }
+        }
+    }
+    deleted
 }
 
 /// Expands each pattern in `names` to the matching topics. Patterns never match internal topics.

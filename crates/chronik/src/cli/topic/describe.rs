@@ -1,7 +1,9 @@
 //! `chronik topic describe`: partitions with their leaders and offsets, and the topic's config overrides.
 
 use anyhow::Result;
-use chronik_client::{At, Client, Error, FoundOffset, Isolation, Owner, Partition, Source, Topic};
+use chronik_client::{
+    At, Client, Error, FoundOffsets, Owner, Partition, Source, Topic, Wanted, led_partitions,
+};
 use serde_json::{Value, json};
 
 use crate::cli::Printer;
@@ -18,25 +20,30 @@ pub struct Arguments {
 }
 
 /// All that is shown about a topic.
-struct Description {
-    topic: Topic,
+struct Description<'a> {
+    topic: &'a Topic,
     /// The topic's config overrides, as names and values.
     configs: Vec<(String, String)>,
-    first_offsets: Vec<FoundOffset>,
-    end_offsets: Vec<FoundOffset>,
+    /// The first and the end offsets of all topics.
+    offsets: &'a [FoundOffsets; 2],
 }
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut client = arguments.connect.client();
-    let mut descriptions = Vec::new();
-    let mut names = arguments.names.clone();
-    if names.is_empty() {
-        let all = client.retry(Client::all_topics)?.into_iter();
-        names = all.filter(|topic| !topic.is_internal).map(|topic| topic.name).collect();
-    }
-    for name in &names {
-        descriptions.push(describe(&mut client, name)?);
-    }
+    let topics = if arguments.names.is_empty() {
+        client.retry(Client::all_topics)?.into_iter().filter(|topic| !topic.is_internal).collect()
+    } else {
+        client.existing_topics(&arguments.names.iter().map(String::as_str).collect::<Vec<_>>())?
+    };
+    let owners: Vec<Owner> = topics.iter().map(|topic| Owner::Topic(topic.name.clone())).collect();
+    let settings = client.settings_of(&owners, None)?;
+    let offsets = &offsets(&mut client, &topics)?;
+    let descriptions = topics.iter().zip(settings).map(|(topic, settings)| {
+        let own = settings.into_iter().filter(|setting| setting.source == Source::Topic);
+        let configs = own.map(|setting| (setting.name, setting.value.unwrap_or_default())).collect();
+        Description { topic, configs, offsets }
+    });
+    let descriptions: Vec<Description<'_>> = descriptions.collect();
     if printer.is_json() {
         return printer.document(&descriptions.iter().map(Description::json).collect::<Vec<_>>());
     }
@@ -49,36 +56,28 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     Ok(())
 }
 
-fn describe(client: &mut Client, name: &str) -> Result<Description, Error> {
-    let topic = client.retry(|client| {
-        let metadata = client.metadata(Some(&[name]), false)?;
-        let topic = metadata.topics.into_iter().find(|topic| topic.name == name);
-        match topic {
-            Some(topic) if topic.error.is_none() => Ok(topic),
-            Some(topic) if !topic.error.is_retriable() => {
-                Error::check(format!("topic {name}"), topic.error, None).map(|()| topic)
-            }
-            _ => Err(Error::MissingTopic { name: name.to_owned() }),
-        }
-    })?;
-    let settings = client.settings(&Owner::Topic(name.to_owned()))?;
-    let own = settings.into_iter().filter(|setting| setting.source == Source::Topic);
-    let configs = own.map(|setting| (setting.name, setting.value.unwrap_or_default())).collect();
-    // A partition whose leader is missing or unreachable is still shown, only without its offsets.
-    let led: Vec<i32> = topic.partitions.iter().filter(|p| p.leader.is_some()).map(|p| p.index).collect();
-    let mut asked = Vec::new();
-    for (leader, partitions) in topic.by_leader(&led)? {
+/// Returns the first and the end offsets. A partition whose leader is missing or unreachable has none.
+fn offsets(client: &mut Client, topics: &[Topic]) -> Result<[FoundOffsets; 2], Error> {
+    let mut wanted = Wanted::new();
+    for (leader, led) in led_partitions(topics) {
         match client.reach(leader) {
-            Ok(()) => asked.extend(partitions),
+            Ok(()) => {
+                for (topic, indexes) in led {
+                    wanted.entry(topic).or_default().extend(indexes);
+                }
+            }
             Err(error) => eprintln!("no offsets of the partitions that node {leader} leads: {error}"),
         }
     }
-    let first_offsets = client.offsets(&topic, &asked, At::Beginning, Isolation::ReadUncommitted)?;
-    let end_offsets = client.offsets(&topic, &asked, At::End, Isolation::ReadUncommitted)?;
-    Ok(Description { topic, configs, first_offsets, end_offsets })
+    Ok([client.every_offset(&wanted, At::Beginning)?, client.every_offset(&wanted, At::End)?])
 }
 
-impl Description {
+impl Description<'_> {
+    fn offsets_of(&self, partition: &Partition) -> [Option<i64>; 2] {
+        let key = (self.topic.name.clone(), partition.index);
+        self.offsets.each_ref().map(|offsets| offsets.get(&key).copied().flatten())
+    }
+
     fn print(&self, printer: &mut Printer) -> Result<()> {
         printer.line(format!("topic    {}", self.topic.name))?;
         printer.line(format!("id       {}", self.topic.id))?;
@@ -91,20 +90,22 @@ impl Description {
 
     fn row(&self, partition: &Partition) -> Vec<String> {
         let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-        let offset = |offsets| find(offsets, partition.index).map_or("-".into(), |offset| offset.to_string());
+        let [first, end] =
+            self.offsets_of(partition).map(|offset| offset.map_or("-".into(), |offset| offset.to_string()));
         vec![
             partition.index.to_string(),
             partition.leader.map_or("none".into(), |leader| leader.to_string()),
             partition.leader_epoch.to_string(),
             ids(&partition.replicas),
             ids(&partition.isr),
-            offset(&self.first_offsets),
-            offset(&self.end_offsets),
+            first,
+            end,
         ]
     }
 
     fn json(&self) -> Value {
         let partitions = self.topic.partitions.iter().map(|partition| {
+            let [first, end] = self.offsets_of(partition);
             json!({
                 "partition": partition.index,
                 "leader": partition.leader.map(|leader| leader.0),
@@ -113,8 +114,8 @@ impl Description {
                 "isr": partition.isr,
                 "offline": partition.offline,
                 "error": (!partition.error.is_none()).then(|| partition.error.name()),
-                "firstOffset": find(&self.first_offsets, partition.index),
-                "endOffset": find(&self.end_offsets, partition.index),
+                "firstOffset": first,
+                "endOffset": end,
             })
         });
         let configs = self.configs.iter().map(|(key, value)| (key.clone(), Value::from(value.as_str())));
@@ -126,8 +127,4 @@ impl Description {
             "partitions": partitions.collect::<Vec<_>>(),
         })
     }
-}
-
-fn find(offsets: &[FoundOffset], partition: i32) -> Option<i64> {
-    offsets.iter().find(|found| found.partition == partition).and_then(|found| found.offset)
 }

@@ -4,9 +4,10 @@
 //! queried both before and after the coordinators, so that a transaction that ends in between is not mistaken for a
 //! hanging one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
-use chronik_client::{Client, Error, Topic};
+use chronik_client::{Client, Error, Topic, in_requests, led_partitions};
 use chronik_types::{NodeId, Offset, PartitionIndex};
 use chronik_wire::messages::DescribeProducersRequest;
 use chronik_wire::messages::describe_producers_request::TopicRequest;
@@ -23,7 +24,7 @@ pub(super) struct Open {
     pub leader: NodeId,
     pub producer: ProducerState,
     /// The transaction's state at its coordinator; `None` if it is hanging.
-    pub coordinated: Option<TransactionState>,
+    pub coordinated: Option<Rc<TransactionState>>,
 }
 
 /// Returns the open transactions in `topics`, sorted by partition and first offset. Partitions without a leader are
@@ -40,15 +41,16 @@ pub(super) fn find(client: &mut Client, topics: &[Topic]) -> Result<Vec<Open>, E
     {
         return Err(Error::NoLeader { subject: format!("{STATE_TOPIC}-{}", away.index) });
     }
+    let mut by_producer: BTreeMap<i64, Vec<&mut Open>> = BTreeMap::new();
+    for open in found.values_mut() {
+        by_producer.entry(open.producer.producer_id.0).or_default().push(open);
+    }
     for listed in client.retry(super::every)? {
-        let is_its = |open: &Open| open.producer.producer_id.0 == listed.producer;
-        if !found.values().any(is_its) {
-            continue;
-        }
-        let state = super::state(client, &listed.id)?;
-        let partitions = super::partitions(&state);
-        for open in found.values_mut().filter(|open| is_its(open)) {
-            open.coordinated = partitions.contains(&open.partition.to_string()).then(|| state.clone());
+        let Some(its_own) = by_producer.get_mut(&listed.producer) else { continue };
+        let state = Rc::new(super::state(client, &listed.id)?);
+        let partitions: BTreeSet<String> = super::partitions(&state).into_iter().collect();
+        for open in its_own {
+            open.coordinated = partitions.contains(&open.partition.to_string()).then(|| Rc::clone(&state));
         }
     }
     let still = in_partitions(client, topics)?;
@@ -57,20 +59,17 @@ pub(super) fn find(client: &mut Client, topics: &[Topic]) -> Result<Vec<Open>, E
 }
 
 fn in_partitions(client: &mut Client, topics: &[Topic]) -> Result<BTreeMap<(String, i32, i64), Open>, Error> {
-    let mut by_leader: BTreeMap<NodeId, Vec<TopicRequest>> = BTreeMap::new();
-    for topic in topics {
-        let led: Vec<i32> = topic.partitions.iter().filter_map(|one| one.leader.map(|_| one.index)).collect();
-        for (leader, indexes) in topic.by_leader(&led)? {
-            let name = topic.name.as_str().into();
-            by_leader.entry(leader).or_default().push(TopicRequest {
-                name,
-                partition_indexes: indexes.into_iter().map(PartitionIndex).collect(),
-            });
-        }
-    }
-    let mut found = BTreeMap::new();
-    for (leader, wanted) in by_leader {
-        for topic in client.call_node(leader, 0, |_| DescribeProducersRequest { topics: wanted })?.topics {
+    let (led, mut found) = (led_partitions(topics), BTreeMap::new());
+    for (leader, part) in
+        led.iter().flat_map(|(leader, wanted)| in_requests(wanted).map(|part| (*leader, part)))
+    {
+        let wanted = part.into_iter().map(|(name, indexes)| TopicRequest {
+            name: name.as_str().into(),
+            partition_indexes: indexes.into_iter().map(PartitionIndex).collect(),
+        });
+        for topic in
+            client.call_node(leader, 0, |_| DescribeProducersRequest { topics: wanted.collect() })?.topics
+        {
             for answer in topic.partitions {
                 let partition =
                     PartitionName { topic: topic.name.to_string(), index: answer.partition_index.0 };

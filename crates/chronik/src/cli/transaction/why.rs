@@ -68,7 +68,7 @@ fn explain(open: &Open) -> String {
 }
 
 fn json(open: &Open) -> Value {
-    let state = open.coordinated.as_ref();
+    let state = open.coordinated.as_deref();
     json!({
         "topic": open.partition.topic,
         "partition": open.partition.index,

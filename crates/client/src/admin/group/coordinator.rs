@@ -10,6 +10,11 @@ use chronik_wire::messages::{ListGroupsRequest, OffsetCommitRequest, OffsetFetch
 
 use crate::{Client, CoordinatorType, Error};
 
+/// A commit is one batch of `__consumer_offsets`, which takes a little more than 1 MB by default.
+const COMMIT_BYTES_MAX: usize = 512 << 10;
+/// What the record of a committed offset takes besides the names of its group and topic, rounded up.
+const COMMITTED_BYTES: usize = 64;
+
 /// A group as returned by ListGroups.
 pub struct Listed {
     pub group: String,
@@ -52,10 +57,18 @@ pub fn list(client: &mut Client) -> Result<Vec<Listed>, Error> {
     Ok(all)
 }
 
-/// Commits offsets for a group without members, by topic and partition.
+/// Commits offsets for a group without members, by topic and partition. Thousands of them take several requests, so a
+/// failure may leave only some of them committed.
 pub fn commit(client: &mut Client, group: &str, offsets: &BTreeMap<(String, i32), i64>) -> Result<(), Error> {
+    let longest = offsets.keys().map(|(topic, _)| topic.len()).max().unwrap_or(0);
+    let at_once = COMMIT_BYTES_MAX / (group.len() + longest + COMMITTED_BYTES);
+    let offsets: Vec<_> = offsets.iter().collect();
+    offsets.chunks(at_once.max(1)).try_for_each(|part| commit_at_once(client, group, part))
+}
+
+fn commit_at_once(client: &mut Client, group: &str, offsets: &[(&(String, i32), &i64)]) -> Result<(), Error> {
     let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for ((topic, partition), offset) in offsets {
+    for &((topic, partition), offset) in offsets {
         let partition = OffsetCommitRequestPartition {
             partition_index: PartitionIndex(*partition),
             committed_offset: Offset(*offset),

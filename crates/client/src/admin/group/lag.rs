@@ -1,12 +1,12 @@
 //! A group's lag: its committed offsets against the ends of their partitions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use anyhow::Result;
 
 use super::Described;
 use super::coordinator::{self, Committed};
-use crate::{At, Client, Error, Isolation};
+use crate::{At, Client, Error, by_topic};
 
 /// One partition of a group.
 pub struct Row {
@@ -38,32 +38,14 @@ pub fn rows_of(client: &mut Client, described: &Described) -> Result<Vec<Row>, E
     let mut committed = client.retry(|client| coordinator::committed(client, group))?;
     let owners = described.owners();
     let all: BTreeSet<(String, i32)> = committed.keys().chain(owners.keys()).cloned().collect();
-    let mut partitions: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for (topic, partition) in &all {
-        partitions.entry(topic).or_default().push(*partition);
-    }
-    let mut ends = BTreeMap::new();
-    for (topic, wanted) in &partitions {
-        let found = client.retry(|client| {
-            let topic = client.topic(topic, false)?;
-            let exists = |index: &i32| (*index as usize) < topic.partitions.len();
-            let wanted: Vec<i32> = wanted.iter().copied().filter(exists).collect();
-            client.offsets(&topic, &wanted, At::End, Isolation::ReadUncommitted)
-        });
-        match found {
-            Ok(found) => ends.extend(
-                found.iter().filter_map(|end| Some((((*topic).to_owned(), end.partition), end.offset?))),
-            ),
-            Err(Error::MissingTopic { .. }) => {}
-            Err(error) => return Err(error),
-        }
-    }
+    let wanted = by_topic(all.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
+    let ends = client.every_offset(&wanted, At::End)?;
     // The source topics of a streams task may differ in their number of partitions, so not all of its partitions exist.
     let all: Vec<_> =
         all.into_iter().filter(|key| committed.contains_key(key) || ends.contains_key(key)).collect();
     let rows = all.into_iter().map(|key| Row {
         group: group.clone(),
-        end: ends.get(&key).copied(),
+        end: ends.get(&key).copied().flatten(),
         committed: committed.remove(&key),
         owner: owners.get(&key).cloned(),
         topic: key.0,

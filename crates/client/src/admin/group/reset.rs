@@ -3,14 +3,14 @@
 //! The offsets of a share group are its start offsets. Setting one also forgets which later records were finished, and
 //! their delivery counts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, bail};
 use jiff::{Span, SpanRelativeTo};
 
 use super::{Kind, check_empty, coordinator, share};
 use crate::text::time;
-use crate::{At, Client, Error, Isolation};
+use crate::{At, Client, Error, FoundOffsets, Topic, Wanted};
 
 /// The target of a reset. Exactly one option must be given.
 #[derive(clap::Args, Default)]
@@ -100,11 +100,10 @@ pub fn plan(client: &mut Client, group: &str, kind: Kind, topics: &[String], to:
     if topics.is_empty() {
         bail!("group {group} has no committed offsets: name the topics with --topic");
     }
-    let mut moves = Vec::new();
-    for topic in topics {
-        moves.extend(moves_in(client, topic, to, &current)?);
-    }
-    Ok(moves)
+    let names: BTreeSet<&str> = topics.iter().map(String::as_str).collect();
+    let topics = client.existing_topics(&names.into_iter().collect::<Vec<_>>())?;
+    let indexes = |topic: &Topic| topic.partitions.iter().map(|partition| partition.index).collect();
+    moves_in(client, &topics.iter().map(|topic| (topic.name.clone(), indexes(topic))).collect(), to, &current)
 }
 
 /// Commits the new offsets. A group that does not exist is created.
@@ -118,21 +117,21 @@ pub fn execute(client: &mut Client, group: &str, kind: Kind, moves: &[Move]) -> 
     Ok(commit(client, group, &offsets)?)
 }
 
-fn moves_in(client: &mut Client, topic: &str, to: &To, current: &Current) -> Result<Vec<Move>> {
-    let described = client.topic(topic, false)?;
-    let all: Vec<i32> = described.partitions.iter().map(|partition| partition.index).collect();
-    let mut find = |at: At| -> Result<BTreeMap<i32, Option<i64>>, Error> {
-        let found = client.offsets(&described, &all, at, Isolation::ReadUncommitted)?;
-        Ok(found.iter().map(|found| (found.partition, found.offset)).collect())
-    };
-    let starts = find(At::Beginning)?;
-    let ends = find(At::End)?;
-    let by_time = timestamp(to)?.map(|millis| find(At::Timestamp(millis))).transpose()?;
+fn moves_in(client: &mut Client, all: &Wanted, to: &To, current: &Current) -> Result<Vec<Move>> {
+    let millis = timestamp(to)?;
+    let starts = client.every_offset(all, At::Beginning)?;
+    let ends = client.every_offset(all, At::End)?;
+    let by_time = millis.map(|millis| client.every_offset(all, At::Timestamp(millis))).transpose()?;
     let mut moves = Vec::new();
-    for partition in all {
-        let from = current.get(&(topic.to_owned(), partition)).copied();
-        let start = starts.get(&partition).copied().flatten().unwrap_or(0);
-        let end = ends.get(&partition).copied().flatten().unwrap_or(start);
+    for key in all.iter().flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.clone(), *index))) {
+        let (topic, partition) = (&key.0, key.1);
+        // Only a topic that was deleted meanwhile is missing.
+        let find = |found: &FoundOffsets| {
+            found.get(&key).copied().ok_or_else(|| Error::MissingTopic { name: topic.clone() })
+        };
+        let from = current.get(&key).copied();
+        let start = find(&starts)?.unwrap_or(0);
+        let end = find(&ends)?.unwrap_or(start);
         let wanted = if to.to_earliest {
             start
         } else if let Some(offset) = to.to_offset {
@@ -142,7 +141,7 @@ fn moves_in(client: &mut Client, topic: &str, to: &To, current: &Current) -> Res
                 from.with_context(|| format!("nothing is committed for {topic}-{partition} to shift"))?;
             from.saturating_add(records)
         } else if let Some(by_time) = &by_time {
-            by_time.get(&partition).copied().flatten().unwrap_or(end)
+            find(by_time)?.unwrap_or(end)
         } else if to.to_current {
             from.unwrap_or(end)
         } else {
@@ -150,7 +149,7 @@ fn moves_in(client: &mut Client, topic: &str, to: &To, current: &Current) -> Res
         };
         let to = wanted.clamp(start, end);
         let beyond = (to != wanted).then_some(OutOfRange { wanted, is_lower: wanted < start });
-        moves.push(Move { topic: topic.to_owned(), partition, from, to, beyond });
+        moves.push(Move { topic: key.0, partition, from, to, beyond });
     }
     Ok(moves)
 }

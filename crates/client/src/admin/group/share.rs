@@ -17,7 +17,7 @@ use chronik_wire::messages::{
 
 use super::{Described, Kind, Member, coordinator};
 use crate::text::named;
-use crate::{Client, Error, Wanted};
+use crate::{Client, Error, Wanted, by_topic};
 
 const OFFSETS_VERSION_MAX: i16 = 1;
 
@@ -170,11 +170,7 @@ pub fn blocked(starts: &Starts) -> Vec<String> {
 
 /// Returns the partitions of `starts`, by topic.
 pub fn partitions_of(starts: &Starts) -> Wanted {
-    let mut wanted = Wanted::new();
-    for (topic, partition) in starts.keys() {
-        wanted.entry(topic.clone()).or_default().push(*partition);
-    }
-    wanted
+    by_topic(starts.keys().map(|(topic, partition)| (topic.as_str(), *partition)))
 }
 
 fn request_for(group: &str, wanted: Option<&Wanted>) -> DescribeShareGroupOffsetsRequestGroup {
