@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
@@ -135,9 +135,13 @@ fn send(stream: &mut TcpStream, pieces: Vec<Piece>) -> io::Result<()> {
             Piece::Range(partition, position, length) => {
                 stream.write_all(&bytes)?;
                 bytes.clear();
-                let mut file = partition.file.try_clone()?;
-                file.seek(SeekFrom::Start(position))?;
-                io::copy(&mut file.take(u64::from(length)), stream)?;
+                let (mut at, end) = (position, position + u64::from(length));
+                while at < end {
+                    let left = (end - at) as usize;
+                    if rustix::fs::sendfile(&*stream, &partition.file, Some(&mut at), left)? == 0 {
+                        return Err(bad("a file that ends early"));
+                    }
+                }
             }
         }
     }
