@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 /// How long a fenced broker stays in Metadata responses.
 const LISTED_FOR: Duration = Duration::from_secs(3);
 
-/// The fenced brokers, and when they were fenced.
+/// The brokers that are fenced or about to be, and since when.
 #[derive(Default)]
 pub(crate) struct RecentlyFenced(Mutex<BTreeMap<NodeId, Duration>>);
 
@@ -28,13 +28,15 @@ pub(crate) fn serves_at(broker: &Broker, (host, port): &Address) -> bool {
 }
 
 impl RecentlyFenced {
-    /// Records the partition leaders that a new image fences.
+    /// Records the partition leaders that a new image fences. One with many partitions loses them in earlier images, so
+    /// its time starts when it leads no more.
     pub(crate) fn follow(&self, published: &Published, now: Duration) {
-        for &id in &published.delta.brokers {
-            let (before, after) = (&published.before.state, &published.image.state);
-            let had_clients = before.broker(id).is_some_and(|broker| broker.is_active()) && before.leads(id);
-            let has_vanished = |broker: &Arc<Broker>| broker.fenced && !broker.in_controlled_shutdown;
-            if had_clients && after.broker(id).is_some_and(has_vanished) {
+        let (before, after) = (&published.before.state, &published.image.state);
+        for id in before.brokers().filter(|it| it.is_active() && before.leads(it.id)).map(|it| it.id) {
+            let is_deposed = !after.leads(id) && after.load_of(id).replicas > 0;
+            let has_vanished =
+                |broker: &Arc<Broker>| (broker.fenced || is_deposed) && !broker.in_controlled_shutdown;
+            if after.broker(id).is_some_and(has_vanished) {
                 self.0.lock().insert(id, now);
             }
         }
@@ -55,8 +57,8 @@ mod tests {
     use chronik_state::cluster::ClusterState;
     use chronik_state::image::ImageBuilder;
     use chronik_state::records::{
-        BrokerRegistrationChangeRecord, Change, EndpointRecord, PartitionRecord, RegisterBrokerRecord,
-        TopicRecord,
+        BrokerRegistrationChangeRecord, Change, EndpointRecord, PartitionChangeRecord, PartitionRecord,
+        RegisterBrokerRecord, TopicRecord,
     };
     use chronik_types::{LeaderEpoch, Offset, TopicId};
 
@@ -103,6 +105,19 @@ mod tests {
         let published = apply(&mut builder, Change::new(record));
         fenced.follow(&published, NOW);
         assert!(!fenced.is_listed(published.image.state.broker(DEAD).expect("it is registered"), NOW));
+    }
+
+    #[test]
+    fn a_leader_that_is_fenced_in_steps_is_listed_too() {
+        let (mut builder, _) = registered();
+        lead(&mut builder);
+        let (fenced, topic_id) = (RecentlyFenced::default(), TopicId(uuid::Uuid::from_u128(7)));
+        let record = PartitionChangeRecord { topic_id, leader: NodeId::NONE, ..Default::default() };
+        fenced.follow(&apply(&mut builder, Change::new(record)), NOW);
+        let record = BrokerRegistrationChangeRecord { broker_id: DEAD, fenced: 1, ..Default::default() };
+        let published = apply(&mut builder, Change::new(record));
+        fenced.follow(&published, NOW);
+        assert!(fenced.is_listed(published.image.state.broker(DEAD).expect("it is registered"), NOW));
     }
 
     #[test]

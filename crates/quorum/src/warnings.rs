@@ -53,8 +53,8 @@ impl Warnings {
         if let Some(broker) = broker {
             tracing::warn!(
                 partition = %format_args!("{}-{}", topic.name, record.partition_id), %broker,
-                "the last replica that had all records is in another log directory now: unless the directory was moved with its \
-                 content, they are lost"
+                "the last replica that had all records is in another log directory now: unless the directory was \
+                 moved with its content, they are lost"
             );
         }
     }

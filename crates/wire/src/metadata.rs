@@ -59,14 +59,20 @@ impl EncodedTopics {
             out.bool(topic.is_internal);
         }
         out.length(Some(count));
+        let mut successes = 0;
         for _ in 0..count {
             fill(partition);
-            *self.errors.entry(partition.error_code.code()).or_default() += 1;
+            if partition.error_code.is_none() {
+                successes += 1;
+            } else {
+                *self.errors.entry(partition.error_code.code()).or_default() += 1;
+            }
             partition.write(out);
             if out.buffered() >= CHUNK_BYTES {
                 self.chunks.push(std::mem::replace(out, writer(version)).into_body());
             }
         }
+        *self.errors.entry(ErrorCode::None.code()).or_default() += successes;
         if version >= 8 {
             out.i32(topic.topic_authorized_operations);
         }

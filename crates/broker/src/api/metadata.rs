@@ -16,6 +16,7 @@
 //! The topics are encoded straight from the image, and on another thread if they have many partitions.
 
 use std::collections::BTreeSet;
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ use chronik_wire::messages::metadata_response::{
 };
 use chronik_wire::messages::{CreateTopicsRequest, MetadataRequest, MetadataResponse};
 use chronik_wire::metadata::EncodedTopics;
+use futures_util::future::select;
 
 use super::topics::listed;
 use crate::cluster::Cluster;
@@ -275,8 +277,11 @@ async fn confirmed_image(
         }
     };
     while let Some(suspicion) = cluster.suspects.suspicion(cluster.env.elapsed(), leads) {
+        // A broker with many partitions loses them some images before the one that fences it.
+        let loaded = cluster.images.next();
         let mut deadline = cluster.env.sleep(suspicion.at_most);
-        WaitOrDeadline { wait: &suspicion.over, deadline: &mut deadline }.await;
+        let over = WaitOrDeadline { wait: &suspicion.over, deadline: &mut deadline };
+        select(over, poll_fn(|cx| loaded.poll(cx))).await;
     }
     cluster.image()
 }

@@ -104,6 +104,7 @@ impl Reconcile {
             self.deleted.extend(delta.topics_removed.keys().copied());
             return;
         }
+        self.recently_fenced.follow(published, self.env.elapsed());
         self.outdated.report(&image.state, self.node, &delta.configs);
         for (&id, name) in &delta.topics_removed {
             self.remove_topic(id, name, published.before.state.topic(id));
@@ -135,7 +136,6 @@ impl Reconcile {
         self.start_deletions();
         if !delta.brokers.is_empty() {
             self.note_brokers(published);
-            self.recently_fenced.follow(published, self.env.elapsed());
             let is_in_service = |at: &_| image.state.brokers().any(|broker| serves_at(broker, at));
             self.suspects.retain(is_in_service);
         }

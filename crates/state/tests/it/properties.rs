@@ -200,7 +200,9 @@ fn check(state: &ClusterState) {
 
 proptest! {
     #[test]
-    fn random_commands_keep_the_invariants(moves in moves(), lag in 0usize..4, version in versions(), step in 1usize..12) {
+    fn random_commands_keep_the_invariants(
+        moves in moves(), lag in 0usize..4, version in versions(), step in 1usize..12
+    ) {
         let mut cluster = Cluster::at(version, 0).succeeded(step);
         let mut committed = ImageBuilder::new(cluster.committed.state().clone(), cluster.leader.end(), LeaderEpoch(1));
         let mut uncommitted: Vec<(Offset, Change)> = Vec::new();

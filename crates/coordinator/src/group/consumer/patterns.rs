@@ -49,8 +49,9 @@ fn matching(pattern: &str, view: &dyn View, visible: &Visible) -> Result<Vec<Nam
 }
 
 /// Updates the group's resolved patterns: resolves new ones, deletes unused ones, and refreshes known ones after a
-/// change of topics or after `interval_ms`. Resolving needs `visible`, the topics that the heartbeating regex subscriber
-/// may describe; without it, only unused patterns are deleted. Returns whether the subscribed topics may have changed.
+/// change of topics or after `interval_ms`. Resolving needs `visible`, the topics that the heartbeating regex
+/// subscriber may describe; without it, only unused patterns are deleted. Returns whether the subscribed topics may
+/// have changed.
 pub(in crate::group) fn refresh_patterns(
     draft: &mut Draft<'_, Consumer>,
     at: &EventContext<'_>,

@@ -2,7 +2,7 @@
 //! ISR is never emptied), and their partitions get new leaders where possible
 //! (`ReplicationControlManager.handleBrokerFenced`).
 //!
-//! Brokers that fail at the same time are fenced by one command. If they were fenced one by one, the last would appear to
+//! Brokers that fail at the same time are fenced together. If they were fenced one by one, the last would appear to
 //! be the only replica with all acknowledged records, although nothing was written after the first one failed.
 
 use chronik_types::{BrokerEpoch, NodeId};
