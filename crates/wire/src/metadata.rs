@@ -167,7 +167,7 @@ mod tests {
             for topic in &response.topics {
                 let mut partitions = topic.partitions.iter();
                 let fill = |partition: &mut MetadataResponsePartition| {
-                    *partition = partitions.next().unwrap().clone()
+                    *partition = partitions.next().unwrap().clone();
                 };
                 topics.push(topic, topic.partitions.len(), fill);
             }

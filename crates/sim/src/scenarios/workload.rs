@@ -118,11 +118,7 @@ impl Cluster {
         let images = self.nodes.values().filter_map(SimNode::node).map(|node| node.inspect().image);
         let Some(newest) = images.max_by_key(|image| image.end) else { return Vec::new() };
         let topic = newest.state.topic_named(topic);
-        topic
-            .iter()
-            .flat_map(|topic| topic.partitions.values())
-            .map(|partition| Partition::clone(partition))
-            .collect()
+        topic.iter().flat_map(|topic| topic.partitions.values()).cloned().collect()
     }
 
     /// Whether the broker is in sync for any partition of the workload's topic.
