@@ -259,6 +259,8 @@ fn what_is_young_or_not_committed_or_not_on_disk_is_left_alone() {
     assert_eq!([1099, 1100, 1151, 1300].map(|now| uncleanable(&mut log, 3, now)), [0, 1, 2, 3]);
     assert_eq!([0, 1, 2].map(|mark| uncleanable(&mut log, mark, 2000)), [0, 1, 2]);
     assert!(!log_to_clean(&mut log, 1400).is_overdue && log_to_clean(&mut log, 1501).is_overdue);
+    let changes = [1099, 1100, 1151, 1200, 1501, 1601].map(|now| log_to_clean(&mut log, now).changes_at);
+    assert_eq!(changes.map(|at| at.map_or(0, |at| at.0)), [1100, 1150, 1200, 1501, 1551, 0]);
     put(&mut log, 3000, &[("a", Some("1"))]);
     assert_eq!(uncleanable(&mut log, 4, 9000), 3, "the segment that was begun is the active one");
     // The active segment rolls once a record in it is older than `max.compaction.lag.ms`.

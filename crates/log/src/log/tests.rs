@@ -309,6 +309,28 @@ fn retention_by_time_takes_whole_segments_below_the_high_watermark() {
 }
 
 #[test]
+fn the_retention_deadline_is_the_first_moment_with_something_to_do() {
+    // Records from the past and from the future, which are committed or not.
+    for (timestamp, committed) in [(100, 8), (100, 0), (700, 8), (9000, 8)] {
+        let (_, mut log) = new();
+        log.reconfigure(Arc::new(LogOptions { retention_ms: 1000, ..options() }));
+        assert_eq!(log.retention_deadline(Millis(500), Offset(0)).unwrap(), None);
+        for _ in 0..8 {
+            log.append(&mut batch(1, timestamp), LeaderEpoch(0), Origin::Client, Millis(500)).unwrap();
+        }
+        let committed = Offset(committed);
+        let deadline = log.retention_deadline(Millis(500), committed).unwrap().unwrap();
+        let mut has_work = |now| {
+            let is_blocked = log.retention_block(Millis(now), committed).unwrap().is_some();
+            is_blocked || log.expired_below(Millis(now), committed).unwrap().is_some()
+        };
+        let first = (500..20_000).find(|now| has_work(*now)).unwrap();
+        // A record from the near future gets one look too early.
+        assert_eq!(first - deadline.0, if timestamp == 700 { 200 } else { 0 }, "{timestamp} {committed}");
+    }
+}
+
+#[test]
 fn retention_by_size_keeps_at_least_what_is_asked_for() {
     let (_, mut log) = new();
     let sized = LogOptions { retention_bytes: 1500, retention_ms: -1, ..options() };

@@ -134,6 +134,7 @@ fn a_new_epoch_starts_at_zero_and_fences_the_old() {
 fn an_unknown_producer_may_begin_anywhere() {
     let mut producers = Producers::default();
     append(&mut producers, &spec(0, 1, 9, 1234));
+    assert_eq!(producers.next_expiry(500), Some(Millis(1000 + 500)));
     assert_eq!(producers.expire(Millis(1000 + 499), 500), 0);
     assert_eq!(producers.expire(Millis(1000 + 500), 500), 1);
     append(&mut producers, &spec(1, 1, 9, 77));
