@@ -47,6 +47,8 @@ pub struct SimNode {
     pub plan: NodePlan,
     /// The disk space reserved for the quorum, in bytes.
     pub reserve_bytes: u64,
+    /// How many idle files the node keeps open.
+    pub open_files_max: usize,
     world: World,
     network: Network,
     file: BTreeMap<String, String>,
@@ -95,6 +97,7 @@ impl SimNode {
             is_paused: false,
             plan: of.clone(),
             reserve_bytes: 0,
+            open_files_max: 8,
             world: world.clone(),
             network: network.clone(),
             file: plan.configuration(of),
@@ -180,7 +183,7 @@ impl SimNode {
             validate: Arc::new(|_, _| Vec::new()),
             file: self.file.clone(),
             disk: Arc::new(self.disk.clone()),
-            open_files_max: 8,
+            open_files_max: self.open_files_max,
             reserve_bytes: self.reserve_bytes,
         };
         let env = SimEnv::new(self.network.clone(), self.world.clone(), life, self.machine.clone());

@@ -82,6 +82,8 @@ pub struct Step {
     pub life: Life,
     /// Whether the node halted, so that the caller must end its life.
     pub halted: bool,
+    /// Whether a task was polled, which a real node does on a network thread, and not a blocking job run.
+    pub is_task: bool,
 }
 
 #[derive(Default)]
@@ -314,21 +316,21 @@ impl World {
                     }
                 },
             };
-            return Some(Step { life, halted });
+            return Some(Step { life, halted, is_task: false });
         }
         let count = state.ready.len();
         let chosen = state.rng.random_range(0..count);
         let id = state.ready.swap_remove(chosen);
         state.note(id);
         let Some(place) = state.tasks.get_mut(&id) else {
-            return Some(Step { life: CLIENTS, halted: false });
+            return Some(Step { life: CLIENTS, halted: false, is_task: false });
         };
         place.is_ready = false;
         let (life, waker, task) = (place.life, place.waker.clone(), place.task.take());
         journal::step(state.now, life);
         drop(state);
         let halted = task.is_some_and(|task| self.poll(id, &waker, task));
-        Some(Step { life, halted })
+        Some(Step { life, halted, is_task: true })
     }
 
     /// Polls a task. Returns whether it halted its node.

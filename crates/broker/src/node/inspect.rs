@@ -41,6 +41,12 @@ impl Node {
         self.services.replicas.partitions.all().iter().filter_map(|partition| partition.view()).collect()
     }
 
+    /// Returns how often this node's partitions have been locked.
+    #[cfg(debug_assertions)]
+    pub fn partition_lock_count(&self) -> u64 {
+        self.services.replicas.partitions.lock_count()
+    }
+
     /// Reads about `max_bytes` of a replica's batches from the one containing `from`. Empty at the log end.
     ///
     /// # Errors

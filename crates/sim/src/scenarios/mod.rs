@@ -13,6 +13,8 @@ pub mod gray_failure;
 pub mod groups;
 pub mod long_full_disk;
 pub mod lost_writes;
+#[cfg(debug_assertions)]
+pub mod scale;
 pub mod share;
 pub mod single_node;
 pub mod topic_client;
