@@ -178,7 +178,7 @@ impl Checkpoints {
         let _turn = dir.checkpointing.lock();
         let unlisted = self.update_entries(at);
         // In a directory with partitions, their next append reports that there is space again.
-        let probes_room = dir.data.is_full() && !self.partitions.all().iter().any(|one| one.is_in(&dir.data));
+        let probes_room = dir.data.is_full() && !self.partitions.has_any_in(&dir.data);
         if probes_room {
             dir.entries.lock().invalidate();
         }

@@ -11,6 +11,7 @@ use foldhash::fast::FixedState;
 use parking_lot::{Mutex, RwLock};
 use slab::Slab;
 
+use crate::data_dir::DataDir;
 use crate::partition::{Partition, Shared};
 use crate::schedule::{Next, Work};
 
@@ -62,6 +63,11 @@ impl Partitions {
     /// Returns the number of partitions.
     pub fn count(&self) -> usize {
         self.open.read().by_slot.len()
+    }
+
+    /// Whether a partition is in `dir`. Takes no partition's lock, and stops at the first one.
+    pub fn has_any_in(&self, dir: &Arc<DataDir>) -> bool {
+        self.open.read().by_slot.iter().any(|(_, partition)| partition.is_in(dir))
     }
 
     /// Returns all partitions, sorted by name. For start, stop and rare events.

@@ -168,6 +168,9 @@ impl SyncState {
         while let Some(first) = self.under_way.pop_front_if(|first| first.done) {
             self.durable = self.durable.max(first.end);
         }
+        if self.under_way.is_empty() {
+            self.under_way.shrink_to_fit();
+        }
     }
 }
 

@@ -82,7 +82,7 @@ struct State {
     /// `None` once the partition is closed, as when the replica is removed or the node stops.
     log: Option<Log>,
     /// The final checkpoint entry of a log that was closed at shutdown.
-    last_checkpoint: Option<LogCheckpoint>,
+    last_checkpoint: Option<Box<LogCheckpoint>>,
     settings: Arc<Settings>,
     role: Role,
     /// The leader epoch of the current role, or -1 before there is one.
@@ -399,7 +399,7 @@ impl Partition {
         if !self.is_in(dir) {
             return None;
         }
-        state.last_checkpoint = state.checkpoint();
+        state.last_checkpoint = state.checkpoint().map(Box::new);
         state.take_log()
     }
 
@@ -463,7 +463,7 @@ impl State {
     }
 
     fn checkpoint(&self) -> Option<LogCheckpoint> {
-        let Some(log) = &self.log else { return self.last_checkpoint };
+        let Some(log) = &self.log else { return self.last_checkpoint.as_deref().copied() };
         Some(LogCheckpoint {
             recovery_point: log.recovery_point(),
             log_start: log.start_offset(),
