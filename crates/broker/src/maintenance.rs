@@ -13,6 +13,7 @@ use chronik_log::{Journal, LogError, RetentionBlock};
 use chronik_replica::partition::{Partition, sync_together};
 use chronik_replica::removal::remove_later;
 use chronik_replica::schedule::{Next, Work};
+use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::usage::BlockedRetention;
 use chronik_runtime::wait::Wait;
@@ -210,11 +211,13 @@ fn watch_dirs(lifecycle: &Arc<Lifecycle>) {
             std::future::poll_fn(|cx| failure.poll(cx)).await;
             let replicas = &lifecycle.replicas;
             let gone = Arc::clone(&replicas.dirs[at].data);
-            for partition in replicas.partitions.all() {
-                if partition.is_in(&gone) {
+            let partitions = Arc::clone(&replicas.partitions);
+            let fail = move || {
+                for partition in partitions.all().iter().filter(|partition| partition.is_in(&gone)) {
                     partition.fail(ErrorCode::KafkaStorageError);
                 }
-            }
+            };
+            blocking::run_as(&*replicas.cluster.env, Urgency::Handover, fail).await;
             let is_last =
                 replicas.cluster.options.is_broker && replicas.broker_dirs().all(|dir| dir.data.is_offline());
             if at == replicas.checkpoints.metadata_dir() || is_last {

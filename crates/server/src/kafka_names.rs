@@ -112,8 +112,8 @@ impl KafkaNames {
         if self.is_controller {
             gauges(&mut more, &node.metrics, OF_CONTROLLERS);
             let image = node.inspect().image;
-            let partitions: usize = image.state.topics().map(|topic| topic.partitions.len()).sum();
-            let counts = [("topic", image.state.topics().len()), ("partition", partitions)];
+            let counts =
+                [("topic", image.state.topics().len()), ("partition", image.state.partition_count())];
             for (what, count) in counts {
                 let name = format!("kafka_controller_kafkacontroller_global{what}count");
                 let _ = writeln!(more, "# TYPE {name} gauge\n{name} {count}");

@@ -22,7 +22,7 @@ impl Node {
         let fenced = image.state.brokers().filter(|broker| broker.fenced).count();
         self.metrics.brokers_active.set(active as i64);
         self.metrics.brokers_fenced.set(fenced as i64);
-        self.metrics.partitions_leaderless.set(image.state.leaderless().count() as i64);
+        self.metrics.partitions_leaderless.set(image.state.leaderless_count() as i64);
         self.measure_partitions();
         self.measure_unserved();
         self.measure_usage();

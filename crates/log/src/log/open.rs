@@ -340,6 +340,7 @@ impl Log {
         let dir = self.dir.clone();
         self.segments =
             listing.logs.iter().map(|(&base, &len)| Segment::new(&dir, base, clamp(len), now)).collect();
+        self.segments.shrink_to_fit();
         let suspect = self.load_txn_indexes(listing)?;
         let mut trusted = suspect.first().map_or(recovery_point, |first| first.segment.min(recovery_point));
         let closed = clean && suspect.is_empty() && self.find_end(listing)? && self.end >= open.known_durable;
