@@ -143,7 +143,11 @@ fn a_brokers_failure_costs_the_controller_a_record_for_each_of_its_replicas() {
 #[cfg(debug_assertions)]
 fn work_follows_what_has_changed() {
     quiet_halts();
-    let (report, violations) = scenarios::scale::run(&chronik_sim::world::World::new(0), 5_000).unwrap();
+    let (report, violations) = scenarios::scale::run(
+        &chronik_sim::world::World::new(0),
+        std::env::var("N").unwrap().parse().unwrap(),
+    )
+    .unwrap();
     eprintln!("{report}");
     assert!(violations.is_empty(), "{}", violations.join("\n"));
 }

@@ -89,8 +89,7 @@ fn plan() -> Plan {
 
 fn partitions(state: &ClusterState) -> impl Iterator<Item = (Key, &Partition)> {
     let topics = state.topics().filter(|topic| topic.name.starts_with("t-"));
-    topics
-        .flat_map(|topic| topic.partitions.iter().map(|(index, one)| ((topic.name.clone(), *index), &**one)))
+    topics.flat_map(|topic| topic.partitions.iter().map(|(index, one)| ((topic.name.clone(), *index), one)))
 }
 
 impl Rig {
