@@ -69,6 +69,8 @@ fn ci_steps(build_static: Step, static_binary: &Path, xtask: &Path) -> Vec<Step>
 fn long_steps() -> Vec<Step> {
     let mut steps: Vec<Step> = simulations(true).collect();
     steps.extend([
+        Step::new("scale", "cargo test --package chronik-sim --test seeds work_follows")
+            .env("SCALE_PARTITIONS", "50000"),
         Step::new("release", "cargo build --release --package chronik"),
         Step::new("fuzz", "cargo xtask fuzz"),
         Step::new("clients", "clients/run all"),

@@ -281,6 +281,16 @@ fn a_write_that_cannot_be_undone_takes_the_log_offline() {
 }
 
 #[test]
+fn the_bytes_of_a_small_log_stay_few() {
+    let (_, mut log) = new();
+    append(&mut log, 1, 5);
+    let segments = log.segments.capacity() * size_of::<Segment>();
+    let bytes =
+        segments + size_of::<crate::segment::SegmentFiles>() + size_of::<crate::segment::MemoryIndex>();
+    assert!(bytes <= 480, "a segment has {bytes} bytes: box what is rare (docs/design/scale.md)");
+}
+
+#[test]
 fn retention_by_time_takes_whole_segments_below_the_high_watermark() {
     let (disk, mut log) = new();
     let timed = LogOptions { retention_ms: 1000, ..options() };

@@ -42,15 +42,26 @@ pub(super) struct Cost {
 impl Cost {
     /// Describes each count that is above its bound in `most`.
     pub(super) fn above(&self, most: &Cost) -> impl Iterator<Item = String> + use<> {
+        let visit = "take partitions from `Partitions::visit` or from the metadata delta, not from \
+                     `Partitions::all`, and leave those with nothing to do unmarked";
+        let share = "let many logs share one sync, of the journal or by `FileSystem::sync`";
+        let skip = "leave unchanged and bare logs alone, and write the checkpoint files once for all logs";
+        let defer = "do that in a job of `Env::block`, or append to a write buffer";
         let counts = [
-            ("partition locks", self.locks, most.locks),
-            ("syncs", self.syncs, most.syncs),
-            ("files opened", self.opens, most.opens),
-            ("files created", self.creates, most.creates),
-            ("files opened or created on a network thread", self.on_network_thread, most.on_network_thread),
+            ("partition locks", self.locks, most.locks, visit),
+            ("syncs", self.syncs, most.syncs, share),
+            ("files opened", self.opens, most.opens, skip),
+            ("files created", self.creates, most.creates, skip),
+            (
+                "files opened or created on a network thread",
+                self.on_network_thread,
+                most.on_network_thread,
+                defer,
+            ),
         ];
-        let excessive = counts.into_iter().filter(|(_, count, most)| count > most);
-        excessive.map(|(what, count, most)| format!("{count} {what}, where {most} are allowed"))
+        counts.into_iter().filter(|(_, count, most, _)| count > most).map(|(what, count, most, remedy)| {
+            format!("{count} {what}, where {most} are allowed: {remedy} (docs/design/scale.md)")
+        })
     }
 }
 
@@ -216,9 +227,9 @@ impl Rig {
         self.until("a node has stopped", |rig| rig.cluster.nodes[&id].life.is_none())
     }
 
-    /// Crashes the second broker, and waits until the first is alone in every ISR.
-    pub(super) fn crash(&mut self, death: Death) -> Result<()> {
-        self.cluster.crash(SECOND, death);
+    /// Kills the second broker, and waits until the first is alone in every ISR.
+    pub(super) fn crash(&mut self) -> Result<()> {
+        self.cluster.crash(SECOND, Death::Killed);
         self.until("the failover is over", |rig| rig.all_are(|one| one.leader == FIRST && one.isr.len() == 1))
     }
 
@@ -260,7 +271,7 @@ impl Rig {
         self.pass(Duration::from_secs(1))?;
         self.cluster.crash(SECOND, Death::Killed);
         self.cluster.set_paused(FIRST, false);
-        self.crash(Death::Killed)
+        self.crash()
     }
 
     pub(super) fn scrape(&self) {
