@@ -83,11 +83,12 @@ pub(crate) struct SegmentFiles {
     dir: RwLock<Arc<Path>>,
     base: Offset,
     log: Arc<Handle>,
-    offset_index: Arc<Handle>,
+    /// Made on first use: the index of a small log is never read from a file.
+    offset_index: OnceLock<Arc<Handle>>,
     /// The `.log` file while its last bytes are in memory.
     buffered: Mutex<Weak<BufferedFile>>,
     /// The open files of a segment that was replaced or deleted. Its file names may now refer to another segment.
-    retired: OnceLock<Retired>,
+    retired: OnceLock<Box<Retired>>,
     pub(crate) readers: Readers,
 }
 
@@ -97,7 +98,7 @@ impl SegmentFiles {
             dir: RwLock::new(dir.clone()),
             base,
             log: Arc::default(),
-            offset_index: Arc::default(),
+            offset_index: OnceLock::new(),
             buffered: Mutex::default(),
             retired: OnceLock::new(),
             readers: Readers::default(),
@@ -154,8 +155,9 @@ impl SegmentFiles {
     }
 
     pub(crate) fn offset_index(&self, files: &Files) -> io::Result<Arc<dyn File>> {
-        let file = files.get(&self.offset_index, || self.path(Kind::OffsetIndex).into());
-        match self.retired.get() {
+        let file =
+            files.get(self.offset_index.get_or_init(Arc::default), || self.path(Kind::OffsetIndex).into());
+        match self.retired.get().map(Box::as_ref) {
             Some(Retired { offset_index: Some(index), .. }) => Ok(Arc::clone(index)),
             Some(_) => Err(io::ErrorKind::NotFound.into()),
             None => file,
@@ -166,7 +168,7 @@ impl SegmentFiles {
     fn txn_index(&self, files: &Files) -> io::Result<Arc<dyn File>> {
         let dir = self.dir.read();
         let file = files.disk().open(&dir.join(Kind::TxnIndex.name(self.base)), Mode::Read);
-        match self.retired.get() {
+        match self.retired.get().map(Box::as_ref) {
             Some(retired) => retired.txn_index.clone().ok_or_else(|| io::ErrorKind::NotFound.into()),
             None => file,
         }
@@ -183,14 +185,16 @@ impl SegmentFiles {
             (if_there(self.offset_index(files))?, if_there(self.txn_index(files))?);
         let retired = Retired { log: self.log(files)?, offset_index, txn_index };
         // `retired` is already set if a failed swap is being retried.
-        let _ = self.retired.set(retired);
+        let _ = self.retired.set(Box::new(retired));
         Ok(())
     }
 
     /// Closes the cached files: they are about to be removed or renamed.
     pub(crate) fn close(&self) {
         self.log.close();
-        self.offset_index.close();
+        if let Some(index) = self.offset_index.get() {
+            index.close();
+        }
     }
 
     /// The position of an indexed batch at or before the one that holds `offset`, from the index file.
