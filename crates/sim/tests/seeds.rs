@@ -143,6 +143,7 @@ fn a_brokers_failure_costs_the_controller_a_record_for_each_of_its_replicas() {
 #[cfg(debug_assertions)]
 fn work_follows_what_has_changed() {
     quiet_halts();
+    #[expect(clippy::disallowed_methods, reason = "it chooses the size of the test, and no node reads it")]
     let count = std::env::var("SCALE_PARTITIONS").map_or(5_000, |count| count.parse().unwrap());
     let (report, violations) = scenarios::scale::run(&chronik_sim::world::World::new(0), count).unwrap();
     eprintln!("{report}");
