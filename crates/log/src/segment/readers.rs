@@ -1,8 +1,8 @@
 //! What a segment remembers about its readers: where they stopped, which bytes need no verification, and which bytes
 //! were lent to sockets.
 //!
-//! Cached bytes are *known to be intact* if this process wrote them or verified their checksums, and has not gone to the
-//! disk for them since.
+//! Cached bytes are *known to be intact* if this process wrote them or verified their checksums, and has not gone to
+//! the disk for them since.
 
 use std::ops::Range;
 use std::sync::Arc;
