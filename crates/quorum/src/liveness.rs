@@ -11,9 +11,8 @@ use std::time::Duration;
 
 use chronik_runtime::env::{Destination, Link, Task};
 use chronik_state::cluster::FenceBrokers;
-use chronik_types::{BrokerEpoch, ErrorCode, NodeId, Offset};
+use chronik_types::{BrokerEpoch, NodeId, Offset};
 
-use super::submit::Subject;
 use super::{Answer, Quorum, State};
 
 /// The initial and maximum backoff before probing again after a connection reset.
@@ -105,9 +104,7 @@ impl Quorum {
             let Some(controlling) = &mut state.controlling else { return };
             controlling.sessions.forget(id, epoch);
             controlling.detached.remove(&(id, epoch));
-            // A heartbeat from before the session ended would unfence a broker that has no session to expire.
-            let is_outdated = |it: &Subject| matches!(it, Subject::Heartbeat { id: of, .. } if *of == id);
-            controlling.backlog.refuse(ErrorCode::RequestTimedOut, is_outdated);
+            controlling.backlog.refuse_heartbeats(id);
             if is_broker_failure {
                 tracing::warn!(broker = %id, %epoch, "a broker is lost, without a controlled shutdown: it is fenced");
             } else {

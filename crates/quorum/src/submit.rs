@@ -94,6 +94,15 @@ impl Backlog {
         self.unfinished.iter().chain(waiting).any(|subject| subject.names(broker))
     }
 
+    /// Refuses the waiting heartbeats of a broker whose session has ended. They would unfence a broker that has no
+    /// session to expire.
+    pub(super) fn refuse_heartbeats(&mut self, broker: NodeId) {
+        self.refuse(
+            ErrorCode::RequestTimedOut,
+            |it| matches!(it, Subject::Heartbeat { id, .. } if *id == broker),
+        );
+    }
+
     /// Refuses the waiting commands that `is_refused` selects.
     pub(super) fn refuse(&mut self, code: ErrorCode, is_refused: impl Fn(&Subject) -> bool) {
         self.waiting.retain(|submitted| {
@@ -147,6 +156,7 @@ impl ActiveController {
                 if want_shut_down && left {
                     // Controlled shutdown is complete, so the broker's exit is not a failure to detect.
                     self.sessions.forget(id, epoch);
+                    self.backlog.refuse_heartbeats(id);
                 }
             }
             Subject::None | Subject::Leaving(_) => {}

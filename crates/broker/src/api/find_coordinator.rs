@@ -96,7 +96,7 @@ fn find(cluster: &Cluster, client: &Client, topic: CoordinatorTopic, key: &str) 
     let image = cluster.image();
     let unavailable = || Missing { code: ErrorCode::CoordinatorNotAvailable, why: UNAVAILABLE };
     let leader = topic.leader(&image.state, key).ok_or_else(unavailable)?;
-    let broker = image.state.broker(leader).filter(|broker| broker.is_active()).ok_or_else(unavailable)?;
+    let broker = image.state.broker(leader).filter(|broker| !broker.fenced).ok_or_else(unavailable)?;
     let (host, port) = client.address_of(cluster, &image.state, broker).ok_or_else(unavailable)?;
     Ok(Found { id: leader, host, port: i32::from(port) })
 }

@@ -354,6 +354,14 @@ impl<'a> View<'a> {
         }
         for wanted in wanted.unwrap_or_default() {
             match found(self.state, wanted) {
+                // An id may have been unknown when the request was authorized.
+                Some(topic)
+                    if wanted.name.is_none()
+                        && !self.context.may(Operation::Describe, ResourceType::Topic, &topic.name) =>
+                {
+                    let error_code = ErrorCode::TopicAuthorizationFailed;
+                    out.push(&MetadataResponseTopic { error_code, ..self.missing(wanted) }, 0, |_| {});
+                }
                 Some(topic) => self.topic(&mut out, topic),
                 None => out.push(&self.missing(wanted), 0, |_| {}),
             }
@@ -418,10 +426,10 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Returns the partition's error code and leader id. There is no leader if its broker is inactive or lacks the
-    /// client's listener.
+    /// Returns the partition's error code and leader id. There is no leader if its broker is fenced or lacks the
+    /// client's listener. A broker in controlled shutdown serves its partitions until they have moved.
     pub(super) fn leader(&self, partition: &Partition) -> (ErrorCode, NodeId) {
-        match self.broker(partition.leader).filter(|(broker, _)| broker.is_active()) {
+        match self.broker(partition.leader) {
             None => (ErrorCode::LeaderNotAvailable, NodeId::NONE),
             Some((_, false)) => (ErrorCode::ListenerNotFound, NodeId::NONE),
             Some((broker, true)) => (ErrorCode::None, broker.id),
@@ -432,7 +440,9 @@ impl<'a> View<'a> {
     pub(super) fn offline(&self, partition: &Partition) -> impl Iterator<Item = NodeId> {
         let replicas = partition.replicas.iter().zip(partition.directories.iter());
         let offline = replicas.filter(|(node, directory)| {
-            !self.broker(**node).is_some_and(|(it, _)| it.is_active() && it.has_online_directory(**directory))
+            !self.broker(**node).is_some_and(|(it, _)| {
+                (it.is_active() || it.id == partition.leader) && it.has_online_directory(**directory)
+            })
         });
         offline.map(|(node, _)| *node)
     }

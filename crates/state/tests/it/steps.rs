@@ -100,11 +100,29 @@ fn the_next_controller_finishes_after_any_step() {
             if matches!(command, Command::FenceBrokers(_)) {
                 let mut alive = failing.succeeded(STEP);
                 alive.decide(ElectLeaderless { broker: NodeId(1) }.into());
+                alive.decide(ElectLeaderless { broker: NodeId(2) }.into());
                 assert_eq!(alive.state().leaderless_count(), 0);
             }
             failing.leader.resume(Millis(1));
         }
     }
+}
+
+#[test]
+fn a_broker_that_is_half_fenced_is_elected_only_by_its_own_heartbeat() {
+    let mut failing = cluster(MetadataVersion::LATEST).succeeded(STEP);
+    let brokers = vec![(NodeId(1), failing.epoch(1)), (NodeId(2), failing.epoch(2))];
+    failing.leader.submit(Millis(1), FenceBrokers { brokers }.into(), ());
+    let mut most_leaderless = 0;
+    while failing.leader.is_busy() {
+        let mut next = failing.succeeded(STEP);
+        most_leaderless = most_leaderless.max(next.state().leaderless_count());
+        assert!(next.decide(ElectLeaderless { broker: NodeId(3) }.into()).is_empty());
+        next.decide(ElectLeaderless { broker: NodeId(2) }.into());
+        assert_eq!(next.state().load_of(NodeId(1)).led, failing.state().load_of(NodeId(1)).led);
+        failing.leader.resume(Millis(1));
+    }
+    assert!(most_leaderless > 0);
 }
 
 #[test]

@@ -106,6 +106,17 @@ fn has_replica_online(context: &Context<'_>, partition: &Partition, node: NodeId
     context.state.broker(node).is_some_and(|broker| broker.has_online_directory(directory))
 }
 
+/// Whether a leaderless partition would elect this replica without resorting to an unclean election.
+fn is_awaited(partition: &Partition, node: NodeId) -> bool {
+    if !partition.isr.is_empty() {
+        partition.isr.contains(&node)
+    } else if !partition.elr.is_empty() {
+        partition.elr.contains(&node)
+    } else {
+        partition.last_known_elr[..] == [node]
+    }
+}
+
 /// A broker event that can change many partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
@@ -147,7 +158,22 @@ pub(crate) fn changes_of<'a>(
     let topic_rules = TopicRules::open(context);
     let leaving = event.leaving();
     partitions.filter_map(move |(topic, index, partition)| {
+        // If a controller has failed while fencing brokers, a partition may be waiting for one that is still active and
+        // yet dead. Electing it could drop the other complete replicas from the ELR, so only its own heartbeat does.
+        let mut awaited = None;
+        if let Event::Back(back) = *event {
+            if is_awaited(partition, back) && has_replica_online(context, partition, back) {
+                awaited = Some(back);
+            } else if partition
+                .replicas
+                .iter()
+                .any(|node| is_awaited(partition, *node) && may_lead(context, partition, *node))
+            {
+                return None;
+            }
+        }
         let acceptable = |node: NodeId| match event {
+            _ if awaited.is_some() => awaited == Some(node),
             Event::Back(back) if node == *back => has_replica_online(context, partition, node),
             _ => !leaving.contains(&node) && may_lead(context, partition, node),
         };
