@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use chronik_runtime::wait::Wait;
-use chronik_types::{ErrorCode, LeaderEpoch, Offset};
+use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use foldhash::fast::FixedState;
 use indexmap::IndexSet;
 use parking_lot::Mutex;
@@ -55,7 +55,8 @@ pub enum PartitionEvent {
 
 /// Collects the partition changes for one fetch session, or for one sessionless fetch.
 pub struct Watch {
-    is_follower: bool,
+    /// The broker that fetches, if it is a follower.
+    pub(crate) follower: Option<NodeId>,
     marks: Mutex<Pending>,
 }
 
@@ -68,21 +69,21 @@ struct Pending {
 }
 
 impl Watch {
-    /// Creates a watch for a follower's or a consumer's fetches.
-    pub fn new(is_follower: bool) -> Arc<Watch> {
-        Arc::new(Watch { is_follower, marks: Mutex::default() })
+    /// Creates a watch for the fetches of a `follower`, or else of a consumer.
+    pub fn new(follower: Option<NodeId>) -> Arc<Watch> {
+        Arc::new(Watch { follower, marks: Mutex::default() })
     }
 
     /// Records a change of the partition in `slot`, and wakes the parked fetch if the change concerns it.
     pub fn note(&self, slot: u32, news: PartitionEvent) {
-        if news == PartitionEvent::Appended && !self.is_follower {
+        if news == PartitionEvent::Appended && self.follower.is_none() {
             return;
         }
         let mut marks = self.marks.lock();
         marks.slots.insert(slot);
         let wakes = match news {
             PartitionEvent::Appended | PartitionEvent::Role => true,
-            PartitionEvent::Committed => !self.is_follower,
+            PartitionEvent::Committed => self.follower.is_none(),
             PartitionEvent::Changed => false,
         };
         if wakes {
@@ -117,7 +118,7 @@ mod tests {
 
     #[test]
     fn consumers_wait_for_the_high_watermark_and_followers_for_the_end() {
-        let (consumer, follower) = (Watch::new(false), Watch::new(true));
+        let (consumer, follower) = (Watch::new(None), Watch::new(Some(NodeId(2))));
         let (one, other) = (Wait::new(), Wait::new());
         consumer.park(&one);
         follower.park(&other);
@@ -134,7 +135,7 @@ mod tests {
 
     #[test]
     fn a_change_between_read_and_park_is_not_missed() {
-        let watch = Watch::new(false);
+        let watch = Watch::new(None);
         watch.note(0, PartitionEvent::Committed);
         let wait = Wait::new();
         watch.park(&wait);

@@ -24,7 +24,7 @@ const UNUSED_KEPT: Duration = Duration::from_mins(15);
 const UNUSED_REVIEW: Duration = Duration::from_mins(1);
 
 pub(super) async fn run(shares: Arc<Shares>, queue: Arc<Queue>) {
-    let watch = Watch::new(false);
+    let watch = Watch::new(None);
     queue.source.watch(&watch, 0);
     let serve = async {
         if let Err(closure) = queue.load().await {

@@ -20,7 +20,7 @@ use chronik_wire::messages::{
 use uuid::Uuid;
 
 use crate::support::records::{batch, create_request, produce_request};
-use crate::support::{Client, encode, node};
+use crate::support::{Client, encode, node, node_and_tasks};
 
 const WIDE: i32 = 2100;
 const FOLLOWER: NodeId = NodeId(2);
@@ -177,6 +177,27 @@ fn a_wide_produce_and_a_wide_session_proceed_in_bounded_steps() {
     sessionless.request.session_epoch = -1;
     sessionless.list("wide", 0..WIDE, 0, -1);
     assert_eq!(sessionless.fetch(), of("wide", 0..WIDE), "or it would list them all again");
+}
+
+#[test]
+fn a_wide_fetch_that_waits_for_more_is_not_read_again_for_every_record() {
+    let (node, env) = node_and_tasks(&MemoryDisk::new(1), &[]);
+    env.end_spawned();
+    let (mut producer, mut cx) = (Client::new(&node, Listener::Broker), Context::from_waker(Waker::noop()));
+    create(&mut producer, "wide", 300, &[1]);
+    let mut consumer = Session::new(&node, NodeId::NONE);
+    consumer.list("wide", 0..300, 0, -1);
+    let min_bytes = 2 * batch(&["a"]).len() as i32;
+    let request = FetchRequest { session_epoch: -1, min_bytes, max_wait_ms: 500, ..consumer.request };
+    assert!(consumer.client.raw(encode(12, &request)).unwrap().is_none());
+    for _ in 0..2 {
+        producer.call(11, &to_each("wide", 1));
+        assert!(consumer.client.poll(&mut cx).is_none());
+    }
+    env.wake_all();
+    let (_, response) =
+        decode_response::<FetchRequest>(12, consumer.client.poll(&mut cx).unwrap().slice(4..)).unwrap();
+    assert_eq!(with_records(&response), of("wide", [0]));
 }
 
 #[test]

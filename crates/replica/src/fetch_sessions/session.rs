@@ -109,7 +109,7 @@ impl Session {
             slots: Vec::with_capacity(request.wanted.len()),
             free: Vec::new(),
             pending: Pending::default(),
-            watch: Watch::new(request.follower.is_some()),
+            watch: Watch::new(request.follower.map(|follower| follower.id)),
             last_fetch: LastFetch::default(),
             follower: request.follower,
             memory: None,

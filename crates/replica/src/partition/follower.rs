@@ -103,6 +103,11 @@ impl Partition {
         }
     }
 
+    /// When the last sync began, which is about when the log was last written; 0 if there has been none since it opened.
+    pub fn last_sync(&self) -> Millis {
+        self.state.lock().last_sync
+    }
+
     /// Returns the position for the next fetch. Returns `None` if this broker is not a follower in `epoch`, or must not
     /// fetch now: its log end still needs a sync, a truncation is under way, or its directory is offline or given up.
     pub fn position(&self, epoch: LeaderEpoch) -> Option<Position> {

@@ -356,8 +356,11 @@ impl State {
                 })
                 .collect();
         }
-        // Replicas that are now out of sync are checked at their next fetch.
-        self.notify_watches(PartitionEvent::Changed);
+        // Replicas that are out of sync are checked at their next fetch. Nothing changes for those that stay in sync.
+        let stays = |id: NodeId| before.contains(&id) && leading.isr.contains(&id);
+        for (watch, slot) in self.watches.iter().filter(|(watch, _)| !watch.follower.is_some_and(stays)) {
+            watch.note(*slot, PartitionEvent::Changed);
+        }
         self.advance();
         self.complete_deletions();
     }

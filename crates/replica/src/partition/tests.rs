@@ -279,7 +279,7 @@ fn a_wrong_epoch_or_role_is_refused() {
     assert_eq!(fetch(&partition, 2, 4, 0, 0), Err(ErrorCode::FencedLeaderEpoch));
     assert_eq!(fetch(&partition, 2, 6, 0, 0), Err(ErrorCode::UnknownLeaderEpoch));
     assert_eq!(fetch(&partition, 9, 5, 0, 0), Err(ErrorCode::UnknownLeaderEpoch), "no replica of it");
-    let (watch, parked) = (Watch::new(false), Wait::new());
+    let (watch, parked) = (Watch::new(None), Wait::new());
     partition.watch(&watch, 0);
     watch.park(&parked);
     let acked = append(&partition, &["a"], true).unwrap().committed.unwrap();

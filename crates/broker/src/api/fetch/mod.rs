@@ -43,6 +43,11 @@ use pass::Pass;
 
 /// The first version that lets consumers fetch from followers (KIP-392).
 const SINCE_FOLLOWERS: i16 = 11;
+/// For each partition of a pass that found too little, how long the fetch rests before the next pass. This is several
+/// times what the partition costs, so that a fetch with many cannot keep a thread busy while it waits for `min_bytes`.
+const REST_PER_PARTITION: Duration = Duration::from_micros(4);
+/// A shorter rest is below the resolution of timers, and is left out.
+const REST_MIN: Duration = Duration::from_millis(1);
 
 super::serve!(FetchRequest => start);
 
@@ -252,11 +257,15 @@ async fn wait_and_read(
         })
         .await;
         let pass = Pass::scan(&replicas, &context, &limits);
+        let rest = REST_PER_PARTITION * u32::try_from(pass.kept()).unwrap_or(u32::MAX);
         if timed_out || pass.is_enough(&limits) {
             let pass = pass.load(&replicas, &client).await;
             if timed_out || pass.is_enough(&limits) {
                 return pass.answer(&limits, &context).into();
             }
+        }
+        if rest >= REST_MIN && matches!(limits.who, ReaderKind::Consumer(_)) {
+            replicas.cluster.env.sleep(rest.min(limits.max_wait)).await;
         }
     }
 }

@@ -260,6 +260,11 @@ impl Pass {
         self
     }
 
+    /// How many partitions the next pass examines again, if this one is not answered.
+    pub(super) fn kept(&self) -> usize {
+        self.partitions.len()
+    }
+
     pub(super) fn is_enough(&self, limits: &Limits) -> bool {
         let has_some = self.bytes > 0;
         let has_enough =

@@ -23,8 +23,8 @@ use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset};
 use chronik_wire::messages::fetch_request::ReplicaState;
 use chronik_wire::messages::{FetchRequest, FetchResponse};
 
+use super::additions::Additions;
 use super::cut::{TruncationOutcome, Truncations};
-use super::queue::Queue;
 use super::session::{SentState, Session, SessionRequest};
 use super::{ByKey, Inbox, Key, Keys, is_listed, limit};
 use crate::replicas::Replicas;
@@ -57,7 +57,7 @@ pub(super) struct Fetcher {
     /// Partitions of the session whose position may have changed since the last request.
     pub(super) due: Keys,
     /// Partitions to add to the session, unless they are paused or no longer followed by then.
-    to_add: Queue<()>,
+    to_add: Additions,
     /// Paused partitions, ordered by when they resume.
     paused: BTreeSet<(Duration, Key)>,
     pub(super) session: Session,
@@ -90,7 +90,7 @@ pub(super) async fn run(replicas: Arc<Replicas>, inbox: Arc<Inbox>) {
         inbox,
         followed: ByKey::default(),
         due: Keys::default(),
-        to_add: Queue::default(),
+        to_add: Additions::default(),
         paused: BTreeSet::new(),
         session: Session::default(),
         truncations: Truncations::default(),
@@ -150,8 +150,8 @@ impl Fetcher {
                 unsynced.push(Arc::clone(&partition));
             }
             let one = Followed { partition, epoch, paused_until: None, failures: 0, is_in_sync: false };
+            self.to_add.push(key, Some(one.partition.last_sync()));
             self.followed.insert(key, one);
-            self.to_add.push(key, ());
             has_added = true;
         }
         if !unsynced.is_empty() {
@@ -169,7 +169,7 @@ impl Fetcher {
             self.paused.remove(&(until, key));
             if let Some(one) = self.followed.get_mut(&key) {
                 one.paused_until = None;
-                self.to_add.push(key, ());
+                self.to_add.push(key, None);
             }
         }
         let Some(last) = self.in_flight.back() else {
@@ -190,7 +190,7 @@ impl Fetcher {
         let until = now + Duration::from_millis(config.backoff_ms);
         let held_back = limit(&config, config.follower_rate_max)
             .and_then(|limit| self.replicas.replication.copied.exceeded_for(limit, now));
-        let added = self.to_add.take(ADDED_MAX).into_iter().map(|(key, ())| key);
+        let added = self.to_add.take(ADDED_MAX);
         for key in std::mem::take(&mut self.due).into_iter().chain(added) {
             let Some(one) = self.followed.get(&key).filter(|one| one.paused_until.is_none()) else {
                 continue;
@@ -281,7 +281,9 @@ impl Fetcher {
         tracing::debug!(leader = %self.inbox.leader, %error, "a fetch from the leader failed");
         self.in_flight.clear();
         self.due.clear();
-        self.session.keys().for_each(|key| self.to_add.push(key, ()));
+        for key in self.session.keys() {
+            self.to_add.push(key, self.followed.get(&key).map(|one| one.partition.last_sync()));
+        }
         self.session.lost();
         let changed = self.replicas.cluster.quorum.image_changed();
         let mut pause = self.replicas.cluster.env.sleep(self.pause(self.failures));

@@ -6,6 +6,7 @@
 //! task proposes ISR changes ([`isr`]), and one reports replica directories ([`directories`]). Leaders are not elected
 //! here.
 
+mod additions;
 mod answer;
 mod cut;
 mod directories;

@@ -34,7 +34,7 @@ fn commits(leader: &Arc<Partition>) -> bool {
 
 #[test]
 fn whatever_lets_a_follower_join_notifies_its_session() {
-    let (leader, watch) = (fresh(), Watch::new(true));
+    let (leader, watch) = (fresh(), Watch::new(Some(NodeId(3))));
     lead_without(&leader, 0, 0, &[1, 2], &[3]);
     leader.watch(&watch, 0);
     let is_notified = || !watch.take().is_empty();
@@ -57,6 +57,20 @@ fn whatever_lets_a_follower_join_notifies_its_session() {
     assert!(is_notified(), "the broker may be unfenced again before its next fetch");
     assert_eq!(leader.propose(OWN, Duration::ZERO, LAG_MAX), None);
     assert!(read(&leader, third(30, true), 0).may_expand);
+}
+
+#[test]
+fn a_change_of_the_isr_does_not_concern_a_follower_that_stays_in_it() {
+    let leader = fresh();
+    lead(&leader, 0, 0, &[1, 2, 3]);
+    let watches = [2, 3].map(|id| Watch::new(Some(NodeId(id))));
+    for watch in &watches {
+        leader.watch(watch, 0);
+    }
+    for (partition_epoch, isr) in [(1, &[1, 2][..]), (2, &[1, 2, 3])] {
+        lead(&leader, 0, partition_epoch, isr);
+        assert_eq!(watches.each_ref().map(|watch| watch.take().len()), [0, 1]);
+    }
 }
 
 #[test]
