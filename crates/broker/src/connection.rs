@@ -398,7 +398,9 @@ impl Connection {
             let Some(first) = self.in_progress.front_mut() else { return Poll::Ready(Ok(None)) };
             // Only a throttle keeps the first request from beginning.
             let Stage::Begun(started) = &mut first.stage else { return Poll::Pending };
+            let was_preparing = matches!(started, Started::Preparing(_));
             proceed(started, cx);
+            self.is_unsettled |= was_preparing && !matches!(started, Started::Preparing(_));
             let is_done = matches!(started, Started::Done(_));
             let busy = self.busy_since(now);
             self.in_progress[0].busy += busy;

@@ -47,7 +47,7 @@ use crate::reply::{Reply, Started};
 /// The most compressed batches per request that are validated on the connection's thread. Even a tiny one can
 /// decompress to tens of kilobytes.
 const INLINE_COMPRESSED_MAX: usize = 256;
-/// The most partitions that a request appends to before it lets other tasks use the thread.
+/// The most partitions that a request appends to in one poll. Between polls its connection can give up the thread.
 const APPENDS_IN_A_ROW_MAX: usize = 2000;
 
 /// A partition waiting for its commit: its position in the response, and the wait.
@@ -376,7 +376,8 @@ impl Appends {
             in_transaction: self.in_transaction,
             now: context.cluster().env.now(),
         };
-        let mut left = APPENDS_IN_A_ROW_MAX;
+        // A producer that expects no response may close its connection at once, which would drop the rest.
+        let mut left = if self.response_options.acks == 0 { usize::MAX } else { APPENDS_IN_A_ROW_MAX };
         loop {
             if let Some((key, partitions)) = &mut self.current {
                 let topic = self.responses.len() - 1;

@@ -177,6 +177,12 @@ fn a_wide_produce_and_a_wide_session_proceed_in_bounded_steps() {
     sessionless.request.session_epoch = -1;
     sessionless.list("wide", 0..WIDE, 0, -1);
     assert_eq!(sessionless.fetch(), of("wide", 0..WIDE), "or it would list them all again");
+
+    let (silent, before) =
+        (ProduceRequest { acks: 0, ..to_each("wide", WIDE) }, node.metrics.batches_in.get());
+    producer.connection.start(encode(11, &silent), &mut cx).unwrap();
+    drop(producer);
+    assert_eq!(node.metrics.batches_in.get() - before, WIDE as u64, "with acks=0 the client need not stay");
 }
 
 #[test]

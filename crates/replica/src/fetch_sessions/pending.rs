@@ -84,9 +84,9 @@ impl Pending {
         }
     }
 
-    /// Makes the slots pending that waited for the quota.
+    /// Makes the slots pending that waited for the quota, in the order in which they began to wait.
     pub(super) fn resume_throttled(&mut self) {
-        while let Some(at) = self.throttled.pop() {
+        for at in std::mem::take(&mut self.throttled) {
             self.marks[at as usize].is_throttled = false;
             self.push(at);
         }
@@ -191,6 +191,17 @@ mod tests {
         assert_eq!([pending.pop(), pending.pop_listed(), pending.pop_listed()], [Some(0), Some(2), None]);
         pending.keep(2);
         assert_eq!(drain(&mut pending), [1, 2, 3]);
+    }
+
+    #[test]
+    fn slots_keep_their_order_while_they_wait_for_the_quota() {
+        let mut pending = with_slots(3);
+        for at in drain(&mut pending) {
+            pending.throttle(at);
+        }
+        pending.keep(2);
+        pending.resume_throttled();
+        assert_eq!(drain(&mut pending), [0, 1, 2]);
     }
 
     #[test]

@@ -230,12 +230,12 @@ impl Session {
     /// Begins a pass. Throttled slots take part unless the quota `is_exceeded`. Returns how many slots the request has
     /// listed that no pass has taken yet.
     pub fn begin_pass(&mut self, is_exceeded: bool) -> usize {
+        if !is_exceeded {
+            self.pending.resume_throttled();
+        }
         self.pending.restore_kept();
         for at in self.watch.take() {
             self.pending.push(at);
-        }
-        if !is_exceeded {
-            self.pending.resume_throttled();
         }
         self.pending.listed()
     }

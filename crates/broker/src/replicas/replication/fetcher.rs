@@ -35,6 +35,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 const HELD_BACK_MAX: Duration = Duration::from_secs(1);
 /// The deadline of a pause that ends on an event rather than after a time.
 pub(super) const NEVER: Duration = Duration::MAX;
+/// The wait between two attempts to add partitions that send no request, so that other tasks get the thread.
+const YIELD: Duration = Duration::from_millis(1);
 /// The most fetch requests in flight.
 const IN_FLIGHT_MAX: usize = 2;
 /// The most partitions that one request adds to the session.
@@ -248,13 +250,11 @@ impl Fetcher {
     /// Waits for the oldest response, a change of partitions, or the end of a truncation or pause.
     async fn next_event(&mut self) -> Event {
         let now = self.replicas.cluster.env.elapsed();
+        let next = self.paused.first().map(|(until, _)| *until).filter(|until| *until < NEVER);
         // All partitions of the last attempt may have been paused or removed, so that no request was sent.
-        if self.in_flight.is_empty() && !self.to_add.is_empty() {
-            return Event::Changed;
-        }
-        let next = self.paused.first().filter(|(until, _)| *until < NEVER);
-        let mut timer: Option<Task> =
-            next.map(|(until, _)| self.replicas.cluster.env.sleep(until.saturating_sub(now)));
+        let has_more = self.in_flight.is_empty() && !self.to_add.is_empty();
+        let wait = if has_more { Some(YIELD) } else { next.map(|until| until.saturating_sub(now)) };
+        let mut timer: Option<Task> = wait.map(|wait| self.replicas.cluster.env.sleep(wait));
         poll_fn(|cx| {
             if self.inbox.poll_changed(cx).is_ready() {
                 return Poll::Ready(Event::Changed);
