@@ -1,5 +1,5 @@
-//! Produce requests and fetch sessions with thousands of partitions: the work between two chances for others is bounded,
-//! and a backlog does not delay the partitions whose producers wait.
+//! Produce requests and fetch sessions with thousands of partitions: the work between two chances for others is
+//! bounded, and a backlog does not delay the partitions whose producers wait.
 
 use std::sync::Arc;
 use std::task::{Context, Waker};

@@ -1,11 +1,11 @@
 //! The pending slots of a fetch session, in the order in which they get room in a response.
 //!
 //! A response may have room for only some of them. Slots whose records were sent go behind the others, so that none
-//! starves behind a busy one. A follower's partitions that are catching up have a queue of their own, and the two queues
-//! go first in turns. A backlog of any size therefore delays by at most one response the partitions whose commits wait
-//! for the follower.
+//! starves behind a busy one. A follower's partitions that are catching up have a queue of their own, and the two
+//! queues go first in turns. A backlog of any size therefore delays by at most one response the partitions whose
+//! commits wait for the follower.
 //!
-//! Every operation takes constant time for each slot that it is given or returns, and a queue lists a slot at most once.
+//! Every operation takes constant time per slot that it is given or returns, and a queue lists a slot at most once.
 
 use std::collections::VecDeque;
 

@@ -103,7 +103,7 @@ impl Partition {
         }
     }
 
-    /// When the last sync began, which is about when the log was last written; 0 if there has been none since it opened.
+    /// When the last sync began, which is about when the log was last written; 0 if there was none since it opened.
     pub fn last_sync(&self) -> Millis {
         self.state.lock().last_sync
     }
