@@ -2,17 +2,19 @@
 
 import os
 import signal
+import time
 
 import pytest
-from confluent_kafka import KafkaException, TopicCollection, TopicPartition
+from confluent_kafka import KafkaException, Producer, TopicCollection, TopicPartition
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions
 
-from harness import client, shares
+from harness import client, shares, transactions
 from harness.asserts import assert_contains, assert_same
 from harness.client import CODECS, create_topic, produce, read_topic, results
 from harness.marks import short_form
 from harness.options import options
-from harness.proc import eventually, wait_until
+from harness.proc import DEADLINE, eventually, wait_until
+from harness.protocol import Connection, batch
 from harness.tools import chronik, run_tool
 
 PROPERTIES = {"log.segment.bytes": 1 << 20, "log.index.interval.bytes": 1024, "num.partitions": 2,
@@ -116,6 +118,69 @@ def test_four_turns(servers, first, ending):
         getattr(broker, ending)()
         if (broker.kind, ending) == ("chronik", "kill"):
             replay(broker)
+
+
+def derived_state(broker, topic, began):
+    """What a broker derives from the batches of partition 0: producers, epochs, times and transactions."""
+    def ask(name, version, **values):
+        response = connection.call(name, version, **values)
+        [answer] = (response.get("topics") or response["responses"])[0]["partitions"]
+        assert answer["error_code"] == 0, answer
+        return answer
+
+    def offset_at(timestamp):
+        wanted = {"partition_index": 0, "current_leader_epoch": -1, "timestamp": timestamp}
+        return ask("ListOffsets", 7, replica_id=-1, isolation_level=1, topics=[{"name": topic, "partitions": [wanted]}])
+
+    connection = Connection(broker.bootstrap)
+    producers = ask("DescribeProducers", 0, topics=[{"name": topic, "partition_indexes": [0]}])["active_producers"]
+    first_epoch = ask("OffsetForLeaderEpoch", 3, replica_id=-1, topics=[
+        {"topic": topic, "partitions": [{"partition": 0, "current_leader_epoch": -1, "leader_epoch": 0}]}])
+    fetched = ask("Fetch", 4, replica_id=-1, max_bytes=1 << 20, isolation_level=1, topics=[
+        {"topic": topic, "partitions": [{"partition": 0, "partition_max_bytes": 1 << 20}]}])
+    return {"producers": sorted(producers, key=lambda producer: producer["producer_id"]), "first epoch": first_epoch,
+            "by time": [offset_at(timestamp) for timestamp in (began + 1, -2, -3)], "fetched": fetched}
+
+
+@pytest.mark.long
+@pytest.mark.chronik_only
+def test_kafka_rebuilds_what_small_logs_leave_out(servers):
+    def send(to, sequence):
+        data = [{"index": 0, "records": batch([(None, b"once")], began + sequence, (producer_id, 0, sequence))}]
+        response = Connection(to.bootstrap).call("Produce", 3, acks=-1, timeout_ms=30_000,
+                                                 topic_data=[{"name": topic, "partition_data": data}])
+        [answer] = response["responses"][0]["partition_responses"]
+        assert answer["error_code"] == 0, answer
+        return answer["base_offset"]
+
+    broker, began = servers.broker().start(), int(time.time() * 1000)
+    topic, producer_id = create_topic(broker.bootstrap, "bare", 1100), 1 << 40
+    assert eventually(lambda: [send(broker, sequence) for sequence in range(3)]) == [0, 1, 2]
+    produce(broker.bootstrap, topic, ({"value": b"small", "partition": index} for index in range(1, 1100)))
+    # A restart begins a new leader epoch.
+    broker.stop()
+    broker.start()
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "bare", "log_level": 0,
+                         "transaction.timeout.ms": 900_000})
+    transactions.retry(producer.init_transactions)
+    for end in producer.abort_transaction, producer.commit_transaction, None:
+        producer.begin_transaction()
+        producer.produce(topic, b"in a transaction", partition=0)
+        assert producer.flush(DEADLINE) == 0
+        if end:
+            transactions.retry(end)
+    state = derived_state(broker, topic, began)
+    assert state["first epoch"]["end_offset"] == 3 and len(state["fetched"]["aborted_transactions"]) == 1
+    assert state["fetched"]["last_stable_offset"] == 7
+    broker.stop()
+    assert sorted(os.listdir(broker.data / f"{topic}-0")) == ["00000000000000000000.log", "partition.metadata"]
+
+    kafka = servers.successor(broker, "kafka")
+    kafka.expected_errors = [*kafka.expected_errors, "Could not find offset index file"]
+    kafka.start()
+    assert eventually(lambda: derived_state(kafka, topic, began)) == state
+    assert [send(kafka, 2), send(kafka, 3)] == [2, 8], "the first is a duplicate"
+    assert kafka.output().count("Could not find offset index file") >= 1100
 
 
 @pytest.mark.chronik_only
