@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
 use std::ops::RangeInclusive;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
@@ -14,7 +15,7 @@ use std::time::{Duration, Instant, SystemTime};
 use chronik_types::Millis;
 
 use rustix::buffer::spare_capacity;
-use rustix::fs::{CWD, FlockOperation, RenameFlags};
+use rustix::fs::{AtFlags, CWD, FileType, FlockOperation, OFlags, RawDir, RenameFlags};
 use rustix::io::Errno;
 
 use super::{Disk, Entry, File, FileSystem, Lock, Mode, Space, is_exhausted, page_cache};
@@ -27,6 +28,9 @@ const SURPLUS_MAX: usize = 4096;
 
 /// The delay before retrying to open a directory after running out of file descriptors.
 const RETRY: Duration = Duration::from_millis(10);
+
+/// The size of the buffer for reading a directory.
+const LISTING_BYTES: usize = 16 << 10;
 
 /// How many threads share work on many files: one for each core, within this range. They also wait for the disk.
 const THREADS: RangeInclusive<usize> = 4..=16;
@@ -237,13 +241,15 @@ impl Disk for RealDisk {
     }
 
     fn open(&self, path: &Path, mode: Mode) -> io::Result<Arc<dyn File>> {
-        let file = fs::OpenOptions::new()
+        let mut options = fs::OpenOptions::new();
+        options
             .read(true)
             .write(mode != Mode::Read)
             .create(matches!(mode, Mode::Create | Mode::Truncate))
             .truncate(mode == Mode::Truncate)
-            .mode(if holds_secrets(path) { 0o600 } else { 0o666 })
-            .open(path)?;
+            .mode(if holds_secrets(path) { 0o600 } else { 0o666 });
+        let file =
+            without_atime(|flags| options.clone().custom_flags(flags.bits().cast_signed()).open(path))?;
         Ok(Arc::new(RealFile(file)))
     }
 
@@ -345,26 +351,37 @@ impl Disk for RealDisk {
     }
 }
 
+/// Opens something without updating its access time, if this user may. Otherwise a start would dirty three inodes for
+/// each log that it reads.
+fn without_atime<T>(open: impl Fn(OFlags) -> io::Result<T>) -> io::Result<T> {
+    match open(OFlags::NOATIME) {
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::PERM) => open(OFlags::empty()),
+        other => other,
+    }
+}
+
 /// Lists a directory. Symbolic links are followed.
 fn entries_of(dir: &Path, with_lengths: bool) -> io::Result<Vec<Entry>> {
-    let describe = |entry: &fs::DirEntry| {
-        let kind = entry.file_type()?;
-        if kind.is_dir() || kind.is_file() && !with_lengths {
-            return Ok((kind.is_dir(), 0));
-        }
-        let metadata = if kind.is_symlink() { fs::metadata(entry.path()) } else { entry.metadata() }?;
-        io::Result::Ok((metadata.is_dir(), if metadata.is_dir() { 0 } else { metadata.len() }))
-    };
-    let mut entries = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        let Ok(name) = entry.file_name().into_string() else { continue };
-        match describe(&entry) {
-            Ok((is_dir, len)) => entries.push(Entry { name, is_dir, len }),
-            // A file, such as another thread's temporary file, may disappear between the listing and the `stat`.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
-        }
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    let dir = without_atime(|more| Ok(rustix::fs::open(dir, flags | more, rustix::fs::Mode::empty())?))?;
+    let mut buffer = [MaybeUninit::uninit(); LISTING_BYTES];
+    let (mut listing, mut entries) = (RawDir::new(&dir, &mut buffer), Vec::new());
+    while let Some(entry) = listing.next().transpose()? {
+        let Some(name) = entry.file_name().to_str().ok().filter(|name| !matches!(*name, "." | "..")) else {
+            continue;
+        };
+        let (is_dir, len) = match entry.file_type() {
+            FileType::Directory => (true, 0),
+            FileType::RegularFile if !with_lengths => (false, 0),
+            _ => match rustix::fs::statat(&dir, entry.file_name(), AtFlags::empty()) {
+                Ok(stat) if FileType::from_raw_mode(stat.st_mode) == FileType::Directory => (true, 0),
+                Ok(stat) => (false, stat.st_size.unsigned_abs()),
+                // A file, such as another thread's temporary file, may disappear between the listing and the `stat`.
+                Err(Errno::NOENT) => continue,
+                Err(error) => return Err(error.into()),
+            },
+        };
+        entries.push(Entry { name: name.to_owned(), is_dir, len });
     }
     entries.sort();
     Ok(entries)
