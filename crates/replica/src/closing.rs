@@ -74,9 +74,10 @@ fn close_in(checkpoints: &Checkpoints, dir: &Dir) {
     for log in &mut logs {
         log.keep_bare(keeps_bare);
     }
-    for (partition, closed) in partitions.iter().zip(Log::close_together(logs, whole)) {
+    let ends: Vec<_> = logs.iter().map(Log::end_offset).collect();
+    for ((partition, end), closed) in partitions.iter().zip(ends).zip(Log::close_together(logs, whole)) {
         match closed {
-            Ok(recovery_point) => partition.finish_close(recovery_point),
+            Ok(recovery_point) => partition.finish_close(recovery_point, end),
             // The topic was deleted meanwhile and its files are gone.
             Err(_) if partition.checkpoint().is_none() => {}
             Err(error) => dir.data.failed(&error),

@@ -39,9 +39,9 @@ pub fn truncate_together(
     for (at, logs) in by_dir.into_iter().enumerate().filter(|(_, logs)| !logs.is_empty()) {
         truncate_in(checkpoints, at, logs, now);
     }
-    for ((partition, _), result) in truncations.iter().zip(&results) {
+    for ((partition, pending), result) in truncations.iter().zip(&results) {
         if let Err(error) = result {
-            partition.cancel_truncation();
+            partition.cancel_truncation(pending.epoch);
             // A partition that was removed meanwhile has lost its files.
             if partition.checkpoint().is_some() {
                 partition.dir().failed(error);
@@ -57,7 +57,7 @@ fn truncate_in(checkpoints: &Checkpoints, at: usize, mut logs: Vec<Truncating<'_
     step(&mut logs, |one| one.prepare(now));
     // A log may have moved before it was prepared. Its leader reports the divergence again.
     logs.extract_if(.., |one| !one.partition.is_in(&dir.data))
-        .for_each(|one| one.partition.cancel_truncation());
+        .for_each(|one| one.partition.cancel_truncation(one.pending.epoch));
     flush(&mut logs, whole.as_deref(), |one, flush, flushed| match flushed {
         Err(error) if error.is_disk_full() => {
             one.is_kept = false;
@@ -76,7 +76,7 @@ fn truncate_in(checkpoints: &Checkpoints, at: usize, mut logs: Vec<Truncating<'_
     step(&mut logs, |_| lowered.clone());
     step(&mut logs, |one| one.partition.cut(&one.pending, one.is_kept, now).map(|flush| one.flush = flush));
     flush(&mut logs, whole.as_deref(), |one, _, flushed| {
-        one.partition.with_log(|log, _| log.finish_truncation(flushed)).unwrap_or(Ok(()))
+        one.partition.with_log(|log, _| log.finish_truncation(flushed.clone())).unwrap_or(flushed)
     });
     if logs.iter().any(|one| !one.is_kept) {
         // The checkpoint may not have fit on a full disk either. Retry now that the truncations have freed space.

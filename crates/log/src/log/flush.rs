@@ -21,8 +21,8 @@ pub struct Flush {
     pub(super) others: Vec<PathBuf>,
     /// Whether the folder's own entry in the log directory may be new.
     pub(super) syncs_parent: bool,
-    /// Whether there is nothing to sync, not even the folder.
-    pub(super) is_empty: bool,
+    /// Whether it is no error if the files are not there.
+    pub(super) may_be_gone: bool,
 }
 
 impl Flush {
@@ -48,9 +48,13 @@ impl Flush {
     }
 
     fn sync(&self) -> io::Result<()> {
-        if self.is_empty {
-            return Ok(());
+        match self.sync_files() {
+            Err(error) if self.may_be_gone && error.kind() == io::ErrorKind::NotFound => Ok(()),
+            other => other,
         }
+    }
+
+    fn sync_files(&self) -> io::Result<()> {
         let disk = self.files.disk();
         self.segments.iter().try_for_each(|segment| segment.log(&self.files)?.sync_data())?;
         self.others.iter().try_for_each(|path| disk.open(path, Mode::Write)?.sync_data())?;
@@ -67,7 +71,7 @@ impl Log {
             segments: self.segments.iter().skip(first).map(|segment| Arc::clone(&segment.files)).collect(),
             others: Vec::new(),
             syncs_parent: false,
-            is_empty: false,
+            may_be_gone: false,
         }
     }
 }

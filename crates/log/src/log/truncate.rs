@@ -88,10 +88,12 @@ impl Log {
     }
 
     fn flush_of_truncation(&self) -> Flush {
-        let mut flush = self.flush_from(self.segments.len().saturating_sub(1));
+        let mut flush = self.flush_from(usize::MAX);
         flush.files = self.files.patient();
-        // An emptied log has no folder if the disk was too full to make one.
-        flush.is_empty = self.segments.is_empty();
+        // Open the segment anew: on the log's own descriptor the flush could take an error that its syncs must see.
+        flush.others.extend(self.segments.last().map(|active| active.files.path(Kind::Log)));
+        // The log may move, which syncs it, or be deleted. An emptied one has no folder if the disk was full.
+        flush.may_be_gone = true;
         flush
     }
 

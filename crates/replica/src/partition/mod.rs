@@ -389,7 +389,8 @@ impl Partition {
     pub fn close_cleanly(&self) -> Result<(), LogError> {
         let Some(mut log) = self.begin_close(&self.dir.load_full()) else { return Ok(()) };
         log.keep_bare(false);
-        log.close().map(|recovery_point| self.finish_close(recovery_point))
+        let end = log.end_offset();
+        log.close().map(|recovery_point| self.finish_close(recovery_point, end))
     }
 
     /// Detaches the log for closing, if it is in `dir`, and keeps its checkpoint.
@@ -405,10 +406,15 @@ impl Partition {
 
     /// Notes that the log has been closed. A sync that had begun before may have run meanwhile, and taken an error that
     /// closing did not see: this waits until that error has reached the directory.
-    pub(crate) fn finish_close(&self, recovery_point: Offset) {
+    pub(crate) fn finish_close(&self, recovery_point: Offset, end: Offset) {
         let _turn = self.syncing.lock();
         if let Some(checkpoint) = &mut self.state.lock().last_checkpoint {
             (checkpoint.recovery_point, checkpoint.is_closed) = (recovery_point, true);
+            // Closing has synced the log, and only the bounds can show that a bare log has lost records since.
+            let bounds = Bounds { start: checkpoint.log_start, end };
+            if bounds != Bounds::default() {
+                self.dir().bounds.note_in_memory(self.topic_id, self.name.partition, bounds);
+            }
         }
     }
 
@@ -476,6 +482,9 @@ impl State {
 
     fn raise_leader_epoch(&mut self, epoch: LeaderEpoch) {
         assert!(epoch >= self.leader_epoch, "a partition's leader epoch never falls");
+        if epoch > self.leader_epoch {
+            self.end_truncation(self.leader_epoch);
+        }
         self.leader_epoch = epoch;
     }
 

@@ -11,7 +11,7 @@ use chronik_log::batch::Verified;
 use chronik_log::{AppendError, Flush, LogError, TruncatedFile, Truncation};
 use chronik_types::{LeaderEpoch, Millis, NodeId, Offset};
 
-use super::Partition;
+use super::{Partition, State};
 
 /// The number of bytes copied at a time when saving truncated batches.
 const CHUNK: usize = 1 << 20;
@@ -45,6 +45,20 @@ struct TruncatedRange {
     from: Offset,
     end: Offset,
     high_watermark: Offset,
+}
+
+impl State {
+    /// Lifts what a truncation prepared in `epoch` holds. A new epoch has done that already, and may have a truncation
+    /// of its own.
+    pub(super) fn end_truncation(&mut self, epoch: LeaderEpoch) {
+        if epoch != self.leader_epoch {
+            return;
+        }
+        self.is_truncating = false;
+        if let Some(log) = &mut self.log {
+            log.hold_recovery_point(None);
+        }
+    }
 }
 
 impl Partition {
@@ -117,15 +131,10 @@ impl Partition {
         let (cut, high_watermark) = {
             let mut state = self.state.lock();
             let state = &mut *state;
-            state.is_truncating = false;
+            state.end_truncation(pending.epoch);
             let follows = state.following(pending.epoch).is_some();
-            let Some(log) = &mut state.log else { return Ok(None) };
-            if !follows {
-                log.hold_recovery_point(None);
-                return Ok(None);
-            }
+            let Some(log) = state.log.as_mut().filter(|_| follows) else { return Ok(None) };
             let cut = log.begin_truncation(pending.to, now);
-            log.hold_recovery_point(None);
             let high_watermark = state.high_watermark;
             state.high_watermark = high_watermark.min(log.end_offset());
             (cut?, high_watermark)
@@ -162,10 +171,9 @@ impl Partition {
         }
     }
 
-    /// Cancels a prepared truncation.
-    pub fn cancel_truncation(&self) {
-        self.state.lock().is_truncating = false;
-        self.with_log(|log, _| log.hold_recovery_point(None));
+    /// Cancels the truncation that was prepared in `epoch`.
+    pub fn cancel_truncation(&self, epoch: LeaderEpoch) {
+        self.state.lock().end_truncation(epoch);
     }
 
     /// Prepares [`Partition::start_over`] at an offset below the log's end: holds the recovery point there, and lowers
@@ -196,13 +204,9 @@ impl Partition {
     ) -> Result<(), AppendError> {
         let mut state = self.state.lock();
         let state = &mut *state;
-        state.is_truncating = false;
+        state.end_truncation(epoch);
         let follows = state.following(epoch).is_some();
-        let Some(log) = &mut state.log else { return Ok(()) };
-        log.hold_recovery_point(None);
-        if !follows {
-            return Ok(());
-        }
+        let Some(log) = state.log.as_mut().filter(|_| follows) else { return Ok(()) };
         let base = first_batches.map_or(start, Verified::first_offset);
         log.truncate_fully_and_start_at(base, now)?;
         (state.high_watermark, state.dirty_bytes, state.durable_start) = (base, 0, None);

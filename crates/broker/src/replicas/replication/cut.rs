@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use chronik_log::batch::Verified;
 use chronik_log::{AppendError, EpochEnd, LogError};
-use chronik_replica::partition::{Partition, PendingTruncation};
+use chronik_replica::partition::{Partition, PendingTruncation, persist_starts};
 use chronik_replica::truncation::truncate_together;
 use chronik_runtime::blocking;
 use chronik_runtime::peers::{CallError, Channel};
@@ -167,10 +167,19 @@ impl Fetcher {
                     let at = partition.dir_index(&replicas.dirs);
                     replicas.checkpoints.lower_recovery_points(at, std::iter::once(&partition))?;
                 }
-                partition.start_over(epoch, start, first_batches.as_ref(), replicas.cluster.env.now())
+                let was_cleaned = partition.checkpoint().is_some_and(|entry| entry.cleaned_to.is_some());
+                partition.start_over(epoch, start, first_batches.as_ref(), replicas.cluster.env.now())?;
+                // The new segment's name records the start, unless that is inside the first batch.
+                if start > base {
+                    persist_starts(std::slice::from_ref(&partition));
+                }
+                if was_cleaned || start > base {
+                    replicas.checkpoints.write();
+                }
+                Ok(())
             };
             start_over().inspect_err(|error| {
-                partition.cancel_truncation();
+                partition.cancel_truncation(epoch);
                 if let AppendError::Log(fault) = error {
                     partition.dir().failed(fault);
                 }

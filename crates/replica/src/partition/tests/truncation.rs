@@ -136,3 +136,32 @@ fn a_follower_that_missed_compacted_records_starts_over() {
     assert!(!starts_over(9, 2, DAY / 2), "within delete.retention.ms no leader has dropped a tombstone");
     assert!(starts_over(9, 1, DAY), "its first copy was interrupted for too long");
 }
+
+#[test]
+fn a_truncation_of_an_earlier_epoch_leaves_a_later_one_alone() {
+    let partition = fresh();
+    follow(&partition, 1);
+    partition.copy(LeaderEpoch(1), &copied(0, 1, &["a"], 0), Millis(0)).unwrap();
+    let prepare = |epoch| {
+        assert!(follow(&partition, epoch));
+        assert!(!partition.state.lock().is_truncating);
+        let (epoch, leader) = (LeaderEpoch(epoch), chronik_types::NodeId(2));
+        let pending = PendingTruncation { epoch, leader, to: Offset(0), reason: "a test" };
+        partition.prepare_truncation(&pending, Millis(5)).unwrap();
+        pending
+    };
+    let (stale, _) = (prepare(2), prepare(3));
+    assert!(partition.cut(&stale, true, Millis(5)).unwrap().is_none());
+    partition.cancel_truncation(stale.epoch);
+    assert!(partition.state.lock().is_truncating);
+}
+
+#[test]
+fn closing_records_the_bounds_of_what_it_has_synced() {
+    let partition = fresh();
+    follow(&partition, 1);
+    partition.copy(LeaderEpoch(1), &copied(0, 1, &["a", "b"], 0), Millis(0)).unwrap();
+    partition.close_cleanly().unwrap();
+    let bounds = partition.dir().bounds.get(partition.topic_id, partition.name.partition);
+    assert_eq!(bounds.map(|bounds| bounds.end), Some(Offset(2)));
+}
