@@ -25,9 +25,6 @@ use crate::replicas::Replicas;
 /// The interval between attempts to open logs that failed on a full disk.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The interval of [`Journal::tick`].
-const JOURNAL_INTERVAL_MS: u64 = 1_000;
-
 /// The interval between checks for long-running transactions.
 const TRANSACTIONS_INTERVAL_MS: u64 = 1_000;
 /// A transaction counts as late when it is open this much longer than the maximum transaction timeout
@@ -63,7 +60,7 @@ pub(crate) fn start(lifecycle: &Arc<Lifecycle>) {
         |replicas| replicas.checkpoints.write(),
     );
     every(replicas, |_| TRANSACTIONS_INTERVAL_MS, measure_transactions);
-    every(replicas, |_| JOURNAL_INTERVAL_MS, tick_journals);
+    tick_journals(replicas);
     replicas.cleaner.start();
     reopen(replicas);
     watch_dirs(lifecycle);
@@ -95,8 +92,19 @@ fn reopen(replicas: &Arc<Replicas>) {
 }
 
 fn tick_journals(replicas: &Arc<Replicas>) {
-    let usable = replicas.dirs.iter().filter(|dir| !dir.data.is_unusable());
-    usable.for_each(|dir| dir.data.with_journal(Journal::tick));
+    for dir in replicas.dirs.iter() {
+        let Some(journal) = dir.data.journal.clone() else { continue };
+        let (env, dir) = (Arc::clone(&replicas.cluster.env), Arc::clone(&dir.data));
+        replicas.cluster.tasks.spawn(async move {
+            loop {
+                env.sleep(journal.tick_interval()).await;
+                if !dir.is_unusable() {
+                    let dir = Arc::clone(&dir);
+                    env.block(Urgency::Maintenance, Box::new(move || dir.with_journal(Journal::tick)));
+                }
+            }
+        });
+    }
 }
 
 fn retention(replicas: &Arc<Replicas>) {

@@ -22,6 +22,7 @@ mod tests;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_types::Offset;
 use parking_lot::Mutex;
@@ -54,8 +55,11 @@ const UNSYNCED_BYTES_MAX: usize = 512 << 10;
 const INITIAL_LEN_DIVISOR: usize = 64;
 /// A file is only made, grown or kept while the disk has this many times its size free.
 const ROOM_FACTOR: u64 = 8;
-/// The journal is emptied at least once in this many calls of [`Journal::tick`].
-const TICKS_MAX: u32 = 10;
+/// The journal is emptied at least this often.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval of [`Journal::tick`], and the shorter one while there are write buffers.
+const TICK: Duration = Duration::from_secs(1);
+const TICK_WITH_BUFFERS: Duration = Duration::from_millis(200);
 
 /// The redo log that makes the small appends of one log directory durable together.
 #[derive(Debug)]
@@ -84,8 +88,9 @@ struct State {
     is_room_claimed: bool,
     /// [`Journal::create_logs`] is running or about to.
     is_creation_claimed: bool,
-    /// Calls of [`Journal::tick`] since the last rotation, and whether an entry was added since the last call.
-    ticks: u32,
+    /// The time since the last rotation as [`Journal::tick`] counts it, and whether an entry was added since the last
+    /// tick.
+    age: Duration,
     has_added: bool,
 }
 
@@ -247,16 +252,26 @@ impl Journal {
         })
     }
 
-    /// Call this every second. Notes the free disk space, and calls [`Journal::flush`] every ten seconds, or sooner if
-    /// there are write buffers and the appends have paused or space runs short. Blocks.
+    /// How long to wait before the next [`Journal::tick`].
+    pub fn tick_interval(&self) -> Duration {
+        if self.buffers.count() > 0 { TICK_WITH_BUFFERS } else { TICK }
+    }
+
+    /// Call this after each [`Journal::tick_interval`]. Notes the free disk space, and calls [`Journal::flush`] every
+    /// ten seconds, or sooner if there are write buffers and the appends have paused or space runs short. Blocks.
     ///
     /// Errors: as [`Journal::make_room`].
     pub fn tick(&self) -> Result<(), LogError> {
         self.buffers.set_space(self.space());
+        let interval = self.tick_interval();
         let (is_due, has_paused) = {
             let mut state = self.state.lock();
-            state.ticks = (state.ticks + 1) % TICKS_MAX;
-            (state.ticks == 0, !std::mem::take(&mut state.has_added))
+            state.age += interval;
+            let is_due = state.age >= FLUSH_INTERVAL;
+            if is_due {
+                state.age = Duration::ZERO;
+            }
+            (is_due, !std::mem::take(&mut state.has_added))
         };
         let frees_buffers = self.buffers.count() > 0 && (has_paused || !self.buffers.has_room(0));
         if is_due || frees_buffers { self.flush() } else { Ok(()) }
@@ -341,7 +356,7 @@ impl Journal {
         let next = rotation.spare.take().map(|file| Generation::new(file, len_max));
         {
             let mut state = self.state.lock();
-            (state.wants_room, state.ticks) = (false, 0);
+            (state.wants_room, state.age) = (false, Duration::ZERO);
             assert!(state.previous.is_none(), "only one journal file is emptied at a time");
             state.previous = std::mem::replace(&mut state.current, next);
         }

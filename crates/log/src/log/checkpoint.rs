@@ -9,12 +9,15 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_types::Offset;
+use chronik_types::{Offset, TopicId};
 
 use super::{Context, Log};
 use crate::checkpoint::epochs;
+use crate::checkpoint::partition_metadata;
 use crate::checkpoint::txn_checksums::{self, TxnChecksum};
-use crate::disk::{Disk, FileSystem, Mode, is_exhausted, is_full, map_parallel, sync_all_in_parallel};
+use crate::disk::{
+    Disk, FileSystem, Mode, is_exhausted, is_full, map_parallel, read_file, sync_all_in_parallel,
+};
 use crate::error::LogError;
 use crate::segment::{Kind, Segment};
 
@@ -63,6 +66,7 @@ pub(super) struct CheckpointState {
 pub struct CheckpointJob {
     disk: Arc<dyn Disk>,
     dir: Arc<Path>,
+    topic_id: TopicId,
     names: BTreeSet<Offset>,
     epochs: Option<String>,
     /// The new transaction index checksums, or `None` if they have not changed.
@@ -105,8 +109,13 @@ impl CheckpointJob {
     pub fn run_together(jobs: Vec<CheckpointJob>, whole: Option<&dyn FileSystem>) -> Vec<Checkpointed> {
         let Some(disk) = jobs.first().map(|job| Arc::clone(&job.disk)) else { return Vec::new() };
         let suffix = if jobs.len() > WITHOUT_SPARES_MAX { SPARE } else { TEMPORARY };
-        let mut done =
-            map_parallel(&*disk, jobs, |job| Checkpointed { result: job.write_small(suffix), job });
+        let mut done = map_parallel(&*disk, jobs, |mut job| {
+            let result = job.write_small(suffix);
+            if job.small_files().next().is_some() && job.is_replaced() {
+                (job.epochs, job.txn_checksums) = (None, None);
+            }
+            Checkpointed { job, result }
+        });
         let step = |done: &mut [Checkpointed], whole, needs: fn(&Self) -> bool, work: &Work<'_>| {
             let due: Vec<_> = done.iter_mut().filter(|one| one.result.is_ok() && needs(&one.job)).collect();
             let results = sync_all_in_parallel(&*disk, whole, &due, |one| work(&one.job), Failure::Broken);
@@ -122,6 +131,12 @@ impl CheckpointJob {
             job.small_files().for_each(|name| drop(job.disk.remove_file(&job.path(name, suffix))));
         }
         done
+    }
+
+    /// Whether the folder now belongs to a re-created topic of the same name.
+    fn is_replaced(&self) -> bool {
+        let bytes = read_file(&*self.disk, &self.dir.join(partition_metadata::NAME)).unwrap_or_default();
+        partition_metadata::parse(&String::from_utf8_lossy(&bytes)).is_ok_and(|id| id != self.topic_id)
     }
 
     /// The names of the files that the job replaces.
@@ -203,6 +218,7 @@ impl Log {
             txn_checksums: self.changed_txn_checksums(),
             disk: self.files.disk().clone(),
             dir: self.dir.clone(),
+            topic_id: self.topic_id,
             names: std::mem::take(&mut self.checkpoint.unsynced),
             epochs,
             recovery_point: self.sync.durable,

@@ -18,7 +18,7 @@ use super::{Context, Log};
 use crate::batch::OwnedHeader;
 use crate::disk::{Disk, File, Mode, is_full};
 use crate::error::LogError;
-use crate::segment::{HeaderScan, Kind, Loan};
+use crate::segment::{HeaderScan, Kind, Loan, SegmentFiles};
 
 /// Fewer bytes than this are copied, which is cheaper than a system call of their own and a check of the page cache.
 pub const LENT_BYTES_MIN: usize = 32 << 10;
@@ -125,6 +125,10 @@ impl Log {
             Ok(()) => {
                 files.disk().rename(&copy, &path).context("rename to", &path)?;
                 segment.close();
+                if segment.is_retired() {
+                    // A failed removal has left it with descriptors of the file that was just replaced.
+                    self.active().files = SegmentFiles::new(&self.dir, segment.base());
+                }
                 files.disk().sync_dir(&self.dir).context("sync", &self.dir)?;
             }
             Err(error) if is_full(&error) => {

@@ -179,9 +179,10 @@ impl MemoryIndex {
             &self.offsets,
             (self.offsets_unloaded, self.offsets_written),
         )?;
+        write(files, segment, Kind::TimeIndex, &self.times, (self.times_unloaded, self.times_written))?;
+        // Only now, because a lookup by time that leaves memory uses both files.
         self.offsets_unloaded += unload(&mut self.offsets);
         self.offsets_written = self.offsets.len() as u32;
-        write(files, segment, Kind::TimeIndex, &self.times, (self.times_unloaded, self.times_written))?;
         self.times_unloaded += unload(&mut self.times);
         self.times_written = self.times.len() as u32;
         Ok(())

@@ -189,6 +189,11 @@ impl SegmentFiles {
         Ok(())
     }
 
+    /// Whether [`SegmentFiles::retire`] has been called.
+    pub(crate) fn is_retired(&self) -> bool {
+        self.retired.get().is_some()
+    }
+
     /// Closes the cached files: they are about to be removed or renamed.
     pub(crate) fn close(&self) {
         self.log.close();

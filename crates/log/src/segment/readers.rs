@@ -135,10 +135,11 @@ impl Readers {
     /// unnoticed, so from now on any cached byte after that may have come from there.
     pub(crate) fn note_disk_read(&self, position: u32, size: u32) {
         self.written_from.fetch_max(size, Ordering::SeqCst);
-        if let Some(positions) = &mut *self.positions.lock()
-            && let Some(range) = positions.verified.iter_mut().find(|range| range.contains(&position))
-        {
-            range.end = position;
+        if let Some(positions) = &mut *self.positions.lock() {
+            positions.verified.retain(|range| range.start < position);
+            for range in &mut positions.verified {
+                range.end = range.end.min(position);
+            }
         }
     }
 
