@@ -191,6 +191,20 @@ impl Generation {
 }
 
 impl SegmentSyncer {
+    /// Flushes what the write buffers hold now. Many files are synced in several parts.
+    fn flush_buffers(&self) -> Result<(), SyncError> {
+        for file in self.buffers.all() {
+            file.flush().map_err(SyncError::of_flush)?;
+            if let Some(whole) = &self.whole
+                && self.buffers.is_sync_due()
+            {
+                self.buffers.take_closed_unsynced();
+                whole.sync(usize::MAX, &mut || ())?;
+            }
+        }
+        Ok(())
+    }
+
     /// Flushes the write buffers and syncs the logs one by one, which leaves the disk free for syncs that clients wait
     /// for. Syncs the rest together once `is_urgent` returns true, or if there are more than `ONE_BY_ONE_MAX`.
     fn sync(
@@ -199,7 +213,7 @@ impl SegmentSyncer {
         is_urgent: &dyn Fn() -> bool,
     ) -> Result<(), SyncError> {
         self.synced.clone()?;
-        match self.buffers.flush_all().map_err(SyncError::of_flush) {
+        match self.flush_buffers() {
             Err(error @ SyncError::Unflushed(_)) => return Err(error),
             flushed => self.synced = flushed,
         }
@@ -209,13 +223,13 @@ impl SegmentSyncer {
             if log.is_new { self.disk.sync_dir(&self.path.join(&**name)) } else { Ok(()) }
         };
         let (mut files, mut rest) = (Ok(()), logs);
-        if let Some(whole) = self.whole.as_ref().filter(|_| self.buffers.take_closed_unsynced()) {
+        let has_closed = self.buffers.take_closed_unsynced();
+        if let Some(whole) = self.whole.as_ref().filter(|_| has_closed || logs.len() > ONE_BY_ONE_MAX) {
             let all = whole.sync(usize::MAX, &mut || files = logs.iter().try_for_each(sync));
             (files, rest) = (all.and(files), &[]);
         }
         while files.is_ok() && !rest.is_empty() {
-            let (now, later) =
-                rest.split_at(if rest.len() > ONE_BY_ONE_MAX || is_urgent() { rest.len() } else { 1 });
+            let (now, later) = rest.split_at(if is_urgent() { rest.len() } else { 1 });
             files = sync_all(self.whole.as_deref(), now, sync, |error| error).into_iter().collect();
             rest = later;
         }

@@ -258,7 +258,8 @@ impl Journal {
     }
 
     /// Call this after each [`Journal::tick_interval`]. Notes the free disk space, and calls [`Journal::flush`] every
-    /// ten seconds, or sooner if there are write buffers and the appends have paused or space runs short. Blocks.
+    /// ten seconds, or sooner: if thousands of files have been created, or if there are write buffers and the appends
+    /// have paused or space runs short. Blocks.
     ///
     /// Errors: as [`Journal::make_room`].
     pub fn tick(&self) -> Result<(), LogError> {
@@ -274,7 +275,7 @@ impl Journal {
             (is_due, !std::mem::take(&mut state.has_added))
         };
         let frees_buffers = self.buffers.count() > 0 && (has_paused || !self.buffers.has_room(0));
-        if is_due || frees_buffers { self.flush() } else { Ok(()) }
+        if is_due || frees_buffers || self.buffers.is_sync_due() { self.flush() } else { Ok(()) }
     }
 
     /// Syncs all covered segments and empties the journal, unless a rotation is already running. Idle logs can then

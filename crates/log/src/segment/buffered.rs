@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, IoSlice};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use chronik_types::{Offset, TopicId};
@@ -33,6 +33,8 @@ const MARGIN: Space = Space { available_bytes: 1 << 30, total_bytes: 0, availabl
 const NEW_LOG: (u64, u64) = (3 * 4096, 3);
 /// The memory that a buffer takes beside its batches, in bytes.
 const OVERHEAD: usize = 256;
+/// The most files that one sync of the file system should have to write. Other syncs on the disk wait behind it.
+const CLOSED_UNSYNCED_MAX: usize = 8192;
 
 /// The write buffers of a log directory.
 #[derive(Debug)]
@@ -45,7 +47,8 @@ pub(crate) struct WriteBuffers {
     bytes: AtomicUsize,
     /// How many buffers the free disk space allows.
     count_max: AtomicUsize,
-    has_closed_unsynced: AtomicBool,
+    /// How many files flushes have closed without a sync.
+    closed_unsynced: AtomicUsize,
     registry: Mutex<Registry>,
 }
 
@@ -107,7 +110,7 @@ impl WriteBuffers {
             bytes_max,
             bytes: AtomicUsize::new(0),
             count_max: AtomicUsize::new(0),
-            has_closed_unsynced: AtomicBool::new(false),
+            closed_unsynced: AtomicUsize::new(0),
             registry: Mutex::default(),
         })
     }
@@ -189,10 +192,9 @@ impl WriteBuffers {
         file.filter(|file| file.segment.base() < below).map_or(Ok(()), |file| file.flush())
     }
 
-    /// Flushes what all buffers hold now. Blocks.
-    pub(crate) fn flush_all(&self) -> io::Result<()> {
-        let files: Vec<_> = self.registry.lock().by_log.values().cloned().collect();
-        files.into_iter().try_for_each(|file| file.flush())
+    /// Returns all buffers.
+    pub(crate) fn all(&self) -> Vec<Arc<BufferedFile>> {
+        self.registry.lock().by_log.values().cloned().collect()
     }
 
     /// An upper bound on the number of logs that have no folder yet.
@@ -217,7 +219,12 @@ impl WriteBuffers {
     /// Whether a flush has closed a file without syncing it since the last call. The kernel may forget a failed write
     /// to such a file, so the caller must sync the whole file system, which does report it.
     pub(crate) fn take_closed_unsynced(&self) -> bool {
-        self.has_closed_unsynced.swap(false, Ordering::AcqRel)
+        self.closed_unsynced.swap(0, Ordering::AcqRel) > 0
+    }
+
+    /// Whether so many files were closed without a sync that they should be synced before more are written.
+    pub(crate) fn is_sync_due(&self) -> bool {
+        self.closed_unsynced.load(Ordering::Acquire) >= CLOSED_UNSYNCED_MAX
     }
 }
 
@@ -238,7 +245,7 @@ impl BufferedFile {
             return Ok(Unsynced::Open(file));
         }
         if owner.can_sync_whole {
-            owner.has_closed_unsynced.store(true, Ordering::Release);
+            owner.closed_unsynced.fetch_add(1, Ordering::AcqRel);
         } else {
             // A sync is never repeated, even if it failed for lack of space.
             file.sync_data().map_err(io::Error::other)?;
