@@ -95,12 +95,19 @@ fn tick_journals(replicas: &Arc<Replicas>) {
     for dir in replicas.dirs.iter() {
         let Some(journal) = dir.data.journal.clone() else { continue };
         let (env, dir) = (Arc::clone(&replicas.cluster.env), Arc::clone(&dir.data));
+        let checkpoints = Arc::clone(&replicas.checkpoints);
         replicas.cluster.tasks.spawn(async move {
             loop {
                 env.sleep(journal.tick_interval()).await;
                 if !dir.is_unusable() {
-                    let dir = Arc::clone(&dir);
-                    env.block(Urgency::Maintenance, Box::new(move || dir.with_journal(Journal::tick)));
+                    let (dir, checkpoints) = (Arc::clone(&dir), Arc::clone(&checkpoints));
+                    let tick = move |journal: &Journal| {
+                        if journal.tick()? {
+                            checkpoints.summarize();
+                        }
+                        Ok(())
+                    };
+                    env.block(Urgency::Maintenance, Box::new(move || dir.with_journal(tick)));
                 }
             }
         });

@@ -1,6 +1,6 @@
 //! The directory that holds the logs of one disk (an entry of `log.dirs`): its lock, its checkpoints, its logs.
 //!
-//! All files but the bounds and the journal are Kafka's own. A checkpoint is replaced as a whole and durably, or not at
+//! All files but the bounds, the summaries and the journal are Kafka's own. A checkpoint is replaced as a whole and durably, or not at
 //! all.
 
 use std::collections::BTreeMap;
@@ -22,6 +22,7 @@ use crate::error::{Context, LogError};
 use crate::files::Files;
 use crate::journal::{self, Journal, Replayed};
 use crate::log::{Folder, is_bare_folder, read_text};
+use crate::summaries::{Stamps, Summaries, Summary};
 
 const LOCK: &str = ".lock";
 
@@ -34,6 +35,7 @@ pub struct LogDir {
     path: PathBuf,
     bounds: Arc<LogBounds>,
     journal: Option<Arc<Journal>>,
+    summaries: Summaries,
     _lock: Box<dyn Lock>,
 }
 
@@ -102,7 +104,8 @@ impl LogDir {
         let lock_path = path.join(LOCK);
         let lock = disk.lock(&lock_path).context("lock", &lock_path)?;
         let bounds = LogBounds::open(disk, path);
-        Ok(LogDir { files: files.clone(), path: path.to_owned(), bounds, journal: None, _lock: lock })
+        let summaries = Summaries::new(disk, path, &bounds);
+        Ok(LogDir { files: files.clone(), path: path.to_owned(), bounds, journal: None, summaries, _lock: lock })
     }
 
     /// Adds a journal of at most `bytes_max` bytes (0 disables it). `random` is any unpredictable number.
@@ -146,6 +149,11 @@ impl LogDir {
         &self.bounds
     }
 
+    /// Returns the summaries of the directory's bare logs. Add to them only after [`LogDir::scan`].
+    pub fn summaries(&self) -> &Summaries {
+        &self.summaries
+    }
+
     /// Where a partition's log is, whether it exists or not.
     pub fn log_path(&self, topic_partition: &TopicPartition) -> PathBuf {
         self.path.join(topic_partition.to_string())
@@ -183,18 +191,15 @@ impl LogDir {
             }
             folders.push((path, name));
         }
+        let summaries = self.summaries.load();
         let look = |(path, DirName { topic_partition, kind }): (PathBuf, DirName)| {
-            let entries = self.files.disk().names(&path).context("list", &path)?;
-            let names = || entries.iter().map(|entry| entry.name.as_str());
-            let metadata = read_text(&self.files, &path.join(partition_metadata::NAME))?;
-            let topic_id = metadata.and_then(|text| partition_metadata::parse(&text).ok());
-            let is_listed = names().all(|name| name != UNLISTED);
+            let summary = path.file_name().and_then(|name| summaries.get(name.as_encoded_bytes()));
+            let (topic_id, folder, is_listed) = self.look_into(&path, summary)?;
             let listed = |offsets: &Offsets| offsets.get(&topic_partition).copied().filter(|_| is_listed);
             let of = |offsets: &Offsets| listed(offsets).unwrap_or_default();
-            let is_bare = topic_id.is_some() && is_bare_folder(names());
             Ok(FoundLog {
                 topic_id,
-                folder: if is_bare { Folder::Bare } else { Folder::Unknown },
+                folder,
                 recovery_point: of(&recovery_points),
                 start_offset: of(&start_offsets),
                 high_watermark: of(&high_watermarks),
@@ -212,6 +217,24 @@ impl LogDir {
             .flat_map(Offsets::into_keys)
             .collect();
         Ok(found)
+    }
+
+    /// Returns a log's topic id, what its folder holds, and whether the checkpoint files apply to it.
+    fn look_into(
+        &self,
+        folder: &Path,
+        summary: Option<&Summary>,
+    ) -> Result<(Option<TopicId>, Folder, bool), LogError> {
+        let disk = &**self.files.disk();
+        if let Some(summary) = summary.filter(|summary| Stamps::of(disk, folder) == Some(summary.stamps())) {
+            return Ok((Some(summary.topic_id()), Folder::Summarized(summary.clone()), true));
+        }
+        let entries = disk.names(folder).context("list", folder)?;
+        let names = || entries.iter().map(|entry| entry.name.as_str());
+        let metadata = read_text(&self.files, &folder.join(partition_metadata::NAME))?;
+        let topic_id = metadata.and_then(|text| partition_metadata::parse(&text).ok());
+        let content = if topic_id.is_some() && is_bare_folder(names()) { Folder::Bare } else { Folder::Unknown };
+        Ok((topic_id, content, names().all(|name| name != UNLISTED)))
     }
 
     /// `meta.properties`, if there is one.

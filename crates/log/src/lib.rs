@@ -24,6 +24,7 @@ mod log;
 mod options;
 mod producers;
 mod segment;
+mod summaries;
 
 pub use bounds::{Bounds, LogBounds};
 pub use checkpoint::{CheckpointFile, CheckpointText, MetaProperties};
@@ -44,3 +45,4 @@ pub use log::{
 pub use options::{LogOptions, ProducerOptions};
 pub use producers::{ProducerError, ProducerSummary};
 pub use segment::AbortedSearch;
+pub use summaries::{Stamps, Summaries, Summary};

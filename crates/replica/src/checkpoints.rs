@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use chronik_log::disk::ONE_BY_ONE_MAX;
-use chronik_log::{CheckpointJob, LogError};
-use chronik_types::{Offset, PartitionIndex, TopicId, TopicPartition};
+use chronik_log::{CheckpointJob, LogError, Stamps};
+use chronik_types::{Millis, Offset, PartitionIndex, TopicId, TopicPartition};
 use foldhash::fast::FixedState;
 use indexmap::IndexMap;
 use parking_lot::Mutex;
@@ -19,7 +19,7 @@ use crate::data_dir::DataDir;
 use crate::dirs::{Dir, SINGLY_MAX};
 use crate::partition::{LogCheckpoint, Partition};
 use crate::partitions::Partitions;
-use crate::schedule::Work;
+use crate::schedule::{Next, Work};
 use crate::sync_rounds::FEW;
 
 /// The number of logs that share the syncs of a checkpoint. Shutdown waits for at most one such group.
@@ -129,6 +129,32 @@ impl Checkpoints {
             self.metadata.checkpoint();
         }
         self.write();
+    }
+
+    /// Writes the summaries of the bare logs that have changed, if the node keeps logs bare. Call this after a journal
+    /// was emptied, because a replay changes the logs that it covers. Blocks.
+    pub fn summarize(&self) {
+        if self.partitions.count() <= FEW_BARE_LOGS {
+            return;
+        }
+        let mut by_dir = vec![Vec::new(); self.dirs.len()];
+        self.partitions.visit(Work::Summary, Millis(i64::MIN), |partition| {
+            if self.is_closing.load(Ordering::Acquire) || partition.dir().is_hanging() {
+                return Next::Again;
+            }
+            let at = partition.dir_index(&self.dirs);
+            let (log_dir, summaries) = (&self.dirs[at].log_dir, &mut by_dir[at]);
+            // Releasing the lock marks a log again if it still needs a summary.
+            let is_due = !partition.dir().is_offline()
+                && partition.with_log(|log, _| log.needs_summary() && !log.is_buffered()) == Some(true);
+            let stamps = is_due.then(|| Stamps::of(&**log_dir.files().disk(), &log_dir.log_path(&partition.name)));
+            summaries.extend(stamps.flatten().and_then(|stamps| partition.with_log(|log, _| log.summarize(stamps))?));
+            if summaries.len() == TOGETHER {
+                log_dir.summaries().add(&std::mem::take(summaries));
+            }
+            Next::Idle
+        });
+        self.dirs.iter().zip(by_dir).for_each(|(dir, summaries)| dir.log_dir.summaries().add(&summaries));
     }
 
     /// Stops checkpointing before the logs are closed, and waits for a running checkpoint, since both write the same

@@ -6,7 +6,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use chronik_log::{Journal, Log};
+use chronik_log::disk::map_parallel;
+use chronik_log::{Journal, Log, Stamps};
 use chronik_runtime::blocking;
 use chronik_runtime::env::Env;
 use chronik_types::BrokerEpoch;
@@ -74,6 +75,11 @@ fn close_in(checkpoints: &Checkpoints, dir: &Dir) {
     for log in &mut logs {
         log.keep_bare(keeps_bare);
     }
+    if keeps_bare {
+        summarize(dir, &mut logs);
+    } else if !logs.is_empty() {
+        dir.log_dir.summaries().clear();
+    }
     let ends: Vec<_> = logs.iter().map(Log::end_offset).collect();
     for ((partition, end), closed) in partitions.iter().zip(ends).zip(Log::close_together(logs, whole)) {
         match closed {
@@ -83,4 +89,12 @@ fn close_in(checkpoints: &Checkpoints, dir: &Dir) {
             Err(error) => dir.data.failed(&error),
         }
     }
+}
+
+/// Writes the summaries of the bare logs that have changed.
+fn summarize(dir: &Dir, logs: &mut [Log]) {
+    let disk = &**dir.log_dir.files().disk();
+    let changed = logs.iter_mut().filter(|log| log.needs_summary() && !dir.data.is_offline()).collect();
+    let summaries = map_parallel(disk, changed, |log: &mut Log| log.summarize(Stamps::of(disk, log.dir())?));
+    dir.log_dir.summaries().add(&summaries.into_iter().flatten().collect::<Vec<_>>());
 }

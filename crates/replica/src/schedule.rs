@@ -31,6 +31,8 @@ pub enum Work {
     Transactions,
     /// Choosing logs to compact.
     Compaction,
+    /// Writing the summaries of bare logs ([`chronik_log::Log::needs_summary`]).
+    Summary,
     /// Updating the gauges that sum over partitions.
     Metrics,
 }

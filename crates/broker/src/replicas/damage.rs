@@ -115,7 +115,7 @@ impl Reconcile {
         let settings = self.settings_of(image, topic);
         let open = self.open_options((&name, topic.id), found.dir, Some(&found), &settings, on_damage);
         let open = Open { clean: false, ..open };
-        let opened = open_log(&name, &self.dirs[found.dir], open, Folder::Unknown);
+        let opened = open_log(&name, &self.dirs[found.dir], open, &Folder::Unknown);
         self.dirs[found.dir]
             .awaits_room
             .fetch_or(opened.as_ref().err() == Some(&OpenFailure::NoRoom), Ordering::AcqRel);

@@ -102,7 +102,7 @@ pub(crate) fn open_logs(dir: &Dir, logs: Vec<ToOpen>) -> (Opened, Vec<PathBuf>) 
         return (logs.iter().map(|log| (key(log), Err(OpenFailure::Offline))).collect(), Vec::new());
     }
     let whole = (logs.len() > SINGLY_MAX).then(|| dir.log_dir.whole()).flatten();
-    let wanted = logs.iter().map(|log| (&log.open, log.folder)).collect();
+    let wanted = logs.iter().map(|log| (&log.open, &log.folder)).collect();
     let results = Log::open_together(dir.log_dir.files(), wanted, whole.as_deref());
     let mut leftovers = Vec::new();
     let finish = |(log, mut result): (ToOpen, Result<(Log, Recovery), LogError>)| {
@@ -118,7 +118,7 @@ pub(crate) fn open_log(
     name: &TopicPartition,
     dir: &Dir,
     open: Open,
-    folder: Folder,
+    folder: &Folder,
 ) -> Result<Log, OpenFailure> {
     if dir.data.is_offline() {
         return Err(OpenFailure::Offline);

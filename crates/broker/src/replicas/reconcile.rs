@@ -326,7 +326,7 @@ impl Reconcile {
             let is_missing = claimed.is_none()
                 && (is_new || self.is_beginning)
                 && !dir.has_unknown_folders.load(Ordering::Relaxed);
-            open_log(&name, dir, open, if is_missing { Folder::Missing } else { Folder::Unknown })
+            open_log(&name, dir, open, if is_missing { &Folder::Missing } else { &Folder::Unknown })
         });
         let mut log = match opened {
             Ok(log) => log,

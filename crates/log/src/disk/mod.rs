@@ -147,6 +147,9 @@ pub trait Disk: Send + Sync + Debug {
         Ok(())
     }
 
+    /// Returns the stamp of a file or directory. Error: `NotFound`.
+    fn stamp(&self, path: &Path) -> io::Result<Stamp>;
+
     /// Whether a file or directory is there.
     fn exists(&self, path: &Path) -> io::Result<bool>;
 
@@ -228,6 +231,15 @@ pub fn map_parallel<T: Send, R: Send>(
         slot.1 = slot.0.take().map(&work);
     });
     slots.into_iter().map(|slot| slot.into_inner().1.expect("each index is visited once")).collect()
+}
+
+/// Shows whether a file's content or a directory's entries have changed, without reading them. It does not show damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stamp {
+    /// The length of a file in bytes.
+    pub len: u64,
+    /// Differs after a change, and after the file was replaced by another.
+    pub version: u64,
 }
 
 /// The available and total space of a file system.

@@ -5,7 +5,7 @@ use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 use std::ops::RangeInclusive;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -18,7 +18,7 @@ use rustix::buffer::spare_capacity;
 use rustix::fs::{AtFlags, CWD, FileType, FlockOperation, OFlags, RawDir, RenameFlags};
 use rustix::io::Errno;
 
-use super::{Disk, Entry, File, FileSystem, Lock, Mode, Space, is_exhausted, page_cache};
+use super::{Disk, Entry, File, FileSystem, Lock, Mode, Space, Stamp, is_exhausted, page_cache};
 
 /// The most parts one `pwritev` takes (`IOV_MAX`).
 const PARTS_MAX: usize = 1024;
@@ -309,6 +309,13 @@ impl Disk for RealDisk {
             }
             run();
         });
+    }
+
+    fn stamp(&self, path: &Path) -> io::Result<Stamp> {
+        let found = fs::metadata(path)?;
+        // Not the change time: Kubernetes may change the owner of all files whenever it mounts a volume.
+        let fields = [found.ino().cast_signed(), found.mtime(), found.mtime_nsec()].map(i64::to_be_bytes);
+        Ok(Stamp { len: found.len(), version: xxhash_rust::xxh3::xxh3_64(fields.as_flattened()) })
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {

@@ -11,7 +11,7 @@ use chronik_types::Millis;
 use parking_lot::Mutex;
 
 use super::Clock;
-use crate::disk::{Disk, Entry, File, FileSystem, Lock, Mode, Space, is_exhausted};
+use crate::disk::{Disk, Entry, File, FileSystem, Lock, Mode, Space, Stamp, is_exhausted};
 
 /// The delay between two attempts.
 const RETRY: Duration = Duration::from_millis(10);
@@ -80,6 +80,10 @@ impl Disk for RetryingDisk {
 
     fn set_modified(&self, path: &Path, time: Millis) -> io::Result<()> {
         self.wait_for(|| self.disk.set_modified(path, time))
+    }
+
+    fn stamp(&self, path: &Path) -> io::Result<Stamp> {
+        self.wait_for(|| self.disk.stamp(path))
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {

@@ -60,6 +60,8 @@ const FLUSH_INTERVAL: Duration = Duration::from_secs(10);
 /// The interval of [`Journal::tick`], and the shorter one while there are write buffers.
 const TICK: Duration = Duration::from_secs(1);
 const TICK_WITH_BUFFERS: Duration = Duration::from_millis(200);
+/// The appends count as paused if there are more write buffers than this for each entry of the last tick.
+const PAUSED_BUFFERS_PER_ENTRY: usize = 1000;
 
 /// The redo log that makes the small appends of one log directory durable together.
 #[derive(Debug)]
@@ -88,10 +90,10 @@ struct State {
     is_room_claimed: bool,
     /// [`Journal::create_logs`] is running or about to.
     is_creation_claimed: bool,
-    /// The time since the last rotation as [`Journal::tick`] counts it, and whether an entry was added since the last
+    /// The time since the last rotation as [`Journal::tick`] counts it, and how many entries were added since the last
     /// tick.
     age: Duration,
-    has_added: bool,
+    added: usize,
 }
 
 #[derive(Debug)]
@@ -177,7 +179,7 @@ impl Journal {
         holds_descriptors: bool,
     ) -> Option<PendingEntry> {
         let mut state = self.state.lock();
-        state.has_added = true;
+        state.added += 1;
         let Some(generation) = state.current.clone() else {
             state.wants_room = true;
             return None;
@@ -259,34 +261,33 @@ impl Journal {
 
     /// Call this after each [`Journal::tick_interval`]. Notes the free disk space, and calls [`Journal::flush`] every
     /// ten seconds, or sooner: if thousands of files have been created, or if there are write buffers and the appends
-    /// have paused or space runs short. Blocks.
+    /// have nearly paused or space runs short. Returns whether it did. Blocks.
     ///
     /// Errors: as [`Journal::make_room`].
-    pub fn tick(&self) -> Result<(), LogError> {
+    pub fn tick(&self) -> Result<bool, LogError> {
         self.buffers.set_space(self.space());
         let interval = self.tick_interval();
-        let (is_due, has_paused) = {
+        let (is_due, added) = {
             let mut state = self.state.lock();
             state.age += interval;
             let is_due = state.age >= FLUSH_INTERVAL;
             if is_due {
                 state.age = Duration::ZERO;
             }
-            (is_due, !std::mem::take(&mut state.has_added))
+            (is_due, std::mem::take(&mut state.added))
         };
-        let frees_buffers = self.buffers.count() > 0 && (has_paused || !self.buffers.has_room(0));
-        if is_due || frees_buffers || self.buffers.is_sync_due() { self.flush() } else { Ok(()) }
+        let count = self.buffers.count();
+        let frees_buffers = count > added * PAUSED_BUFFERS_PER_ENTRY || count > 0 && !self.buffers.has_room(0);
+        let flushes = is_due || frees_buffers || self.buffers.is_sync_due();
+        // Another thread may be rotating, which can take seconds.
+        if flushes && !self.rotation.is_locked() { self.flush().map(|()| true) } else { Ok(false) }
     }
 
-    /// Syncs all covered segments and empties the journal, unless a rotation is already running. Idle logs can then
+    /// Syncs all covered segments and empties the journal. Idle logs can then
     /// close their files, and the journal frees its space on a nearly full disk. Blocks.
     ///
     /// Errors: as [`Journal::make_room`].
     pub fn flush(&self) -> Result<(), LogError> {
-        if self.rotation.is_locked() {
-            // Another thread is rotating, which may take seconds.
-            return Ok(());
-        }
         self.rotating(|rotation| {
             self.resume(rotation)?;
             let current = self.state.lock().current.clone();

@@ -1,19 +1,24 @@
 //! Bare logs: small logs whose folder holds their only segment and `partition.metadata`, and nothing derived.
 //!
 //! Indexes, leader epochs and a producer snapshot would cost four more files for each log, while one read of a small
-//! segment rebuilds them all. A bare log's recovery point stays at 0, so every start verifies its batches. Kafka also
-//! rebuilds everything for a segment that has no offset index, even after a clean shutdown.
+//! segment rebuilds them all. A bare log's recovery point stays at 0, so a start verifies its batches, unless it has a
+//! [summary](crate::Summaries). Kafka also rebuilds everything for a segment that has no offset index, even after a
+//! clean shutdown.
 //!
 //! A log that has ever written a derived file is never bare again: that file would be trusted and must be kept current.
 
-use chronik_types::Offset;
+use bytes::{Buf, BufMut};
+use chronik_types::{LeaderEpoch, Millis, Offset, TopicId};
 
 use super::open::Open;
 use super::{Context, Log, Recovery};
 use crate::checkpoint::partition_metadata;
 use crate::disk::Mode;
+use crate::epochs::Epochs;
 use crate::error::LogError;
-use crate::segment::{Kind, Segment};
+use crate::producers::Producers;
+use crate::segment::{Kind, MemoryIndex, Newest, Segment};
+use crate::summaries::{Stamps, Summary};
 
 /// The largest size of a bare log, in bytes.
 const BARE_BYTES_MAX: u32 = 32 << 10;
@@ -53,19 +58,76 @@ impl Log {
         if len == 0 || len > u64::from(BARE_BYTES_MAX) || open.recovery_point > Offset::ZERO {
             return Ok(false);
         }
-        self.segments.reserve_exact(1);
-        self.segments.push(segment);
-        self.end = Offset::ZERO;
+        (self.segments, self.end) = (vec![segment], Offset::ZERO);
         let is_intact = self.scan_batches(0, (&*file, len), recovery)?.is_none();
-        let is_durable = self.end == open.known_durable || open.clean && self.end > open.known_durable;
-        if !is_intact || !is_durable || self.start > self.end {
-            return Ok(false);
-        }
-        self.epochs.truncate_from_start(self.start);
-        (self.checkpoint.changed, self.epochs_unwritten) = (true, true);
         if !open.clean {
             self.sync.defer();
         }
-        Ok(true)
+        Ok(is_intact && self.finish_bare(open))
+    }
+
+    /// Completes the state of a bare log that has its segment. Returns whether its end is the expected one.
+    fn finish_bare(&mut self, open: &Open) -> bool {
+        self.epochs.truncate_from_start(self.start);
+        (self.checkpoint.changed, self.epochs_unwritten) = (true, true);
+        let is_durable = self.end == open.known_durable || open.clean && self.end > open.known_durable;
+        is_durable && self.start <= self.end
+    }
+
+    /// Whether the log is bare and has changed since its last summary. Logs with open or aborted transactions get none.
+    pub fn needs_summary(&self) -> bool {
+        let has_changed = |only: &Segment| only.size != u32::from(self.checkpoint.summarized_size);
+        self.is_bare() && has_changed(&self.segments[0]) && self.can_summarize()
+    }
+
+    fn can_summarize(&self) -> bool {
+        self.start == Offset::ZERO
+            && self.end > Offset::ZERO
+            && self.topic_id != TopicId::ZERO
+            && !(self.unlisted || self.topic_id_unwritten)
+            && self.sync.is_settled()
+            && self.segments[0].aborted.is_empty()
+            && !self.producers.has_unstable()
+    }
+
+    /// Returns the log's summary for [`crate::Summaries::add`], if it needs one and all its batches are in its file.
+    /// Take the `stamps` first: if the log changes in between, they are out of date and the summary is never used.
+    pub fn summarize(&mut self, stamps: Stamps) -> Option<Summary> {
+        let segment = self.segments.first().filter(|_| self.needs_summary() && !self.is_buffered())?;
+        let (newest, first_timestamp) = (segment.newest?, segment.first_timestamp?);
+        let size = u16::try_from(segment.size).ok().filter(|size| stamps.segment.len == u64::from(*size))?;
+        self.checkpoint.summarized_size = size;
+        let epochs = self.epochs.entries();
+        let epochs = &epochs[..epochs.partition_point(|(_, start)| *start < self.end)];
+        Summary::new((self.name()?, self.topic_id), stamps, self.end, |out| {
+            for field in [first_timestamp.0, newest.timestamp.0, newest.offset.0] {
+                out.put_i64(field);
+            }
+            out.put_u32(epochs.len() as u32);
+            for (epoch, start) in epochs {
+                out.put_i32(epoch.0);
+                out.put_i64(start.0);
+            }
+            self.producers.write_summary(out);
+        })
+    }
+
+    /// Like [`Log::read_bare`], from a summary and without I/O. Reads verify the batches, as in any other log.
+    pub(super) fn restore(&mut self, summary: &Summary, open: &Open) -> Option<()> {
+        let size = u16::try_from(summary.stamps().segment.len).ok()?;
+        let mut segment = Segment::new(&self.dir, Offset::ZERO, size.into(), open.now);
+        // An index may be sparse, so this one has no entries for the batches so far.
+        segment.gauge.insert(Box::<MemoryIndex>::default()).set_since_entry(size.into());
+        let from = &mut summary.state();
+        segment.first_timestamp = Some(Millis(from.try_get_i64().ok()?));
+        let (timestamp, offset) = (Millis(from.try_get_i64().ok()?), Offset(from.try_get_i64().ok()?));
+        segment.newest = Some(Newest { timestamp, offset });
+        let epochs = (0..from.try_get_u32().ok()?)
+            .map(|_| Some((LeaderEpoch(from.try_get_i32().ok()?), Offset(from.try_get_i64().ok()?))));
+        self.epochs = Epochs::from_entries(epochs.collect::<Option<Vec<_>>>()?);
+        self.producers = Producers::from_summary(from)?;
+        (self.segments, self.end, self.checkpoint.summarized_size) = (vec![segment], summary.end(), size);
+        let is_same_log = summary.topic_id() == self.topic_id && open.recovery_point == Offset::ZERO;
+        (is_same_log && self.finish_bare(open)).then_some(())
     }
 }

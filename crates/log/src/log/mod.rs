@@ -111,6 +111,11 @@ impl Log {
         &self.dir
     }
 
+    /// The name of the log's folder.
+    fn name(&self) -> Option<&str> {
+        self.dir.file_name()?.to_str()
+    }
+
     /// The first offset that may be read. Retention and DeleteRecords raise it; only a truncation can lower it.
     pub fn start_offset(&self) -> Offset {
         self.start

@@ -83,19 +83,24 @@ impl Log {
     /// `Damaged` if durable data is lost and [`Open::on_damage`] does not allow continuing; `Io`.
     #[expect(clippy::needless_pass_by_value, reason = "callers build the parameters for this call")]
     pub fn open(files: &Arc<Files>, open: Open) -> Result<(Log, Recovery), LogError> {
-        Log::open_in(files, &open, Folder::Unknown)
+        Log::open_in(files, &open, &Folder::Unknown)
     }
 
     /// Opens a log, and leaves the syncs of its recovery to the caller.
-    pub(super) fn begin_open(files: &Arc<Files>, open: &Open, folder: Folder) -> Result<Opening, LogError> {
+    pub(super) fn begin_open(files: &Arc<Files>, open: &Open, folder: &Folder) -> Result<Opening, LogError> {
         let (mut log, mut recovery) = (Log::empty(files, open), Recovery::default());
         let mut unfinished = Unfinished::default();
         // The journal may still have entries and a write buffer from an earlier open.
         log.leave_journal()?;
-        if folder == Folder::Bare && !log.read_bare(open, &mut recovery)? {
-            return Log::begin_open(files, open, Folder::Unknown);
+        let is_usable = match folder {
+            Folder::Bare => log.read_bare(open, &mut recovery)?,
+            Folder::Summarized(summary) => log.restore(summary, open).is_some(),
+            Folder::Unknown | Folder::Missing => true,
+        };
+        if !is_usable {
+            return Log::begin_open(files, open, &Folder::Unknown);
         }
-        if folder == Folder::Unknown && files.disk().exists(&log.dir).context("stat", &log.dir)? {
+        if *folder == Folder::Unknown && files.disk().exists(&log.dir).context("stat", &log.dir)? {
             log.check_topic_id()?;
             let listing = log.tidy()?;
             let has_epochs = log.load_epochs()?;

@@ -8,9 +8,10 @@ use super::{Context, Flush, Log, Recovery};
 use crate::disk::{FileSystem, map_parallel};
 use crate::error::LogError;
 use crate::files::Files;
+use crate::summaries::Summary;
 
 /// What the caller knows of a log's folder, which saves looking at it again.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Folder {
     /// Nothing.
     #[default]
@@ -19,6 +20,8 @@ pub enum Folder {
     Missing,
     /// [`crate::LogDir::scan`] found it to hold one segment and the right topic id, and it has not been used since.
     Bare,
+    /// Like [`Folder::Bare`], and unchanged since this summary was made.
+    Summarized(Summary),
 }
 
 /// What opening a log has left to be done before the log is used.
@@ -42,7 +45,7 @@ pub(super) struct Opening {
 impl Log {
     /// Like [`Log::open`], with what is known of the folder. With [`Folder::Missing`] it does no I/O, unless the log
     /// should have records.
-    pub fn open_in(files: &Arc<Files>, open: &Open, folder: Folder) -> Result<(Log, Recovery), LogError> {
+    pub fn open_in(files: &Arc<Files>, open: &Open, folder: &Folder) -> Result<(Log, Recovery), LogError> {
         let Opening { log, mut recovery, flush } = Log::begin_open(files, open, folder)?;
         flush.iter().try_for_each(|flush| flush.run())?;
         for path in std::mem::take(&mut recovery.leftovers) {
@@ -55,7 +58,7 @@ impl Log {
     /// is the directory's file system. Blocks.
     pub fn open_together(
         files: &Arc<Files>,
-        logs: Vec<(&Open, Folder)>,
+        logs: Vec<(&Open, &Folder)>,
         whole: Option<&dyn FileSystem>,
     ) -> Vec<Result<(Log, Recovery), LogError>> {
         let opening =

@@ -69,6 +69,11 @@ impl SyncState {
         self.under_way.is_empty()
     }
 
+    /// Whether all that was written is durable, truncations and recovery included.
+    pub(super) fn is_settled(&self) -> bool {
+        self.is_idle() && !self.is_dirty() && !self.needs_files && !self.poisoned
+    }
+
     /// Copies bytes that are about to be appended, for the next journal entry. Falls back to a file sync if they are
     /// too many.
     pub(super) fn copy(&mut self, parts: &[IoSlice<'_>], is_journaled: bool) {

@@ -7,6 +7,7 @@
 mod entry;
 mod error;
 mod snapshot;
+mod summary;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -142,6 +143,11 @@ impl Producers {
 
     pub(crate) fn last_stable_offset(&mut self, high_watermark: Offset) -> Offset {
         self.transactions.last_stable_offset(high_watermark)
+    }
+
+    /// Whether a transaction may hold back the last stable offset.
+    pub(crate) fn has_unstable(&self) -> bool {
+        !self.transactions.is_empty()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = ProducerSummary> + '_ {

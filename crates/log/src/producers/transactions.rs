@@ -20,6 +20,10 @@ struct Unstable {
 }
 
 impl Transactions {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
     pub(super) fn begin(&mut self, producer_id: ProducerId, first_offset: Offset) {
         self.0.get_or_insert_default().open.insert(first_offset, producer_id);
     }

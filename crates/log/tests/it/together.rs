@@ -60,10 +60,10 @@ impl Node {
                     journal: dir.journal().cloned(),
                     now: Millis(0),
                 };
-                (open, log.map_or(Folder::Missing, |log| log.folder))
+                (open, log.map_or(Folder::Missing, |log| log.folder.clone()))
             })
             .collect();
-        let wanted = opens.iter().map(|(open, folder)| (open, *folder)).collect();
+        let wanted = opens.iter().map(|(open, folder)| (open, folder)).collect();
         let opened = Log::open_together(&files, wanted, dir.whole().as_deref());
         let logs = opened.into_iter().map(|log| Ok(log?.0)).collect::<Result<_, LogError>>()?;
         Ok(Node { dir, logs })

@@ -104,6 +104,7 @@ impl State {
         let may_change =
             matches!(&self.role, Role::Leader(leading) if leading.needs_isr_check(log.end_offset()));
         only_if(log.needs_checkpoint(), Work::Checkpoint)
+            | only_if(log.needs_summary(), Work::Summary)
             | only_if(may_change, Work::Isr)
             | only_if(self.is_sync_owed, Work::Flush)
     }

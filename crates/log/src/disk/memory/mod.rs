@@ -8,13 +8,15 @@ mod fault;
 mod node;
 
 use std::collections::BTreeMap;
+use std::hash::BuildHasher;
 use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
+use foldhash::quality::FixedState;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{Disk, Entry, File, FileSystem, Lock, Mode, Space};
+use super::{Disk, Entry, File, FileSystem, Lock, Mode, Space, Stamp};
 use dice::Rng;
 use fault::Faults;
 pub use fault::{Failure, Fault, Operation};
@@ -475,6 +477,16 @@ impl Disk for MemoryDisk {
             Node::Dir(_) => Entry { name, is_dir: true, len: 0 },
         });
         Ok(entries.collect())
+    }
+
+    fn stamp(&self, path: &Path) -> io::Result<Stamp> {
+        let mut state = self.state.lock();
+        let node = state.find(path)?;
+        let hasher = FixedState::with_seed(node);
+        Ok(match &state.nodes[&node] {
+            Node::File(file) => Stamp { len: file.live.len() as u64, version: hasher.hash_one(&file.live) },
+            Node::Dir(dir) => Stamp { len: 0, version: hasher.hash_one(&dir.live) },
+        })
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {

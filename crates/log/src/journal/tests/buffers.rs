@@ -168,7 +168,7 @@ fn buffers_are_flushed_when_the_appends_pause() {
     let (dir, mut logs) = crowd(&disk);
     let log = buffering(&disk, &mut logs);
     log.sync().unwrap();
-    let counts = [(); 2].map(|()| journal(&dir).tick().map(|()| journal(&dir).buffers().count()).unwrap());
+    let counts = [(); 2].map(|()| journal(&dir).tick().map(|_| journal(&dir).buffers().count()).unwrap());
     assert_eq!(counts, [1, 0]);
 }
 

@@ -1,0 +1,209 @@
+//! The file `log-summaries`, which lets a start open [bare logs](crate::Log::is_bare) without reading them.
+//!
+//! A summary holds what a scan of the log's segment would find, and the [`Stamp`]s that the segment and its folder had.
+//! It is used only while both stamps are unchanged, so nothing ever has to invalidate one. The file is a cache: it is
+//! not synced, errors are ignored, and it may be deleted at any time. Kafka ignores it.
+//!
+//! The file is a sequence of records, of which a log's last one counts:
+//!
+//! ```text
+//! 0 CRC-32C of what follows, u32 | 4 length of what follows, u32 | 8 version u8 (1) | 9 topic id, 16 bytes
+//! 25 folder version u64 | 33 segment version u64 | 41 segment size u32 | 45 log end offset i64
+//! 53 length of the name u8 | 54 name of the folder | the rest of the log's state
+//! ```
+
+use std::collections::BTreeMap;
+use std::io::{self, IoSlice};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::{Buf, BufMut, Bytes};
+use chronik_types::{Offset, TopicId};
+use parking_lot::Mutex;
+use uuid::Uuid;
+
+use crate::bounds::LogBounds;
+use crate::dir_name::DirName;
+use crate::disk::{Disk, Mode, Stamp, read_file, replace_file};
+use crate::segment::Kind;
+
+const NAME: &str = "log-summaries";
+const VERSION: u8 = 1;
+const HEADER_LEN: usize = 8;
+const NAME_AT: usize = 54;
+/// The file is compacted when it has doubled, but not below this size in bytes.
+const COMPACTED_BYTES_MIN: u64 = 1 << 20;
+
+/// The stamps of a bare log's folder and segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stamps {
+    folder: u64,
+    pub(crate) segment: Stamp,
+}
+
+impl Stamps {
+    /// Looks at the log in `folder`. Returns `None` if it has no first segment, or on any error. Blocks.
+    pub fn of(disk: &dyn Disk, folder: &Path) -> Option<Stamps> {
+        let segment = disk.stamp(&folder.join(Kind::Log.name(Offset::ZERO))).ok()?;
+        Some(Stamps { folder: disk.stamp(folder).ok()?.version, segment })
+    }
+}
+
+/// The summary of one log, as a record of the file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Summary(Bytes);
+
+impl Summary {
+    /// Builds a record. `state` appends the rest of the log's state.
+    pub(crate) fn new(
+        (name, topic_id): (&str, TopicId),
+        stamps: Stamps,
+        end: Offset,
+        state: impl FnOnce(&mut Vec<u8>),
+    ) -> Option<Summary> {
+        let mut record = Vec::with_capacity(128 + name.len());
+        record.put_bytes(0, HEADER_LEN);
+        record.put_u8(VERSION);
+        record.put_slice(topic_id.0.as_bytes());
+        record.put_u64(stamps.folder);
+        record.put_u64(stamps.segment.version);
+        record.put_u32(stamps.segment.len.try_into().ok()?);
+        record.put_i64(end.0);
+        record.put_u8(name.len().try_into().ok()?);
+        record.put_slice(name.as_bytes());
+        state(&mut record);
+        let len = (record.len() - HEADER_LEN) as u32;
+        record[4..HEADER_LEN].copy_from_slice(&len.to_be_bytes());
+        let crc = crc_fast::crc32_iscsi(&record[4..]);
+        record[..4].copy_from_slice(&crc.to_be_bytes());
+        Some(Summary(record.into()))
+    }
+
+    /// Returns the record at `at`, if it is intact and of this version.
+    fn at(file: &Bytes, at: usize) -> Option<Summary> {
+        let mut header = file.get(at..)?;
+        let (crc, len) = (header.try_get_u32().ok()?, header.try_get_u32().ok()? as usize);
+        let record = file.get(at..at + HEADER_LEN + len)?;
+        let is_intact = crc == crc_fast::crc32_iscsi(&record[4..])
+            && record.len() >= NAME_AT + usize::from(*record.get(NAME_AT - 1)?)
+            && record[HEADER_LEN] == VERSION;
+        is_intact.then(|| Summary(file.slice_ref(record)))
+    }
+
+    pub(crate) fn topic_id(&self) -> TopicId {
+        TopicId(Uuid::from_u128((&self.0[9..]).get_u128()))
+    }
+
+    pub(crate) fn stamps(&self) -> Stamps {
+        let mut fields = &self.0[25..];
+        let (folder, version, len) = (fields.get_u64(), fields.get_u64(), fields.get_u32());
+        Stamps { folder, segment: Stamp { len: len.into(), version } }
+    }
+
+    pub(crate) fn end(&self) -> Offset {
+        Offset((&self.0[45..]).get_i64())
+    }
+
+    fn name(&self) -> Bytes {
+        self.0.slice(NAME_AT..self.state_at())
+    }
+
+    pub(crate) fn state(&self) -> &[u8] {
+        &self.0[self.state_at()..]
+    }
+
+    fn state_at(&self) -> usize {
+        NAME_AT + usize::from(self.0[NAME_AT - 1])
+    }
+}
+
+/// The summaries of a log directory.
+#[derive(Debug)]
+pub struct Summaries {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    bounds: Arc<LogBounds>,
+    /// Held while the file is read or written.
+    lengths: Mutex<Lengths>,
+}
+
+/// Lengths in bytes.
+#[derive(Debug, Default)]
+struct Lengths {
+    /// Where the next record is written.
+    end: u64,
+    /// The records that were current when the file was last read.
+    current: u64,
+}
+
+impl Summaries {
+    pub(crate) fn new(disk: &Arc<dyn Disk>, dir: &Path, bounds: &Arc<LogBounds>) -> Summaries {
+        let (disk, bounds) = (Arc::clone(disk), Arc::clone(bounds));
+        Summaries { disk, path: dir.join(NAME), bounds, lengths: Mutex::default() }
+    }
+
+    /// Returns each log's last summary, by the name of its folder. The caller compares the stamps.
+    pub(crate) fn load(&self) -> BTreeMap<Bytes, Summary> {
+        self.read(&mut self.lengths.lock())
+    }
+
+    /// Appends summaries to the file. Blocks.
+    pub fn add(&self, summaries: &[Summary]) {
+        if summaries.is_empty() {
+            return;
+        }
+        let lengths = &mut *self.lengths.lock();
+        let added = self.append(lengths, summaries).and_then(|()| {
+            let is_due = lengths.end > COMPACTED_BYTES_MIN.max(2 * lengths.current);
+            if is_due { self.compact(lengths) } else { Ok(()) }
+        });
+        if let Err(error) = added {
+            tracing::debug!(path = %self.path.display(), %error, "log summaries could not be written");
+        }
+    }
+
+    /// Deletes the file, if it has summaries. Blocks.
+    pub fn clear(&self) {
+        let lengths = &mut *self.lengths.lock();
+        if lengths.end > 0 && self.disk.remove_file(&self.path).is_ok() {
+            *lengths = Lengths::default();
+        }
+    }
+
+    fn read(&self, lengths: &mut Lengths) -> BTreeMap<Bytes, Summary> {
+        let file = Bytes::from(read_file(&*self.disk, &self.path).unwrap_or_default());
+        let (mut all, mut at) = (Vec::new(), 0);
+        while let Some(summary) = Summary::at(&file, at) {
+            at += summary.0.len();
+            all.push((summary.name(), summary));
+        }
+        // Of equal keys, the last one is kept.
+        let last = BTreeMap::from_iter(all);
+        *lengths = Lengths { end: at as u64, current: last.values().map(|one| one.0.len() as u64).sum() };
+        last
+    }
+
+    fn append(&self, lengths: &mut Lengths, summaries: &[Summary]) -> io::Result<()> {
+        let mut parts: Vec<_> = summaries.iter().map(|summary| IoSlice::new(&summary.0)).collect();
+        self.disk.open(&self.path, Mode::Create)?.write_all_at(&mut parts, lengths.end)?;
+        lengths.end += summaries.iter().map(|summary| summary.0.len() as u64).sum::<u64>();
+        Ok(())
+    }
+
+    /// Rewrites the file without the summaries that are superseded, or whose log has grown or was deleted.
+    fn compact(&self, lengths: &mut Lengths) -> io::Result<()> {
+        let mut summaries = self.read(lengths);
+        summaries.retain(|name, summary| {
+            let name = str::from_utf8(name).ok().and_then(DirName::parse);
+            let bounds = name.and_then(|name| self.bounds.get(summary.topic_id(), name.topic_partition.partition));
+            bounds.is_some_and(|bounds| bounds.end == summary.end())
+        });
+        let mut kept = Vec::new();
+        summaries.values().for_each(|summary| kept.extend_from_slice(&summary.0));
+        if (kept.len() as u64) < lengths.end {
+            replace_file(&*self.disk, &self.path, &kept)?;
+            *lengths = Lengths { end: kept.len() as u64, current: kept.len() as u64 };
+        }
+        Ok(())
+    }
+}
