@@ -15,7 +15,7 @@ from harness import client, install, load, proc, tools
 from harness.options import options, sized
 from scale.wide import PREFIX, Topics
 
-EXTRAS = ("idempotent", "group", "kip848", "probe", "idle", "tools")
+EXTRAS = ("idempotent", "group", "kip848", "probe", "settled", "idle", "tools")
 SECONDS, MEMORY, PROCESSOR = "seconds", "MiB a node", "idle CPU, % of a core"
 WAIT, CONTROLLER = "longest wait of a producer of another topic, seconds", "active controller after the step"
 NODES_CPU, CLIENT_CPU = "CPU seconds of all nodes", "CPU seconds of the client"
@@ -204,6 +204,14 @@ class Run:
                 return float(second - quiet)
         return None
 
+    def settle(self, name):
+        """Waits until the nodes are quiet, and records how long that took and their memory afterwards."""
+        seconds = self.wait_until_quiet()
+        self.figures[SECONDS][name], self.figures[MEMORY][name] = "never" if seconds is None else seconds, self.mib()
+        if self.probe:
+            self.figures[WAIT][name] = self.probe.take_longest_gap()
+        print(f"  {name}: {'never' if seconds is None else f'{seconds:.0f} s'}, {self.mib():.0f} MiB a node", flush=True)
+
     def finish(self):
         """Measures what is left for the end, so that the steps before it are the same in every variant."""
         self.note_peak("peak since the last start")
@@ -214,11 +222,7 @@ class Run:
             with self.step("all in sync after that"):
                 self.topics.wait_in_sync()
         if "idle" in self.case.extras:
-            seconds, name = self.wait_until_quiet(), "background work has ended"
-            self.figures[SECONDS][name] = "never" if seconds is None else seconds
-            if self.probe:
-                self.figures[WAIT][name] = self.probe.take_longest_gap()
-            print(f"  {name}: {'never' if seconds is None else f'{seconds:.0f} s'}", flush=True)
+            self.settle("background work has ended")
         if "tools" in self.case.extras:
             self.use_tools()
         if "idle" in self.case.extras:

@@ -11,6 +11,7 @@ Each combination of these lists gets a new cluster and a column in the tables:
     group       a classic consumer group (franz-go) reads all partitions during all steps
     kip848      the same with the consumer protocol of KIP-848
     probe       another process writes to another topic every 50 ms; shows its longest wait, and the controller
+    settled     after the second record, waits until background work has ended, instead of killing a node during it
     idle        at the end, waits until background work has ended, and measures the idle nodes
     tools       at the end, times the metrics page, the console, the commands and kafka-topics
 
@@ -32,6 +33,8 @@ def steps(run):
         with run.writing_step(f"{which} record in each"):
             topics.write(topics.every())
     run.watch("the next 4 s", sized(0.1, 4))
+    if "settled" in run.case.extras:
+        run.settle("journals written to the logs")
     led = topics.led_by(3)
     with run.writing_step("node 3 killed, its partitions written again"):
         nodes[3].kill()

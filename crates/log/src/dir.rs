@@ -105,7 +105,14 @@ impl LogDir {
         let lock = disk.lock(&lock_path).context("lock", &lock_path)?;
         let bounds = LogBounds::open(disk, path);
         let summaries = Summaries::new(disk, path, &bounds);
-        Ok(LogDir { files: files.clone(), path: path.to_owned(), bounds, journal: None, summaries, _lock: lock })
+        Ok(LogDir {
+            files: files.clone(),
+            path: path.to_owned(),
+            bounds,
+            journal: None,
+            summaries,
+            _lock: lock,
+        })
     }
 
     /// Adds a journal of at most `bytes_max` bytes (0 disables it). `random` is any unpredictable number.
@@ -233,7 +240,8 @@ impl LogDir {
         let names = || entries.iter().map(|entry| entry.name.as_str());
         let metadata = read_text(&self.files, &folder.join(partition_metadata::NAME))?;
         let topic_id = metadata.and_then(|text| partition_metadata::parse(&text).ok());
-        let content = if topic_id.is_some() && is_bare_folder(names()) { Folder::Bare } else { Folder::Unknown };
+        let content =
+            if topic_id.is_some() && is_bare_folder(names()) { Folder::Bare } else { Folder::Unknown };
         Ok((topic_id, content, names().all(|name| name != UNLISTED)))
     }
 

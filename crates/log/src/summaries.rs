@@ -195,11 +195,11 @@ impl Summaries {
         let mut summaries = self.read(lengths);
         summaries.retain(|name, summary| {
             let name = str::from_utf8(name).ok().and_then(DirName::parse);
-            let bounds = name.and_then(|name| self.bounds.get(summary.topic_id(), name.topic_partition.partition));
+            let bounds =
+                name.and_then(|name| self.bounds.get(summary.topic_id(), name.topic_partition.partition));
             bounds.is_some_and(|bounds| bounds.end == summary.end())
         });
-        let mut kept = Vec::new();
-        summaries.values().for_each(|summary| kept.extend_from_slice(&summary.0));
+        let kept = summaries.values().map(|summary| &summary.0[..]).collect::<Vec<_>>().concat();
         if (kept.len() as u64) < lengths.end {
             replace_file(&*self.disk, &self.path, &kept)?;
             *lengths = Lengths { end: kept.len() as u64, current: kept.len() as u64 };

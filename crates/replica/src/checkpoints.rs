@@ -147,8 +147,11 @@ impl Checkpoints {
             // Releasing the lock marks a log again if it still needs a summary.
             let is_due = !partition.dir().is_offline()
                 && partition.with_log(|log, _| log.needs_summary() && !log.is_buffered()) == Some(true);
-            let stamps = is_due.then(|| Stamps::of(&**log_dir.files().disk(), &log_dir.log_path(&partition.name)));
-            summaries.extend(stamps.flatten().and_then(|stamps| partition.with_log(|log, _| log.summarize(stamps))?));
+            let stamps =
+                is_due.then(|| Stamps::of(&**log_dir.files().disk(), &log_dir.log_path(&partition.name)));
+            summaries.extend(
+                stamps.flatten().and_then(|stamps| partition.with_log(|log, _| log.summarize(stamps))?),
+            );
             if summaries.len() == TOGETHER {
                 log_dir.summaries().add(&std::mem::take(summaries));
             }

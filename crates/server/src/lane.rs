@@ -17,7 +17,7 @@ use chronik_runtime::env::Blocking;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tracing::Span;
 
-use crate::logging;
+use crate::{logging, memory};
 
 /// The hard limit on a lane's threads, however many are stuck.
 const THREADS_MAX: usize = 64;
@@ -108,13 +108,18 @@ impl Shared {
     }
 
     fn work(self: &Arc<Self>) {
-        let mut queue = self.queue.lock();
+        let (mut queue, mut has_worked) = (self.queue.lock(), false);
         loop {
             if queue.jobs.is_empty() {
                 if queue.is_closed {
                     return;
                 }
-                self.has_work.wait(&mut queue);
+                if !has_worked {
+                    self.has_work.wait(&mut queue);
+                } else if self.has_work.wait_for(&mut queue, memory::INTERVAL).timed_out() {
+                    has_worked = false;
+                    MutexGuard::unlocked(&mut queue, memory::give_back_if_due);
+                }
                 continue;
             }
             let now = Instant::now();
@@ -130,6 +135,7 @@ impl Shared {
                 self.has_work.notify_one();
             }
             MutexGuard::unlocked(&mut queue, || run(job));
+            has_worked = true;
             let own = queue.running.iter().position(|began| *began == now).expect("it was added above");
             queue.running.remove(own);
         }
@@ -142,6 +148,7 @@ fn run(job: Blocking) {
         logging::flush();
         std::process::abort();
     }
+    memory::give_back_if_due();
 }
 
 #[cfg(test)]

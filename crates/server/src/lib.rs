@@ -146,7 +146,11 @@ async fn on_worker<T: Send + 'static>(
 fn runtime() -> anyhow::Result<Runtime> {
     let workers = std::thread::available_parallelism().map_or(2, usize::from).max(2);
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    let builder = builder.worker_threads(workers).thread_name("chronik").enable_all();
+    let builder = builder
+        .worker_threads(workers)
+        .thread_name("chronik")
+        .on_thread_park(memory::give_back_if_due)
+        .enable_all();
     let runtime = builder.build().context("start the runtime")?;
     #[expect(clippy::disallowed_methods, reason = "it serves the process, and ends with the runtime")]
     runtime.spawn(memory::give_back());

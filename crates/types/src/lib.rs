@@ -10,6 +10,7 @@ pub mod java;
 mod network;
 pub mod properties;
 pub mod share;
+mod sparse;
 mod topic_name;
 
 pub use codec::Name;
@@ -19,4 +20,5 @@ pub use ids::{
     ProducerId, TopicId, TopicPartition, uuid_from_text, uuid_to_text,
 };
 pub use network::{InvalidNetwork, Network};
+pub use sparse::{Emptiable, Sparse};
 pub use topic_name::check_topic_name;

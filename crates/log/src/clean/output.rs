@@ -83,7 +83,7 @@ impl Output {
 
     /// Adds aborted transactions whose markers were kept to the transaction index.
     pub(super) fn aborted(&mut self, kept: Vec<AbortedTxn>) {
-        self.segment.aborted.extend(kept);
+        self.segment.txn_index.entries.extend(kept);
     }
 
     /// Writes the buffered batches to the file and returns their size in bytes.
@@ -131,8 +131,9 @@ impl Output {
         let mut gauge = segment.gauge.take().unwrap_or_default();
         gauge.push_time(newest);
         let mut aborted = Vec::new();
-        segment.aborted.iter().for_each(|entry| entry.encode(&mut aborted));
-        segment.aborted_written = segment.aborted.len();
+        segment.txn_index.entries.iter().for_each(|entry| entry.encode(&mut aborted));
+        segment.txn_index.written = segment.txn_index.entries.len();
+        segment.txn_index.shrink();
         segment.unload_aborted(false);
         if let Some(last) = originals.last() {
             segment.begun = last.begun;

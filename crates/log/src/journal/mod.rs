@@ -277,7 +277,8 @@ impl Journal {
             (is_due, std::mem::take(&mut state.added))
         };
         let count = self.buffers.count();
-        let frees_buffers = count > added * PAUSED_BUFFERS_PER_ENTRY || count > 0 && !self.buffers.has_room(0);
+        let frees_buffers =
+            count > added * PAUSED_BUFFERS_PER_ENTRY || count > 0 && !self.buffers.has_room(0);
         let flushes = is_due || frees_buffers || self.buffers.is_sync_due();
         // Another thread may be rotating, which can take seconds.
         if flushes && !self.rotation.is_locked() { self.flush().map(|()| true) } else { Ok(false) }

@@ -220,7 +220,7 @@ impl Log {
         self.end = header.next_offset();
         self.epochs_unwritten |= self.epochs.assign(header.leader_epoch(), header.base_offset());
         if let Some(aborted) = self.producers.apply(header, marker) {
-            self.active().aborted.push(aborted);
+            self.active().txn_index.entries.push(aborted);
         }
         self.checkpoint.changed = true;
     }

@@ -86,7 +86,7 @@ impl Log {
             && self.topic_id != TopicId::ZERO
             && !(self.unlisted || self.topic_id_unwritten)
             && self.sync.is_settled()
-            && self.segments[0].aborted.is_empty()
+            && self.segments[0].txn_index.entries.is_empty()
             && !self.producers.has_unstable()
     }
 

@@ -49,7 +49,7 @@ impl Log {
         let is_near = extent.last.0 - self.end.0 <= i64::from(i32::MAX);
         let may = is_near && self.topic_id != TopicId::ZERO && !self.topic_id_unwritten && !self.unlisted;
         let Some((buffers, name)) =
-            self.buffers().filter(|(buffers, _)| may && buffers.has_room(extent.size))
+            self.buffers().filter(|buffers| may && buffers.has_room(extent.size)).zip(self.name())
         else {
             return false;
         };
@@ -65,7 +65,7 @@ impl Log {
 
     /// Appends to the write buffer and returns it, or returns `None` if the bytes are to be written to the file.
     pub(super) fn buffer(&self, parts: &[IoSlice<'_>]) -> Option<Arc<BufferedFile>> {
-        let ((buffers, name), active) = (self.buffers()?, self.segments.last()?);
+        let (buffers, active) = (self.buffers()?, self.segments.last()?);
         if self.sync.writes_through && !self.lacks_folder() {
             return None;
         }
@@ -77,11 +77,12 @@ impl Log {
         }
         let len: usize = parts.iter().map(|part| part.len()).sum();
         let fits = len <= BUFFER_BYTES_MAX && buffers.has_room(len);
-        fits.then(|| buffers.begin(name, (&active.files, active.size), None, parts))
+        let name = fits.then(|| self.name())??;
+        Some(buffers.begin(name, (&active.files, active.size), None, parts))
     }
 
-    fn buffers(&self) -> Option<(&Arc<WriteBuffers>, &Arc<str>)> {
+    fn buffers(&self) -> Option<&Arc<WriteBuffers>> {
         let may = self.options.durable_first && !self.sync.avoids_journal;
-        self.journal.as_ref().filter(|_| may).map(|(journal, name)| (journal.buffers(), name))
+        self.journal.as_ref().filter(|_| may).map(|journal| journal.buffers())
     }
 }

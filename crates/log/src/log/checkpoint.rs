@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_types::{Offset, TopicId};
+use chronik_types::{Emptiable, Offset, Sparse, TopicId};
 
 use super::{Context, Log};
 use crate::checkpoint::epochs;
@@ -52,6 +52,12 @@ pub(super) struct CheckpointState {
     pub(super) changed: bool,
     /// Whether a job has begun and not finished.
     pub(super) is_running: bool,
+    pub(super) files: Sparse<DerivedFiles>,
+}
+
+/// What a log knows about its indexes and snapshots on disk.
+#[derive(Debug, Default)]
+pub(super) struct DerivedFiles {
     /// Names (base offsets) of index and snapshot files that have been written and not synced.
     pub(super) unsynced: BTreeSet<Offset>,
     /// The last snapshot in the middle of a segment: its offset, and the position there.
@@ -60,6 +66,22 @@ pub(super) struct CheckpointState {
     previous_snapshot: Option<Offset>,
     /// The current content of `txnindex-checksums`.
     pub(super) txn_checksums: Vec<TxnChecksum>,
+}
+
+impl Emptiable for DerivedFiles {
+    const EMPTY: &'static Self = &DerivedFiles {
+        unsynced: BTreeSet::new(),
+        snapshot: None,
+        previous_snapshot: None,
+        txn_checksums: Vec::new(),
+    };
+
+    fn is_empty(&self) -> bool {
+        self.unsynced.is_empty()
+            && self.snapshot.is_none()
+            && self.previous_snapshot.is_none()
+            && self.txn_checksums.is_empty()
+    }
 }
 
 /// Metadata files to be synced. Run it on any thread, then give the result to [`Log::finish_checkpoint`].
@@ -221,7 +243,7 @@ impl Log {
             disk: self.files.disk().clone(),
             dir: self.dir.clone(),
             topic_id: self.topic_id,
-            names: std::mem::take(&mut self.checkpoint.unsynced),
+            names: std::mem::take(&mut self.checkpoint.files.unsynced),
             epochs,
             recovery_point: self.sync.durable,
             generation: self.generation,
@@ -231,7 +253,7 @@ impl Log {
     /// The checksums of the transaction indexes, if they differ from those on disk.
     pub(super) fn changed_txn_checksums(&mut self) -> Option<Vec<TxnChecksum>> {
         let current: Vec<_> = self.segments.iter_mut().filter_map(Segment::txn_checksum).collect();
-        (current != self.checkpoint.txn_checksums).then_some(current)
+        (current != self.checkpoint.files.txn_checksums).then_some(current)
     }
 
     /// Writes a mid-segment producer snapshot when one is due, so that recovery need not scan much of a large segment
@@ -239,15 +261,15 @@ impl Log {
     fn snapshot_now_and_then(&mut self) -> Result<(), LogError> {
         let Some(segment) = self.segments.last() else { return Ok(()) };
         let (base, size) = (segment.base(), segment.size);
-        let last = self.checkpoint.snapshot.filter(|&(offset, _)| offset > base);
+        let last = self.checkpoint.files.snapshot.filter(|&(offset, _)| offset > base);
         let interval = self.producers.iter().count() * SNAPSHOT_INTERVAL_PER_PRODUCER;
         let interval = interval.clamp(*SNAPSHOT_INTERVAL.start(), *SNAPSHOT_INTERVAL.end()) as u32;
         if size - last.map_or(0, |(_, position)| position.min(size)) < interval {
             return Ok(());
         }
         self.write_snapshot(self.end)?;
-        let before = self.checkpoint.snapshot.replace((self.end, size)).map(|(offset, _)| offset);
-        if let Some(offset) = std::mem::replace(&mut self.checkpoint.previous_snapshot, before)
+        let before = self.checkpoint.files.snapshot.replace((self.end, size)).map(|(offset, _)| offset);
+        if let Some(offset) = std::mem::replace(&mut self.checkpoint.files.previous_snapshot, before)
             && self.segments.iter().all(|segment| segment.base() != offset)
         {
             let path = self.dir.join(Kind::Snapshot.name(offset));
@@ -267,7 +289,7 @@ impl Log {
         match checkpointed.result {
             Ok(()) => {}
             Err(Failure::Full(error)) => {
-                self.checkpoint.unsynced.extend(checkpointed.job.names);
+                self.checkpoint.files.unsynced.extend(checkpointed.job.names);
                 self.epochs_unwritten = true;
                 self.checkpoint.changed = true;
                 return Err(LogError::io(what, &self.dir, error));
@@ -279,8 +301,9 @@ impl Log {
             }
         }
         if let Some(written) = checkpointed.job.txn_checksums {
-            self.checkpoint.txn_checksums = written;
+            self.checkpoint.files.txn_checksums = written;
         }
+        self.checkpoint.files.shrink();
         if checkpointed.job.generation != self.generation {
             // The log was truncated while the job ran, so the job may have written stale state.
             self.epochs_unwritten = true;

@@ -184,7 +184,7 @@ impl Log {
         let job = result?;
         let count = cleaned.originals.len();
         for (files, _) in &cleaned.originals {
-            self.checkpoint.unsynced.remove(&files.base());
+            self.checkpoint.files.unsynced.remove(&files.base());
         }
         assert!(at + count < self.segments.len(), "compaction never replaces the active segment");
         if let Some((epoch, offset)) = cleaned.first_given_epoch

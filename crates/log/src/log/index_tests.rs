@@ -55,7 +55,7 @@ fn assert_answers(log: &Log) {
 fn entries_in_memory(log: &Log) -> usize {
     let indexed = log.segments.iter().flat_map(|segment| &segment.gauge);
     let indexed: usize = indexed.map(|gauge| gauge.offsets.len() + gauge.times.len()).sum();
-    indexed + log.segments.iter().map(|segment| segment.aborted.len()).sum::<usize>()
+    indexed + log.segments.iter().map(|segment| segment.txn_index.entries.len()).sum::<usize>()
 }
 
 #[test]

@@ -80,8 +80,8 @@ mod tests;
 pub struct Log {
     files: Arc<Files>,
     dir: Arc<Path>,
-    /// The directory's journal, and the log's name in it.
-    journal: Option<(Arc<Journal>, Arc<str>)>,
+    /// The directory's journal, which knows the log by the name of its folder.
+    journal: Option<Arc<Journal>>,
     topic_id: TopicId,
     /// Whether `partition.metadata` still has to be written, because the disk was full when the log was opened.
     topic_id_unwritten: bool,

@@ -134,10 +134,7 @@ impl Log {
         Log {
             files: files.clone(),
             dir: open.dir.as_path().into(),
-            journal: open
-                .journal
-                .clone()
-                .zip(open.dir.file_name().and_then(|name| name.to_str()).map(Arc::from)),
+            journal: open.journal.clone(),
             topic_id: open.topic_id,
             topic_id_unwritten: false,
             unlisted: false,

@@ -136,7 +136,7 @@ impl Log {
                 segment.note_unchecked(header.view(), position, interval);
             }
             seal_if_room(segment, &files).context("write the indexes of", &path)?;
-            self.checkpoint.unsynced.insert(segment.base());
+            self.checkpoint.files.unsynced.insert(segment.base());
             recovery.rebuilt_indexes += 1;
         }
         Ok(())
@@ -149,7 +149,7 @@ impl Log {
         let Some((_, rest)) = self.segments.split_last_mut() else { return Ok(()) };
         for segment in rest.iter_mut().filter(|segment| segment.gauge.is_some()) {
             seal(segment, &files).context("write the indexes of", &segment.files.path(Kind::Log))?;
-            self.checkpoint.unsynced.insert(segment.base());
+            self.checkpoint.files.unsynced.insert(segment.base());
         }
         Ok(())
     }
@@ -187,7 +187,7 @@ impl Log {
             segment.note_unchecked(header, position, self.options.index_interval_bytes);
             start = header.next_offset();
         }
-        self.checkpoint.unsynced.insert(base);
+        self.checkpoint.files.unsynced.insert(base);
         Ok(start)
     }
 
@@ -203,7 +203,7 @@ impl Log {
         if segment.gauge.is_none() {
             segment.gauge = Some(Box::default());
             segment.size = 0;
-            self.checkpoint.unsynced.insert(segment.base());
+            self.checkpoint.files.unsynced.insert(segment.base());
         }
         let log = segment.files.log(&files).context("open", &path)?;
         let from = segment.size;
@@ -279,7 +279,9 @@ impl Log {
             segment.note(header, position, interval);
             self.end = header.next_offset();
             self.epochs.assign(header.leader_epoch(), header.base_offset());
-            segment.aborted.extend(self.producers.apply(header, marker_of(entry)));
+            if let Some(aborted) = self.producers.apply(header, marker_of(entry)) {
+                segment.txn_index.entries.push(aborted);
+            }
             recovery.scanned_bytes += header.size() as u64;
         }
     }
@@ -328,7 +330,7 @@ impl Log {
             let segment = &mut self.segments[at];
             let path = segment.files.path(Kind::Log);
             seal_if_room(segment, &files).context("write the indexes of", &path)?;
-            self.checkpoint.unsynced.insert(segment.base());
+            self.checkpoint.files.unsynced.insert(segment.base());
             recovery.rebuilt_indexes += 1;
             return Ok(());
         }

@@ -207,7 +207,7 @@ impl Log {
         self.segments[0].release(&self.files)?;
         mark_deleted(&self.segments[0], Kind::ALL, &*disk, job)?;
         let segment = self.segments.remove(0);
-        self.checkpoint.unsynced.remove(&segment.base());
+        self.checkpoint.files.unsynced.remove(&segment.base());
         Ok(())
     }
 

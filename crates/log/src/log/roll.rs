@@ -132,7 +132,7 @@ impl Log {
         let old = &mut self.segments[old];
         old.gauge = None;
         let old_base = old.base();
-        self.checkpoint.unsynced.insert(old_base);
+        self.checkpoint.files.unsynced.insert(old_base);
         Ok(())
     }
 
@@ -167,10 +167,10 @@ impl Log {
             gauge
                 .write(&files, &segment.files)
                 .context("write the indexes of", &segment.files.path(Kind::Log))?;
-            self.checkpoint.unsynced.insert(base);
+            self.checkpoint.files.unsynced.insert(base);
         }
         if segment.write_txn_index(&files).context("write", &segment.files.path(Kind::TxnIndex))? {
-            self.checkpoint.unsynced.insert(base);
+            self.checkpoint.files.unsynced.insert(base);
         }
         Ok(())
     }
@@ -185,7 +185,7 @@ impl Log {
             file.write_all_at(&mut [IoSlice::new(&bytes)], 0)
         };
         write().context("write", &path)?;
-        self.checkpoint.unsynced.insert(offset);
+        self.checkpoint.files.unsynced.insert(offset);
         Ok(())
     }
 }

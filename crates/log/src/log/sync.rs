@@ -13,7 +13,7 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
-use chronik_types::Offset;
+use chronik_types::{Emptiable, Offset, Sparse};
 use smallvec::SmallVec;
 
 use super::Log;
@@ -28,9 +28,8 @@ use crate::segment::BufferedFile;
 pub(super) struct SyncState {
     pub(super) durable: Offset,
     pub(super) poisoned: bool,
-    /// Files with data that no sync in progress covers. They are held open until a sync job takes them.
-    pub(super) dirty: SmallVec<[Arc<dyn File>; 1]>,
-    /// Whether one of `dirty` is an open file and not a write buffer.
+    pending: Sparse<Pending>,
+    /// Whether one of the dirty files is an open file and not a write buffer.
     holds_descriptors: bool,
     /// The log's directory has new entries.
     dir_is_dirty: bool,
@@ -39,8 +38,6 @@ pub(super) struct SyncState {
     /// Whether the next job that syncs files must also sync the log's directory and its parent. This alone does not
     /// require a job.
     dirs_are_deferred: bool,
-    /// A copy of what was appended since the last job began, unless `needs_files`.
-    appended: Vec<u8>,
     /// Whether the next job must sync the files, because of a change that the journal cannot replay.
     pub(super) needs_files: bool,
     /// Whether every job syncs the files, because the log is about to move.
@@ -48,7 +45,25 @@ pub(super) struct SyncState {
     /// Set during [`Log::write_through`].
     pub(super) writes_through: bool,
     next_id: u64,
+}
+
+/// The part of [`SyncState`] that is empty once everything is synced.
+#[derive(Debug, Default)]
+struct Pending {
+    /// Files with data that no sync in progress covers. They are held open until a sync job takes them.
+    dirty: Vec<Arc<dyn File>>,
+    /// A copy of what was appended since the last job began, unless `needs_files`.
+    appended: Vec<u8>,
     under_way: VecDeque<UnderWay>,
+}
+
+impl Emptiable for Pending {
+    const EMPTY: &'static Self =
+        &Pending { dirty: Vec::new(), appended: Vec::new(), under_way: VecDeque::new() };
+
+    fn is_empty(&self) -> bool {
+        self.dirty.is_empty() && self.appended.is_empty() && self.under_way.is_empty()
+    }
 }
 
 #[derive(Debug)]
@@ -66,7 +81,7 @@ impl SyncState {
 
     /// Whether no job is in progress.
     pub(super) fn is_idle(&self) -> bool {
-        self.under_way.is_empty()
+        self.pending.under_way.is_empty()
     }
 
     /// Whether all that was written is durable, truncations and recovery included.
@@ -79,11 +94,11 @@ impl SyncState {
     pub(super) fn copy(&mut self, parts: &[IoSlice<'_>], is_journaled: bool) {
         let len: usize = parts.iter().map(|part| part.len()).sum();
         self.needs_files |=
-            !is_journaled || self.avoids_journal || self.appended.len() + len > ENTRY_BYTES_MAX;
+            !is_journaled || self.avoids_journal || self.pending.appended.len() + len > ENTRY_BYTES_MAX;
         if !self.needs_files {
-            self.appended.reserve(len);
+            self.pending.appended.reserve(len);
             for part in parts {
-                self.appended.extend_from_slice(part);
+                self.pending.appended.extend_from_slice(part);
             }
         }
     }
@@ -112,8 +127,8 @@ impl SyncState {
     }
 
     fn note_dirty(&mut self, file: Arc<dyn File>) {
-        if self.dirty.last().is_none_or(|last| !Arc::ptr_eq(last, &file)) {
-            self.dirty.push(file);
+        if self.pending.dirty.last().is_none_or(|last| !Arc::ptr_eq(last, &file)) {
+            self.pending.dirty.push(file);
         }
     }
 
@@ -140,23 +155,25 @@ impl SyncState {
     /// Records that the log was durably truncated to `end`, which may have changed the active segment.
     pub(super) fn truncated(&mut self, end: Offset) {
         self.durable = self.durable.min(end);
-        for under_way in &mut self.under_way {
+        for under_way in &mut self.pending.under_way {
             under_way.end = under_way.end.min(end);
         }
+        self.pending.shrink();
         self.needs_files = true;
     }
 
     /// Whether a sync would have something to do.
     pub(super) fn is_dirty(&self) -> bool {
-        !self.dirty.is_empty() || self.dir_is_dirty
+        !self.pending.dirty.is_empty() || self.dir_is_dirty
     }
 
     /// Gives the work of a job that has synced nothing to the next one. Jobs that began after it prove nothing either.
     fn repeat(&mut self, job: SyncJob) {
-        let at = self.under_way.iter().position(|sync| sync.id == job.id).expect("a sync finishes once");
-        let end = at.checked_sub(1).map_or(self.durable, |before| self.under_way[before].end);
-        self.under_way.range_mut(at..).for_each(|sync| sync.end = end);
-        self.dirty.insert_many(0, job.files);
+        let at =
+            self.pending.under_way.iter().position(|sync| sync.id == job.id).expect("a sync finishes once");
+        let end = at.checked_sub(1).map_or(self.durable, |before| self.pending.under_way[before].end);
+        self.pending.under_way.range_mut(at..).for_each(|sync| sync.end = end);
+        self.pending.dirty.splice(..0, job.files);
         (self.holds_descriptors, self.dir_is_dirty) = (true, true);
         self.defer();
         self.finish(job.id);
@@ -164,18 +181,16 @@ impl SyncState {
 
     fn finish(&mut self, id: u64) {
         assert!(
-            self.under_way.iter().any(|sync| sync.id == id && !sync.done),
+            self.pending.under_way.iter().any(|sync| sync.id == id && !sync.done),
             "a sync finishes once, on the log that began it"
         );
-        for under_way in &mut self.under_way {
+        for under_way in &mut self.pending.under_way {
             under_way.done |= under_way.id == id;
         }
-        while let Some(first) = self.under_way.pop_front_if(|first| first.done) {
+        while let Some(first) = self.pending.under_way.pop_front_if(|first| first.done) {
             self.durable = self.durable.max(first.end);
         }
-        if self.under_way.is_empty() {
-            self.under_way.shrink_to_fit();
-        }
+        self.pending.shrink();
     }
 }
 
@@ -187,7 +202,7 @@ pub struct SyncJob {
     id: u64,
     end: Offset,
     disk: Arc<dyn Disk>,
-    files: SmallVec<[Arc<dyn File>; 1]>,
+    files: Vec<Arc<dyn File>>,
     /// Directories with new entries: synced after the files, innermost first.
     dirs: SmallVec<[Arc<Path>; 2]>,
     /// The journal entry that is committed instead of syncing `files` and `dirs`.
@@ -291,9 +306,9 @@ impl Log {
         let sync = &mut self.sync;
         let id = sync.next_id;
         sync.next_id += 1;
-        sync.under_way.push_back(UnderWay { id, end: self.end, done: false });
+        sync.pending.under_way.push_back(UnderWay { id, end: self.end, done: false });
         sync.holds_descriptors = false;
-        let (files, mut dirs) = (std::mem::take(&mut sync.dirty), SmallVec::new());
+        let (files, mut dirs) = (std::mem::take(&mut sync.pending.dirty), SmallVec::new());
         let dir_is_dirty = std::mem::take(&mut sync.dir_is_dirty);
         sync.dirs_are_deferred |= std::mem::take(&mut sync.dir_is_new);
         if entry.is_none() && std::mem::take(&mut sync.dirs_are_deferred) {
@@ -305,16 +320,18 @@ impl Log {
     }
 
     fn add_to_journal(&mut self) -> Option<PendingEntry> {
-        let batches = std::mem::take(&mut self.sync.appended);
+        let batches = std::mem::take(&mut self.sync.pending.appended);
         // A journal entry implies that all earlier data is durable, so no other sync may be in progress.
-        if std::mem::take(&mut self.sync.needs_files) || batches.is_empty() || !self.sync.under_way.is_empty()
+        if std::mem::take(&mut self.sync.needs_files)
+            || batches.is_empty()
+            || !self.sync.pending.under_way.is_empty()
         {
             return None;
         }
-        let ((journal, name), active) = (self.journal.as_ref()?, self.segments.last()?);
+        let (journal, active) = (self.journal.as_ref()?, self.segments.last()?);
         assert!(batches.len() <= active.size as usize, "a journal entry never spans segments");
         let entry = Entry {
-            log: Arc::clone(name),
+            log: self.name()?.into(),
             topic_id: self.topic_id,
             is_first: self.sync.dir_is_new,
             segment: active.base(),
@@ -322,7 +339,7 @@ impl Log {
             bounds: Bounds { start: self.start, end: self.end },
             batches: batches.into(),
         };
-        journal.add(&entry, &self.sync.dirty, self.sync.holds_descriptors)
+        journal.add(&entry, &self.sync.pending.dirty, self.sync.holds_descriptors)
     }
 
     /// Flushes this log's write buffer and removes its entries from the journal. Must be called before any segment is
@@ -333,7 +350,7 @@ impl Log {
 
     /// Like [`Log::leave_journal`], for the segments that start below `below`.
     pub(super) fn leave_journal_below(&mut self, below: Offset) -> Result<(), LogError> {
-        let Some((journal, name)) = &self.journal else { return Ok(()) };
+        let Some((journal, name)) = self.journal.as_ref().zip(self.name()) else { return Ok(()) };
         journal.release(name, below).inspect_err(|error| self.sync.poisoned |= !error.is_disk_full())
     }
 
@@ -363,7 +380,7 @@ impl Log {
     pub(super) fn release_files(&mut self) -> Result<(), LogError> {
         self.sync.dir_is_dirty = true;
         self.sync.needs_files = true;
-        let files = std::mem::take(&mut self.sync.dirty);
+        let files = std::mem::take(&mut self.sync.pending.dirty);
         files.iter().try_for_each(|file| file.sync_data()).map_err(|error| self.poison(error.into()))
     }
 

@@ -167,7 +167,7 @@ impl Log {
         segment.size = position;
         segment.forget_aborted_from(&files, end).context("truncate the transaction index of", &path)?;
         let base = segment.base();
-        self.checkpoint.unsynced.insert(base);
+        self.checkpoint.files.unsynced.insert(base);
         self.end = end;
         self.sync.truncated(end);
         self.sync.defer();
@@ -187,7 +187,7 @@ impl Log {
             for kind in Kind::ALL {
                 self.remove_if_there(&kind.name(segment.base()))?;
             }
-            self.checkpoint.unsynced.remove(&segment.base());
+            self.checkpoint.files.unsynced.remove(&segment.base());
             // Sync after each segment, so that a crash cannot reorder the removals.
             self.files.disk().sync_dir(&self.dir).context("sync", &self.dir)?;
         }

@@ -28,7 +28,7 @@ impl Log {
     pub(super) fn load_txn_indexes(&mut self, listing: &Listing) -> Result<Vec<SuspectIndex>, LogError> {
         if listing.has_txn_checksums {
             let text = read_text(&self.files, &self.dir.join(txn_checksums::NAME))?.unwrap_or_default();
-            self.checkpoint.txn_checksums = txn_checksums::parse(&text).unwrap_or_default();
+            self.checkpoint.files.txn_checksums = txn_checksums::parse(&text).unwrap_or_default();
         }
         let mut suspect = Vec::new();
         for segment in &mut self.segments {
@@ -38,13 +38,14 @@ impl Log {
                 let path = segment.files.path(Kind::TxnIndex);
                 entries = txn::decode(&read_file(&**self.files.disk(), &path).context("read", &path)?, base);
             }
-            let checksums = &self.checkpoint.txn_checksums;
+            let checksums = &self.checkpoint.files.txn_checksums;
             let known =
                 checksums.binary_search_by_key(&base, |known| known.segment).ok().map(|at| checksums[at]);
             match entries {
                 Some(entries) if known.is_none_or(|known| fits(&entries, known)) => {
-                    segment.aborted_written = entries.len();
-                    segment.aborted = entries;
+                    segment.txn_index.written = entries.len();
+                    segment.txn_index.entries = entries;
+                    segment.txn_index.shrink();
                 }
                 other => suspect.push(SuspectIndex { segment: base, entries: other.unwrap_or_default() }),
             }
@@ -70,7 +71,7 @@ impl Log {
                     index.entries.binary_search_by_key(&rebuilt.last_offset, |entry| entry.last_offset);
                 found.is_ok_and(|at| index.entries[at] == *rebuilt)
             };
-            let mut rebuilt = self.segments[at].aborted.iter();
+            let mut rebuilt = self.segments[at].txn_index.entries.iter();
             if rebuilt.any(|entry| entry.last_offset < synced_to && !was_listed(entry)) {
                 recovery.repairs.push(Repairs {
                     path: self.segments[at].files.path(Kind::TxnIndex),

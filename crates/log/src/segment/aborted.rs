@@ -6,15 +6,37 @@
 use std::io;
 use std::sync::Arc;
 
-use chronik_types::Offset;
+use chronik_types::{Emptiable, Offset};
 use crc_fast::CrcAlgorithm;
 
 use super::{Segment, SegmentFiles};
+use crate::checkpoint::txn_checksums::TxnChecksum;
 use crate::files::Files;
 use crate::index::{AbortedTxn, txn};
 
 /// The most entries in a block. The active segment keeps at least as many in memory.
 const BLOCK_ENTRIES: usize = 256;
+
+/// A segment's transaction index.
+#[derive(Debug, Default)]
+pub(crate) struct TxnIndex {
+    /// The first entries, if they have left memory.
+    pub(super) in_file: Option<InFile>,
+    /// The other entries.
+    pub(crate) entries: Vec<AbortedTxn>,
+    /// How many of `entries` have been written to the file.
+    pub(crate) written: usize,
+    /// The last result of [`Segment::txn_checksum`].
+    pub(super) checksum: Option<TxnChecksum>,
+}
+
+impl Emptiable for TxnIndex {
+    const EMPTY: &'static Self = &TxnIndex { in_file: None, entries: Vec::new(), written: 0, checksum: None };
+
+    fn is_empty(&self) -> bool {
+        self.in_file.is_none() && self.entries.is_empty() && self.checksum.is_none()
+    }
+}
 
 /// The first entries of a transaction index, which are only in its file.
 #[derive(Debug, Default)]
@@ -62,7 +84,7 @@ impl AbortedSearch {
         // Once the last stable offset has reached `to`, every transaction that started below it was complete, so later
         // entries cannot overlap the range.
         for segment in &segments[first..] {
-            let blocks = segment.aborted_in_file.as_ref().map_or(&[][..], |in_file| &in_file.blocks);
+            let blocks = segment.txn_index.in_file.as_ref().map_or(&[][..], |in_file| &in_file.blocks);
             for &block in &blocks[blocks.partition_point(|block| block.last_offset < from)..] {
                 if block.first_offset < to {
                     let truncations = segment.files.readers.truncations();
@@ -76,7 +98,8 @@ impl AbortedSearch {
                     return search;
                 }
             }
-            for entry in &segment.aborted[segment.aborted.partition_point(|entry| entry.last_offset < from)..]
+            for entry in &segment.txn_index.entries
+                [segment.txn_index.entries.partition_point(|entry| entry.last_offset < from)..]
             {
                 if entry.first_offset < to {
                     search.parts.push(Part::Found(*entry));
@@ -144,15 +167,16 @@ impl InFile {
 impl Segment {
     /// Drops the aborted transactions that are in the file from memory, except the latest ones of the active segment.
     pub(crate) fn unload_aborted(&mut self, is_active: bool) {
-        let written = self.aborted_written;
+        let written = self.txn_index.written;
         let count =
             if is_active { (written / BLOCK_ENTRIES).saturating_sub(1) * BLOCK_ENTRIES } else { written };
         if count == 0 {
             return;
         }
-        let in_file = self.aborted_in_file.get_or_insert_default();
-        in_file.crc = in_file.checksum_with(&self.aborted[..count]);
-        for entries in self.aborted[..count].chunks(BLOCK_ENTRIES) {
+        let index = &mut *self.txn_index;
+        let in_file = index.in_file.get_or_insert_default();
+        in_file.crc = in_file.checksum_with(&index.entries[..count]);
+        for entries in index.entries[..count].chunks(BLOCK_ENTRIES) {
             let last = entries[entries.len() - 1];
             in_file.blocks.push(Block {
                 at: in_file.entries as u32,
@@ -167,26 +191,26 @@ impl Segment {
             });
             in_file.entries += entries.len();
         }
-        self.aborted = self.aborted.split_off(count);
-        self.aborted_written -= count;
+        self.txn_index.entries = self.txn_index.entries.split_off(count);
+        self.txn_index.written -= count;
     }
 
     /// Brings all aborted transactions back into memory.
     pub(super) fn load_aborted(&mut self, files: &Files) -> io::Result<()> {
-        let Some(in_file) = &self.aborted_in_file else { return Ok(()) };
-        let mut all = Vec::with_capacity(in_file.entries + self.aborted.len());
+        let Some(in_file) = &self.txn_index.in_file else { return Ok(()) };
+        let mut all = Vec::with_capacity(in_file.entries + self.txn_index.entries.len());
         for block in &in_file.blocks {
             all.extend(block.read(files, &self.files)?);
         }
-        self.aborted_written += all.len();
-        all.append(&mut self.aborted);
-        (self.aborted, self.aborted_in_file) = (all, None);
+        self.txn_index.written += all.len();
+        all.append(&mut self.txn_index.entries);
+        (self.txn_index.entries, self.txn_index.in_file) = (all, None);
         Ok(())
     }
 
     /// Whether a search from `from` on may have to read this segment's file.
     pub(crate) fn has_aborted_in_file(&self, from: Offset) -> bool {
-        let last = self.aborted_in_file.as_ref().and_then(|in_file| in_file.blocks.last());
+        let last = self.txn_index.in_file.as_ref().and_then(|in_file| in_file.blocks.last());
         last.is_some_and(|block| block.last_offset >= from)
     }
 }

@@ -140,7 +140,7 @@ impl WriteBuffers {
     /// yet and belongs to that topic.
     pub(crate) fn begin(
         self: &Arc<Self>,
-        log: &Arc<str>,
+        log: &str,
         (segment, position): (&Arc<SegmentFiles>, u32),
         missing: Option<TopicId>,
         parts: &[IoSlice<'_>],
@@ -148,7 +148,7 @@ impl WriteBuffers {
         let file = Arc::new(BufferedFile {
             owner: Arc::downgrade(self),
             files: Arc::clone(&self.files),
-            log: Arc::clone(log),
+            log: log.into(),
             segment: Arc::clone(segment),
             buffer: Mutex::new(Buffer { position, bytes: Vec::new(), missing, is_closed: false }),
             flushed: Mutex::default(),
@@ -158,7 +158,7 @@ impl WriteBuffers {
         *segment.buffered.lock() = Arc::downgrade(&file);
         let mut registry = self.registry.lock();
         registry.new.extend(missing.map(|_| Arc::downgrade(&file)));
-        let former = registry.by_log.insert(Arc::clone(log), Arc::clone(&file));
+        let former = registry.by_log.insert(Arc::clone(&file.log), Arc::clone(&file));
         assert!(former.is_none(), "a log has at most one write buffer");
         file
     }

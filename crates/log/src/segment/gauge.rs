@@ -101,6 +101,9 @@ impl MemoryIndex {
         if self.recent.len() == RECENT_MAX {
             self.recent.pop_front();
         }
+        if self.recent.len() < 2 {
+            self.recent.reserve_exact(1);
+        }
         self.recent.push_back(batch);
     }
 

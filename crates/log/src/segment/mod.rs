@@ -12,7 +12,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
 
-use chronik_types::{Millis, Offset};
+use chronik_types::{Millis, Offset, Sparse};
 use parking_lot::{Mutex, RwLock};
 
 use crate::batch::Header;
@@ -23,6 +23,7 @@ use crate::files::{Files, Handle};
 use crate::index::{self, AbortedTxn, TimeEntry};
 
 pub use aborted::AbortedSearch;
+use aborted::TxnIndex;
 pub(crate) use buffered::{BUFFER_BYTES_MAX, BufferedFile, WriteBuffers};
 pub(crate) use gauge::{MemoryIndex, Recent};
 pub(crate) use readers::{Hint, Loan, Readers};
@@ -76,19 +77,25 @@ struct Retired {
     txn_index: Option<Arc<dyn File>>,
 }
 
+#[derive(Debug, Default)]
+struct Handles {
+    log: Arc<Handle>,
+    /// Made on first use: the index of a small log is never read from a file.
+    offset_index: OnceLock<Arc<Handle>>,
+    /// The open files of a segment that was replaced or deleted. Its file names may now refer to another segment.
+    retired: OnceLock<Box<Retired>>,
+}
+
 /// The files of a segment, as readers use them.
 #[derive(Debug)]
 pub(crate) struct SegmentFiles {
     /// The log's folder, which changes when the log moves to another log directory.
     dir: RwLock<Arc<Path>>,
     base: Offset,
-    log: Arc<Handle>,
-    /// Made on first use: the index of a small log is never read from a file.
-    offset_index: OnceLock<Arc<Handle>>,
+    /// Made when the first file is opened.
+    handles: OnceLock<Box<Handles>>,
     /// The `.log` file while its last bytes are in memory.
     buffered: Mutex<Weak<BufferedFile>>,
-    /// The open files of a segment that was replaced or deleted. Its file names may now refer to another segment.
-    retired: OnceLock<Box<Retired>>,
     pub(crate) readers: Readers,
 }
 
@@ -97,16 +104,22 @@ impl SegmentFiles {
         Arc::new(SegmentFiles {
             dir: RwLock::new(dir.clone()),
             base,
-            log: Arc::default(),
-            offset_index: OnceLock::new(),
+            handles: OnceLock::new(),
             buffered: Mutex::default(),
-            retired: OnceLock::new(),
             readers: Readers::default(),
         })
     }
 
     pub(crate) fn base(&self) -> Offset {
         self.base
+    }
+
+    fn handles(&self) -> &Handles {
+        self.handles.get_or_init(Box::default)
+    }
+
+    fn retired(&self) -> Option<&Retired> {
+        self.handles.get()?.retired.get().map(Box::as_ref)
     }
 
     pub(crate) fn path(&self, kind: Kind) -> PathBuf {
@@ -138,26 +151,27 @@ impl SegmentFiles {
 
     /// Whether the `.log` file can be used without opening it.
     pub(crate) fn is_log_open(&self) -> bool {
-        self.log.is_open()
+        self.handles.get().is_some_and(|handles| handles.log.is_open())
     }
 
     /// The `.log` file without its write buffer.
     pub(crate) fn log_on_disk(&self, files: &Files) -> io::Result<Arc<dyn File>> {
-        let file = files.get(&self.log, || self.path(Kind::Log).into());
+        let file = files.get(&self.handles().log, || self.path(Kind::Log).into());
         // Check `retired` after opening: if it is still unset, the file was opened before any replacement and is the
         // right one.
-        self.retired.get().map_or(file, |retired| Ok(Arc::clone(&retired.log)))
+        self.retired().map_or(file, |retired| Ok(Arc::clone(&retired.log)))
     }
 
     /// Makes an empty `.log` file.
     pub(crate) fn create_log(&self, files: &Files) -> io::Result<Arc<dyn File>> {
-        files.create(&self.log, &self.path(Kind::Log))
+        files.create(&self.handles().log, &self.path(Kind::Log))
     }
 
     pub(crate) fn offset_index(&self, files: &Files) -> io::Result<Arc<dyn File>> {
-        let file =
-            files.get(self.offset_index.get_or_init(Arc::default), || self.path(Kind::OffsetIndex).into());
-        match self.retired.get().map(Box::as_ref) {
+        let file = files.get(self.handles().offset_index.get_or_init(Arc::default), || {
+            self.path(Kind::OffsetIndex).into()
+        });
+        match self.retired() {
             Some(Retired { offset_index: Some(index), .. }) => Ok(Arc::clone(index)),
             Some(_) => Err(io::ErrorKind::NotFound.into()),
             None => file,
@@ -168,7 +182,7 @@ impl SegmentFiles {
     fn txn_index(&self, files: &Files) -> io::Result<Arc<dyn File>> {
         let dir = self.dir.read();
         let file = files.disk().open(&dir.join(Kind::TxnIndex.name(self.base)), Mode::Read);
-        match self.retired.get().map(Box::as_ref) {
+        match self.retired() {
             Some(retired) => retired.txn_index.clone().ok_or_else(|| io::ErrorKind::NotFound.into()),
             None => file,
         }
@@ -185,19 +199,20 @@ impl SegmentFiles {
             (if_there(self.offset_index(files))?, if_there(self.txn_index(files))?);
         let retired = Retired { log: self.log(files)?, offset_index, txn_index };
         // `retired` is already set if a failed swap is being retried.
-        let _ = self.retired.set(Box::new(retired));
+        let _ = self.handles().retired.set(Box::new(retired));
         Ok(())
     }
 
     /// Whether [`SegmentFiles::retire`] has been called.
     pub(crate) fn is_retired(&self) -> bool {
-        self.retired.get().is_some()
+        self.retired().is_some()
     }
 
     /// Closes the cached files: they are about to be removed or renamed.
     pub(crate) fn close(&self) {
-        self.log.close();
-        if let Some(index) = self.offset_index.get() {
+        let Some(handles) = self.handles.get() else { return };
+        handles.log.close();
+        if let Some(index) = handles.offset_index.get() {
             index.close();
         }
     }
@@ -239,6 +254,8 @@ pub(crate) struct Newest {
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) files: Arc<SegmentFiles>,
+    /// The same as in `files`, which is rarely in the processor's cache.
+    base: Offset,
     /// Bytes of batches in the `.log` file.
     pub(crate) size: u32,
     /// When it was created or opened: used for rolling if its records have no timestamps.
@@ -251,14 +268,7 @@ pub(crate) struct Segment {
     pub(crate) first_timestamp: Option<Millis>,
     /// The last index entries, in memory while the segment is written or recovered. `None`: they are only in the files.
     pub(crate) gauge: Option<Box<MemoryIndex>>,
-    /// The first entries of the transaction index, if they have left memory.
-    aborted_in_file: Option<Box<aborted::InFile>>,
-    /// The other entries of the transaction index.
-    pub(crate) aborted: Vec<AbortedTxn>,
-    /// The number of entries of `aborted` that have been written to the file.
-    pub(crate) aborted_written: usize,
-    /// The last result of [`Segment::txn_checksum`].
-    txn_checksum: Option<TxnChecksum>,
+    pub(crate) txn_index: Sparse<TxnIndex>,
 }
 
 impl Segment {
@@ -275,21 +285,19 @@ impl Segment {
     pub(crate) fn new(dir: &Arc<Path>, base: Offset, size: u32, begun: Millis) -> Segment {
         Segment {
             files: SegmentFiles::new(dir, base),
+            base,
             size,
             begun,
             last_append: None,
             newest: None,
             first_timestamp: None,
             gauge: None,
-            aborted_in_file: None,
-            aborted: Vec::new(),
-            aborted_written: 0,
-            txn_checksum: None,
+            txn_index: Sparse::default(),
         }
     }
 
     pub(crate) fn base(&self) -> Offset {
-        self.files.base
+        self.base
     }
 
     /// Updates size, timestamps and indexes for a batch at `position`, the current end of the segment. The index must
@@ -341,37 +349,37 @@ impl Segment {
 
     /// Appends the unwritten entries to the transaction index file. Returns whether there were any.
     pub(crate) fn write_txn_index(&mut self, files: &Files) -> io::Result<bool> {
-        if self.aborted_written == self.aborted.len() {
+        if self.txn_index.written == self.txn_index.entries.len() {
             return Ok(false);
         }
         let file = files.disk().open(&self.files.path(Kind::TxnIndex), Mode::Create)?;
         let mut bytes = Vec::new();
-        for entry in &self.aborted[self.aborted_written..] {
+        for entry in &self.txn_index.entries[self.txn_index.written..] {
             entry.encode(&mut bytes);
         }
         let at = self.txn_entries_written() * index::txn::ENTRY_LEN;
         file.write_all_at(&mut [io::IoSlice::new(&bytes)], at as u64)?;
         file.set_len((at + bytes.len()) as u64)?;
-        self.aborted_written = self.aborted.len();
+        self.txn_index.written = self.txn_index.entries.len();
         Ok(true)
     }
 
     fn txn_entries_written(&self) -> usize {
-        self.aborted_in_file.as_ref().map_or(0, |in_file| in_file.entries) + self.aborted_written
+        self.txn_index.in_file.as_ref().map_or(0, |in_file| in_file.entries) + self.txn_index.written
     }
 
     /// The checksum of the transaction index file; `None` if it has no entries.
     pub(crate) fn txn_checksum(&mut self) -> Option<TxnChecksum> {
         let entries = self.txn_entries_written();
-        if self.txn_checksum.map_or(0, |known| known.entries) != entries {
-            let written = &self.aborted[..self.aborted_written];
-            let crc = match &self.aborted_in_file {
+        if self.txn_index.checksum.map_or(0, |known| known.entries) != entries {
+            let written = &self.txn_index.entries[..self.txn_index.written];
+            let crc = match &self.txn_index.in_file {
                 Some(in_file) => in_file.checksum_with(written),
                 None => index::txn::checksum(written),
             };
-            self.txn_checksum = Some(TxnChecksum { segment: self.base(), entries, crc });
+            self.txn_index.checksum = Some(TxnChecksum { segment: self.base(), entries, crc });
         }
-        self.txn_checksum
+        self.txn_index.checksum
     }
 
     /// Forgets aborted transactions whose markers are at `end` or beyond, in the file too.
@@ -386,26 +394,30 @@ impl Segment {
     /// later recovery would trust the file.
     pub(crate) fn take_aborted_from(&mut self, end: Offset) -> Vec<AbortedTxn> {
         assert!(
-            self.aborted_in_file.is_none(),
+            self.txn_index.in_file.is_none(),
             "aborted transactions are removed only while all are in memory"
         );
-        let kept = self.aborted.iter().take_while(|entry| entry.last_offset < end).count();
-        let mut taken = self.aborted.split_off(kept);
-        self.txn_checksum = None;
-        taken.truncate(self.aborted_written.saturating_sub(kept));
-        self.aborted_written = self.aborted_written.min(kept);
+        if self.txn_index.entries.is_empty() {
+            return Vec::new();
+        }
+        let kept = self.txn_index.entries.iter().take_while(|entry| entry.last_offset < end).count();
+        let mut taken = self.txn_index.entries.split_off(kept);
+        self.txn_index.checksum = None;
+        taken.truncate(self.txn_index.written.saturating_sub(kept));
+        self.txn_index.written = self.txn_index.written.min(kept);
         taken
     }
 
     /// Truncates the transaction index file at the first entry from [`Segment::take_aborted_from`] that the scan did
     /// not rediscover.
     pub(crate) fn confirm_aborted(&mut self, files: &Files, in_file: &[AbortedTxn]) -> io::Result<()> {
-        let found = &self.aborted[self.aborted_written..];
+        let found = &self.txn_index.entries[self.txn_index.written..];
         let same = in_file.iter().zip(found).take_while(|(written, found)| written == found).count();
-        self.aborted_written += same;
+        self.txn_index.written += same;
+        self.txn_index.shrink();
         if same < in_file.len() {
             let file = files.disk().open(&self.files.path(Kind::TxnIndex), Mode::Write)?;
-            file.set_len((self.aborted_written * index::txn::ENTRY_LEN) as u64)?;
+            file.set_len((self.txn_index.written * index::txn::ENTRY_LEN) as u64)?;
         }
         Ok(())
     }

@@ -190,6 +190,8 @@ impl DerefMut for Locked<'_> {
 impl Drop for Locked<'_> {
     fn drop(&mut self) {
         if let Some(before) = &self.before {
+            self.state.waits.shrink();
+            self.state.rare.shrink();
             self.tracked.mark(before.work_for(&Stamp::of(&self.state)) | self.state.unfinished_work());
         }
     }

@@ -119,7 +119,7 @@ impl Partition {
             return None;
         }
         let last_epoch = log.latest_epoch().unwrap_or(LeaderEpoch::NONE);
-        let start = state.durable_start.unwrap_or(log.start_offset());
+        let start = state.rare.durable_start.unwrap_or(log.start_offset());
         Some(Position { end: log.end_offset(), last_epoch, start })
     }
 
@@ -155,7 +155,7 @@ impl Partition {
         {
             let before = log.start_offset();
             if log.delete_records(fetched.log_start.min(state.high_watermark)) {
-                state.durable_start.get_or_insert(before);
+                state.rare.durable_start.get_or_insert(before);
                 assert!(
                     log.start_offset() <= state.high_watermark,
                     "a follower only deletes committed records"
@@ -194,18 +194,21 @@ impl State {
     fn check_continues(&mut self, epoch: LeaderEpoch, fetched: &Fetched) -> Result<(), CopyError> {
         let log = self.log.as_ref().filter(|log| log.end_offset() == fetched.from).ok_or(CopyError::Stale)?;
         let is_empty = log.start_offset() == fetched.from;
-        self.initial_copy = match self.initial_copy.take() {
+        let initial_copy = match self.rare.get_mut().and_then(|rare| rare.initial_copy.take()) {
             _ if fetched.from >= fetched.high_watermark => None,
             _ if is_empty => Some(Box::new(InitialCopy::begin(epoch, fetched.received))),
             copy => copy.map(|copy| Box::new(copy.after(epoch, fetched))),
         };
+        if initial_copy.is_some() {
+            self.rare.initial_copy = initial_copy;
+        }
         let Some(records) = &fetched.records else { return Ok(()) };
         let starts_inside = is_empty && records.first_offset() < fetched.from;
         let retention = Duration::from_millis(self.settings.topic.delete_retention_ms);
         // The log ends below the high watermark, so this replica is neither in sync nor eligible to lead, and its
         // records can be discarded.
         let has_missed = fetched.from < fetched.high_watermark
-            && !self.initial_copy.as_ref().is_some_and(|copy| copy.is_consistent(retention))
+            && !self.rare.initial_copy.as_ref().is_some_and(|copy| copy.is_consistent(retention))
             && records.first_gap(fetched.from).is_some_and(|gap| gap < fetched.high_watermark);
         #[cfg(debug_assertions)]
         let (starts_inside, has_missed) = (

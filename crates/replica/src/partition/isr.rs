@@ -77,7 +77,7 @@ impl Partition {
     pub fn is_isr_change_urgent(&self) -> bool {
         let state = self.state.lock();
         let Role::Leader(leading) = &state.role else { return false };
-        !state.acks.is_empty() || leading.isr.len() < state.settings.min_in_sync(leading.replicas())
+        !state.waits.acks.is_empty() || leading.isr.len() < state.settings.min_in_sync(leading.replicas())
     }
 
     /// Applies the controller's response to a proposal made in `epoch`. Returns whether the proposal should be retried.

@@ -167,7 +167,7 @@ impl Partition {
         let in_sync = |id: &NodeId| assignment.isr.contains(id).then_some(now);
         let others = assignment.others.iter().map(|id| Replica::new(*id, in_sync(id))).collect();
         let leading = Leading { epoch_start: log.end_offset(), isr: assignment.isr, proposed: None, others };
-        state.role = Role::Leader(leading);
+        state.role = Role::Leader(Box::new(leading));
         state.raise_leader_epoch(assignment.leader_epoch);
         state.partition_epoch = assignment.partition_epoch;
         // Followers that still use the former epoch learn of the new one at once.
@@ -272,7 +272,7 @@ impl Partition {
         let until = appended.last_offset.next();
         let mut committed = (all && state.high_watermark < until).then(|| state.wait_for(until));
         if awaits_sync {
-            state.durable.push((until, Arc::clone(committed.insert(Wait::new()))));
+            state.waits.durable.push((until, Arc::clone(committed.insert(Wait::new()))));
         }
         Ok(AppendOutcome { appended, committed, wants_sync: awaits_sync || state.wants_sync(until) })
     }
@@ -305,7 +305,7 @@ impl Partition {
         let mut state = self.state.lock();
         let low = state.low_watermark().ok_or(ErrorCode::NotLeaderOrFollower)?;
         if low < start {
-            state.deletions.push((start, Arc::clone(wait)));
+            state.rare.deletions.push((start, Arc::clone(wait)));
         } else {
             wait.complete(ErrorCode::None);
         }
@@ -388,13 +388,10 @@ impl State {
         };
         let enough = leading.maximal_len() >= self.settings.min_in_sync(leading.replicas());
         let outcome = if enough { ErrorCode::None } else { ErrorCode::NotEnoughReplicasAfterAppend };
-        while self.acks.front().is_some_and(|(until, _)| *until <= self.high_watermark) {
-            if let Some((_, wait)) = self.acks.pop_front() {
+        while self.waits.acks.front().is_some_and(|(until, _)| *until <= self.high_watermark) {
+            if let Some((_, wait)) = self.waits.acks.pop_front() {
                 wait.complete(outcome);
             }
-        }
-        if self.acks.is_empty() {
-            self.acks.shrink_to_fit();
         }
     }
 
@@ -409,8 +406,8 @@ impl State {
         let wait = Wait::new();
         // Keep the queue sorted: a duplicate waits for its original's offset, which may be lower than those already
         // queued.
-        let at = self.acks.partition_point(|(other, _)| *other <= until);
-        self.acks.insert(at, (until, Arc::clone(&wait)));
+        let at = self.waits.acks.partition_point(|(other, _)| *other <= until);
+        self.waits.acks.insert(at, (until, Arc::clone(&wait)));
         wait
     }
 
@@ -423,11 +420,11 @@ impl State {
     }
 
     pub(super) fn complete_deletions(&mut self) {
-        if self.deletions.is_empty() {
+        if self.rare.deletions.is_empty() {
             return;
         }
         let Some(low) = self.low_watermark() else { return };
-        self.deletions.retain(|(start, wait)| {
+        self.rare.deletions.retain(|(start, wait)| {
             let waits = low < *start;
             if !waits {
                 wait.complete(ErrorCode::None);

@@ -18,6 +18,7 @@ mod nearest;
 #[cfg(debug_assertions)]
 mod planted;
 mod read;
+mod sparse;
 mod stable;
 mod starts;
 mod switch;
@@ -28,15 +29,13 @@ mod together;
 mod truncate;
 mod verification;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
 use chronik_log::{AppendError, Bounds, Log, LogBounds, LogError};
 use chronik_runtime::metrics::{Metrics, Traffic};
-use chronik_runtime::wait::Wait;
 use chronik_types::{
-    ErrorCode, LeaderEpoch, Millis, Offset, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
+    ErrorCode, LeaderEpoch, Millis, Offset, PartitionEpoch, PartitionIndex, Sparse, TopicId, TopicPartition,
 };
 use parking_lot::Mutex;
 
@@ -59,6 +58,7 @@ use changes::{Locked, Tracked};
 use follower::Following;
 use initial_copy::InitialCopy;
 use leader::Leading;
+use sparse::{Rare, Waits};
 pub(crate) use switch::Switch;
 use sync::Sync;
 pub use together::{make_durable_together, sync_together};
@@ -81,8 +81,6 @@ pub struct Partition {
 struct State {
     /// `None` once the partition is closed, as when the replica is removed or the node stops.
     log: Option<Log>,
-    /// The final checkpoint entry of a log that was closed at shutdown.
-    last_checkpoint: Option<Box<LogCheckpoint>>,
     settings: Arc<Settings>,
     role: Role,
     /// The leader epoch of the current role, or -1 before there is one.
@@ -91,39 +89,25 @@ struct State {
     high_watermark: Offset,
     /// Whether a truncation is being prepared. No fetched records are appended until it is done or cancelled.
     is_truncating: bool,
-    /// The previous log start offset, while the raised one is not durable yet. Fetches report this one to the leader.
-    durable_start: Option<Offset>,
-    /// Set while a follower fills a log that was empty.
-    initial_copy: Option<Box<InitialCopy>>,
     sync: Sync,
     /// Whether the last sync found no room to flush the log's write buffer, so that another must follow.
     is_sync_owed: bool,
-    /// Completed when the running sync has ended, after which syncs are held.
-    sync_hold: Option<Arc<Wait>>,
     /// Whether the log is being copied to another directory.
     is_moving: bool,
     /// Bytes appended since the last sync began.
     dirty_bytes: u64,
     last_sync: Millis,
-    /// Produce requests, by the end offset that the high watermark must reach.
-    acks: VecDeque<(Offset, Arc<Wait>)>,
     /// The fetches to notify of changes, each with this partition's slot in its watch.
     watches: Vec<(Arc<Watch>, u32)>,
-    /// Pending durability waits, each with the offset below which the log must be on this broker's disk.
-    durable: Vec<(Offset, Arc<Wait>)>,
-    /// The pending transaction verifications (KIP-890).
-    verifications: verification::Verifications,
-    /// Waiting DeleteRecords requests, by the log start offset that every live replica must reach.
-    deletions: Vec<(Offset, Arc<Wait>)>,
-    /// Set while an open transaction holds back the last stable offset.
-    unstable: Option<Box<stable::Unstable>>,
     counted: gauges::Counted,
+    waits: Sparse<Waits>,
+    rare: Sparse<Rare>,
 }
 
 enum Role {
     /// No role has been assigned yet.
     None,
-    Leader(Leading),
+    Leader(Box<Leading>),
     Follower(Following),
 }
 
@@ -183,28 +167,21 @@ impl Partition {
         let high_watermark = high_watermark.clamp(log.start_offset(), log.end_offset());
         let state = State {
             log: Some(log),
-            last_checkpoint: None,
             settings,
             role: Role::None,
             leader_epoch: LeaderEpoch::NONE,
             partition_epoch: PartitionEpoch(-1),
             high_watermark,
             is_truncating: false,
-            durable_start: None,
-            initial_copy: None,
             sync: Sync::Idle,
             is_sync_owed: false,
-            sync_hold: None,
             is_moving: false,
             dirty_bytes: 0,
             last_sync: Millis(0),
-            acks: VecDeque::new(),
             watches: Vec::new(),
-            durable: Vec::new(),
-            verifications: verification::Verifications::default(),
-            deletions: Vec::new(),
-            unstable: None,
             counted: gauges::Counted::default(),
+            waits: Sparse::default(),
+            rare: Sparse::default(),
         };
         let partition = Partition {
             traffic: metrics.traffic(&name.topic),
@@ -253,7 +230,7 @@ impl Partition {
 
     /// Whether the log start offset was raised and is not durable yet.
     pub fn has_unsynced_start(&self) -> bool {
-        self.state.lock().durable_start.is_some()
+        self.state.lock().rare.durable_start.is_some()
     }
 
     /// Returns the bounds that must be durable before a truncation to `end`, so that it is not mistaken for data loss.
@@ -373,15 +350,15 @@ impl Partition {
     /// Fails the parked client requests. The broker's own waits for durability stay pending.
     pub fn fail_requests(&self, code: ErrorCode) {
         let mut state = self.state.lock();
-        let durable = std::mem::take(&mut state.durable);
+        let durable = std::mem::take(&mut state.waits.durable);
         state.fail(code);
-        state.durable = durable;
+        state.waits.durable = durable;
     }
 
     /// Detaches the log so that it can be deleted. Parked requests fail with NOT_LEADER_OR_FOLLOWER.
     pub fn close(&self) -> Option<Log> {
         let mut state = self.state.lock();
-        state.last_checkpoint = None;
+        state.rare.last_checkpoint = None;
         state.take_log()
     }
 
@@ -400,7 +377,7 @@ impl Partition {
         if !self.is_in(dir) {
             return None;
         }
-        state.last_checkpoint = state.checkpoint().map(Box::new);
+        state.rare.last_checkpoint = state.checkpoint().map(Box::new);
         state.take_log()
     }
 
@@ -408,7 +385,7 @@ impl Partition {
     /// closing did not see: this waits until that error has reached the directory.
     pub(crate) fn finish_close(&self, recovery_point: Offset, end: Offset) {
         let _turn = self.syncing.lock();
-        if let Some(checkpoint) = &mut self.state.lock().last_checkpoint {
+        if let Some(checkpoint) = &mut self.state.lock().rare.last_checkpoint {
             (checkpoint.recovery_point, checkpoint.is_closed) = (recovery_point, true);
             // Closing has synced the log, and only the bounds can show that a bare log has lost records since.
             let bounds = Bounds { start: checkpoint.log_start, end };
@@ -446,7 +423,7 @@ impl Partition {
         if let Some(log) = &mut state.log {
             log.set_listed();
         }
-        if let Some(checkpoint) = &mut state.last_checkpoint {
+        if let Some(checkpoint) = &mut state.rare.last_checkpoint {
             checkpoint.unlisted = None;
         }
         Ok(had_marker)
@@ -469,7 +446,7 @@ impl State {
     }
 
     fn checkpoint(&self) -> Option<LogCheckpoint> {
-        let Some(log) = &self.log else { return self.last_checkpoint.as_deref().copied() };
+        let Some(log) = &self.log else { return self.rare.last_checkpoint.as_deref().copied() };
         Some(LogCheckpoint {
             recovery_point: log.recovery_point(),
             log_start: log.start_offset(),
@@ -508,7 +485,7 @@ impl State {
         let Some(target) = target.filter(|target| *target > self.high_watermark) else { return };
         assert!(target <= own, "the high watermark {target} never passes what this replica holds, {own}");
         self.high_watermark = target;
-        if !self.acks.is_empty() {
+        if !self.waits.acks.is_empty() {
             self.acknowledge();
         }
         self.notify_watches(PartitionEvent::Committed);
@@ -519,10 +496,10 @@ impl State {
     }
 
     fn fail(&mut self, code: ErrorCode) {
-        let acks = std::mem::take(&mut self.acks).into_iter().map(|(_, wait)| wait);
-        let durable = std::mem::take(&mut self.durable).into_iter().map(|(_, wait)| wait);
-        let deletions = std::mem::take(&mut self.deletions).into_iter().map(|(_, wait)| wait);
-        for wait in acks.chain(durable).chain(deletions) {
+        let Waits { acks, durable } = self.waits.get_mut().map(std::mem::take).unwrap_or_default();
+        let deletions =
+            self.rare.get_mut().map(|rare| std::mem::take(&mut rare.deletions)).unwrap_or_default();
+        for (_, wait) in acks.into_iter().chain(durable).chain(deletions) {
             wait.complete(code);
         }
         self.notify_watches(PartitionEvent::Role);

@@ -27,11 +27,15 @@ impl Partition {
         let high_watermark = state.high_watermark;
         let at = state.log.as_mut().map(|log| log.last_stable_offset(high_watermark));
         let Some(at) = at.filter(|at| *at < high_watermark) else {
-            state.unstable = None;
+            if let Some(rare) = state.rare.get_mut() {
+                rare.unstable = None;
+            }
             return None;
         };
-        let unstable =
-            state.unstable.get_or_insert_with(|| Box::new(Unstable { at, since: now, is_logged: false }));
+        let unstable = state
+            .rare
+            .unstable
+            .get_or_insert_with(|| Box::new(Unstable { at, since: now, is_logged: false }));
         if unstable.at != at {
             **unstable = Unstable { at, since: now, is_logged: false };
         }

@@ -22,7 +22,7 @@ pub fn persist_starts(partitions: &[Arc<Partition>]) {
         for (partition, bounds) in here {
             let mut state = partition.state.lock();
             if state.log.as_ref().is_some_and(|log| log.start_offset() == bounds.start) {
-                state.durable_start = None;
+                state.rare.durable_start = None;
             }
         }
     }

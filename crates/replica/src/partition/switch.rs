@@ -44,7 +44,7 @@ impl Partition {
     pub fn hold_syncs(&self) -> Option<Arc<Wait>> {
         let mut state = self.state.lock();
         if state.sync == Sync::Running {
-            return Some(Arc::clone(state.sync_hold.get_or_insert_with(Wait::new)));
+            return Some(Arc::clone(state.rare.sync_hold.get_or_insert_with(Wait::new)));
         }
         state.sync = Sync::Held;
         None

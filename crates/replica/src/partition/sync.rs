@@ -68,7 +68,7 @@ impl Partition {
             return None;
         }
         let wait = Wait::new();
-        state.durable.push((end, Arc::clone(&wait)));
+        state.waits.durable.push((end, Arc::clone(&wait)));
         Some(wait)
     }
 
@@ -95,7 +95,7 @@ impl Partition {
             return false;
         };
         self.dir().syncs(job.1);
-        let urgency = urgency.unwrap_or(if job.1 <= INLINE_SYNC_BYTES && !state.acks.is_empty() {
+        let urgency = urgency.unwrap_or(if job.1 <= INLINE_SYNC_BYTES && !state.waits.acks.is_empty() {
             Urgency::Inline
         } else {
             Urgency::Background
@@ -132,10 +132,11 @@ impl Partition {
         self.metrics.syncs.inc();
         let mut state = self.state.lock();
         assert!(state.sync == Sync::Running, "only a running sync can end");
-        let hold = state.sync_hold.take().inspect(|hold| hold.complete(ErrorCode::None));
+        let hold = state.rare.get_mut().and_then(|rare| rare.sync_hold.take());
+        let hold = hold.inspect(|hold| hold.complete(ErrorCode::None));
         state.sync = if hold.is_some() { Sync::Held } else { Sync::Idle };
         let now = state.last_sync;
-        if state.log.is_none() && state.last_checkpoint.is_some() {
+        if state.log.is_none() && state.rare.last_checkpoint.is_some() {
             // The log is being closed, and its own syncs may not see this failure.
             self.dir().failed(&synced.into_error(&self.dir().path)?);
             return None;
@@ -152,7 +153,7 @@ impl Partition {
         self.note_bounds_by(&state, note);
         state.synced();
         let is_left_to_others =
-            || urgency == Urgency::Inline && state.durable.is_empty() && state.hand_over();
+            || urgency == Urgency::Inline && state.waits.durable.is_empty() && state.hand_over();
         if hold.is_some() || state.dirty_bytes == 0 || is_left_to_others() {
             return None;
         }
@@ -172,7 +173,11 @@ impl Partition {
             return SyncOutcome::Nothing;
         };
         self.dir().syncs(bytes);
-        SyncOutcome::Job { job, bytes, is_awaited: !state.acks.is_empty() || !state.durable.is_empty() }
+        SyncOutcome::Job {
+            job,
+            bytes,
+            is_awaited: !state.waits.acks.is_empty() || !state.waits.durable.is_empty(),
+        }
     }
 
     /// Releases the journal's entries for the segments below `below` before they are changed, so that the log need not
@@ -226,10 +231,10 @@ impl State {
     /// their sync, and acks=1 or abandoned requests do not come back.
     fn hand_over(&self) -> bool {
         let end = self.log.as_ref().map(chronik_log::Log::end_offset);
-        let last = self.acks.back().filter(|(until, _)| Some(*until) == end);
+        let last = self.waits.acks.back().filter(|(until, _)| Some(*until) == end);
         let is_there = last.is_some_and(|(_, wait)| wait.nudge());
         if is_there {
-            for (_, wait) in &self.acks {
+            for (_, wait) in &self.waits.acks {
                 wait.nudge();
             }
         }
@@ -238,7 +243,7 @@ impl State {
 
     /// Fails all durability waits. Called when no sync is running and none can start, because an earlier one failed.
     fn fail_durability_waits(&mut self) {
-        for (_, wait) in self.durable.drain(..) {
+        for (_, wait) in self.waits.get_mut().into_iter().flat_map(|waits| waits.durable.drain(..)) {
             wait.complete(ErrorCode::KafkaStorageError);
         }
     }
@@ -246,20 +251,17 @@ impl State {
     /// Advances the high watermark and completes the durability waits after a sync.
     pub(super) fn synced(&mut self) {
         self.advance();
-        if self.durable.is_empty() {
+        if self.waits.durable.is_empty() {
             return;
         }
         let Some(durable) = self.log.as_ref().map(chronik_log::Log::durable_offset) else { return };
-        self.durable.retain(|(until, wait)| {
+        self.waits.durable.retain(|(until, wait)| {
             let waits = *until > durable;
             if !waits {
                 wait.complete(ErrorCode::None);
             }
             waits
         });
-        if self.durable.is_empty() {
-            self.durable.shrink_to_fit();
-        }
     }
 
     /// Whether an append that ends at `until` is to be synced now (`flush.messages`).

@@ -209,7 +209,7 @@ impl Partition {
         let Some(log) = state.log.as_mut().filter(|_| follows) else { return Ok(()) };
         let base = first_batches.map_or(start, Verified::first_offset);
         log.truncate_fully_and_start_at(base, now)?;
-        (state.high_watermark, state.dirty_bytes, state.durable_start) = (base, 0, None);
+        (state.high_watermark, state.dirty_bytes, state.rare.durable_start) = (base, 0, None);
         if let Some(batches) = first_batches {
             let appended = log.append_as_follower(batches, now);
             // Sync even after an error, since some batches may have been appended.

@@ -62,6 +62,15 @@ pub(super) struct Verifications {
     under_way: BTreeMap<ProducerId, Pending>,
 }
 
+impl Verifications {
+    pub(super) const NONE: Verifications = Verifications { last: 0, under_way: BTreeMap::new() };
+
+    /// Whether no verification was ever begun. Afterwards the counter must stay, so that no number is given twice.
+    pub(super) fn is_unused(&self) -> bool {
+        self.last == 0
+    }
+}
+
 #[derive(Clone, Copy)]
 struct Pending {
     verification: Verification,
@@ -89,7 +98,7 @@ impl Partition {
         if state.log.as_ref()?.has_transaction(producer, epoch) {
             return None;
         }
-        let verifications = &mut state.verifications;
+        let verifications = &mut state.rare.verifications;
         // Concurrent first requests of one transaction share a verification.
         if let Some(pending) = verifications.under_way.get_mut(&producer)
             && (pending.verification.epoch, pending.verification.producer_epoch)
@@ -122,7 +131,7 @@ impl Partition {
     /// Handles a retriable verification failure, after which the producer will resend its batch. The verification is
     /// kept, so that no later batch overtakes that one, unless more than `RETRIED_MAX` are pending.
     pub fn postpone_verification(&self, producer: ProducerId) {
-        let verifications = &mut self.state.lock().verifications;
+        let verifications = &mut self.state.lock().rare.verifications;
         if verifications.under_way.len() > RETRIED_MAX {
             verifications.under_way.remove(&producer);
         }
@@ -133,7 +142,11 @@ impl State {
     /// Whether a batch that begins a transaction has overtaken the first batch of a producer that the log does not
     /// know.
     pub(super) fn overtakes_first_batch(&self, producer: ProducerId, sequence: i32) -> bool {
-        self.verifications.under_way.get(&producer).is_some_and(|pending| sequence > pending.first_sequence)
+        self.rare
+            .verifications
+            .under_way
+            .get(&producer)
+            .is_some_and(|pending| sequence > pending.first_sequence)
             && self.log.as_ref().is_some_and(|log| !log.has_producer(producer))
     }
 
@@ -145,6 +158,7 @@ impl State {
             Some(Verified::ByCoordinator(verification)) => {
                 verification.epoch == self.leader_epoch
                     && self
+                        .rare
                         .verifications
                         .under_way
                         .get(&producer)
@@ -155,12 +169,12 @@ impl State {
 
     /// Removes the producer's pending verification if its producer epoch is below `below`.
     pub(super) fn forget_verification(&mut self, producer: ProducerId, below: ProducerEpoch) {
-        let asked = self.verifications.under_way.get(&producer);
+        let asked = self.rare.verifications.under_way.get(&producer);
         if asked.is_some_and(|asked| asked.verification.producer_epoch < below) {
-            self.verifications.under_way.remove(&producer);
-            if self.verifications.under_way.is_empty() {
+            self.rare.verifications.under_way.remove(&producer);
+            if self.rare.verifications.under_way.is_empty() {
                 // An emptied tree keeps its root.
-                self.verifications.under_way = BTreeMap::new();
+                self.rare.verifications.under_way = BTreeMap::new();
             }
         }
     }

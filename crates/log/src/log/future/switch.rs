@@ -74,7 +74,7 @@ impl Log {
             }
         };
         self.dir = folder;
-        self.journal = to.journal().map(|journal| (Arc::clone(journal), future.name.to_string().into()));
+        self.journal = to.journal().cloned();
         self.sync = SyncState::durable_to(self.end);
         (self.unlisted, self.topic_id_unwritten) = (false, false);
         self.generation += 1;

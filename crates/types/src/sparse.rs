@@ -1,0 +1,66 @@
+//! A box for state that most partitions do not have most of the time.
+
+use std::ops::{Deref, DerefMut};
+
+/// State that has an empty value.
+pub trait Emptiable: Default + 'static {
+    /// The empty value, which equals the default.
+    const EMPTY: &'static Self;
+
+    /// Whether the value can be replaced by [`Emptiable::EMPTY`].
+    fn is_empty(&self) -> bool;
+}
+
+/// A `T` that takes one pointer while it is empty. Mutable access allocates it, and [`Sparse::shrink`] frees it again.
+#[derive(Debug, Default)]
+pub struct Sparse<T>(Option<Box<T>>);
+
+impl<T: Emptiable> Sparse<T> {
+    /// Returns the value for a change that would leave an empty one as it is, without allocating.
+    pub fn get_mut(&mut self) -> Option<&mut T> {
+        self.0.as_deref_mut()
+    }
+
+    /// Frees the value if it is empty.
+    pub fn shrink(&mut self) {
+        self.0.take_if(|value| value.is_empty());
+    }
+}
+
+impl<T: Emptiable> Deref for Sparse<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        self.0.as_deref().unwrap_or(T::EMPTY)
+    }
+}
+
+impl<T: Emptiable> DerefMut for Sparse<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        self.0.get_or_insert_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    impl Emptiable for Vec<u8> {
+        const EMPTY: &'static Self = &Vec::new();
+
+        fn is_empty(&self) -> bool {
+            Vec::is_empty(self)
+        }
+    }
+
+    #[test]
+    fn only_a_value_that_is_not_empty_stays_allocated() {
+        let mut sparse = Sparse::<Vec<u8>>::default();
+        assert!(sparse.first().is_none() && sparse.get_mut().is_none());
+        sparse.push(7);
+        sparse.shrink();
+        assert_eq!(sparse.pop(), Some(7));
+        sparse.shrink();
+        assert!(sparse.get_mut().is_none());
+    }
+}
