@@ -144,6 +144,7 @@ async fn on_worker<T: Send + 'static>(
 }
 
 fn runtime() -> anyhow::Result<Runtime> {
+    memory::configure();
     let workers = std::thread::available_parallelism().map_or(2, usize::from).max(2);
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let builder = builder

@@ -5,20 +5,52 @@
 //! thread can release.
 
 use std::cell::Cell;
+use std::ffi::{c_int, c_long};
 use std::time::{Duration, Instant};
 
+// Links the functions that are declared below.
+use mimalloc as _;
+
 /// The time between collections. It is longer than the allocator's purge delay.
-pub(crate) const INTERVAL: Duration = Duration::from_millis(1100);
+pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Options of mimalloc as number (`mi_option_t`), its default, and our value. With the defaults, the short-lived
+/// allocations of a burst leave pages behind that a few long-lived ones keep resident.
+const OPTIONS: [(c_int, c_long, c_long); 3] = [
+    // `purge_delay`, in ms.
+    (15, 1000, 100),
+    // `page_reclaim_on_free`: freeing a block never makes its page a thread's own again.
+    (35, 0, -1),
+    // `page_full_retain`: a thread keeps no full pages.
+    (36, 2, 0),
+];
+
+#[expect(unsafe_code, reason = "the allocator's own functions, which no crate wraps")]
+// SAFETY: any thread may call these at any time. They touch only freed memory, and ignore an unknown option.
+unsafe extern "C" {
+    safe fn mi_collect(force: bool);
+    safe fn mi_option_get(option: c_int) -> c_long;
+    safe fn mi_option_set(option: c_int, value: c_long);
+}
 
 thread_local! {
     static COLLECTED: Cell<Option<Instant>> = const { Cell::new(None) };
+}
+
+/// Sets the allocator's options, unless the environment has. Call this before any thread is started.
+pub(crate) fn configure() {
+    for (option, default, value) in OPTIONS {
+        if mi_option_get(option) == default {
+            mi_option_set(option, value);
+        }
+    }
 }
 
 /// Periodically releases memory that has been free for longer than the purge delay.
 pub(crate) async fn give_back() {
     loop {
         tokio::time::sleep(INTERVAL).await;
-        collect(false);
+        mi_collect(false);
     }
 }
 
@@ -27,20 +59,27 @@ pub(crate) fn give_back_if_due() {
     let now = Instant::now();
     if COLLECTED.get().is_none_or(|last| now >= last + INTERVAL) {
         COLLECTED.set(Some(now));
-        collect(false);
+        mi_collect(false);
     }
 }
 
 /// Immediately releases the memory that this thread has freed. No other thread does that while this one sleeps.
 pub(crate) fn give_back_now() {
-    collect(true);
+    mi_collect(true);
 }
 
-#[expect(unsafe_code, reason = "the allocator's own function, which no crate wraps")]
-fn collect(force: bool) {
-    unsafe extern "C" {
-        fn mi_collect(force: bool);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_options_are_those_of_this_version_of_the_allocator() {
+        for (option, default, value) in OPTIONS {
+            let found = mi_option_get(option);
+            assert!(
+                found == default || found == value,
+                "option {option} is {found}: compare with mimalloc.h"
+            );
+        }
     }
-    // SAFETY: `mi_collect` may be called at any time from any thread, and touches only freed memory.
-    unsafe { mi_collect(force) }
 }
