@@ -269,10 +269,11 @@ impl Reconcile {
                 barred: others.clone().filter(is_barred).copied().collect(),
                 others: others.copied().collect(),
             };
-            self.replication.release(topic.id, index);
-            partition.lead(assignment, self.env.elapsed());
-            // Sync what was fetched as a follower, since it counts toward the high watermark from now on.
-            partition.sync(&self.env);
+            if partition.lead(assignment, self.env.elapsed()) {
+                self.replication.release(topic.id, index);
+                // Sync what was fetched as a follower, since it counts toward the high watermark from now on.
+                partition.sync(&self.env);
+            }
             self.coordinators.leads(&topic.name, topic.id, index, registered.leader_epoch);
             return;
         }

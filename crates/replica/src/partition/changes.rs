@@ -51,7 +51,7 @@ pub(super) struct Locked<'a> {
 }
 
 /// All that periodic work depends on, in a form that is cheap to take and to compare.
-#[derive(PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 struct Stamp {
     entry: Option<LogCheckpoint>,
     generation: Option<u64>,
@@ -59,8 +59,10 @@ struct Stamp {
     log: Option<(Offset, Offset, usize)>,
     /// The address of the settings.
     settings: usize,
-    role: (bool, LeaderEpoch, PartitionEpoch),
+    role: (bool, LeaderEpoch),
     is_moving: bool,
+    /// Changes with the ISR and the replicas, on which only the gauges depend.
+    partition_epoch: PartitionEpoch,
 }
 
 impl Stamp {
@@ -70,15 +72,16 @@ impl Stamp {
             generation: state.log.as_ref().map(Log::generation),
             log: state.log.as_ref().map(|log| (log.end_offset(), log.durable_offset(), log.segment_count())),
             settings: Arc::as_ptr(&state.settings).addr(),
-            role: (matches!(state.role, Role::Leader(_)), state.leader_epoch, state.partition_epoch),
+            role: (matches!(state.role, Role::Leader(_)), state.leader_epoch),
+            partition_epoch: state.partition_epoch,
             is_moving: state.is_moving,
         }
     }
 
     /// Returns the work that a change from this stamp to `after` calls for.
     fn work_for(&self, after: &Stamp) -> Kinds {
-        if self == after {
-            return 0;
+        if (Stamp { partition_epoch: after.partition_epoch, ..*self }) == *after {
+            return only_if(self.partition_epoch != after.partition_epoch, Work::Metrics);
         }
         let committed = |stamp: &Stamp| {
             (stamp.generation, stamp.entry.map(|entry| (entry.high_watermark, entry.unlisted)))

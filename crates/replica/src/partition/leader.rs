@@ -138,13 +138,14 @@ pub struct AppendOutcome {
 
 impl Partition {
     /// Makes this replica the leader, or updates its ISR and replicas within the same epoch. A stale epoch is ignored.
-    pub fn lead(&self, assignment: LeaderAssignment, now: Duration) {
+    /// Returns false if the replica was already the leader in this epoch.
+    pub fn lead(&self, assignment: LeaderAssignment, now: Duration) -> bool {
         let mut state = self.state.lock();
         let state = &mut *state;
         let is_leader = matches!(state.role, Role::Leader(_));
-        let Some(log) = &mut state.log else { return };
+        let Some(log) = &mut state.log else { return true };
         if assignment.leader_epoch < state.leader_epoch {
-            return;
+            return true;
         }
         if is_leader && assignment.leader_epoch == state.leader_epoch {
             let is_current = assignment.partition_epoch >= state.partition_epoch;
@@ -158,7 +159,7 @@ impl Partition {
             if is_current {
                 state.bar(&assignment.barred);
             }
-            return;
+            return false;
         }
         if let Role::Leader(leading) = &state.role {
             self.metrics.isr_changed(&leading.isr, &assignment.isr);
@@ -173,6 +174,7 @@ impl Partition {
         // Followers that still use the former epoch learn of the new one at once.
         state.notify_watches(PartitionEvent::Role);
         state.bar(&assignment.barred);
+        true
     }
 
     /// Stops waiting for a follower outside the ISR whose broker was fenced or has restarted. `active` is the broker's

@@ -15,6 +15,7 @@ use chronik_log::{EpochEnd, Files, Log, LogOptions, Open};
 use chronik_runtime::env::{
     Blocking, Connecting, ConnectionError, Destination, Env, OwnedTask, Task, Urgency,
 };
+use chronik_runtime::wait::Wait;
 use chronik_state::cluster::Nodes;
 use chronik_types::{BrokerEpoch, PartitionIndex};
 use uuid::Uuid;

@@ -27,9 +27,9 @@ fn every_change_marks_and_reading_does_not() {
         ("a sync", &|| _ = partition.sync(&at_once())),
         ("deleting records", &|| _ = partition.with_log(|log, _| log.delete_records(Offset(1)))),
         ("new settings", &|| partition.reconfigure(settings(2, 1))),
-        ("a new ISR", &|| lead(&partition, 1, 2, &[1, 2])),
+        ("a new leader epoch", &|| lead(&partition, 2, 2, &[1, 2])),
         ("a move", &|| partition.set_moving(true)),
-        ("following", &|| _ = follow(&partition, 2)),
+        ("following", &|| _ = follow(&partition, 3)),
     ];
     for (what, change) in changes {
         change();
@@ -37,6 +37,15 @@ fn every_change_marks_and_reading_does_not() {
         let _ = (partition.offsets(), partition.with_log(|_, _| ()), partition.measure());
         assert_eq!(UPKEEP.map(|work| is_marked(&partitions, work)), [false; 6], "after {what}");
     }
+}
+
+#[test]
+fn a_new_isr_changes_only_the_gauges() {
+    let (partitions, partition) = registered();
+    lead(&partition, 1, 1, &[1]);
+    let _ = UPKEEP.map(|work| is_marked(&partitions, work));
+    lead(&partition, 1, 2, &[1, 2]);
+    assert_eq!(UPKEEP.map(|work| is_marked(&partitions, work)), UPKEEP.map(|work| work == Work::Metrics));
 }
 
 #[test]
