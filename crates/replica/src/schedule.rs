@@ -3,10 +3,8 @@
 //!
 //! For each kind of [`Work`], a partition can be *marked*, because it has changed, and can have a *deadline*, at which
 //! there is something to do even without a change. Partitions are known here by their slots in
-//! [`crate::partitions::Partitions`]. Slots are grouped in blocks that exist only while they hold a mark or a deadline:
-//! a mark takes one bit, a deadline eight bytes. A visit too many is harmless, so a slot is reused as it is.
-
-use std::collections::BTreeMap;
+//! [`crate::partitions::Partitions`]. Slots are grouped in blocks: a mark takes one bit, and deadlines take eight bytes
+//! for each slot of a block that has any. A visit too many is harmless, so a slot is reused as it is.
 
 use chronik_types::Millis;
 
@@ -119,24 +117,32 @@ impl Deadlines {
 /// The marks and deadlines of a node's partitions.
 #[derive(Default)]
 pub(crate) struct Schedule {
-    blocks: [BTreeMap<u32, Block>; KINDS],
+    blocks: [Vec<Block>; KINDS],
 }
 
 impl Schedule {
     pub(crate) fn mark(&mut self, kinds: Kinds, slot: u32) {
-        for (_, blocks) in self.blocks.iter_mut().enumerate().filter(|(kind, _)| kinds & (1 << kind) != 0) {
-            blocks.entry(slot / BLOCK).or_default().marked |= 1 << (slot % BLOCK);
+        for kind in (0..KINDS).filter(|kind| kinds & (1 << kind) != 0) {
+            self.block(kind, slot).marked |= 1 << (slot % BLOCK);
         }
     }
 
+    fn block(&mut self, kind: usize, slot: u32) -> &mut Block {
+        let (blocks, number) = (&mut self.blocks[kind], (slot / BLOCK) as usize);
+        if number >= blocks.len() {
+            blocks.resize_with(number + 1, Block::default);
+        }
+        &mut blocks[number]
+    }
+
     pub(crate) fn has_marked(&self, work: Work) -> bool {
-        self.blocks[work as usize].values().any(|block| block.marked != 0)
+        self.blocks[work as usize].iter().any(|block| block.marked != 0)
     }
 
     /// Sets a deadline, unless the slot has an earlier one: of two visits that overlap, the one that saw the older state
     /// may finish last.
     pub(crate) fn set_deadline(&mut self, work: Work, slot: u32, at: Millis) {
-        let block = self.blocks[work as usize].entry(slot / BLOCK).or_default();
+        let block = self.block(work as usize, slot);
         let empty = || Box::new(Deadlines { set: 0, earliest: at, at: [at; BLOCK as usize] });
         let (deadlines, index) = (block.deadlines.get_or_insert_with(empty), (slot % BLOCK) as usize);
         if deadlines.set & (1 << index) == 0 || at < deadlines.at[index] {
@@ -148,21 +154,16 @@ impl Schedule {
 
     /// Returns the first slot from `from` on that is marked or due at `now`, and removes what made it so.
     pub(crate) fn pop(&mut self, work: Work, from: u32, now: Millis) -> Option<u32> {
-        let blocks = &mut self.blocks[work as usize];
-        let (slot, is_empty) = blocks.range_mut(from / BLOCK..).find_map(|(&number, block)| {
-            let at = block.pop(from.saturating_sub(number * BLOCK), now)?;
-            Some((number * BLOCK + at, block.marked == 0 && block.deadlines.is_none()))
-        })?;
-        if is_empty {
-            blocks.remove(&(slot / BLOCK));
-        }
-        Some(slot)
+        let blocks = self.blocks[work as usize].get_mut((from / BLOCK) as usize..)?;
+        (from / BLOCK..).zip(blocks).find_map(|(number, block)| {
+            Some(number * BLOCK + block.pop(from.saturating_sub(number * BLOCK), now)?)
+        })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use std::collections::{BTreeMap, BTreeSet};
 
     use proptest::prelude::*;
 
@@ -200,7 +201,8 @@ mod tests {
                 prop_assert_eq!(schedule.has_marked(Work::Flush), !marked.is_empty());
             }
             round(&mut schedule, Work::Flush, i64::MAX);
-            prop_assert!(schedule.blocks.iter().all(BTreeMap::is_empty), "no memory stays behind");
+            let mut blocks = schedule.blocks.iter().flatten();
+            prop_assert!(blocks.all(|block| block.deadlines.is_none()), "no deadlines stay behind");
         }
     }
 }
