@@ -3,7 +3,8 @@
 //! Entries are buffered in memory for group commit. The first caller of [`Generation::commit`] writes and syncs all
 //! buffered entries. Callers that waited meanwhile either find their entries durable or write the next group.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,9 +14,12 @@ use smallvec::SmallVec;
 
 use super::file::JournalFile;
 use super::format::{Entry, FIRST_BLOCK, FRAME_LEN, SECTOR, seal};
-use crate::disk::{Disk, File, FileSystem, ONE_BY_ONE_MAX, is_full, sync_all};
+use crate::disk::{Disk, File, FileSystem, ONE_BY_ONE_MAX, is_full, map_parallel, sync_all};
 use crate::error::SyncError;
-use crate::segment::WriteBuffers;
+use crate::segment::{BufferedFile, WriteBuffers};
+
+/// How many write buffers are flushed in parallel at a time. Fewer are left to one thread.
+const FLUSHED_TOGETHER: usize = 1024;
 
 /// Syncs the logs of a directory.
 #[derive(Debug)]
@@ -55,7 +59,8 @@ struct Gathered {
     /// The next block, and its position.
     block: Vec<u8>,
     at: usize,
-    logs: BTreeMap<Arc<str>, UnsyncedLog>,
+    /// Shared only with the sync that follows closing.
+    logs: Arc<BTreeMap<Arc<str>, UnsyncedLog>>,
     is_closed: bool,
 }
 
@@ -73,7 +78,7 @@ struct UnsyncedLog {
 impl Generation {
     pub(super) fn new(file: JournalFile, len_max: usize) -> Arc<Generation> {
         let gathered =
-            Gathered { block: Vec::new(), at: FIRST_BLOCK, logs: BTreeMap::new(), is_closed: false };
+            Gathered { block: Vec::new(), at: FIRST_BLOCK, logs: Arc::default(), is_closed: false };
         Arc::new(Generation {
             path: file.path.clone(),
             number: file.generation,
@@ -102,7 +107,7 @@ impl Generation {
             bytes: 0,
             files: SmallVec::new(),
         };
-        let log = gathered.logs.entry(Arc::clone(&entry.log)).or_insert(first);
+        let log = Arc::make_mut(&mut gathered.logs).entry(Arc::clone(&entry.log)).or_insert(first);
         log.bytes += entry.batches.len();
         for file in files {
             if log.files.last().is_none_or(|last| !Arc::ptr_eq(last, file)) {
@@ -115,7 +120,8 @@ impl Generation {
     /// Whether the log has journaled at least `bytes`. If so, resets its counter.
     pub(super) fn take_bytes(&self, log: &str, bytes: usize) -> bool {
         let mut gathered = self.gathered.lock();
-        gathered.logs.get_mut(log).filter(|log| log.bytes >= bytes).map(|log| log.bytes = 0).is_some()
+        let log = Arc::get_mut(&mut gathered.logs).and_then(|logs| logs.get_mut(log));
+        log.filter(|log| log.bytes >= bytes).map(|log| log.bytes = 0).is_some()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -181,20 +187,29 @@ impl Generation {
         syncer: &Mutex<SegmentSyncer>,
         is_urgent: &dyn Fn() -> bool,
     ) -> Result<(), SyncError> {
-        let logs: Vec<_> = {
+        let logs = {
             let mut gathered = self.gathered.lock();
             gathered.is_closed = true;
-            gathered.logs.clone().into_iter().collect()
+            Arc::clone(&gathered.logs)
         };
-        syncer.lock().sync(&logs, is_urgent)
+        syncer.lock().sync(&logs.iter().collect::<Vec<_>>(), is_urgent)
     }
 }
 
 impl SegmentSyncer {
     /// Flushes what the write buffers hold now. Many files are synced in several parts.
     fn flush_buffers(&self) -> Result<(), SyncError> {
-        for file in self.buffers.all() {
-            file.flush().map_err(SyncError::of_flush)?;
+        let mut all = VecDeque::from(self.buffers.all());
+        while !all.is_empty() {
+            // Appending to a page that is not cached waits for the disk to read it, so many files need several threads.
+            let part: Vec<_> = all.drain(..all.len().min(FLUSHED_TOGETHER)).collect();
+            let flush = |file: Arc<BufferedFile>| file.flush();
+            let flushed: io::Result<()> = if part.len() == FLUSHED_TOGETHER {
+                map_parallel(&*self.disk, part, flush).into_iter().collect()
+            } else {
+                part.into_iter().try_for_each(flush)
+            };
+            flushed.map_err(SyncError::of_flush)?;
             if let Some(whole) = &self.whole
                 && self.buffers.is_sync_due()
             {
@@ -209,7 +224,7 @@ impl SegmentSyncer {
     /// for. Syncs the rest together once `is_urgent` returns true, or if there are more than `ONE_BY_ONE_MAX`.
     fn sync(
         &mut self,
-        logs: &[(Arc<str>, UnsyncedLog)],
+        logs: &[(&Arc<str>, &UnsyncedLog)],
         is_urgent: &dyn Fn() -> bool,
     ) -> Result<(), SyncError> {
         self.synced.clone()?;
@@ -218,7 +233,7 @@ impl SegmentSyncer {
             flushed => self.synced = flushed,
         }
         self.synced.clone()?;
-        let sync = |(name, log): &(Arc<str>, UnsyncedLog)| {
+        let sync = |&(name, log): &(&Arc<str>, &UnsyncedLog)| {
             log.files.iter().try_for_each(|file| file.sync_data())?;
             if log.is_new { self.disk.sync_dir(&self.path.join(&**name)) } else { Ok(()) }
         };
