@@ -1,8 +1,8 @@
 //! The file `log-summaries`, which lets a start open [bare logs](crate::Log::is_bare) without reading them.
 //!
 //! A summary holds what a scan of the log's segment would find, and the [`Stamp`]s that the segment and its folder had.
-//! It is used only while both stamps are unchanged, so nothing ever has to invalidate one. The file is a cache: it is
-//! not synced, errors are ignored, and it may be deleted at any time. Kafka ignores it.
+//! It is used only while both stamps are unchanged, so no change of a log has to invalidate one. The file is a cache:
+//! it is not synced, failed writes are ignored, and it may be deleted at any time. Kafka ignores it.
 //!
 //! The file is a sequence of records, of which a log's last one counts:
 //!
@@ -12,19 +12,22 @@
 //! 53 length of the name u8 | 54 name of the folder | the rest of the log's state
 //! ```
 
-use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 use chronik_types::{Offset, TopicId};
+use foldhash::fast::FixedState;
+use indexmap::IndexMap;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::bounds::LogBounds;
+use crate::checkpoint::COPY_MARKER;
 use crate::dir_name::DirName;
 use crate::disk::{Disk, Mode, Stamp, read_file, replace_file};
+use crate::error::{Context, LogError};
 use crate::segment::Kind;
 
 const NAME: &str = "log-summaries";
@@ -34,6 +37,8 @@ const NAME_AT: usize = 54;
 /// The file is compacted when it has doubled, but not below this size in bytes.
 const COMPACTED_BYTES_MIN: u64 = 1 << 20;
 
+type ByName = IndexMap<Bytes, Summary, FixedState>;
+
 /// The stamps of a bare log's folder and segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamps {
@@ -42,8 +47,14 @@ pub struct Stamps {
 }
 
 impl Stamps {
-    /// Looks at the log in `folder`. Returns `None` if it has no first segment, or on any error. Blocks.
-    pub fn of(disk: &dyn Disk, folder: &Path) -> Option<Stamps> {
+    /// Takes the stamps for a summary of the log in `folder`. Returns `None` if it has no first segment, if it is still
+    /// marked as a copy, or on any error. Blocks.
+    pub fn take(disk: &dyn Disk, folder: &Path) -> Option<Stamps> {
+        let is_copy = disk.exists(&folder.join(COPY_MARKER)).ok()?;
+        Stamps::of(disk, folder).filter(|_| !is_copy)
+    }
+
+    pub(crate) fn of(disk: &dyn Disk, folder: &Path) -> Option<Stamps> {
         let segment = disk.stamp(&folder.join(Kind::Log.name(Offset::ZERO))).ok()?;
         Some(Stamps { folder: disk.stamp(folder).ok()?.version, segment })
     }
@@ -124,75 +135,81 @@ pub struct Summaries {
     path: PathBuf,
     bounds: Arc<LogBounds>,
     /// Held while the file is read or written.
-    lengths: Mutex<Lengths>,
+    state: Mutex<State>,
 }
 
-/// Lengths in bytes.
 #[derive(Debug, Default)]
-struct Lengths {
-    /// Where the next record is written.
+struct State {
+    /// The position at which the next record is written.
     end: u64,
-    /// The records that were current when the file was last read.
+    /// The bytes of the records that were current when the file was last read.
     current: u64,
+    is_disabled: bool,
 }
 
 impl Summaries {
     pub(crate) fn new(disk: &Arc<dyn Disk>, dir: &Path, bounds: &Arc<LogBounds>) -> Summaries {
         let (disk, bounds) = (Arc::clone(disk), Arc::clone(bounds));
-        Summaries { disk, path: dir.join(NAME), bounds, lengths: Mutex::default() }
+        Summaries { disk, path: dir.join(NAME), bounds, state: Mutex::default() }
     }
 
     /// Returns each log's last summary, by the name of its folder. The caller compares the stamps.
-    pub(crate) fn load(&self) -> BTreeMap<Bytes, Summary> {
-        self.read(&mut self.lengths.lock())
+    pub(crate) fn load(&self) -> ByName {
+        self.read(&mut self.state.lock())
     }
 
     /// Appends summaries to the file. Blocks.
     pub fn add(&self, summaries: &[Summary]) {
-        if summaries.is_empty() {
+        let state = &mut *self.state.lock();
+        if summaries.is_empty() || state.is_disabled {
             return;
         }
-        let lengths = &mut *self.lengths.lock();
-        let added = self.append(lengths, summaries).and_then(|()| {
-            let is_due = lengths.end > COMPACTED_BYTES_MIN.max(2 * lengths.current);
-            if is_due { self.compact(lengths) } else { Ok(()) }
+        let added = self.append(state, summaries).and_then(|()| {
+            let is_due = state.end > COMPACTED_BYTES_MIN.max(2 * state.current);
+            if is_due { self.compact(state) } else { Ok(()) }
         });
         if let Err(error) = added {
             tracing::debug!(path = %self.path.display(), %error, "log summaries could not be written");
         }
     }
 
-    /// Deletes the file, if it has summaries. Blocks.
-    pub fn clear(&self) {
-        let lengths = &mut *self.lengths.lock();
-        if lengths.end > 0 && self.disk.remove_file(&self.path).is_ok() {
-            *lengths = Lengths::default();
+    /// Durably deletes the file and takes no more summaries, so that the next start verifies every bare log. Blocks.
+    pub fn disable(&self) -> Result<(), LogError> {
+        let state = &mut *self.state.lock();
+        state.is_disabled = true;
+        if std::mem::take(&mut state.end) == 0 {
+            return Ok(());
         }
+        match self.disk.remove_file(&self.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => {
+                removed.and_then(|()| self.path.parent().map_or(Ok(()), |dir| self.disk.sync_dir(dir)))
+            }
+        }
+        .context("remove", &self.path)
     }
 
-    fn read(&self, lengths: &mut Lengths) -> BTreeMap<Bytes, Summary> {
+    fn read(&self, state: &mut State) -> ByName {
         let file = Bytes::from(read_file(&*self.disk, &self.path).unwrap_or_default());
-        let (mut all, mut at) = (Vec::new(), 0);
+        let (mut last, mut at) = (ByName::default(), 0);
         while let Some(summary) = Summary::at(&file, at) {
             at += summary.0.len();
-            all.push((summary.name(), summary));
+            last.insert(summary.name(), summary);
         }
-        // Of equal keys, the last one is kept.
-        let last = BTreeMap::from_iter(all);
-        *lengths = Lengths { end: at as u64, current: last.values().map(|one| one.0.len() as u64).sum() };
+        (state.end, state.current) = (at as u64, last.values().map(|one| one.0.len() as u64).sum());
         last
     }
 
-    fn append(&self, lengths: &mut Lengths, summaries: &[Summary]) -> io::Result<()> {
+    fn append(&self, state: &mut State, summaries: &[Summary]) -> io::Result<()> {
         let mut parts: Vec<_> = summaries.iter().map(|summary| IoSlice::new(&summary.0)).collect();
-        self.disk.open(&self.path, Mode::Create)?.write_all_at(&mut parts, lengths.end)?;
-        lengths.end += summaries.iter().map(|summary| summary.0.len() as u64).sum::<u64>();
+        self.disk.open(&self.path, Mode::Create)?.write_all_at(&mut parts, state.end)?;
+        state.end += summaries.iter().map(|summary| summary.0.len() as u64).sum::<u64>();
         Ok(())
     }
 
     /// Rewrites the file without the summaries that are superseded, or whose log has grown or was deleted.
-    fn compact(&self, lengths: &mut Lengths) -> io::Result<()> {
-        let mut summaries = self.read(lengths);
+    fn compact(&self, state: &mut State) -> io::Result<()> {
+        let mut summaries = self.read(state);
         summaries.retain(|name, summary| {
             let name = str::from_utf8(name).ok().and_then(DirName::parse);
             let bounds =
@@ -200,10 +217,37 @@ impl Summaries {
             bounds.is_some_and(|bounds| bounds.end == summary.end())
         });
         let kept = summaries.values().map(|summary| &summary.0[..]).collect::<Vec<_>>().concat();
-        if (kept.len() as u64) < lengths.end {
+        if (kept.len() as u64) < state.end {
             replace_file(&*self.disk, &self.path, &kept)?;
-            *lengths = Lengths { end: kept.len() as u64, current: kept.len() as u64 };
+            (state.end, state.current) = (kept.len() as u64, kept.len() as u64);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_types::PartitionIndex;
+
+    use super::*;
+    use crate::bounds::Bounds;
+    use crate::disk::memory::MemoryDisk;
+
+    #[test]
+    fn the_file_keeps_only_what_is_current() {
+        let (disk, dir, topic) = (MemoryDisk::shared(1), Path::new("/"), TopicId(Uuid::from_u128(7)));
+        let bounds = LogBounds::open(&disk, dir);
+        let summaries = Summaries::new(&disk, dir, &bounds);
+        let stamps = Stamps { folder: 1, segment: Stamp { len: 2, version: 3 } };
+        let summary = |name, end| {
+            Summary::new((name, topic), stamps, Offset(end), |out| out.put_bytes(9, 100_000)).unwrap()
+        };
+        summaries.add(&[summary("deleted-1", 1)]);
+        for end in 1..50 {
+            bounds.note(topic, PartitionIndex(0), Bounds { start: Offset::ZERO, end: Offset(end) });
+            summaries.add(&[summary("t-0", end)]);
+            assert!(disk.stamp(&dir.join(NAME)).unwrap().len <= COMPACTED_BYTES_MIN);
+        }
+        assert_eq!(summaries.load().into_values().collect::<Vec<_>>(), [summary("t-0", 49)]);
     }
 }

@@ -148,10 +148,8 @@ impl Checkpoints {
             let is_due = !partition.dir().is_offline()
                 && partition.with_log(|log, _| log.needs_summary() && !log.is_buffered()) == Some(true);
             let stamps =
-                is_due.then(|| Stamps::of(&**log_dir.files().disk(), &log_dir.log_path(&partition.name)));
-            summaries.extend(
-                stamps.flatten().and_then(|stamps| partition.with_log(|log, _| log.summarize(stamps))?),
-            );
+                is_due.then(|| Stamps::take(&**log_dir.files().disk(), &log_dir.log_path(&partition.name)));
+            summaries.extend(stamps.and_then(|stamps| partition.with_log(|log, _| log.summarize(stamps))?));
             if summaries.len() == TOGETHER {
                 log_dir.summaries().add(&std::mem::take(summaries));
             }

@@ -78,7 +78,8 @@ fn close_in(checkpoints: &Checkpoints, dir: &Dir) {
     if keeps_bare {
         summarize(dir, &mut logs);
     } else if !logs.is_empty() {
-        dir.log_dir.summaries().clear();
+        // The logs get their other files now, so a summary that is left behind is never used.
+        let _ = dir.log_dir.summaries().disable();
     }
     let ends: Vec<_> = logs.iter().map(Log::end_offset).collect();
     for ((partition, end), closed) in partitions.iter().zip(ends).zip(Log::close_together(logs, whole)) {
@@ -95,6 +96,6 @@ fn close_in(checkpoints: &Checkpoints, dir: &Dir) {
 fn summarize(dir: &Dir, logs: &mut [Log]) {
     let disk = &**dir.log_dir.files().disk();
     let changed = logs.iter_mut().filter(|log| log.needs_summary() && !dir.data.is_offline()).collect();
-    let summaries = map_parallel(disk, changed, |log: &mut Log| log.summarize(Stamps::of(disk, log.dir())?));
+    let summaries = map_parallel(disk, changed, |log: &mut Log| log.summarize(Stamps::take(disk, log.dir())));
     dir.log_dir.summaries().add(&summaries.into_iter().flatten().collect::<Vec<_>>());
 }

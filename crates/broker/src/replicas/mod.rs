@@ -112,7 +112,14 @@ impl Replicas {
     /// Closes the logs in which reads found damage, so that they are refetched from other replicas.
     pub(crate) fn close_damaged(&self) {
         for dir in self.dirs.iter() {
-            for (key, offset) in dir.data.take_damaged() {
+            let damaged = dir.data.take_damaged();
+            // A summary would keep the next start from finding the damage.
+            if !damaged.is_empty()
+                && let Err(error) = dir.log_dir.summaries().disable()
+            {
+                dir.data.failed(&error);
+            }
+            for (key, offset) in damaged {
                 self.reconcile.lock().close_damaged(key, offset);
             }
         }

@@ -147,7 +147,7 @@ pub trait Disk: Send + Sync + Debug {
         Ok(())
     }
 
-    /// Returns the stamp of a file or directory. Error: `NotFound`.
+    /// Returns the stamp of a file or directory. Errors: `NotFound`; `Unsupported` if it might miss a change.
     fn stamp(&self, path: &Path) -> io::Result<Stamp>;
 
     /// Whether a file or directory is there.

@@ -313,6 +313,10 @@ impl Disk for RealDisk {
 
     fn stamp(&self, path: &Path) -> io::Result<Stamp> {
         let found = fs::metadata(path)?;
+        if found.mtime_nsec() == 0 {
+            // This file system seems to count whole seconds.
+            return Err(io::ErrorKind::Unsupported.into());
+        }
         // Not the change time: Kubernetes may change the owner of all files whenever it mounts a volume.
         let fields = [found.ino().cast_signed(), found.mtime(), found.mtime_nsec()].map(i64::to_be_bytes);
         Ok(Stamp { len: found.len(), version: xxhash_rust::xxh3::xxh3_64(fields.as_flattened()) })

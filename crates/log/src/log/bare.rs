@@ -76,27 +76,24 @@ impl Log {
 
     /// Whether the log is bare and has changed since its last summary. Logs with open or aborted transactions get none.
     pub fn needs_summary(&self) -> bool {
-        let has_changed = |only: &Segment| only.size != u32::from(self.checkpoint.summarized_size);
-        self.is_bare() && has_changed(&self.segments[0]) && self.can_summarize()
-    }
-
-    fn can_summarize(&self) -> bool {
-        self.start == Offset::ZERO
-            && self.end > Offset::ZERO
+        self.end.0 != i64::from(self.checkpoint.summarized_end)
+            && self.sync.is_settled()
+            && self.is_bare()
+            && self.start == Offset::ZERO
             && self.topic_id != TopicId::ZERO
             && !(self.unlisted || self.topic_id_unwritten)
-            && self.sync.is_settled()
             && self.segments[0].txn_index.entries.is_empty()
             && !self.producers.has_unstable()
     }
 
     /// Returns the log's summary for [`crate::Summaries::add`], if it needs one and all its batches are in its file.
     /// Take the `stamps` first: if the log changes in between, they are out of date and the summary is never used.
-    pub fn summarize(&mut self, stamps: Stamps) -> Option<Summary> {
+    pub fn summarize(&mut self, stamps: Option<Stamps>) -> Option<Summary> {
         let segment = self.segments.first().filter(|_| self.needs_summary() && !self.is_buffered())?;
+        // An attempt that fails is not repeated until the log changes.
+        self.checkpoint.summarized_end = self.end.0.try_into().ok()?;
+        let stamps = stamps.filter(|stamps| stamps.segment.len == u64::from(segment.size))?;
         let (newest, first_timestamp) = (segment.newest?, segment.first_timestamp?);
-        let size = u16::try_from(segment.size).ok().filter(|size| stamps.segment.len == u64::from(*size))?;
-        self.checkpoint.summarized_size = size;
         let epochs = self.epochs.entries();
         let epochs = &epochs[..epochs.partition_point(|(_, start)| *start < self.end)];
         Summary::new((self.name()?, self.topic_id), stamps, self.end, |out| {
@@ -114,10 +111,10 @@ impl Log {
 
     /// Like [`Log::read_bare`], from a summary and without I/O. Reads verify the batches, as in any other log.
     pub(super) fn restore(&mut self, summary: &Summary, open: &Open) -> Option<()> {
-        let size = u16::try_from(summary.stamps().segment.len).ok()?;
-        let mut segment = Segment::new(&self.dir, Offset::ZERO, size.into(), open.now);
+        let size = u32::try_from(summary.stamps().segment.len).ok()?;
+        let mut segment = Segment::new(&self.dir, Offset::ZERO, size, open.now);
         // An index may be sparse, so this one has no entries for the batches so far.
-        segment.gauge.insert(Box::<MemoryIndex>::default()).set_since_entry(size.into());
+        segment.gauge.insert(Box::<MemoryIndex>::default()).set_since_entry(size);
         let from = &mut summary.state();
         segment.first_timestamp = Some(Millis(from.try_get_i64().ok()?));
         let (timestamp, offset) = (Millis(from.try_get_i64().ok()?), Offset(from.try_get_i64().ok()?));
@@ -126,7 +123,8 @@ impl Log {
             .map(|_| Some((LeaderEpoch(from.try_get_i32().ok()?), Offset(from.try_get_i64().ok()?))));
         self.epochs = Epochs::from_entries(epochs.collect::<Option<Vec<_>>>()?);
         self.producers = Producers::from_summary(from)?;
-        (self.segments, self.end, self.checkpoint.summarized_size) = (vec![segment], summary.end(), size);
+        (self.segments, self.end) = (vec![segment], summary.end());
+        self.checkpoint.summarized_end = self.end.0.try_into().ok()?;
         let is_same_log = summary.topic_id() == self.topic_id && open.recovery_point == Offset::ZERO;
         (is_same_log && self.finish_bare(open)).then_some(())
     }

@@ -43,8 +43,8 @@ pub(super) struct CheckpointState {
     pub(super) has_files: bool,
     /// See [`Log::keep_bare`].
     pub(super) keeps_bare: bool,
-    /// The segment's size in the last summary of a bare log, or 0. If it is out of date, a start merely reads the log.
-    pub(super) summarized_size: u16,
+    /// The end offset at which a bare log was last summarized, or 0 if it has been truncated or moved since.
+    pub(super) summarized_end: u32,
     pub(super) recovery_point: Offset,
     /// The offset of a pending truncation. The reported recovery point must not exceed it.
     pub(super) held_at: Option<Offset>,

@@ -211,6 +211,7 @@ impl Log {
     /// Invalidates running jobs after a truncation to `end`. The compacted range below `end` stays clean.
     pub(super) fn on_truncated(&mut self, end: Offset) {
         self.generation += 1;
+        self.checkpoint.summarized_end = 0;
         self.cleaned_to = self.cleaned_to.map(|to| to.min(end));
     }
 

@@ -9,6 +9,7 @@ use chronik_log::disk::memory::MemoryDisk;
 use chronik_log::disk::{Disk, Mode};
 use chronik_log::{
     CheckpointFile, CheckpointJob, Files, Flush, Folder, Log, LogDir, LogError, LogOptions, OnDamage, Open,
+    Stamps,
 };
 use chronik_types::{
     BrokerEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition,
@@ -87,6 +88,16 @@ impl Node {
         let points = points.into_iter().collect::<Result<Vec<_>, _>>()?;
         self.dir.write_checkpoint(&CheckpointFile::RecoveryPoints.text((0..).map(name).zip(points)))?;
         self.dir.write_clean_shutdown(BrokerEpoch(1))
+    }
+
+    /// Empties the journal, and writes the summaries that are due. Returns how many.
+    fn summarize(&mut self) -> usize {
+        self.dir.journal().unwrap().flush().unwrap();
+        let disk = &**self.dir.files().disk();
+        let summarize = |log: &mut Log| log.summarize(Stamps::take(disk, log.dir()));
+        let summaries: Vec<_> = self.logs.iter_mut().filter_map(summarize).collect();
+        self.dir.summaries().add(&summaries);
+        summaries.len()
     }
 
     /// Describes all that is derived from the batches.
@@ -283,4 +294,150 @@ fn a_sync_of_later_appends_completes_a_truncation() {
         disk.crash();
         assert_eq!(Node::open(&disk, 2, 2 * FILLED).unwrap().state(), state);
     }
+}
+
+/// Appends and syncs a batch of one record, whose timestamp is ten times its `sequence`. Returns its offset.
+fn produce(log: &mut Log, sequence: i32, epoch: i32) -> Offset {
+    let mut builder =
+        BatchBuilder::new(Compression::of(Codec::None)).producer(ProducerId(1), ProducerEpoch(0), sequence);
+    let timestamp = Millis(10 * i64::from(sequence));
+    builder.push(NewRecord { timestamp, key: None, value: Some(b"v"), headers: &[] });
+    let appended = log.append(&mut builder.build_validated(), LeaderEpoch(epoch), Origin::Client, timestamp);
+    log.sync().unwrap();
+    appended.unwrap().first_offset
+}
+
+/// Creates bare logs of [`FILLED`] records in two epochs, with summaries.
+fn summarized(disk: &MemoryDisk, count: usize) -> Node {
+    let mut node = Node::open(disk, count, 0).unwrap();
+    for log in &mut node.logs {
+        for sequence in 0..FILLED as i32 {
+            produce(log, sequence, sequence / 2);
+        }
+    }
+    assert_eq!([node.summarize(), node.summarize()], [count, 0]);
+    node
+}
+
+#[test]
+fn a_start_opens_no_file_of_a_summarized_log() {
+    let opens = |count| {
+        let disk = disk(1, true);
+        let mut node = summarized(&disk, count);
+        let state = node.state();
+        // No record was written in this epoch, so a scan would not find it.
+        node.logs[0].assign_epoch(LeaderEpoch(9));
+        drop(node);
+        disk.kill();
+        let before = disk.counts().opens;
+        let mut node = Node::open(&disk, count, FILLED).unwrap();
+        let opens = disk.counts().opens - before;
+        assert_eq!((node.state(), node.summarize()), (state, 0));
+        opens
+    };
+    assert_eq!(opens(2), opens(20));
+}
+
+#[test]
+fn a_log_from_a_summary_behaves_like_one_that_was_read() {
+    let use_it = |has_summary: bool| {
+        let disk = disk(1, true);
+        let node = summarized(&disk, 1);
+        if !has_summary {
+            node.dir.summaries().disable().unwrap();
+        }
+        node.close().unwrap();
+        let mut node = Node::open(&disk, 1, FILLED).unwrap();
+        let log = &mut node.logs[0];
+        let deadline = log.retention_deadline(Millis(0), Offset(FILLED)).unwrap();
+        let read = log.read(Offset(1), 1 << 20, Offset(FILLED), true).unwrap().load().unwrap();
+        assert_eq!([0, 3, 4].map(|sequence| produce(log, sequence, 1).0), [0, 3, 4], "retries are known");
+        log.begin_truncation(Offset(3), Millis(0)).unwrap().unwrap().1.run().unwrap();
+        produce(log, 3, 5);
+        node.logs.remove(0).close().unwrap();
+        drop(node);
+        (deadline, read, Node::open(&disk, 1, FILLED).unwrap().state())
+    };
+    assert_eq!(use_it(true), use_it(false));
+}
+
+#[test]
+fn a_summary_is_not_used_after_any_change() {
+    let changes: [&dyn Fn(&mut Node); 4] = [
+        &|node| {
+            produce(&mut node.logs[0], 4, 1);
+        },
+        &|node| {
+            // The same size and end offset, in another epoch.
+            node.logs[0].begin_truncation(Offset(3), Millis(0)).unwrap().unwrap().1.run().unwrap();
+            produce(&mut node.logs[0], 3, 7);
+        },
+        &|node| {
+            node.logs.remove(0).close().unwrap();
+        },
+        &|node| node.dir.files().disk().remove_file(Path::new("/data/t-0/partition.metadata")).unwrap(),
+    ];
+    for change in changes {
+        let disk = disk(1, true);
+        let mut node = summarized(&disk, 2);
+        change(&mut node);
+        let found = node.dir.scan().unwrap();
+        let is_used = found.logs.iter().map(|log| matches!(log.folder, Folder::Summarized(_)));
+        assert_eq!(is_used.collect::<Vec<_>>(), [false, true]);
+    }
+}
+
+#[test]
+fn a_summarized_log_that_lacks_records_is_damaged() {
+    let disk = disk(1, true);
+    summarized(&disk, 1).close().unwrap();
+    assert!(matches!(Node::open(&disk, 1, FILLED + 1), Err(LogError::Damaged { .. })));
+}
+
+#[test]
+fn damaged_summaries_cost_only_time() {
+    let path = Path::new("/data/log-summaries");
+    for byte in 0.. {
+        let disk = disk(byte as u64, true);
+        let state = summarized(&disk, 2).state();
+        if byte == disk.content(path).unwrap().len() {
+            return;
+        }
+        disk.flip(path, byte, 7);
+        if byte % 8 == 7 {
+            disk.crash();
+        }
+        assert_eq!(Node::open(&disk, 2, FILLED).unwrap().state(), state);
+    }
+}
+
+#[test]
+fn a_truncated_log_is_summarized_again() {
+    let mut node = summarized(&disk(1, true), 2);
+    node.logs[0].begin_truncation(Offset(3), Millis(0)).unwrap().unwrap().1.run().unwrap();
+    produce(&mut node.logs[0], 3, 7);
+    node.logs[1].truncate_fully_and_start_at(Offset::ZERO, Millis(0)).unwrap();
+    assert_eq!(node.summarize(), 1);
+    assert!(!node.logs.iter().any(Log::needs_summary));
+}
+
+#[test]
+fn no_summary_hides_the_marker_of_a_copy_or_known_damage() {
+    let disk = disk(1, true);
+    let mut node = summarized(&disk, 2);
+    disk.open(Path::new("/data/t-0/chronik-copy.deleted"), Mode::Create).unwrap();
+    produce(&mut node.logs[0], 4, 1);
+    assert_eq!(node.summarize(), 0);
+    node.dir.summaries().disable().unwrap();
+    produce(&mut node.logs[1], 4, 1);
+    node.summarize();
+    disk.crash();
+    assert!(!disk.exists(Path::new("/data/log-summaries")).unwrap());
+}
+
+#[test]
+fn a_log_with_an_aborted_transaction_has_no_summary() {
+    let mut node = Node::filled(&disk(1, true), 1);
+    node.logs[0].last_stable_offset(Offset(FILLED));
+    assert_eq!(node.summarize(), 0);
 }

@@ -78,6 +78,7 @@ impl Log {
         self.sync = SyncState::durable_to(self.end);
         (self.unlisted, self.topic_id_unwritten) = (false, false);
         self.generation += 1;
+        self.checkpoint.summarized_end = 0;
         self.assert_offsets();
         Ok(former)
     }

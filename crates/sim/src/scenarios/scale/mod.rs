@@ -81,5 +81,8 @@ pub fn run(world: &World, count: u64) -> Result<(String, Vec<String>)> {
 
     let cost = rig.measure(|rig| rig.stop(SECOND))?;
     check("a clean stop", cost, Cost { locks: each(15), ..shared });
+
+    let cost = rig.measure(Rig::bring_back)?;
+    check("a start after that", cost, Cost { locks: each(30), ..shared });
     Ok((report.join("\n"), violations))
 }
