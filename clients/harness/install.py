@@ -332,6 +332,12 @@ def rdkafka_performance():
     return once("rdkafka-performance", [RDKAFKA_SYS_VERSION, str(library)], build) / "rdkafka_performance"
 
 
+def files():
+    """Builds the program that shows what the files of many partitions cost without a broker."""
+    source = PROGRAMS / "c/files.c"
+    return once("files", [source], lambda folder: _run(["cc", "-O2", source, "-o", folder / "files"])) / "files"
+
+
 def paced():
     """Builds the benchmark's fixed-rate producer."""
     source, library = PROGRAMS / "librdkafka/paced.c", librdkafka() / "src"

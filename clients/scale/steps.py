@@ -1,6 +1,7 @@
 """Times the steps of an operator on a cluster with many partitions, and prints several such runs as tables."""
 
 import collections
+import concurrent.futures
 import contextlib
 import dataclasses
 import itertools
@@ -15,9 +16,10 @@ from harness import client, install, load, proc, tools
 from harness.options import options, sized
 from scale.wide import PREFIX, Topics
 
-EXTRAS = ("idempotent", "group", "kip848", "probe", "settled", "idle", "tools")
+EXTRAS = ("idempotent", "group", "kip848", "probe", "settled", "idle", "tools", "floor")
 SECONDS, MEMORY, PROCESSOR = "seconds", "MiB a node", "idle CPU, % of a core"
 WAIT, CONTROLLER = "longest wait of a producer of another topic, seconds", "active controller after the step"
+FLOOR = "the file system alone, seconds"
 NODES_CPU, CLIENT_CPU = "CPU seconds of all nodes", "CPU seconds of the client"
 # The harness shortens these for its tests. Measurements need the defaults.
 SHORTENED = ("log.retention.check.interval.ms", "log.initial.task.delay.ms", "log.segment.delete.delay.ms")
@@ -230,6 +232,24 @@ class Run:
             self.wait_until_quiet()
             self.watch("idle for 30 s", 30)
 
+    def measure_floor(self):
+        """Times the files of the first and second record without a broker, with one process for each node."""
+        program, folders = install.files(), [node.directory / "floor" for node in self.nodes.values()]
+
+        def run(folder, steps):
+            folder.mkdir(parents=True, exist_ok=True)
+            for step in steps:
+                proc.run([program, folder, self.topics.count, step], timeout=self.seconds)
+
+        os.sync()
+        for name, steps in (("a folder and two files for each replica, synced once", ("create", "sync")),
+                            ("another batch in each, synced once", ("append", "sync"))):
+            began = time.monotonic()
+            with concurrent.futures.ThreadPoolExecutor(len(folders)) as pool:
+                list(pool.map(lambda folder: run(folder, steps), folders))
+            self.figures[FLOOR][name] = seconds = time.monotonic() - began
+            print(f"  {name}: {seconds:.2f} s", flush=True)
+
     def use_tools(self):
         node = self.nodes[1]
 
@@ -295,6 +315,8 @@ def compare(servers, config, chosen, ids, steps):
         run = Run(servers, case, ids, config.getoption("step_seconds"))
         runs[case] = run.figures
         try:
+            if "floor" in case.extras:
+                run.measure_floor()
             run.start()
             steps(run)
         except (proc.Failed, OSError) as error:

@@ -14,6 +14,7 @@ Each combination of these lists gets a new cluster and a column in the tables:
     settled     after the second record, waits until background work has ended, instead of killing a node during it
     idle        at the end, waits until background work has ended, and measures the idle nodes
     tools       at the end, times the metrics page, the console, the commands and kafka-topics
+    floor       at the start, times what the same files cost the file system without a broker
 
 The data is kept in TMPDIR until the end. No step may lose a record. Times are printed, and never asserted.
 """
@@ -56,5 +57,5 @@ def steps(run):
 
 
 def test_three_nodes(servers, pytestconfig):
-    defaults = sized((60, 20, "idempotent+probe+tools"), ("3000,30000", 100, "plain"))
+    defaults = sized((60, 20, "idempotent+probe+tools+floor"), ("3000,30000", 100, "plain"))
     compare(servers, pytestconfig, cases(pytestconfig, *defaults), NODES, steps)
