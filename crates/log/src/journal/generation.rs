@@ -21,6 +21,15 @@ use crate::segment::{BufferedFile, WriteBuffers};
 /// How many write buffers are flushed in parallel at a time. Fewer are left to one thread.
 const FLUSHED_TOGETHER: usize = 1024;
 
+/// How the sync of a generation's logs shares the machine with clients.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pace {
+    /// Whether the logs are synced together, which delays other syncs.
+    pub(super) is_urgent: bool,
+    /// Whether write buffers are flushed on several threads, which takes the processors from appends.
+    pub(super) is_parallel: bool,
+}
+
 /// Syncs the logs of a directory.
 #[derive(Debug)]
 pub(super) struct SegmentSyncer {
@@ -154,7 +163,7 @@ impl Generation {
         }
         if *is_out_of_room {
             // The journal cannot grow, so sync the segments instead. Most of their space is already allocated.
-            match self.sync_logs(syncer, &|| true) {
+            match self.sync_logs(syncer, &|| Pace { is_urgent: true, is_parallel: true }) {
                 Err(error @ SyncError::Unflushed(_)) => return Err(error),
                 synced => *durable = synced.map(|()| usize::MAX),
             }
@@ -173,38 +182,34 @@ impl Generation {
     pub(super) fn finish(
         &self,
         syncer: &Mutex<SegmentSyncer>,
-        is_urgent: &dyn Fn() -> bool,
+        pace: &dyn Fn() -> Pace,
     ) -> Result<JournalFile, SyncError> {
-        self.sync_logs(syncer, is_urgent)?;
+        self.sync_logs(syncer, pace)?;
         let Written { file, durable, .. } = &mut *self.written.lock();
         durable.clone()?;
         *durable = Ok(usize::MAX);
         Ok(file.clone())
     }
 
-    fn sync_logs(
-        &self,
-        syncer: &Mutex<SegmentSyncer>,
-        is_urgent: &dyn Fn() -> bool,
-    ) -> Result<(), SyncError> {
+    fn sync_logs(&self, syncer: &Mutex<SegmentSyncer>, pace: &dyn Fn() -> Pace) -> Result<(), SyncError> {
         let logs = {
             let mut gathered = self.gathered.lock();
             gathered.is_closed = true;
             Arc::clone(&gathered.logs)
         };
-        syncer.lock().sync(&logs.iter().collect::<Vec<_>>(), is_urgent)
+        syncer.lock().sync(&logs.iter().collect::<Vec<_>>(), pace)
     }
 }
 
 impl SegmentSyncer {
     /// Flushes what the write buffers hold now. Many files are synced in several parts.
-    fn flush_buffers(&self) -> Result<(), SyncError> {
+    fn flush_buffers(&self, pace: &dyn Fn() -> Pace) -> Result<(), SyncError> {
         let mut all = VecDeque::from(self.buffers.all());
         while !all.is_empty() {
             // Appending to a page that is not cached waits for the disk to read it, so many files need several threads.
             let part: Vec<_> = all.drain(..all.len().min(FLUSHED_TOGETHER)).collect();
             let flush = |file: Arc<BufferedFile>| file.flush();
-            let flushed: io::Result<()> = if part.len() == FLUSHED_TOGETHER {
+            let flushed: io::Result<()> = if part.len() == FLUSHED_TOGETHER && pace().is_parallel {
                 map_parallel(&*self.disk, part, flush).into_iter().collect()
             } else {
                 part.into_iter().try_for_each(flush)
@@ -221,14 +226,10 @@ impl SegmentSyncer {
     }
 
     /// Flushes the write buffers and syncs the logs one by one, which leaves the disk free for syncs that clients wait
-    /// for. Syncs the rest together once `is_urgent` returns true, or if there are more than `ONE_BY_ONE_MAX`.
-    fn sync(
-        &mut self,
-        logs: &[(&Arc<str>, &UnsyncedLog)],
-        is_urgent: &dyn Fn() -> bool,
-    ) -> Result<(), SyncError> {
+    /// for. Syncs the rest together once that is urgent, or if there are more than `ONE_BY_ONE_MAX`.
+    fn sync(&mut self, logs: &[(&Arc<str>, &UnsyncedLog)], pace: &dyn Fn() -> Pace) -> Result<(), SyncError> {
         self.synced.clone()?;
-        match self.flush_buffers() {
+        match self.flush_buffers(pace) {
             Err(error @ SyncError::Unflushed(_)) => return Err(error),
             flushed => self.synced = flushed,
         }
@@ -244,7 +245,7 @@ impl SegmentSyncer {
             (files, rest) = (all.and(files), &[]);
         }
         while files.is_ok() && !rest.is_empty() {
-            let (now, later) = rest.split_at(if is_urgent() { rest.len() } else { 1 });
+            let (now, later) = rest.split_at(if pace().is_urgent { rest.len() } else { 1 });
             files = sync_all(self.whole.as_deref(), now, sync, |error| error).into_iter().collect();
             rest = later;
         }

@@ -34,7 +34,7 @@ use crate::files::Files;
 use crate::segment::WriteBuffers;
 use file::JournalFile;
 use format::{FIRST_BLOCK, SECTOR};
-use generation::{Generation, SegmentSyncer};
+use generation::{Generation, Pace, SegmentSyncer};
 
 pub(crate) use format::Entry;
 pub use replay::Replayed;
@@ -90,10 +90,11 @@ struct State {
     is_room_claimed: bool,
     /// [`Journal::create_logs`] is running or about to.
     is_creation_claimed: bool,
-    /// The time since the last rotation as [`Journal::tick`] counts it, and how many entries were added since the last
-    /// tick.
+    /// The time since the last rotation as [`Journal::tick`] counts it.
     age: Duration,
+    /// How many entries were added since the last tick, and in the tick before.
     added: usize,
+    added_before: usize,
 }
 
 #[derive(Debug)]
@@ -274,7 +275,8 @@ impl Journal {
             if is_due {
                 state.age = Duration::ZERO;
             }
-            (is_due, std::mem::take(&mut state.added))
+            state.added_before = std::mem::take(&mut state.added);
+            (is_due, state.added_before)
         };
         let count = self.buffers.count();
         let frees_buffers =
@@ -380,10 +382,11 @@ impl Journal {
         let Some(previous) = self.state.lock().previous.clone() else { return Ok(()) };
         assert!(rotation.spare.is_none(), "the file that is emptied becomes the spare");
         let mut file = previous.finish(&self.syncer, &|| {
-            let state = self.state.lock();
-            state.waiting > 0
-                || self.files.is_crowded()
-                || state.current.as_deref().is_none_or(Generation::is_mostly_full)
+            let (buffers, state) = (self.buffers.count(), self.state.lock());
+            let is_needed =
+                state.waiting > 0 || state.current.as_deref().is_none_or(Generation::is_mostly_full);
+            let has_paused = buffers > state.added.max(state.added_before) * PAUSED_BUFFERS_PER_ENTRY;
+            Pace { is_urgent: is_needed || self.files.is_crowded(), is_parallel: is_needed || has_paused }
         })?;
         self.bounds.write_noted();
         rotation.len = rotation.len.max(file.len);
