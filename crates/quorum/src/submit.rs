@@ -21,7 +21,7 @@ use super::{Quorum, State};
 use crate::metadata_batch;
 
 /// No further step is decided while more records than this are uncommitted.
-const UNCOMMITTED_MAX: i64 = 3 * STEP_PARTITIONS as i64;
+const UNCOMMITTED_MAX: i64 = 8 * STEP_PARTITIONS as i64;
 
 /// The slot in which a caller waits for the controller's reply.
 pub(super) type Pending = PendingReply<CommandReply>;
@@ -87,6 +87,15 @@ pub(super) struct Backlog {
 impl Backlog {
     pub(super) fn is_empty(&self) -> bool {
         self.unfinished.is_none() && self.waiting.is_empty()
+    }
+
+    /// How many records may be uncommitted when the next step is decided. A controlled shutdown takes one step at a
+    /// time: its partitions are served until they move, and are not while the brokers disagree about the leader.
+    fn uncommitted_max(&self) -> i64 {
+        match self.unfinished {
+            Some(Subject::Heartbeat { want_shut_down: true, .. }) => 0,
+            _ => UNCOMMITTED_MAX,
+        }
     }
 
     fn names(&self, broker: NodeId) -> bool {
@@ -167,7 +176,8 @@ impl ActiveController {
 impl State {
     /// Whether a step or a waiting command can be decided now.
     pub(super) fn can_decide_more(&self) -> bool {
-        let has_room = |it: &ActiveController| it.leader.end().0 - self.builder.end().0 <= UNCOMMITTED_MAX;
+        let has_room =
+            |it: &ActiveController| it.leader.end().0 - self.builder.end().0 <= it.backlog.uncommitted_max();
         self.controlling
             .as_ref()
             .is_some_and(|controlling| !controlling.backlog.is_empty() && has_room(controlling))
