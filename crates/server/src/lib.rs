@@ -152,10 +152,7 @@ fn runtime() -> anyhow::Result<Runtime> {
         .thread_name("chronik")
         .on_thread_park(memory::give_back_if_due)
         .enable_all();
-    let runtime = builder.build().context("start the runtime")?;
-    #[expect(clippy::disallowed_methods, reason = "it serves the process, and ends with the runtime")]
-    runtime.spawn(memory::give_back());
-    Ok(runtime)
+    builder.build().context("start the runtime")
 }
 
 /// Installs the panic hook. A panic normally closes only its connection, but aborts the process if it may have left a

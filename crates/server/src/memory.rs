@@ -26,7 +26,7 @@ const OPTIONS: [(c_int, c_long, c_long); 3] = [
 ];
 
 #[expect(unsafe_code, reason = "the allocator's own functions, which no crate wraps")]
-// SAFETY: any thread may call these at any time. They touch only freed memory, and ignore an unknown option.
+// SAFETY: they take no pointers. `mi_collect` touches only freed memory, and an unknown option is ignored.
 unsafe extern "C" {
     safe fn mi_collect(force: bool);
     safe fn mi_option_get(option: c_int) -> c_long;
@@ -37,7 +37,7 @@ thread_local! {
     static COLLECTED: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
-/// Sets the allocator's options, unless the environment has. Call this before any thread is started.
+/// Sets the allocator's options, unless the environment has. A thread that exists already keeps its full pages.
 pub(crate) fn configure() {
     for (option, default, value) in OPTIONS {
         if mi_option_get(option) == default {
@@ -46,15 +46,8 @@ pub(crate) fn configure() {
     }
 }
 
-/// Periodically releases memory that has been free for longer than the purge delay.
-pub(crate) async fn give_back() {
-    loop {
-        tokio::time::sleep(INTERVAL).await;
-        mi_collect(false);
-    }
-}
-
-/// Releases this thread's empty pages, at most once in an [`INTERVAL`]. Call this before the thread sleeps.
+/// Releases this thread's empty pages and all memory that has been free for longer than the purge delay, at most once
+/// in an [`INTERVAL`]. Call this before the thread sleeps. A node's timers wake a thread at least that often.
 pub(crate) fn give_back_if_due() {
     let now = Instant::now();
     if COLLECTED.get().is_none_or(|last| now >= last + INTERVAL) {
