@@ -160,8 +160,12 @@ impl Summaries {
 
     /// Appends summaries to the file. Blocks.
     pub fn add(&self, summaries: &[Summary]) {
+        // Without the lock, which may be held for as long as the disk hangs.
+        if summaries.is_empty() {
+            return;
+        }
         let state = &mut *self.state.lock();
-        if summaries.is_empty() || state.is_disabled {
+        if state.is_disabled {
             return;
         }
         let added = self.append(state, summaries).and_then(|()| {
