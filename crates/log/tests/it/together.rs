@@ -323,10 +323,8 @@ fn summarized(disk: &MemoryDisk, count: usize) -> Node {
 fn a_start_opens_no_file_of_a_summarized_log() {
     let opens = |count| {
         let disk = disk(1, true);
-        let mut node = summarized(&disk, count);
+        let node = summarized(&disk, count);
         let state = node.state();
-        // No record was written in this epoch, so a scan would not find it.
-        node.logs[0].assign_epoch(LeaderEpoch(9));
         drop(node);
         disk.kill();
         let before = disk.counts().opens;
@@ -359,6 +357,17 @@ fn a_log_from_a_summary_behaves_like_one_that_was_read() {
         (deadline, read, Node::open(&disk, 1, FILLED).unwrap().state())
     };
     assert_eq!(use_it(true), use_it(false));
+}
+
+#[test]
+fn a_summary_leaves_out_an_epoch_without_records() {
+    let disk = disk(1, true);
+    let mut node = summarized(&disk, 1);
+    produce(&mut node.logs[0], 4, 1);
+    node.logs[0].assign_epoch(LeaderEpoch(9));
+    assert_eq!(node.summarize(), 1);
+    drop(node);
+    assert_eq!(Node::open(&disk, 1, FILLED + 1).unwrap().logs[0].latest_epoch(), Some(LeaderEpoch(1)));
 }
 
 #[test]
