@@ -286,8 +286,8 @@ impl Journal {
         if flushes && !self.rotation.is_locked() { self.flush().map(|()| true) } else { Ok(false) }
     }
 
-    /// Syncs all covered segments and empties the journal. Idle logs can then
-    /// close their files, and the journal frees its space on a nearly full disk. Blocks.
+    /// Syncs all covered segments and empties the journal. Idle logs can then close their files, and the journal frees
+    /// its space on a nearly full disk. Blocks, also behind a rotation that is running.
     ///
     /// Errors: as [`Journal::make_room`].
     pub fn flush(&self) -> Result<(), LogError> {
