@@ -56,7 +56,7 @@ mod tests {
     #[test]
     fn only_a_value_that_is_not_empty_stays_allocated() {
         let mut sparse = Sparse::<Vec<u8>>::default();
-        assert!(sparse.first().is_none() && sparse.get_mut().is_none());
+        assert!(sparse.is_empty() && sparse.get_mut().is_none());
         sparse.push(7);
         sparse.shrink();
         assert_eq!(sparse.pop(), Some(7));
