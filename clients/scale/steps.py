@@ -212,7 +212,8 @@ class Run:
         self.figures[SECONDS][name], self.figures[MEMORY][name] = "never" if seconds is None else seconds, self.mib()
         if self.probe:
             self.figures[WAIT][name] = self.probe.take_longest_gap()
-        print(f"  {name}: {'never' if seconds is None else f'{seconds:.0f} s'}, {self.mib():.0f} MiB a node", flush=True)
+        took = "never" if seconds is None else f"{seconds:.0f} s"
+        print(f"  {name}: {took}, {self.mib():.0f} MiB a node", flush=True)
 
     def finish(self):
         """Measures what is left for the end, so that the steps before it are the same in every variant."""
