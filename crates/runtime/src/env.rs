@@ -6,6 +6,7 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use bytes::Bytes;
 use chronik_types::Millis;
 
 use crate::audit::AuditEvent;
+use crate::store::Store;
 
 /// A future that the environment can run.
 pub type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -148,6 +150,11 @@ pub trait Env: Send + Sync + 'static {
     /// Reads the text of Kerberos's `krb5.conf`, with the files that it includes.
     fn read_krb5_conf(&self) -> Reading {
         Box::pin(std::future::ready(Ok(Bytes::new())))
+    }
+
+    /// The object store of tiered storage, if the node has one.
+    fn store(&self) -> Option<Arc<dyn Store>> {
+        None
     }
 
     /// Runs blocking work. With [`Urgency::Inline`] the environment may run it before returning, but callers must not

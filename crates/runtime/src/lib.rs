@@ -15,6 +15,7 @@ mod planted;
 pub mod requests;
 pub mod share_state;
 pub mod shares;
+pub mod store;
 pub mod suspects;
 pub mod tasks;
 #[cfg(test)]

@@ -88,4 +88,20 @@ faults! {
     DeliverTwice,
     /// A share fetch that is throttled acquires records and does not send them, as in Kafka.
     SpendAttemptWhenThrottled,
+    /// Whatever was uploaded once counts as remote, even after switching tiering off has deleted it, as in Kafka.
+    TrustUploadedOffset,
+    /// Only a partition's leader deletes the remote segments of a deleted topic, as in Kafka.
+    KeepLeaderlessObjects,
+    /// The search for the largest timestamp ignores remote segments (KAFKA-17552).
+    ForgetRemoteTimestamps,
+    /// A fetch from a missing object is answered with UNKNOWN_SERVER_ERROR, as in Kafka.
+    HideMissingObjects,
+    /// Retention by size counts a segment twice if it is both local and remote (KAFKA-20732).
+    CountUploadedTwice,
+    /// An empty replica copies all that its leader has on disk, although most of it is uploaded, as in Kafka.
+    CopyUploadedRecords,
+    /// A tiered log starts at its first local segment after a restart.
+    StartAtLocalSegments,
+    /// Local retention deletes a segment whose upload has only begun.
+    DeleteBeforeUploaded,
 }
