@@ -11,6 +11,7 @@ use super::checks::violations;
 use super::concern::{Concern, concern};
 use super::shares::{DEAD_LETTER_TOPIC, DeadLetterConfig};
 use super::synonyms::effective;
+use super::tier::topic_rules;
 use super::{
     ConfigError, Key, Kind, Layers, Lookup, NoOverrides, Resource, Scope, UpdateMode, find, nearest,
 };
@@ -139,6 +140,7 @@ pub fn check_change<'a>(
         }
         Resource::Topic => {
             check_each(resource, &set)?;
+            topic_rules::check_switch_off(before, &after, layers)?;
             check_combinations()
         }
         Resource::Group => {
@@ -160,7 +162,10 @@ fn conflicts(resource: Resource, overrides: &dyn Lookup, layers: &Layers<'_>) ->
     match resource {
         Resource::AllBrokers => violations(&Layers { cluster: overrides, ..*layers }).collect(),
         Resource::Broker => violations(&Layers { broker: overrides, ..*layers }).collect(),
-        Resource::Topic => check_compaction_lags(overrides, layers).err().into_iter().collect(),
+        Resource::Topic => {
+            let lags = check_compaction_lags(overrides, layers).err();
+            lags.into_iter().chain(topic_rules::violations(overrides, layers)).collect()
+        }
         Resource::Group => ["consumer", "share", "streams"]
             .into_iter()
             .filter_map(|kind| check_heartbeat(kind, overrides, layers).err())
@@ -182,17 +187,12 @@ fn check_each(resource: Resource, overrides: &Overrides<'_>) -> Result<(), Confi
 /// [`check_change`].
 ///
 /// # Errors
-/// [`ConfigError::Unsupported`], or Kafka's message for a broker without tiered storage.
+/// [`ConfigError::Unsupported`].
 pub fn check_supported<'a>(
     resource: Resource,
     set: impl IntoIterator<Item = (&'a str, &'a str)>,
 ) -> Result<(), ConfigError> {
     set.into_iter().try_for_each(|(name, value)| match concern(resource.scope(), name, value)? {
-        Some(Concern::Refused(_)) if name == "remote.storage.enable" => Err(ConfigError::Conflict(
-            "Tiered Storage functionality is disabled in the broker. \
-             Topic cannot be configured with remote log storage."
-                .to_owned(),
-        )),
         Some(Concern::Refused(what) | Concern::NotYet(what)) => {
             let key = find(resource.scope(), name).ok_or_else(|| unknown(resource, name))?;
             Err(key.unsupported(name, value, what))
@@ -516,16 +516,11 @@ mod tests {
 
     #[test]
     fn keys_for_missing_features_are_refused_and_ignored_keys_are_accepted() {
-        for (resource, name, value) in [
-            (Resource::Topic, "local.retention.ms", "1000"),
-            (Resource::Topic, "remote.log.copy.disable", "true"),
-            (Resource::Broker, "listener.name.plaintext.max.connections.per.ip", "5"),
-        ] {
-            let (code, text) = refused(resource, &[(name, value)]);
-            assert_eq!(code, ErrorCode::InvalidConfig, "{name}");
-            assert!(text.starts_with(&format!("{name}={value} is refused: ")), "{text}");
-            assert!(text.ends_with("is not supported by this version of Chronik"), "{text}");
-        }
+        let name = "listener.name.plaintext.max.connections.per.ip";
+        let (code, text) = refused(Resource::Broker, &[(name, "5")]);
+        assert_eq!(code, ErrorCode::InvalidConfig);
+        assert!(text.starts_with(&format!("{name}=5 is refused: ")), "{text}");
+        assert!(text.ends_with("is not supported by this version of Chronik"), "{text}");
         check_supported(Resource::Topic, [("preallocate", "true"), ("local.retention.ms", "-2")]).unwrap();
         check_supported(Resource::Broker, [("num.io.threads", "16"), ("cordoned.log.dirs", "*")]).unwrap();
     }

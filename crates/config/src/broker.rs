@@ -42,6 +42,8 @@ pub struct BrokerConfig {
     pub transactions: TransactionConfig,
     /// The settings of share groups, the share coordinator and dead-letter queues.
     pub shares: ShareConfig,
+    /// Intervals, quotas and limits of tiered storage.
+    pub tier: crate::TieringConfig,
     /// The configuration of a topic that has no overrides.
     pub defaults: TopicConfig,
     /// TLS and SASL of each listener.
@@ -209,6 +211,7 @@ impl BrokerConfig {
             groups: CoordinatorConfig::resolve(layers),
             transactions: TransactionConfig::resolve(layers),
             shares: ShareConfig::resolve(layers),
+            tier: crate::TieringConfig::resolve(layers),
             defaults: TopicConfig::resolve(&NoOverrides, layers),
             security,
         }

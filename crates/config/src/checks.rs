@@ -53,6 +53,7 @@ pub(super) fn violations<'a>(layers: &'a Layers<'_>) -> impl Iterator<Item = Con
         check_groups,
         check_shares,
         super::streams::check_streams,
+        super::tier::topic_rules::check_defaults,
     ];
     rules.into_iter().filter_map(|rule| rule(layers).err())
 }

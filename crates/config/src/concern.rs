@@ -55,6 +55,9 @@ pub fn concern(scope: Scope, name: &str, text: &str) -> Result<Option<Concern>, 
         if name == "zookeeper.metadata.migration.enable" && text.trim().eq_ignore_ascii_case("true") {
             return Ok(Some(Concern::Refused("the migration from ZooKeeper")));
         }
+        if scope == Scope::Broker && super::tier::is_key_file(name) {
+            return Ok(None);
+        }
         if let Some(why) = former(name).filter(|_| scope == Scope::Broker) {
             return Ok(Some(Concern::Ignored(why)));
         }

@@ -93,14 +93,14 @@ pub fn describe_client_metrics(overrides: &dyn Lookup, names: Option<&[&str]>) -
 }
 
 /// Describes this broker's configuration. As in Kafka, an internal key is listed only if it is set. The `chronik.*`
-/// keys are listed only if `names` asks for them.
+/// keys and those of plugins are listed only if `names` asks for them.
 pub fn describe_broker(layers: &Layers<'_>, names: Option<&[&str]>) -> Vec<Described> {
     let set = |name: &str| [layers.broker, layers.cluster, layers.file].iter().any(|l| l.get(name).is_some());
     keys(Scope::Broker)
         .filter(|key| !key.internal && !dynamic_only(key.name) || set(key.name))
         .filter(|key| match names {
             Some(names) => names.contains(&key.name),
-            None => !key.name.starts_with("chronik."),
+            None => !["chronik.", "rsm.config.", "rlmm.config."].iter().any(|own| key.name.starts_with(own)),
         })
         .map(|key| {
             let synonyms = chain(key.name, layers);

@@ -31,6 +31,7 @@ mod streams;
 mod synonyms;
 mod table;
 mod telemetry;
+mod tier;
 mod topic;
 mod transactions;
 mod value;
@@ -66,6 +67,11 @@ pub use shares::{DeadLetterConfig, OffsetReset, ShareConfig, ShareGroupConfig, S
 pub use streams::{STREAMS_ASSIGNOR, StreamsConfig, StreamsGroupConfig};
 pub use table::{find, keys, nearest};
 pub use telemetry::{OtlpConfig, Selector, Subscription, TelemetryConfig};
+pub use tier::{
+    AwsCredentials, AwsSource, AzureConfig, CustomFields, EncryptionConfig, GcsConfig, GcsCredentials,
+    KeyPair, LayoutConfig, LayoutKind, MetadataTopicConfig, PLUGIN_PREFIXES, S3Config, StoreConfig,
+    TierConfig, TieringConfig, kafka_lines,
+};
 pub use topic::{CompressionType, TimestampType, TopicConfig};
 pub use transactions::TransactionConfig;
 pub use value::Value;

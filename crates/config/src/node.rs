@@ -12,7 +12,9 @@ use chronik_types::{Network, NodeId, uuid_from_text};
 use super::checks::check_values;
 use super::layers::{FileReader, missing};
 use super::listener::parse_address;
-use super::{AuthorizerConfig, ConfigError, Layers, ListenerConfig, Lookup, QuorumConfig, TelemetryConfig};
+use super::{
+    AuthorizerConfig, ConfigError, Layers, ListenerConfig, Lookup, QuorumConfig, TelemetryConfig, TierConfig,
+};
 
 /// The node's identity and addresses: read-only keys, checked against each other.
 #[derive(Clone, Debug, PartialEq)]
@@ -53,6 +55,8 @@ pub struct NodeConfig {
     pub metrics_networks: Vec<Network>,
     /// How the metrics of clients are received.
     pub telemetry: TelemetryConfig,
+    /// The object store of a broker with tiered storage.
+    pub tier: Option<TierConfig>,
     /// `chronik.change.feed.enable`.
     pub feeds_changes: bool,
     /// `chronik.journal.bytes`.
@@ -116,6 +120,7 @@ impl NodeConfig {
             console_networks: networks(&read, "chronik.console.networks")?,
             metrics_networks: networks(&read, "chronik.metrics.networks")?,
             telemetry: TelemetryConfig::resolve(&read)?,
+            tier: if is_broker { TierConfig::resolve(file)? } else { None },
             authorizer: AuthorizerConfig::resolve(file)?,
             feeds_changes: read.flag("chronik.change.feed.enable")?,
             journal_bytes: read.size("chronik.journal.bytes")? as usize,

@@ -5,6 +5,7 @@
 //! valid value, or as unset if there is none.
 
 use super::synonyms::effective;
+use super::tier::topic_rules::FOLLOWS_TOTAL;
 use super::{Layers, Lookup, NoOverrides, Scope, Value};
 
 /// The codec in which batches are stored.
@@ -79,8 +80,20 @@ pub struct TopicConfig {
     pub timestamp_after_max_ms: u64,
     /// `min.insync.replicas`.
     pub min_insync_replicas: u32,
-    /// `remote.storage.enable`. Chronik rejects `true`, so only metadata that Kafka wrote can have it.
+    /// `remote.storage.enable`, whether or not this broker has an object store.
     pub remote_storage: bool,
+    /// `remote.log.copy.disable`.
+    pub remote_copy_disabled: bool,
+    /// `remote.log.delete.on.disable`.
+    pub remote_delete_on_disable: bool,
+    /// `remote.copy.lag.ms`, or the local retention that it refers to; `None` is never reached.
+    pub remote_copy_lag_ms: Option<u64>,
+    /// `remote.copy.lag.bytes`, likewise. One of the two lags is always set.
+    pub remote_copy_lag_bytes: Option<u64>,
+    /// `local.retention.ms`, or the total retention that it refers to; `None` keeps for ever.
+    pub local_retention_ms: Option<u64>,
+    /// `local.retention.bytes`, likewise.
+    pub local_retention_bytes: Option<u64>,
     /// `retention.ms`; `None` keeps for ever.
     pub retention_ms: Option<u64>,
     /// `retention.bytes`; `None` is without limit.
@@ -102,6 +115,11 @@ impl TopicConfig {
         let policy = read.value("cleanup.policy");
         let has = |word: &str| policy.elements().iter().any(|element| **element == *word);
         let small_segments = effective(Scope::Topic, "internal.segment.bytes", overrides, layers);
+        let local = |name, total| read.limit(if read.number(name) == FOLLOWS_TOTAL { total } else { name });
+        let local_retention_ms = local("local.retention.ms", "retention.ms");
+        let local_retention_bytes = local("local.retention.bytes", "retention.bytes");
+        let remote_copy_lag_bytes = read.limit("remote.copy.lag.bytes").or(local_retention_bytes);
+        let lag_ms = read.limit("remote.copy.lag.ms").or(local_retention_ms);
         TopicConfig {
             cleanup_delete: has("delete"),
             cleanup_compact: has("compact"),
@@ -134,6 +152,12 @@ impl TopicConfig {
             timestamp_after_max_ms: read.size("message.timestamp.after.max.ms"),
             min_insync_replicas: read.size("min.insync.replicas") as u32,
             remote_storage: read.flag("remote.storage.enable"),
+            remote_copy_disabled: read.flag("remote.log.copy.disable"),
+            remote_delete_on_disable: read.flag("remote.log.delete.on.disable"),
+            remote_copy_lag_ms: lag_ms.or(remote_copy_lag_bytes.is_none().then_some(0)),
+            remote_copy_lag_bytes,
+            local_retention_ms,
+            local_retention_bytes,
             retention_ms: read.limit("retention.ms"),
             retention_bytes: read.limit("retention.bytes"),
             segment_bytes: small_segments.map_or_else(|| read.size("segment.bytes"), |value| unsigned(&value))
@@ -142,6 +166,11 @@ impl TopicConfig {
             segment_jitter_ms: read.size("segment.jitter.ms"),
             unclean_leader_election: read.flag("unclean.leader.election.enable"),
         }
+    }
+
+    /// Whether this is a topic that `chronik tier restore` fills from a bucket. No batch fits into it.
+    pub fn is_read_only(&self) -> bool {
+        self.remote_storage && self.max_message_bytes == 0
     }
 }
 

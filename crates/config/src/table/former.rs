@@ -9,7 +9,6 @@ const RELEASE: &str = "the cluster's metadata.version decides it";
 const GONE: &str = "Kafka 4 has removed it";
 
 const CONFLUENT: &str = "it belongs to Confluent's own server";
-const TIERED: &str = "it belongs to a Java plugin for tiered storage";
 const REPORTER: &str = "it belongs to a Java class that reports metrics; chronik.http.listener serves them";
 const RULES: &str = "it belongs to a Java plugin that checks rights or tokens";
 const CLIENT: &str = "it is a client's setting";
@@ -51,8 +50,10 @@ const FORMER: &[(&str, &str)] = &[
     ("opa.", RULES),
     ("ldap.", RULES),
     ("ranger.", RULES),
-    ("rsm.config.", TIERED),
-    ("rlmm.config.", TIERED),
+    ("rsm.config.fetch.", "chronik.tier.read.memory.bytes sizes the one cache of remote reads"),
+    ("rsm.config.metrics.", REPORTER),
+    ("rsm.config.", "Chronik has no such setting of the object store"),
+    ("rlmm.config.", super::remote::OWN_CONNECTIONS),
     ("bootstrap.servers", CLIENT),
     ("client.id", CLIENT),
     ("acks", CLIENT),

@@ -68,9 +68,9 @@ keys! { LOG, Broker;
     "log.initial.task.delay.ms", Long = "30000", Min(0), Low, ReadOnly, internal,
         NoMeaning("background work begins with the node"),
         "How long after the start the background work on logs begins.";
-    "log.local.retention.bytes", Long = "-2", Min(-2), Medium, ClusterWide, public, NotYet(TIERED),
+    "log.local.retention.bytes", Long = "-2", Min(-2), Medium, ClusterWide, public, Acts,
         "Bytes of a tiered log that stay on local disk; -2 follows log.retention.bytes.";
-    "log.local.retention.ms", Long = "-2", Min(-2), Medium, ClusterWide, public, NotYet(TIERED),
+    "log.local.retention.ms", Long = "-2", Min(-2), Medium, ClusterWide, public, Acts,
         "How long a tiered log stays on local disk; -2 follows log.retention.ms.";
     "log.message.timestamp.after.max.ms", Long = "3600000", Min(0), Medium, ClusterWide, public, Acts,
         "How far a producer's timestamp may lie in the future.";
@@ -82,9 +82,9 @@ keys! { LOG, Broker;
         "Whether records carry the producer's time or that of the append.";
     "log.preallocate", Boolean = "false", Any, Medium, ClusterWide, public, NoMeaning(SEGMENTS),
         "Whether a new segment gets its full size at once.";
-    "log.remote.copy.lag.bytes", Long = "-1", Min(-1), Medium, ClusterWide, public, NotYet(TIERED),
+    "log.remote.copy.lag.bytes", Long = "-1", Min(-1), Medium, ClusterWide, public, Acts,
         "Bytes of newer data after which a segment is copied to remote storage; -1 follows local retention.";
-    "log.remote.copy.lag.ms", Long = "0", Min(-1), Medium, ClusterWide, public, NotYet(TIERED),
+    "log.remote.copy.lag.ms", Long = "0", Min(-1), Medium, ClusterWide, public, Acts,
         "Age at which a segment is copied to remote storage; 0 is at once, -1 follows local retention.";
     "log.retention.bytes", Long = "-1", Any, High, ClusterWide, public, Acts,
         "Size of a partition beyond which its oldest segments are deleted; -1 means no limit.";

@@ -6,6 +6,7 @@ mod log;
 mod network;
 mod node;
 mod own;
+mod plugins;
 mod remote;
 mod rows;
 mod scopes;
@@ -30,6 +31,7 @@ const AREAS: &[&[Key]] = &[
     transactions::TRANSACTIONS,
     security::SECURITY,
     remote::REMOTE,
+    plugins::PLUGINS,
     topic::TOPIC,
     scopes::GROUP,
     scopes::CLIENT_METRICS,

@@ -37,4 +37,22 @@ keys! { OWN, Broker;
         "A log directory whose syncs are slower than this and than other brokers' hands over its partitions; 0 disables it.";
     "chronik.change.feed.enable", Boolean = "true", Any, Low, ReadOnly, public, Acts,
         "Whether a new cluster gets the topic __meta, and this broker writes every change of the cluster's metadata to it.";
+    "chronik.tier.url", String = null, Any, High, ReadOnly, public, Acts,
+        "Switches tiered storage on: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER.";
+    "chronik.tier.truststore.location", String = null, Any, Low, ReadOnly, public, Acts,
+        "PEM file with the certificates that are trusted for the object store; unset trusts those of the system.";
+    "chronik.tier.upload.interval.ms", Long = "0", Min(0), Medium, ClusterWide, public, Acts,
+        "Age of its first record at which a segment of a tiered topic is closed and uploaded; 0 waits until it rolls.";
+    "chronik.tier.read.memory.bytes", Long = "268435456", Min(16_777_216), Medium, ClusterWide, public, Acts,
+        "Memory for reading ahead in remote segments, and for their indexes.";
+    "chronik.tier.settle.ms", Long = "120000", Min(0), Low, ClusterWide, public, Acts,
+        "How long an abandoned write may still take effect in the object store.";
+    "chronik.tier.save.interval.ms", Long = "60000", Min(0), Medium, ClusterWide, public, Acts,
+        "How often committed offsets are saved in the bucket for a restore, if they changed; 0 saves nothing.";
+    "chronik.tier.merge.bytes", Long = "134217728", Range(0, 1_073_741_824), Low, ClusterWide, public, Acts,
+        "Small remote segments are merged up to this size; 0 turns merging off.";
+    "chronik.tier.replace.delay.ms", Long = "900000", Min(0), Low, ClusterWide, public, Acts,
+        "How long remote segments stay after merged or compacted ones have replaced them.";
+    "chronik.tier.recall", List = "", Texts, Low, ClusterWide, public, Acts,
+        "Ids of the topics whose remote segments are copied back to disk; chronik tier recall sets it.";
 }

@@ -42,7 +42,6 @@ pub(super) const PLUGIN: &str = "a Java plugin class";
 pub(super) const NO_JAVA: &str = "it selects parts of Java, which Chronik does not use";
 pub(super) const NO_KINIT: &str = "Chronik renews Kerberos tickets itself, without kinit";
 pub(super) const ASSERTIONS: &str = "getting a token with a signed assertion (KIP-1139)";
-pub(super) const TIERED: &str = "tiered storage";
 pub(super) const GATHERED: &str = "records that arrive while a batch is being committed go into the next one";
 pub(super) const NO_WARMUP: &str = "no warm-up tasks are assigned, as in Kafka";
 pub(super) const TRANSACTIONAL: &str = "transactions that another coordinator completes";

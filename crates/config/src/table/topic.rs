@@ -34,9 +34,9 @@ keys! { TOPIC, Topic;
         "Segment size without a lower bound; for tests.";
     "leader.replication.throttled.replicas", List = "", ThrottledReplicas, Medium, ClusterWide, public, Acts,
         "Replicas throttled on the leader's side, as partition:broker list, or *.";
-    "local.retention.bytes", Long = "-2", Min(-2), Medium, ClusterWide, public, NotYet(TIERED),
+    "local.retention.bytes", Long = "-2", Min(-2), Medium, ClusterWide, public, Acts,
         "Bytes that stay on local disk; -2 follows retention.bytes.";
-    "local.retention.ms", Long = "-2", Min(-2), Medium, ClusterWide, public, NotYet(TIERED),
+    "local.retention.ms", Long = "-2", Min(-2), Medium, ClusterWide, public, Acts,
         "How long data stays on local disk; -2 follows retention.ms.";
     "max.compaction.lag.ms", Long = "9223372036854775807", Min(1), Medium, ClusterWide, public,
         Acts,
@@ -63,15 +63,15 @@ keys! { TOPIC, Topic;
         "Minimum number of in-sync replicas for a write with acks=all.";
     "preallocate", Boolean = "false", Any, Medium, ClusterWide, public, NoMeaning(SEGMENTS),
         "Whether a new segment gets its full size at once.";
-    "remote.copy.lag.bytes", Long = "-1", Min(-1), Medium, ClusterWide, public, NotYet(TIERED),
+    "remote.copy.lag.bytes", Long = "-1", Min(-1), Medium, ClusterWide, public, Acts,
         "Bytes of newer data after which a segment is copied to remote storage; -1 follows local retention.";
-    "remote.copy.lag.ms", Long = "0", Min(-1), Medium, ClusterWide, public, NotYet(TIERED),
+    "remote.copy.lag.ms", Long = "0", Min(-1), Medium, ClusterWide, public, Acts,
         "Age at which a segment is copied to remote storage; 0 is at once, -1 follows local retention.";
-    "remote.log.copy.disable", Boolean = "false", Any, Medium, ClusterWide, public, NotYet(TIERED),
+    "remote.log.copy.disable", Boolean = "false", Any, Medium, ClusterWide, public, Acts,
         "Whether a tiered topic stops copying to remote storage.";
-    "remote.log.delete.on.disable", Boolean = "false", Any, Medium, ClusterWide, public, NotYet(TIERED),
+    "remote.log.delete.on.disable", Boolean = "false", Any, Medium, ClusterWide, public, Acts,
         "Whether remote data is deleted when tiering is turned off.";
-    "remote.storage.enable", Boolean = "false", Any, Medium, ClusterWide, public, Refused(TIERED),
+    "remote.storage.enable", Boolean = "false", Any, Medium, ClusterWide, public, Acts,
         "Whether the topic is tiered.";
     "retention.bytes", Long = "-1", Any, Medium, ClusterWide, public, Acts,
         "Size of a partition beyond which its oldest segments are deleted; -1 means no limit.";

@@ -8,7 +8,14 @@ use chronik_config::{Importance, Key, Scope, UpdateMode, Valid, find, keys};
 const FIXTURE: &str = include_str!("../fixtures/kafka-keys.tsv");
 
 /// Keys whose default deliberately differs from Kafka's, with our default.
-const OTHER_DEFAULTS: &[(&str, &str)] = &[("flush.messages", "1"), ("log.flush.interval.messages", "1")];
+const OTHER_DEFAULTS: &[(&str, &str)] = &[
+    ("flush.messages", "1"),
+    ("log.flush.interval.messages", "1"),
+    ("follower.fetch.last.tiered.offset.enable", "true"),
+];
+
+/// Prefixes of more keys that Kafka's `ConfigDef`s lack: ours for tiered storage, and those that its plugins read.
+const OTHER_PREFIXES: &[&str] = &["chronik.tier.", "rsm.config.", "rlmm.config."];
 
 /// Keys that Kafka's `ConfigDef`s lack: our own, and those that its authorizer reads.
 const OTHERS: &[&str] = &[
@@ -85,7 +92,9 @@ fn nothing_is_known_that_kafka_does_not_have() {
     let theirs: BTreeSet<(Scope, &str)> = rows().map(|row| (row.scope, row.name)).collect();
     for scope in [Scope::Broker, Scope::Topic, Scope::Group, Scope::ClientMetrics] {
         for key in keys(scope) {
-            assert!(theirs.contains(&(scope, key.name)) || OTHERS.contains(&key.name), "{}", key.name);
+            let is_other =
+                OTHERS.contains(&key.name) || OTHER_PREFIXES.iter().any(|own| key.name.starts_with(own));
+            assert!(theirs.contains(&(scope, key.name)) || is_other, "{}", key.name);
             assert!(key.doc.ends_with('.') && key.doc.len() < 120, "{}: one sentence", key.name);
         }
     }

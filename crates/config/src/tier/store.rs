@@ -1,0 +1,276 @@
+//! The object store that holds remote segments, read from the `storage.*` keys of Aiven's plugin.
+//!
+//! What is not set here comes from each cloud's environment variables when the store is opened.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{invalid, required};
+use crate::layers::FileReader;
+use crate::{ConfigError, Secret, Value};
+
+pub(super) const BACKEND: &str = "rsm.config.storage.backend.class";
+/// The Java package of the plugin's backends, and their classes within it.
+pub(super) const PACKAGE: &str = "io.aiven.kafka.tieredstorage.storage.";
+pub(super) const S3: &str = "s3.S3Storage";
+pub(super) const GCS: &str = "gcs.GcsStorage";
+pub(super) const AZURE: &str = "azure.AzureBlobStorage";
+pub(super) const FOLDER: &str = "filesystem.FileSystemStorage";
+
+/// An object store, and how to log in to it. `Display` names it without any secret.
+#[derive(Clone, Debug, PartialEq)]
+pub enum StoreConfig {
+    S3(S3Config),
+    Gcs(GcsConfig),
+    Azure(AzureConfig),
+    Folder(PathBuf),
+}
+
+/// `rsm.config.storage.s3.*` and `rsm.config.storage.aws.*`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct S3Config {
+    pub bucket: Arc<str>,
+    pub region: Option<Arc<str>>,
+    pub endpoint: Option<Arc<str>>,
+    /// Whether the bucket is named in the path rather than in the host; `None` decides by the endpoint.
+    pub path_style: Option<bool>,
+    /// `None` for the standard class.
+    pub storage_class: Option<Arc<str>>,
+    pub part_bytes: usize,
+    pub credentials: AwsCredentials,
+    pub checks_certificates: bool,
+    pub sends_checksums: bool,
+    /// The limit of a request with all its attempts, and of one attempt.
+    pub call_timeout: Option<Duration>,
+    pub attempt_timeout: Option<Duration>,
+}
+
+/// Where the credentials for S3 come from.
+#[derive(Clone, Debug, PartialEq)]
+pub enum AwsCredentials {
+    /// From this source, or from the first one that has any.
+    Provided(Option<AwsSource>),
+    Static {
+        key_id: Secret,
+        secret_key: Secret,
+        token: Option<Secret>,
+    },
+    /// A properties file that may change.
+    File(Arc<str>),
+    Anonymous,
+}
+
+/// A link of AWS's default chain of credential providers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AwsSource {
+    Environment,
+    WebIdentity,
+    Profile,
+    Container,
+    Instance,
+}
+
+/// `rsm.config.storage.gcs.*`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct GcsConfig {
+    pub bucket: Arc<str>,
+    pub endpoint: Option<Arc<str>>,
+    pub part_bytes: usize,
+    pub credentials: GcsCredentials,
+}
+
+/// Where the credentials for Google Cloud Storage come from.
+#[derive(Clone, Debug, PartialEq)]
+pub enum GcsCredentials {
+    /// Application Default Credentials.
+    Default,
+    Json(Secret),
+    /// A JSON file that may change.
+    File(Arc<str>),
+    Anonymous,
+}
+
+/// `rsm.config.storage.azure.*`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AzureConfig {
+    pub container: Arc<str>,
+    pub account: Option<Arc<str>>,
+    pub endpoint: Option<Arc<str>>,
+    pub part_bytes: usize,
+    pub key: Option<Secret>,
+    pub sas_token: Option<Secret>,
+    pub connection_string: Option<Secret>,
+}
+
+impl StoreConfig {
+    pub(super) fn resolve(read: &FileReader<'_>) -> Result<StoreConfig, ConfigError> {
+        let class = required(read, BACKEND)?;
+        match class.strip_prefix(PACKAGE) {
+            Some(S3) => s3(read).map(StoreConfig::S3),
+            Some(GCS) => gcs(read).map(StoreConfig::Gcs),
+            Some(AZURE) => azure(read).map(StoreConfig::Azure),
+            Some(FOLDER) => {
+                Ok(StoreConfig::Folder(required(read, "rsm.config.storage.root")?.to_string().into()))
+            }
+            _ => Err(invalid(
+                BACKEND,
+                &class,
+                format!("Chronik has {PACKAGE}{S3}, {GCS}, {AZURE} and {FOLDER}"),
+            )),
+        }
+    }
+}
+
+impl fmt::Display for StoreConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            StoreConfig::S3(config) => write!(f, "s3://{}", config.bucket),
+            StoreConfig::Gcs(config) => write!(f, "gs://{}", config.bucket),
+            StoreConfig::Azure(config) => write!(f, "az://{}", config.container),
+            StoreConfig::Folder(path) => write!(f, "file://{}", path.display()),
+        }
+    }
+}
+
+fn s3(read: &FileReader<'_>) -> Result<S3Config, ConfigError> {
+    const CLASS: &str = "rsm.config.storage.s3.storage.class";
+    let storage_class = read.some_text(CLASS)?.filter(|class| &**class != "STANDARD");
+    if let Some(class @ ("GLACIER" | "DEEP_ARCHIVE")) = storage_class.as_deref() {
+        return Err(invalid(CLASS, class, "objects of this class cannot be read until they are restored"));
+    }
+    let timeout = |name| read.size(name).map(|ms| (ms > 0).then(|| Duration::from_millis(ms)));
+    Ok(S3Config {
+        bucket: bucket(read, "rsm.config.storage.s3.bucket.name")?,
+        region: plain_name(read, "rsm.config.storage.s3.region")?,
+        endpoint: endpoint(read, "rsm.config.storage.s3.endpoint.url")?,
+        path_style: some_flag(read, "rsm.config.storage.s3.path.style.access.enabled")?,
+        storage_class,
+        part_bytes: read.size("rsm.config.storage.s3.multipart.upload.part.size")? as usize,
+        credentials: aws_credentials(read)?,
+        checks_certificates: read.flag("rsm.config.storage.aws.certificate.check.enabled")?,
+        sends_checksums: read.flag("rsm.config.storage.aws.checksum.check.enabled")?,
+        call_timeout: timeout("rsm.config.storage.s3.api.call.timeout")?,
+        attempt_timeout: timeout("rsm.config.storage.s3.api.call.attempt.timeout")?,
+    })
+}
+
+fn aws_credentials(read: &FileReader<'_>) -> Result<AwsCredentials, ConfigError> {
+    const KEY_ID: &str = "rsm.config.storage.aws.access.key.id";
+    const SECRET_KEY: &str = "rsm.config.storage.aws.secret.access.key";
+    const FILE: &str = "rsm.config.storage.aws.credentials.file";
+    const PROVIDER: &str = "rsm.config.storage.aws.credentials.provider.class";
+    at_most_one(read, &[KEY_ID, FILE, PROVIDER])?;
+    if read.some_text(KEY_ID)?.is_some() || read.some_text(SECRET_KEY)?.is_some() {
+        return Ok(AwsCredentials::Static {
+            key_id: Secret::new(required(read, KEY_ID)?),
+            secret_key: Secret::new(required(read, SECRET_KEY)?),
+            token: secret(read, "rsm.config.storage.aws.session.token")?,
+        });
+    }
+    let Some(class) = read.some_text(PROVIDER)? else {
+        return Ok(read.some_text(FILE)?.map_or(AwsCredentials::Provided(None), AwsCredentials::File));
+    };
+    Ok(AwsCredentials::Provided(match class.strip_prefix("software.amazon.awssdk.auth.credentials.") {
+        Some("AnonymousCredentialsProvider") => return Ok(AwsCredentials::Anonymous),
+        Some("DefaultCredentialsProvider") => None,
+        Some("EnvironmentVariableCredentialsProvider") => Some(AwsSource::Environment),
+        Some("WebIdentityTokenFileCredentialsProvider") => Some(AwsSource::WebIdentity),
+        Some("ProfileCredentialsProvider") => Some(AwsSource::Profile),
+        Some("ContainerCredentialsProvider") => Some(AwsSource::Container),
+        Some("InstanceProfileCredentialsProvider") => Some(AwsSource::Instance),
+        _ => {
+            return Err(invalid(
+                PROVIDER,
+                &class,
+                format!("Chronik loads no Java class; use {FILE} instead"),
+            ));
+        }
+    }))
+}
+
+fn gcs(read: &FileReader<'_>) -> Result<GcsConfig, ConfigError> {
+    const JSON: &str = "rsm.config.storage.gcs.credentials.json";
+    const PATH: &str = "rsm.config.storage.gcs.credentials.path";
+    const DEFAULT: &str = "rsm.config.storage.gcs.credentials.default";
+    at_most_one(read, &[JSON, PATH, DEFAULT])?;
+    let credentials = match (secret(read, JSON)?, read.some_text(PATH)?, some_flag(read, DEFAULT)?) {
+        (Some(json), ..) => GcsCredentials::Json(json),
+        (_, Some(path), _) => GcsCredentials::File(path),
+        (.., Some(false)) => GcsCredentials::Anonymous,
+        _ => GcsCredentials::Default,
+    };
+    Ok(GcsConfig {
+        bucket: bucket(read, "rsm.config.storage.gcs.bucket.name")?,
+        endpoint: endpoint(read, "rsm.config.storage.gcs.endpoint.url")?,
+        // Unlike the chunks of a resumable upload, the parts of a multipart upload must have 5 MiB.
+        part_bytes: read.size("rsm.config.storage.gcs.resumable.upload.chunk.size")?.max(5 << 20) as usize,
+        credentials,
+    })
+}
+
+fn azure(read: &FileReader<'_>) -> Result<AzureConfig, ConfigError> {
+    const KEY: &str = "rsm.config.storage.azure.account.key";
+    const SAS_TOKEN: &str = "rsm.config.storage.azure.sas.token";
+    const CONNECTION_STRING: &str = "rsm.config.storage.azure.connection.string";
+    at_most_one(read, &[KEY, SAS_TOKEN, CONNECTION_STRING])?;
+    Ok(AzureConfig {
+        container: bucket(read, "rsm.config.storage.azure.container.name")?,
+        account: plain_name(read, "rsm.config.storage.azure.account.name")?,
+        endpoint: endpoint(read, "rsm.config.storage.azure.endpoint.url")?,
+        part_bytes: read.size("rsm.config.storage.azure.upload.block.size")? as usize,
+        key: secret(read, KEY)?,
+        sas_token: secret(read, SAS_TOKEN)?,
+        connection_string: secret(read, CONNECTION_STRING)?,
+    })
+}
+
+fn bucket(read: &FileReader<'_>, name: &'static str) -> Result<Arc<str>, ConfigError> {
+    plain_name(read, name)?.map_or_else(|| required(read, name), Ok)
+}
+
+/// Reads a name that becomes a part of URLs.
+fn plain_name(read: &FileReader<'_>, name: &'static str) -> Result<Option<Arc<str>>, ConfigError> {
+    match read.some_text(name)? {
+        Some(text)
+            if !text.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter)) =>
+        {
+            Err(invalid(name, &text, "it may contain only letters, digits, '-', '.' and '_'"))
+        }
+        text => Ok(text),
+    }
+}
+
+fn endpoint(read: &FileReader<'_>, name: &'static str) -> Result<Option<Arc<str>>, ConfigError> {
+    let Some(url) = read.some_text(name)? else { return Ok(None) };
+    if url.contains(['@', '?']) {
+        return Err(invalid(
+            name,
+            "[hidden]",
+            "it must hold no login and no query, since it is not kept secret",
+        ));
+    }
+    if !url.starts_with("http://") && !url.starts_with("https://") {
+        return Err(invalid(name, &url, "it must begin with https:// or http://"));
+    }
+    Ok(Some(url.trim_end_matches('/').into()))
+}
+
+fn secret(read: &FileReader<'_>, name: &'static str) -> Result<Option<Secret>, ConfigError> {
+    Ok(read.some_text(name)?.map(Secret::new))
+}
+
+fn some_flag(read: &FileReader<'_>, name: &'static str) -> Result<Option<bool>, ConfigError> {
+    Ok(read.value(name)?.map(|value| value == Value::Boolean(true)))
+}
+
+fn at_most_one(read: &FileReader<'_>, names: &[&str]) -> Result<(), ConfigError> {
+    let mut set = names.iter().filter(|name| read.0.get(name).is_some_and(|text| !text.trim().is_empty()));
+    match (set.next(), set.next()) {
+        (Some(one), Some(other)) => {
+            Err(ConfigError::Conflict(format!("Only one of {one} and {other} may be set.")))
+        }
+        _ => Ok(()),
+    }
+}
