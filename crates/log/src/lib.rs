@@ -5,8 +5,9 @@
 //!
 //! The caller guards a [`Log`] with its own lock. Most blocking work is returned as a job to run outside that lock:
 //! [`SyncJob`] (make durable), [`ReadSlice`] (read), [`Lookup`] (find by time), [`RemovalJob`] (delete files),
-//! [`CheckpointJob`], [`Cleaning`] (compact). A [`LogDir`] is the directory that holds the logs of one disk, with its
-//! checkpoints, its [`Journal`] and its lock. A [`FutureLog`] is the copy of a log that moves to another disk.
+//! [`CheckpointJob`], [`Cleaning`] (compact), [`SegmentExport`] (upload). A [`LogDir`] is the directory that holds the
+//! logs of one disk, with its checkpoints, its [`Journal`] and its lock. A [`FutureLog`] is the copy of a log that
+//! moves to another disk.
 
 pub mod batch;
 mod bounds;
@@ -28,21 +29,25 @@ mod summaries;
 
 pub use bounds::{Bounds, LogBounds};
 pub use checkpoint::{CheckpointFile, CheckpointText, MetaProperties};
-pub use clean::{Cleaned, Cleaning, OffsetMap, Step};
+pub use clean::{
+    Cleaned, Cleaning, Feed, Input, OffsetMap, Recalled, RemoteCleaning, Staged, Staging, StagingArea, Step,
+    staging_room,
+};
 pub use dir::{Found, FoundLog, LogDir};
 pub use dir_name::{DirKind, DirName};
 pub use epochs::EpochEnd;
 pub use error::{AppendError, LogError, ReadError};
 pub use files::Files;
-pub use index::AbortedTxn;
+pub use index::{AbortedTxn, aborted_in_index, offset_before, position_before};
 pub use journal::{Journal, Replayed};
 pub use log::{
     Appended, COPY_STEP_BYTES, CheckpointJob, Checkpointed, Copied, CopyPlan, Flush, Folder, FutureLog,
-    LENT_BYTES_MIN, LentBatches, Located, Log, LogToClean, Lookup, MoveError, OnDamage, Open, ReadAhead,
-    ReadSlice, Recovery, RemovalJob, Repairs, RetentionBlock, SyncJob, Synced, TimestampQuery, TruncatedFile,
-    TruncatedTail, Truncation,
+    LENT_BYTES_MIN, LentBatches, LocalSegment, Located, Log, LogToClean, Lookup, MoveError, Offload,
+    OnDamage, Open, ReadAhead, ReadSlice, Recovery, RemotePart, RemovalJob, Repairs, RetentionBlock,
+    SegmentExport, SegmentIndexes, SegmentReader, SnapshotRebuild, SyncJob, Synced, TimestampQuery,
+    TruncatedFile, TruncatedTail, Truncation,
 };
-pub use options::{LogOptions, ProducerOptions};
-pub use producers::{ProducerError, ProducerSummary};
+pub use options::{LogOptions, ProducerOptions, Tiering};
+pub use producers::{ProducerError, ProducerSummary, only_open_transactions, open_transactions};
 pub use segment::AbortedSearch;
 pub use summaries::{Stamps, Summaries, Summary};

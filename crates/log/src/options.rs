@@ -34,6 +34,19 @@ pub struct LogOptions {
     pub durable_first: bool,
     /// The settings for producer state.
     pub producers: ProducerOptions,
+    /// Set if the topic has `remote.storage.enable=true`.
+    pub tiering: Option<Tiering>,
+}
+
+/// The options of a tiered log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tiering {
+    /// `local.retention.ms`; -1 is for ever.
+    pub local_retention_ms: i64,
+    /// `local.retention.bytes`; -1 is without limit.
+    pub local_retention_bytes: i64,
+    /// Whether segments are uploaded, that is, `remote.log.copy.disable` is not set.
+    pub copies: bool,
 }
 
 /// Broker-wide options about producers.
@@ -61,6 +74,7 @@ impl Default for LogOptions {
             delete_retention_ms: 24 * 3_600_000,
             durable_first: true,
             producers: ProducerOptions { expiration_ms: 86_400_000 },
+            tiering: None,
         }
     }
 }

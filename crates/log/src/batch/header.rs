@@ -381,6 +381,20 @@ impl<'a> HeaderMut<'a> {
         self.put(EPOCH_AT, epoch.0.to_be_bytes());
     }
 
+    /// Sets the leader epoch to the one that `epochs` has at the batch's last offset. `epochs` lists where each epoch
+    /// starts, in ascending order.
+    ///
+    /// No checksum covers the epoch, so one that was read from a remote store may be damaged. A batch from before the
+    /// first entry is left as it is.
+    pub fn set_leader_epoch_from(&mut self, epochs: &[(LeaderEpoch, Offset)]) {
+        let last = self.view().last_offset();
+        if let Some(&(epoch, _)) = epochs.iter().rfind(|(_, start)| *start <= last)
+            && epoch.0 >= 0
+        {
+            self.set_leader_epoch(epoch);
+        }
+    }
+
     /// Makes the batch `LogAppendTime` with `now` as the timestamp of all its records. Adjusts the CRC without
     /// reading the body.
     pub fn set_log_append_time(&mut self, now: Millis) {

@@ -6,9 +6,12 @@
 //! change meanwhile: a group that no longer matches it is not swapped in. The job can stop at any point without losing
 //! data.
 
+mod feed;
 mod filter;
 mod offset_map;
 mod output;
+mod remote;
+mod staging;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -31,8 +34,11 @@ use crate::index::AbortedTxn;
 use crate::options::LogOptions;
 use crate::segment::{AbortedSearch, BatchScan, Kind, ScanError, SegmentFiles};
 
+pub use feed::{Feed, Input};
 pub use offset_map::OffsetMap;
 pub use output::Cleaned;
+pub use remote::RemoteCleaning;
+pub use staging::{Recalled, Staged, Staging, StagingArea, staging_room};
 
 pub(crate) use filter::Rules;
 pub(crate) use output::CLEANED;
@@ -127,10 +133,8 @@ impl Cleaning {
         let until = self.io_bytes + bytes;
         if let Phase::Starting { at, base, aborted } = &self.phase {
             self.aborted = aborted.run().context("read the transaction indexes of", &self.dir)?;
-            // Mapping never sees the markers of transactions that ended before its first segment, so exclude those or
-            // they would stay open.
-            let mapped = self.aborted.iter().filter(|txn| txn.last_offset >= *base).copied().collect();
-            self.phase = Phase::Mapping { at: *at, position: 0, transactions: Transactions::new(mapped) };
+            let transactions = Transactions::ending_from(&self.aborted, *base);
+            self.phase = Phase::Mapping { at: *at, position: 0, transactions };
         }
         if matches!(self.phase, Phase::Mapping { .. }) {
             self.map_keys(until)?;
@@ -159,32 +163,12 @@ impl Cleaning {
 
     fn map_keys(&mut self, until: u64) -> Result<(), LogError> {
         let Phase::Mapping { at, position, transactions } = &mut self.phase else { return Ok(()) };
-        let (map, last_mapped, first_dirty) = (&mut self.map, &mut self.rules.last_mapped, self.first_dirty);
+        let (map, rules, first_dirty) = (&mut self.map, &mut self.rules, self.first_dirty);
         let mut is_full = false;
         while let Some(source) = self.sources.get(*at) {
             let scan = Scan { files: &self.files, source, position, io_bytes: &mut self.io_bytes, until };
             let pause = scan.run(|entry| {
-                let mut upgraded = Bytes::new();
-                let batch = entry.to_batch(&mut upgraded, DECOMPRESSED_MAX)?;
-                let header = batch.header();
-                let is_aborted = if header.is_control() {
-                    transactions.on_control(batch).map(|_| true)?
-                } else {
-                    transactions.on_data(header)
-                };
-                if header.last_offset() < first_dirty {
-                    return Ok(true);
-                }
-                if !is_aborted {
-                    is_full =
-                        !for_each_key(batch, |key, offset| offset < first_dirty || map.put(key, offset))?;
-                }
-                if !is_full {
-                    map.reached(header.last_offset());
-                    if header.has_producer() && !header.is_control() {
-                        last_mapped.insert(header.producer_id(), header.last_offset());
-                    }
-                }
+                is_full = !map_entry(entry, first_dirty, (rules, map, transactions))?;
                 Ok(!is_full)
             })?;
             if matches!(pause, Pause::Budget) {
@@ -258,7 +242,8 @@ impl Cleaning {
                 (*at, *position) = (group.start, 0);
                 self.upgrade
                     .begin(self.sources[group.clone()].iter().map(|source| u64::from(source.size)).sum());
-                let made = Output::create(&self.files, &self.dir, &self.sources[group.start], &self.options)?;
+                let first = (self.sources[group.start].files.base(), self.sources[group.start].begun);
+                let made = Output::create(&self.files, &self.dir, first, CLEANED, &self.options)?;
                 output.insert(Box::new(made))
             }
         };
@@ -288,6 +273,35 @@ impl Cleaning {
         let cleaned = finished.finish(&self.files, &self.dir, originals, self.generation)?;
         Ok(Step::Cleaned(cleaned))
     }
+}
+
+/// Enters the keys that an entry has from `first_dirty` on into the map. Returns false if the map is full.
+///
+/// Errors: the entry's content is malformed.
+fn map_entry(
+    entry: Entry<'_>,
+    first_dirty: Offset,
+    (rules, map, transactions): (&mut Rules, &mut OffsetMap, &mut Transactions),
+) -> Result<bool, BatchError> {
+    let mut upgraded = Bytes::new();
+    let batch = entry.to_batch(&mut upgraded, DECOMPRESSED_MAX)?;
+    let header = batch.header();
+    let is_aborted = if header.is_control() {
+        transactions.on_control(batch).map(|_| true)?
+    } else {
+        transactions.on_data(header)
+    };
+    if header.last_offset() < first_dirty {
+        return Ok(true);
+    }
+    if !is_aborted && !for_each_key(batch, |key, offset| offset < first_dirty || map.put(key, offset))? {
+        return Ok(false);
+    }
+    map.reached(header.last_offset());
+    if header.has_producer() && !header.is_control() {
+        rules.last_mapped.insert(header.producer_id(), header.last_offset());
+    }
+    Ok(true)
 }
 
 /// A resumable scan of one input segment.

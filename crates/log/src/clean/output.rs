@@ -4,7 +4,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_types::{LeaderEpoch, Offset};
+use chronik_types::{LeaderEpoch, Millis, Offset};
 
 use super::Source;
 use crate::batch::Entry;
@@ -23,8 +23,8 @@ const KINDS: [Kind; 4] = [Kind::Log, Kind::OffsetIndex, Kind::TimeIndex, Kind::T
 /// An output segment that is still being written.
 #[derive(Debug)]
 pub(crate) struct Output {
-    segment: Segment,
-    log: Arc<dyn File>,
+    pub(super) segment: Segment,
+    pub(super) log: Arc<dyn File>,
     path: PathBuf,
     interval: u32,
     /// Batches that are not in the file yet.
@@ -55,13 +55,13 @@ impl Output {
     pub(super) fn create(
         files: &Files,
         dir: &Arc<Path>,
-        first: &Source,
+        (base, begun): (Offset, Millis),
+        suffix: &str,
         options: &LogOptions,
     ) -> Result<Output, LogError> {
-        let base = first.files.base();
-        let mut segment = Segment::new(dir, base, 0, first.begun);
+        let mut segment = Segment::new(dir, base, 0, begun);
         segment.gauge = Some(Box::default());
-        let path = dir.join(Kind::Log.name(base) + CLEANED);
+        let path = dir.join(Kind::Log.name(base) + suffix);
         let log = files.disk().open(&path, Mode::Truncate).context("create", &path)?;
         let interval = options.index_interval_bytes;
         Ok(Output {
@@ -114,17 +114,8 @@ impl Output {
         remove(&**files.disk(), &dir.join(Kind::Log.name(self.segment.base()) + CLEANED))
     }
 
-    /// Writes the indexes and syncs all files. The directory is not synced.
-    pub(super) fn finish(
-        mut self,
-        files: &Files,
-        dir: &Arc<Path>,
-        originals: &[Source],
-        generation: u64,
-    ) -> Result<Cleaned, LogError> {
-        self.flush()?;
-        self.keep_age(&**files.disk(), originals)?;
-        self.log.sync_data().context("sync", &self.path)?;
+    /// Closes the segment, and returns its offset, time and transaction index as files hold them.
+    pub(super) fn seal(&mut self) -> [(Kind, Vec<u8>); 3] {
         let segment = &mut self.segment;
         let newest = segment.newest.filter(|newest| newest.timestamp.0 >= 0);
         let newest = newest.map(|newest| segment.time_entry(newest));
@@ -135,20 +126,29 @@ impl Output {
         segment.txn_index.written = segment.txn_index.entries.len();
         segment.txn_index.shrink();
         segment.unload_aborted(false);
-        if let Some(last) = originals.last() {
-            segment.begun = last.begun;
-        }
-        let mut kinds = vec![Kind::Log];
-        let contents = [
+        [
             (Kind::OffsetIndex, index::encode(&gauge.offsets)),
             (Kind::TimeIndex, index::encode(&gauge.times)),
             (Kind::TxnIndex, aborted),
-        ];
-        for (kind, bytes) in contents {
-            if kind == Kind::TxnIndex && bytes.is_empty() {
+        ]
+    }
+
+    /// Writes the indexes and the producer `snapshot`, unless that is empty, and syncs all files, but not the
+    /// directory. Returns the kinds of files.
+    pub(super) fn persist(
+        &mut self,
+        files: &Files,
+        dir: &Path,
+        suffix: &str,
+        snapshot: &[u8],
+    ) -> Result<Vec<Kind>, LogError> {
+        self.log.sync_data().context("sync", &self.path)?;
+        let mut kinds = vec![Kind::Log];
+        for (kind, bytes) in self.seal().into_iter().chain([(Kind::Snapshot, snapshot.to_vec())]) {
+            if matches!(kind, Kind::TxnIndex | Kind::Snapshot) && bytes.is_empty() {
                 continue;
             }
-            let path = dir.join(kind.name(segment.base()) + CLEANED);
+            let path = dir.join(kind.name(self.segment.base()) + suffix);
             let write = || {
                 let file = files.disk().open(&path, Mode::Truncate)?;
                 file.write_all_at(&mut [IoSlice::new(&bytes)], 0)?;
@@ -156,6 +156,23 @@ impl Output {
             };
             write().context("write", &path)?;
             kinds.push(kind);
+        }
+        Ok(kinds)
+    }
+
+    /// Completes the `.cleaned` files that replace `originals`.
+    pub(super) fn finish(
+        mut self,
+        files: &Files,
+        dir: &Arc<Path>,
+        originals: &[Source],
+        generation: u64,
+    ) -> Result<Cleaned, LogError> {
+        self.flush()?;
+        self.keep_age(&**files.disk(), originals)?;
+        let kinds = self.persist(files, dir, CLEANED, &[])?;
+        if let Some(last) = originals.last() {
+            self.segment.begun = last.begun;
         }
         Ok(Cleaned {
             disk: Arc::clone(files.disk()),

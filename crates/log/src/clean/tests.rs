@@ -1,6 +1,8 @@
 //! What a cleaning does, one rule at a time. Crashes and the comparison with the whole log are in
 //! `tests/it/compaction.rs`.
 
+mod staging;
+
 use std::path::Path;
 
 use chronik_types::{LeaderEpoch, ProducerEpoch, ProducerId, TopicId};

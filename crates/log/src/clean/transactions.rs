@@ -36,6 +36,12 @@ impl Transactions {
         Transactions { aborted, ..Transactions::default() }
     }
 
+    /// Creates the state for a scan that begins at `base`. It never sees the markers of transactions that ended before,
+    /// so those are left out, or they would stay open.
+    pub(super) fn ending_from(aborted: &[AbortedTxn], base: Offset) -> Transactions {
+        Transactions::new(aborted.iter().filter(|txn| txn.last_offset >= base).copied().collect())
+    }
+
     /// Processes a data batch. Returns whether it belongs to an aborted transaction.
     pub(super) fn on_data(&mut self, header: Header<'_>) -> bool {
         self.begin_up_to(header.last_offset());

@@ -5,6 +5,7 @@
 //! and are searched there. What a crash loses is rebuilt from the batches.
 
 mod offset;
+mod remote;
 mod time;
 pub(crate) mod txn;
 
@@ -13,6 +14,7 @@ use std::io;
 use crate::disk::File;
 
 pub(crate) use offset::OffsetEntry;
+pub use remote::{aborted_in_index, offset_before, position_before};
 pub(crate) use time::TimeEntry;
 pub use txn::AbortedTxn;
 

@@ -47,13 +47,18 @@ impl AbortedTxn {
     }
 }
 
-/// The CRC-32C of these entries as the file holds them.
-pub(crate) fn checksum(entries: &[AbortedTxn]) -> u32 {
+/// Encodes entries in their file format.
+pub(crate) fn encode(entries: &[AbortedTxn]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(entries.len() * ENTRY_LEN);
     for entry in entries {
         entry.encode(&mut bytes);
     }
-    crc_fast::crc32_iscsi(&bytes)
+    bytes
+}
+
+/// The CRC-32C of these entries as the file holds them.
+pub(crate) fn checksum(entries: &[AbortedTxn]) -> u32 {
+    crc_fast::crc32_iscsi(&encode(entries))
 }
 
 /// Decodes the transaction index of the segment that starts at `base`. Returns `None` if it is malformed.

@@ -6,6 +6,7 @@
 //! planned on the originals keep those files open.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use chronik_types::{Millis, Offset};
 
 use super::retention::mark_deleted;
 use super::{Context, Log, RemovalJob};
-use crate::clean::{CLEANED, Cleaned, Cleaning, OffsetMap, Phase, Rules, Source, Upgrade};
+use crate::clean::{CLEANED, Cleaned, Cleaning, OffsetMap, Phase, RemoteCleaning, Rules, Source, Upgrade};
 use crate::error::LogError;
 use crate::segment::{Kind, Segment};
 
@@ -67,7 +68,8 @@ impl Log {
         let stable = self.last_stable_offset(high_watermark.min(self.sync.durable));
         let files = Arc::clone(&self.files);
         let (min_lag, max_lag) = (self.options.min_compaction_lag_ms, self.options.max_compaction_lag_ms);
-        let active = self.segments.len().saturating_sub(1);
+        // Removing a tombstone here would bring back the older values in the remote part.
+        let active = if self.is_tiered() { 0 } else { self.segments.len().saturating_sub(1) };
         let bases: Vec<Offset> = self.segments.iter().map(Segment::base).collect();
         let mut log_to_clean = LogToClean {
             first_dirty: from,
@@ -143,26 +145,39 @@ impl Log {
             sources,
             first_dirty: log_to_clean.first_dirty,
             aborted: Vec::new(),
-            rules: Rules {
-                last_records: self.producers.last_records(),
-                last_mapped: BTreeMap::new(),
-                epoch_starts: self
-                    .epochs
-                    .entries()
-                    .iter()
-                    .filter(|(epoch, _)| epoch.0 > 0)
-                    .map(|&(_, start)| start)
-                    .collect(),
-                upper,
-                now,
-                delete_retention_ms: self.options.delete_retention_ms,
-                keep_deletes_from: upper,
-            },
+            rules: self.rules(upper, now),
             upgrade: Upgrade::new(self.epochs.clone()),
             map,
             phase: Phase::Starting { at: first, base, aborted },
             io_bytes: 0,
         })
+    }
+
+    /// Creates a pass that compacts the remote part below `dirty.end`, which must not be above the last stable offset.
+    /// Tombstones and markers stay `delay_ms` longer than otherwise. Does no I/O.
+    pub fn begin_remote_cleaning(
+        &self,
+        dirty: Range<Offset>,
+        map: OffsetMap,
+        now: Millis,
+        delay_ms: i64,
+    ) -> RemoteCleaning {
+        let mut rules = self.rules(dirty.end, now);
+        rules.delete_retention_ms = rules.delete_retention_ms.saturating_add(delay_ms);
+        RemoteCleaning::new(self, dirty.start, (rules, Upgrade::new(self.epochs.clone())), map)
+    }
+
+    fn rules(&self, upper: Offset, now: Millis) -> Rules {
+        let epochs = self.epochs.entries().iter().filter(|(epoch, _)| epoch.0 > 0);
+        Rules {
+            last_records: self.producers.last_records(),
+            last_mapped: BTreeMap::new(),
+            epoch_starts: epochs.map(|&(_, start)| start).collect(),
+            upper,
+            now,
+            delete_retention_ms: self.options.delete_retention_ms,
+            keep_deletes_from: upper,
+        }
     }
 
     /// Replaces the original segments with a cleaned group. The swap is durable once [`RemovalJob::make_durable`] has

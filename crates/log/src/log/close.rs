@@ -72,7 +72,10 @@ impl Log {
         }
         self.seal_rest()?;
         self.write_indexes(true)?;
-        self.write_snapshot(self.end)?;
+        // Without local batches, a snapshot that a crash tore could not be rebuilt. The one that is there is current.
+        if !self.is_tiered() || self.size_bytes() > 0 {
+            self.write_snapshot(self.end)?;
+        }
         Ok(Some(self.checkpoint_job()))
     }
 }

@@ -27,12 +27,12 @@ const DECOMPRESSED_MAX: usize = 256 << 20;
 /// stable offset, which the partition knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimestampQuery {
-    /// -2, and -4 (earliest local: there is no remote tier): the log's start.
+    /// -2, and -4 (earliest local) if the log is not tiered: the log's start.
     Earliest,
     /// -3 (KIP-734): the record with the largest timestamp from the log start offset on; the first such.
     MaxTimestamp,
-    /// -5 (KIP-1005): the last offset in the remote tier, and -6 (KIP-1023): the earliest offset pending upload. There
-    /// is no remote tier, so the result is -1.
+    /// -5 (KIP-1005): the last offset in the remote tier, and -6 (KIP-1023): the earliest offset pending upload, if
+    /// the log is not tiered. The result is -1.
     Tiered,
     /// The first record with this timestamp or a later one.
     AtOrAfter(Millis),

@@ -4,7 +4,7 @@
 //! - `start <= end` and `recovery point <= durable <= end`. The start can be above the durable offset, since records
 //!   can be deleted before they are synced.
 //! - Offsets below `end` are in the segments, densely apart from what compaction removed, in files whose names are
-//!   their base offsets.
+//!   their base offsets. Only a tiered log may start before its first segment ([`tiered`]).
 //! - Segments rise in base offset and do not overlap; only the last one, the active one, is written to.
 //! - Epochs, producers and indexes describe exactly the batches below `end`.
 //! - A directory and files are made at the first append or full truncation, not before. An idle log holds no file open
@@ -18,12 +18,14 @@ mod checkpoint;
 mod clean;
 mod close;
 mod damage;
+mod export;
 mod flush;
 mod future;
 mod lend;
 mod lookup;
 mod open;
 mod open_together;
+mod prepend;
 mod read;
 mod read_ahead;
 mod recover;
@@ -31,6 +33,7 @@ mod retention;
 mod roll;
 mod small_files;
 mod sync;
+mod tiered;
 mod truncate;
 mod txn_indexes;
 
@@ -52,6 +55,7 @@ pub use aside::TruncatedFile;
 pub use checkpoint::{CheckpointJob, Checkpointed};
 pub use clean::LogToClean;
 pub use damage::{OnDamage, Repairs};
+pub use export::{LocalSegment, SegmentExport, SegmentIndexes, SegmentReader, SnapshotRebuild};
 pub use flush::Flush;
 pub use future::{COPY_STEP_BYTES, Copied, CopyPlan, FutureLog, MoveError};
 pub use lend::{LENT_BYTES_MIN, LentBatches};
@@ -63,6 +67,7 @@ pub use read_ahead::ReadAhead;
 pub use recover::{Recovery, TruncatedTail};
 pub use retention::{RemovalJob, RetentionBlock};
 pub use sync::{SyncJob, Synced};
+pub use tiered::{Offload, RemotePart};
 pub use truncate::Truncation;
 
 pub(crate) use bare::is_bare_folder;
@@ -73,7 +78,7 @@ use sync::SyncState;
 #[cfg(test)]
 mod index_tests;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 /// A log. One owner at a time; see the crate's documentation for what is done outside of the owner's lock.
 #[derive(Debug)]
@@ -186,8 +191,18 @@ impl Log {
     }
 
     /// Replaces the options, as when a topic's configuration changes. Takes effect with the next call.
+    ///
+    /// Switching tiering off deletes the remote part, so the start rises to the local start.
     pub fn reconfigure(&mut self, options: Arc<LogOptions>) {
         self.options = options;
+        if !self.is_tiered() {
+            self.delete_records(self.local_start_offset());
+        }
+    }
+
+    /// The leader epochs, each with its first offset. Records before the first entry have no known epoch.
+    pub fn epochs(&self) -> &[(LeaderEpoch, Offset)] {
+        self.epochs.entries()
     }
 
     /// The newest leader epoch with a known start.

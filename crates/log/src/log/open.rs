@@ -5,6 +5,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use chronik_types::{Millis, Offset, TopicId};
 
 use super::checkpoint::{CheckpointState, EPOCHS};
@@ -13,7 +14,7 @@ use super::damage::OnDamage;
 use super::open_together::{Folder, Opening, Unfinished};
 use super::retention::DELETED;
 use super::sync::SyncState;
-use super::{Context, Log, Recovery, Repairs};
+use super::{Context, Log, Recovery, RemotePart, Repairs};
 use crate::checkpoint::{COPY_MARKER, UNLISTED, epochs, partition_metadata, txn_checksums};
 use crate::clean::CLEANED;
 use crate::disk::{Mode, read_file};
@@ -166,7 +167,13 @@ impl Log {
         }
         let until = open.known_durable;
         recovery.repairs.push(Repairs { path, position: 0, offset, until, what: reason, is_lost: true });
-        self.start_over(until, open.now)
+        if !self.is_tiered() {
+            return self.start_over(until, open.now);
+        }
+        // The start stays, since the store still has what was uploaded.
+        let remote =
+            RemotePart { start: self.start, end: until, epochs: Vec::new(), producer_snapshot: Bytes::new() };
+        self.start_behind(&remote, open.now)
     }
 
     /// Compares `partition.metadata` with the topic id, and writes it if it is not there.
@@ -368,8 +375,9 @@ impl Log {
         self.checkpoint.changed |= listing.has_txn_checksums && self.changed_txn_checksums().is_some();
         self.check_epochs(recovery)?;
         self.epochs_unwritten |= self.epochs.truncate_from_end(self.end);
-        let first = self.segments.first().map_or(self.end, |segment| segment.base());
-        self.start = self.start.max(first);
+        if !self.is_tiered() {
+            self.start = self.local_start_offset();
+        }
         self.epochs_unwritten |= self.epochs.truncate_from_start(self.start);
         self.remove_stray_snapshots(&listing.snapshots, unfinished)?;
         if self.start > self.end {

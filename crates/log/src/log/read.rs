@@ -360,7 +360,7 @@ impl Log {
     /// the end for a follower), at most `max_bytes`; with `at_least_one` the first batch is read even if it is larger.
     /// Reading stops at the end of a segment: ask again for the rest.
     ///
-    /// No data is read. Error: `OffsetOutOfRange` outside of `[start, end]`.
+    /// No data is read. Error: `OffsetOutOfRange` outside of `[local start, end]`.
     pub fn read(
         &self,
         from: Offset,
@@ -368,8 +368,9 @@ impl Log {
         upper: Offset,
         at_least_one: bool,
     ) -> Result<ReadSlice, ReadError> {
-        if from < self.start || from > self.end {
-            return Err(ReadError::OffsetOutOfRange { offset: from, start: self.start, end: self.end });
+        let start = self.local_start_offset();
+        if from < start || from > self.end {
+            return Err(ReadError::OffsetOutOfRange { offset: from, start, end: self.end });
         }
         let upper = upper.min(self.end);
         if from >= upper || (max_bytes == 0 && !at_least_one) {

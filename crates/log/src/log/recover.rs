@@ -392,24 +392,7 @@ impl Log {
             let floor = segment.floor(&files, from).context("read the index of", &path)?;
             // Use the file length: during recovery, a segment's size covers only its trusted prefix.
             let len = log.len().context("get the size of", &path)?.min(i32::MAX as u64) as u32;
-            for found in HeaderScan::new(&*log, floor, len) {
-                let (position, header) = found.map_err(ScanError::into_io).context("read", &path)?;
-                let header = header.view();
-                if header.base_offset() >= to {
-                    return Ok(());
-                }
-                if header.last_offset() < from || !header.has_producer() {
-                    continue;
-                }
-                let marker = if header.is_control() {
-                    let mut scan = BatchScan::new(&*log, position, position + header.size() as u32);
-                    let entry = scan.next().map_err(ScanError::into_io).context("read", &path)?;
-                    entry.and_then(|(_, entry)| marker_of(entry))
-                } else {
-                    None
-                };
-                self.producers.apply(header, marker);
-            }
+            replay_batches(&mut self.producers, &*log, floor..len, from..to).context("read", &path)?;
         }
         Ok(())
     }
@@ -435,6 +418,33 @@ impl Log {
         }
         Ok(())
     }
+}
+
+/// Applies the batches of a segment that lie in these ranges to `producers`.
+pub(super) fn replay_batches(
+    producers: &mut Producers,
+    log: &dyn File,
+    positions: Range<u32>,
+    offsets: Range<Offset>,
+) -> io::Result<()> {
+    for found in HeaderScan::new(log, positions.start, positions.end) {
+        let (position, header) = found.map_err(ScanError::into_io)?;
+        let header = header.view();
+        if header.base_offset() >= offsets.end {
+            break;
+        }
+        if header.last_offset() < offsets.start || !header.has_producer() {
+            continue;
+        }
+        let marker = if header.is_control() {
+            let mut scan = BatchScan::new(log, position, position + header.size() as u32);
+            scan.next().map_err(ScanError::into_io)?.and_then(|(_, entry)| marker_of(entry))
+        } else {
+            None
+        };
+        producers.apply(header, marker);
+    }
+    Ok(())
 }
 
 /// Reads only the headers of the trusted batches in these ranges, since the batches may be large. Returns `None` if

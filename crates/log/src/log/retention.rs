@@ -1,5 +1,8 @@
 //! Retention: deletes whole segments from the front of the log if they are too old, exceed the size limit, or lie below
 //! the log start offset (`UnifiedLog.deleteOldSegments`).
+//!
+//! A tiered log loses only the segments below its start here, and the caller first makes that start durable: after a
+//! crash, a lower one would claim that the deleted records are in the object store.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,6 +14,7 @@ use super::small_files::verified_max_timestamp;
 use super::{Context, Log};
 use crate::disk::Disk;
 use crate::error::LogError;
+use crate::files::Files;
 use crate::segment::{Kind, Segment};
 
 /// The suffix of files that await deletion.
@@ -34,7 +38,11 @@ impl RemovalJob {
 
     /// Makes the renames durable. Blocks; needs no lock.
     pub fn make_durable(&self) -> Result<(), LogError> {
-        self.disk.sync_dir(&self.dir).context("sync", &self.dir)
+        match self.disk.sync_dir(&self.dir) {
+            // The log has been deleted or moved meanwhile.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            synced => synced.context("sync", &self.dir),
+        }
     }
 
     /// Returns the base offsets of the deleted segments.
@@ -64,7 +72,7 @@ pub enum RetentionBlock {
     FutureTimestamp,
 }
 
-fn last_change(segment: &Segment, disk: &dyn Disk) -> Result<Millis, LogError> {
+pub(super) fn last_change(segment: &Segment, disk: &dyn Disk) -> Result<Millis, LogError> {
     if let Some(last_append) = segment.last_append {
         return Ok(last_append);
     }
@@ -72,7 +80,20 @@ fn last_change(segment: &Segment, disk: &dyn Disk) -> Result<Millis, LogError> {
     Ok(disk.modified(&path).context("stat", &path)?.unwrap_or(segment.begun))
 }
 
+/// Records without timestamps are as old as the file's last change (`LogSegment.largestTimestamp`).
+pub(super) fn largest_timestamp(segment: &mut Segment, files: &Files) -> Result<Millis, LogError> {
+    match verified_max_timestamp(segment, files).context("read", &segment.files.path(Kind::Log))? {
+        Some(newest) => Ok(newest.timestamp),
+        None => last_change(segment, &**files.disk()),
+    }
+}
+
 impl Log {
+    /// Whether local segments are deleted by `retention.ms`.
+    fn expires(&self) -> bool {
+        self.options.delete && self.options.retention_ms >= 0 && !self.is_offloaded()
+    }
+
     /// If the first segment was last written more than `retention.ms` ago but cannot be deleted, returns the reason and
     /// the segment's age in milliseconds.
     pub fn retention_block(
@@ -81,7 +102,7 @@ impl Log {
         high_watermark: Offset,
     ) -> Result<Option<(RetentionBlock, i64)>, LogError> {
         let end = self.segments.get(1).map_or(self.end, |next| next.base());
-        let expires = self.options.delete && self.options.retention_ms >= 0;
+        let expires = self.expires();
         let Some(first) = self.segments.first_mut().filter(|first| expires && first.size > 0) else {
             return Ok(None);
         };
@@ -107,7 +128,7 @@ impl Log {
         high_watermark: Offset,
     ) -> Result<Option<Millis>, LogError> {
         let next = self.segments.get(1).map(Segment::base);
-        let expires = self.options.delete && self.options.retention_ms >= 0;
+        let expires = self.expires();
         let Some(first) =
             self.segments.first_mut().filter(|first| expires && (first.size > 0 || next.is_some()))
         else {
@@ -130,7 +151,7 @@ impl Log {
     /// others, or `None` if it would delete none.
     pub fn expired_below(&mut self, now: Millis, high_watermark: Offset) -> Result<Option<Offset>, LogError> {
         self.refuse_if_poisoned()?;
-        let count = self.expired_segments(now, high_watermark)?;
+        let count = self.expired_segments(now, high_watermark, !self.is_tiered())?;
         Ok(self.segments[..count].last().map(|segment| segment.base().next()))
     }
 
@@ -143,7 +164,7 @@ impl Log {
         high_watermark: Offset,
     ) -> Result<Option<RemovalJob>, LogError> {
         self.refuse_if_poisoned()?;
-        let count = self.expired_segments(now, high_watermark)?;
+        let count = self.expired_segments(now, high_watermark, !self.is_tiered())?;
         if count == 0 {
             return Ok(None);
         }
@@ -163,12 +184,36 @@ impl Log {
         renamed.map(|()| Some(job))
     }
 
-    /// Returns how many segments at the front of the log must be deleted.
-    fn expired_segments(&mut self, now: Millis, high_watermark: Offset) -> Result<usize, LogError> {
+    /// Raises the start of a tiered log with `remote.log.copy.disable` past the local segments that `retention.ms` or
+    /// `retention.bytes` has expired. Does nothing to other logs, nor while there is a remote part: that expires first,
+    /// and may be younger.
+    pub fn expire_uncopied(&mut self, now: Millis, high_watermark: Offset) -> Result<(), LogError> {
+        if !self.is_tiered() || self.is_offloaded() || self.recall_end().is_some() {
+            return Ok(());
+        }
+        self.refuse_if_poisoned()?;
+        let count = self.expired_segments(now, high_watermark, true)?;
+        if count > 0 {
+            if count == self.segments.len() {
+                self.roll(now)?;
+            }
+            self.raise_start(self.segments[count].base());
+        }
+        Ok(())
+    }
+
+    /// Returns how many segments at the front of the log must be deleted. Time and size count only `by_policy`.
+    fn expired_segments(
+        &mut self,
+        now: Millis,
+        high_watermark: Offset,
+        by_policy: bool,
+    ) -> Result<usize, LogError> {
         let options = self.options.clone();
+        let by_policy = by_policy && options.delete;
         let files = self.files.clone();
         let mut excess = match options.retention_bytes {
-            bytes if bytes >= 0 && options.delete => self.size_bytes().saturating_sub(bytes as u64),
+            bytes if bytes >= 0 && by_policy => self.size_bytes().saturating_sub(bytes as u64),
             _ => 0,
         };
         for at in 0..self.segments.len() {
@@ -183,14 +228,8 @@ impl Log {
             let below_start = next.is_some_and(|next| next <= start);
             let too_much = excess >= size && excess > 0;
             let mut too_old = false;
-            if !below_start && !too_much && options.delete && options.retention_ms >= 0 {
-                let newest = verified_max_timestamp(segment, &files)
-                    .context("read", &segment.files.path(Kind::Log))?;
-                // Records without timestamps are as old as the file's last change (`LogSegment.largestTimestamp`).
-                let newest = match newest {
-                    Some(newest) => newest.timestamp,
-                    None => last_change(segment, &**files.disk())?,
-                };
+            if !below_start && !too_much && by_policy && options.retention_ms >= 0 {
+                let newest = largest_timestamp(segment, &files)?;
                 too_old = now.0.saturating_sub(newest.0) > options.retention_ms;
             }
             if !below_start && !too_much && !too_old {
@@ -202,7 +241,7 @@ impl Log {
     }
 
     /// Renames the first segment's files to `*.deleted` and removes it from the log.
-    fn mark_first_deleted(&mut self, job: &mut RemovalJob) -> Result<(), LogError> {
+    pub(super) fn mark_first_deleted(&mut self, job: &mut RemovalJob) -> Result<(), LogError> {
         let disk = self.files.disk().clone();
         self.segments[0].release(&self.files)?;
         mark_deleted(&self.segments[0], Kind::ALL, &*disk, job)?;

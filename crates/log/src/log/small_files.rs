@@ -81,7 +81,11 @@ impl Log {
             || batch_at(&first.files, &files, first.size, begins)
                 .context("read", &dir)?
                 .is_none_or(|(_, epoch, _)| epoch.0 < 0);
-        for &(epoch, start) in self.epochs.entries().iter().filter(|(_, start)| *start < self.end) {
+        // Epochs that end before the first batch, as in the remote part of a tiered log, have none to be checked
+        // against.
+        let entries = self.epochs.entries();
+        let local = &entries[entries.partition_point(|(_, start)| *start <= begins).saturating_sub(1)..];
+        for &(epoch, start) in local.iter().filter(|(_, start)| *start < self.end) {
             let after = self.segments.partition_point(|segment| segment.base() <= start);
             let Some(segment) = self.segments.get(after.saturating_sub(1)) else { continue };
             let Some((base, found, _)) =
@@ -98,7 +102,8 @@ impl Log {
         if fits {
             return Ok(());
         }
-        let mut epochs = Epochs::default();
+        let remote = entries.iter().filter(|(_, start)| self.is_tiered() && *start < begins);
+        let mut epochs = Epochs::from_entries(remote.copied());
         for segment in &self.segments {
             let path = segment.files.path(Kind::Log);
             let log = segment.files.log(&files).context("open", &path)?;

@@ -30,7 +30,7 @@ fn try_open(
     Log::open(&Files::new(Arc::new(disk.clone()), 8), opening(options, start, point, clean))
 }
 
-pub(super) fn opening(options: LogOptions, start: i64, point: i64, clean: bool) -> Open {
+pub(crate) fn opening(options: LogOptions, start: i64, point: i64, clean: bool) -> Open {
     Open {
         dir: DIR.into(),
         topic_id: TopicId(uuid::Uuid::from_u128(3)),

@@ -59,7 +59,7 @@ impl Log {
             return Ok(None);
         }
         if self.segments.first().is_none_or(|first| end < first.base()) {
-            let truncation = self.truncate_fully_and_start_at(end, now)?;
+            let truncation = self.truncate_fully_and_start_at(self.truncation_point(end)?, now)?;
             return Ok(Some((truncation, self.flush_of_truncation())));
         }
         if end < self.start {
@@ -99,11 +99,15 @@ impl Log {
 
     /// Where [`Log::truncate_to`] would end the log: at `end`, or at the start of the batch that holds it. Blocks.
     ///
+    /// A tiered log that would end in its remote part goes back to its start. The producer state at `end` is unknown,
+    /// and an empty log that started at `end` would tell other replicas to delete the records before it.
+    ///
     /// Errors: `Io`, `Corrupt`.
     pub fn truncation_point(&self, end: Offset) -> Result<Offset, LogError> {
         let after = self.segments.partition_point(|segment| segment.base() <= end);
         match after.checked_sub(1).filter(|_| end < self.end) {
             Some(at) => Ok(self.place_of(at, end)?.1),
+            None if self.is_tiered() && end < self.local_start_offset() => Ok(end.min(self.start)),
             None => Ok(end),
         }
     }
@@ -135,7 +139,7 @@ impl Log {
         Ok(truncation)
     }
 
-    fn poison_on_error(
+    pub(super) fn poison_on_error(
         &mut self,
         action: impl FnOnce(&mut Log) -> Result<(), LogError>,
     ) -> Result<(), LogError> {
@@ -242,7 +246,7 @@ impl Log {
 
     /// Rolls producer state and snapshots back to the new log end offset, and the file of epochs if it may name some
     /// that are gone. Such files are changed durably, because recovery would apply them to the batches that follow.
-    fn roll_back(&mut self, has_lost_epochs: bool, now: Millis) -> Result<(), LogError> {
+    pub(super) fn roll_back(&mut self, has_lost_epochs: bool, now: Millis) -> Result<(), LogError> {
         self.epochs_unwritten |= has_lost_epochs;
         self.checkpoint.changed = true;
         if self.is_bare() {

@@ -18,6 +18,7 @@ use crate::batch::{EndTxnMarker, Entry, Header};
 use crate::index::AbortedTxn;
 use entry::Producer;
 pub use error::ProducerError;
+pub use snapshot::{only_open_transactions, open_transactions};
 use transactions::Transactions;
 
 /// A producer, as DescribeProducers shows it.
@@ -186,6 +187,11 @@ impl Producers {
     /// The bytes of a snapshot (`<offset>.snapshot`).
     pub(crate) fn to_snapshot(&self) -> Vec<u8> {
         snapshot::encode(&self.entries)
+    }
+
+    /// Whether the bytes are an intact snapshot.
+    pub(crate) fn is_snapshot(bytes: &[u8]) -> bool {
+        snapshot::decode(bytes).is_some()
     }
 
     /// Loads the state from a snapshot, dropping expired producers. Returns `None` if the bytes are damaged.

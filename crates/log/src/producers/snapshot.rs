@@ -55,6 +55,24 @@ pub(super) fn decode(bytes: &[u8]) -> Option<BTreeMap<ProducerId, Box<Producer>>
     entries.chunks_exact(ENTRY_LEN).map(decode_entry).collect()
 }
 
+/// Reduces another cluster's snapshot to the transactions that are open below `end`. Their producers get the lowest
+/// epoch and no sequence number, because this cluster hands out the same ids. Returns `None` if it is damaged.
+pub fn only_open_transactions(bytes: &[u8], end: Offset) -> Option<Vec<u8>> {
+    let mut entries = decode(bytes)?;
+    entries.retain(|_, entry| entry.txn_first_offset.is_some_and(|first| first < end));
+    for entry in entries.values_mut() {
+        entry.epoch = ProducerEpoch(0);
+        entry.coordinator_epoch = -1;
+        entry.batches.clear();
+    }
+    Some(encode(&entries))
+}
+
+/// Returns the producer and the first offset of each transaction that is open in a snapshot; `None` if it is damaged.
+pub fn open_transactions(bytes: &[u8]) -> Option<Vec<(ProducerId, Offset)>> {
+    Some(decode(bytes)?.iter().filter_map(|(id, entry)| Some((*id, entry.txn_first_offset?))).collect())
+}
+
 fn decode_entry(mut bytes: &[u8]) -> Option<(ProducerId, Box<Producer>)> {
     let bytes = &mut bytes;
     let id = ProducerId(i64::from_be_bytes(take(bytes)?));

@@ -353,10 +353,7 @@ impl Segment {
             return Ok(false);
         }
         let file = files.disk().open(&self.files.path(Kind::TxnIndex), Mode::Create)?;
-        let mut bytes = Vec::new();
-        for entry in &self.txn_index.entries[self.txn_index.written..] {
-            entry.encode(&mut bytes);
-        }
+        let bytes = index::txn::encode(&self.txn_index.entries[self.txn_index.written..]);
         let at = self.txn_entries_written() * index::txn::ENTRY_LEN;
         file.write_all_at(&mut [io::IoSlice::new(&bytes)], at as u64)?;
         file.set_len((at + bytes.len()) as u64)?;

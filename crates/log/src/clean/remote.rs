@@ -1,0 +1,106 @@
+//! Compaction of the remote part of a tiered log. The rules are those of [`super::Cleaning`], but the caller brings the
+//! bytes, and decides which segments are replaced together.
+//!
+//! A pass has three phases, each in offset order: the aborted transactions are collected, the keys of the dirty range
+//! are mapped, and the segments from the log's start on are copied.
+
+use chronik_types::Offset;
+
+use super::feed::{Feed, Input};
+use super::staging::Staging;
+use super::transactions::Transactions;
+use super::{OffsetMap, Rules, Upgrade, map_entry};
+use crate::error::{Context, LogError};
+use crate::index::AbortedTxn;
+use crate::segment::AbortedSearch;
+use crate::{Log, StagingArea};
+
+/// A pass over the remote part, created by [`Log::begin_remote_cleaning`]. All methods block.
+#[derive(Debug)]
+pub struct RemoteCleaning {
+    area: StagingArea,
+    first_dirty: Offset,
+    /// The search in the local log: a transaction may be aborted there that has records in the remote part.
+    local: Option<AbortedSearch>,
+    aborted: Vec<AbortedTxn>,
+    transactions: Transactions,
+    rules: Rules,
+    upgrade: Upgrade,
+    map: OffsetMap,
+    is_full: bool,
+}
+
+impl RemoteCleaning {
+    pub(crate) fn new(
+        log: &Log,
+        first_dirty: Offset,
+        (rules, upgrade): (Rules, Upgrade),
+        map: OffsetMap,
+    ) -> Self {
+        RemoteCleaning {
+            area: log.staging_area(),
+            first_dirty,
+            local: Some(log.aborted_transactions(log.start_offset(), rules.upper)),
+            aborted: Vec::new(),
+            transactions: Transactions::default(),
+            rules,
+            upgrade,
+            map,
+            is_full: false,
+        }
+    }
+
+    /// Takes the transaction `index` of the next remote segment. Returns whether a later one can matter.
+    pub fn add_aborted(&mut self, input: &Input, index: &[u8]) -> Result<bool, LogError> {
+        let (aborted, upper) = (input.aborted(index)?, self.rules.upper);
+        self.aborted.extend(aborted.iter().filter(|txn| txn.first_offset < upper));
+        Ok(aborted.last().is_none_or(|txn| txn.last_stable_offset < upper))
+    }
+
+    /// Takes the next bytes of `feed`, and maps its keys. The first input is the one with the first dirty offset.
+    pub fn map(&mut self, feed: &mut Feed, bytes: &[u8]) -> Result<(), LogError> {
+        if let Some(local) = self.local.take() {
+            self.aborted.extend(local.run().context("read the transaction indexes of", &self.area.dir)?);
+            self.aborted.sort_unstable_by_key(|txn| txn.last_offset);
+            self.aborted.dedup_by_key(|txn| txn.last_offset);
+            self.transactions = Transactions::ending_from(&self.aborted, feed.input.wanted.start);
+        }
+        let RemoteCleaning { first_dirty, transactions, rules, map, is_full, .. } = self;
+        feed.push(bytes, |entry| {
+            *is_full = *is_full || !map_entry(entry, *first_dirty, (rules, map, transactions))?;
+            Ok(())
+        })
+    }
+
+    /// Whether the offset map is full, so that the rest of the dirty range is left for the next pass.
+    pub fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    /// Ends the mapping. Returns the offset below which this pass makes the log clean.
+    pub fn begin_copying(&mut self) -> Offset {
+        if !self.is_full {
+            self.map.reached(self.rules.upper.plus(-1));
+        }
+        self.transactions = Transactions::new(std::mem::take(&mut self.aborted));
+        self.map.latest().next()
+    }
+
+    /// Begins an output whose inputs have `size_bytes`.
+    pub fn begin_group(&mut self, size_bytes: u64) {
+        self.upgrade.begin(size_bytes);
+    }
+
+    /// Takes the next bytes of `feed`, and appends what the rules keep of its batches to `staging`.
+    pub fn copy(&mut self, feed: &mut Feed, bytes: &[u8], staging: &mut Staging) -> Result<(), LogError> {
+        let RemoteCleaning { transactions, rules, upgrade, map, .. } = self;
+        let base = feed.input.bounds.start;
+        feed.push(bytes, |entry| {
+            upgrade.copy((entry, base), (rules, map, transactions), &mut staging.output)?;
+            staging.output.aborted(transactions.take_kept());
+            staging.last = Some(entry.describe());
+            Ok(())
+        })?;
+        staging.flush()
+    }
+}
