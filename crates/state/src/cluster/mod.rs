@@ -27,7 +27,7 @@ pub use placement::{Placement, PlacementError, Slot, place};
 pub use random::{Random, Seed};
 pub use sessions::Sessions;
 pub use state::*;
-pub use topic_name::{META_TOPIC, is_internal_topic};
+pub use topic_name::{META_TOPIC, REMOTE_LOG_METADATA_TOPIC, can_be_tiered, is_internal_topic};
 
 /// The controller's state machine.
 #[derive(Clone, Debug)]

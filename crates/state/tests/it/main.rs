@@ -5,6 +5,7 @@
 #![allow(clippy::needless_raw_string_hashes, reason = "expect-test writes them")]
 
 mod cluster;
+mod compacted_tiering;
 mod decisions;
 mod internal_topics;
 mod kafka_log;

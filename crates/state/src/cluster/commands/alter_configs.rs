@@ -7,7 +7,10 @@
 use chronik_config::{AlterOp, Altered, ConfigError, Resource, alter, check_change, check_supported};
 use chronik_types::{ErrorCode, NodeId};
 
-use super::{Change, CommandError, Context, Decision, MIN_INSYNC_REPLICAS, create_meta_topic, repeated};
+use super::{
+    Change, CommandError, Context, Decision, MIN_INSYNC_REPLICAS, compacted_tiering, create_meta_topic,
+    repeated,
+};
 use crate::cluster::configuration;
 use crate::cluster::{ConfigResource, ELIGIBLE_LEADER_REPLICAS_VERSION, ResourceKind, check_topic_name};
 use crate::records::{ClearElrRecord, ConfigRecord, Name};
@@ -113,6 +116,9 @@ pub(super) fn accept(
     check_change(kind, &before, pairs, &configuration::layers(context)).map_err(refused)?;
     let set = altered.iter().filter_map(|(key, value)| Some((&**key, &**value.as_ref()?)));
     check_supported(kind, set).map_err(refused)?;
+    if kind == Resource::Topic {
+        compacted_tiering::check_topic(context, &resource.name, Some(&before), &overrides)?;
+    }
     let cordons = |(key, value): &(Name, Option<Name>)| {
         &**key == "cordoned.log.dirs" && value.as_ref().is_some_and(|value| !value.trim().is_empty())
     };

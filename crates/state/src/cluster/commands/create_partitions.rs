@@ -10,7 +10,7 @@ use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 use super::assignment::Assigner;
 use super::create_topics::{PARTITIONS_MAX, excessive};
 use super::{Change, CommandError, Context, Decision, create_meta_topic, repeated};
-use crate::cluster::{Random, Seed, Topic};
+use crate::cluster::{REMOTE_LOG_METADATA_TOPIC, Random, Seed, Topic};
 use crate::records::Name;
 
 /// Add partitions to topics.
@@ -69,6 +69,12 @@ fn extend(
     changes: &mut Vec<Change>,
 ) -> Result<(), CommandError> {
     create_meta_topic::guard(&more.name, "Extension")?;
+    if *more.name == *REMOTE_LOG_METADATA_TOPIC {
+        let message = format!(
+            "{REMOTE_LOG_METADATA_TOPIC} cannot get more partitions: brokers would not find their remote segments."
+        );
+        return Err(CommandError::new(ErrorCode::InvalidPartitions, message));
+    }
     let topic = context
         .state
         .topic_named(&more.name)

@@ -185,6 +185,7 @@ fn check_configs(context: &Context<'_>, topic: &NewTopic) -> Result<Vec<(Name, N
     check_overrides(Resource::Topic, pairs(), &configuration::layers(context))
         .and_then(|()| check_supported(Resource::Topic, pairs()))
         .map_err(|error| CommandError::new(ErrorCode::InvalidConfig, error.to_string()))?;
+    super::compacted_tiering::check_topic(context, &topic.name, None, &overrides)?;
     Ok(overrides.into_iter().map(|(key, value)| (Name::from(key), Name::from(value))).collect())
 }
 

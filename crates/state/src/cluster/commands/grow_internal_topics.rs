@@ -10,15 +10,16 @@ use super::alter_partition_reassignments::reassign;
 use super::assignment::Replicas;
 use super::{Change, Context, Decision};
 use crate::cluster::leadership::TopicRules;
-use crate::cluster::{ClusterOptions, ClusterState, Partition, Topic};
+use crate::cluster::{ClusterOptions, ClusterState, Partition, REMOTE_LOG_METADATA_TOPIC, Topic};
 
 const REPLICAS: usize = 3;
 
 /// Each topic, and the key that sets its replication factor.
-const TOPICS: [(&str, &str); 3] = [
+const TOPICS: [(&str, &str); 4] = [
     ("__consumer_offsets", "offsets.topic.replication.factor"),
     ("__transaction_state", "transaction.state.log.replication.factor"),
     ("__share_group_state", "share.coordinator.state.topic.replication.factor"),
+    (REMOTE_LOG_METADATA_TOPIC, "rlmm.config.remote.log.metadata.topic.replication.factor"),
 ];
 
 /// Starts reassignments that add the missing replicas. Replies with the number of partitions reassigned.

@@ -11,6 +11,7 @@ mod alter_token;
 mod assign_replicas_to_dirs;
 mod assignment;
 mod balance_leaders;
+mod compacted_tiering;
 mod create_acls;
 mod create_meta_topic;
 mod create_partitions;

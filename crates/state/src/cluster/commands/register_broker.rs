@@ -11,7 +11,7 @@ use chronik_types::{BrokerEpoch, ErrorCode, NodeId, uuid_to_text};
 use uuid::Uuid;
 
 use super::next_step::{Outcome, with_partitions};
-use super::{CommandError, Context, Decision};
+use super::{CommandError, Context, Decision, compacted_tiering};
 use crate::cluster::leadership::Event;
 use crate::cluster::{
     Broker, ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, METADATA_VERSION, RESERVED_DIRECTORIES,
@@ -97,7 +97,8 @@ fn check(context: &Context<'_>, command: &RegisterBroker, replaces: bool) -> Res
         return Err(CommandError::new(ErrorCode::DuplicateBrokerRegistration, message));
     }
     check_directories(context, command)?;
-    check_features(context, command)
+    check_features(context, command)?;
+    compacted_tiering::check_node(context, command.id, &command.features)
 }
 
 fn check_directories(context: &Context<'_>, command: &RegisterBroker) -> Result<(), CommandError> {

@@ -3,7 +3,7 @@
 use chronik_types::{ErrorCode, NodeId};
 use uuid::Uuid;
 
-use super::{Change, CommandError, Context, Decision};
+use super::{Change, CommandError, Context, Decision, compacted_tiering};
 use crate::cluster::{Controller, KRAFT_VERSION};
 use crate::records::{EndpointRecord, FeatureRangeRecord};
 
@@ -40,6 +40,9 @@ pub(super) fn decide(
             );
             return Decision::reply(Err(CommandError::new(ErrorCode::UnsupportedVersion, message)));
         }
+    }
+    if let Err(refused) = compacted_tiering::check_node(context, command.id, &command.features) {
+        return Decision::reply(Err(refused));
     }
     let controller = Controller {
         id: command.id,

@@ -1,6 +1,6 @@
 //! Features, and the behavior that depends on their levels (KIP-584, KIP-778, `MetadataVersion`, `Feature`).
 
-use crate::records::{Change, Record};
+use crate::records::{Change, FeatureRangeRecord, Record};
 
 /// Which records may be written, and at which version.
 pub const METADATA_VERSION: &str = "metadata.version";
@@ -38,6 +38,15 @@ pub const SUPPORTED_FEATURES: &[Feature] = &[
     Feature { name: STREAMS_VERSION, min: 0, max: 1 },
     Feature { name: TRANSACTION_VERSION, min: 0, max: 2 },
 ];
+
+/// What a Chronik controller, and a Chronik broker that has an object store, adds to the features in its registration.
+/// It has no level but 0, so it never reaches a feature record, at which Kafka would stop.
+pub const TIER_FEATURE: Feature = Feature { name: "chronik.tier.version", min: 0, max: 0 };
+
+/// Whether a registration's features include [`TIER_FEATURE`].
+pub fn has_tier_feature(features: &[FeatureRangeRecord]) -> bool {
+    features.iter().any(|feature| &*feature.name == TIER_FEATURE.name)
+}
 
 /// The levels that a new cluster gets, each from a metadata version on (`FeatureVersion.bootstrapMetadataVersion`).
 const DEFAULT_LEVELS: &[(&str, i16, MetadataVersion)] = &[

@@ -31,8 +31,8 @@ pub(super) use apply::collision_key;
 pub use config::{ConfigResource, ResourceKind};
 pub use features::{
     ELIGIBLE_LEADER_REPLICAS_VERSION, Feature, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION,
-    MetadataVersion, SHARE_VERSION, STREAMS_VERSION, SUPPORTED_FEATURES, TRANSACTION_VERSION,
-    missing_dependency, unsupported_level,
+    MetadataVersion, SHARE_VERSION, STREAMS_VERSION, SUPPORTED_FEATURES, TIER_FEATURE, TRANSACTION_VERSION,
+    has_tier_feature, missing_dependency, unsupported_level,
 };
 pub use index::{BrokerLoad, Located};
 pub use node_list::Nodes;
@@ -134,6 +134,11 @@ impl ClusterState {
     /// Every resource that has overrides.
     pub fn configs(&self) -> impl ExactSizeIterator<Item = (&ConfigResource, &OrdMap<Name, Name>)> {
         self.configs.iter()
+    }
+
+    /// Whether no override has changed since `earlier`. Takes constant time, and may err by saying no.
+    pub fn has_configs_of(&self, earlier: &ClusterState) -> bool {
+        self.configs.ptr_eq(&earlier.configs)
     }
 
     /// The resources of one kind that have overrides, by name.

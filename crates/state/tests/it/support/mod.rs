@@ -54,8 +54,13 @@ impl Cluster {
 
     /// Returns the cluster under a new controller that has all decided changes, and takes steps of this size.
     pub fn succeeded(&self, step_partitions: usize) -> Cluster {
+        self.with_options(ClusterOptions { step_partitions, ..options() })
+    }
+
+    /// Returns the cluster under a new controller that has all decided changes, and these options.
+    pub fn with_options(&self, options: ClusterOptions) -> Cluster {
         let (state, end) = (self.state().clone(), self.leader.end());
-        let machine = ClusterMachine::new(ClusterOptions { step_partitions, ..options() }, state.clone());
+        let machine = ClusterMachine::new(options, state.clone());
         Cluster {
             leader: Leader::new(machine, LeaderEpoch(1), end, end),
             committed: ImageBuilder::new(state, end, LeaderEpoch(1)),
