@@ -25,6 +25,7 @@ const TABLE: &[(&str, &str, &[&str])] = &[
         "crates/replica",
         &["chronik-types", "chronik-log", "chronik-config", "chronik-state", "chronik-runtime"],
     ),
+    ("chronik-tier", "crates/tier", &["chronik-types", "chronik-log", "chronik-config", "chronik-runtime"]),
     (
         "chronik-coordinator",
         "crates/coordinator",
@@ -64,6 +65,7 @@ const TABLE: &[(&str, &str, &[&str])] = &[
             "chronik-config",
             "chronik-state",
             "chronik-security",
+            "chronik-tier",
             "chronik-coordinator",
         ],
     ),
@@ -77,6 +79,7 @@ const TABLE: &[(&str, &str, &[&str])] = &[
             "chronik-config",
             "chronik-security",
             "chronik-runtime",
+            "chronik-tier",
             "chronik-broker",
             "chronik-client",
         ],
@@ -107,6 +110,8 @@ const TABLE: &[(&str, &str, &[&str])] = &[
             "chronik-config",
             "chronik-state",
             "chronik-security",
+            "chronik-runtime",
+            "chronik-tier",
             "chronik-broker",
             "chronik-client",
             "chronik-server",
@@ -128,6 +133,7 @@ const ALL_BELOW_BROKER: &[&str] = &[
     "chronik-telemetry",
     "chronik-runtime",
     "chronik-replica",
+    "chronik-tier",
     "chronik-coordinator",
     "chronik-quorum",
 ];
@@ -142,6 +148,7 @@ const ALL_BELOW_SHELL: &[&str] = &[
     "chronik-telemetry",
     "chronik-runtime",
     "chronik-replica",
+    "chronik-tier",
     "chronik-coordinator",
     "chronik-quorum",
     "chronik-broker",
@@ -187,7 +194,12 @@ fn check_map(repo: &Repo) -> Result<Vec<Finding>> {
             allowed.iter().map(|package| package.trim_start_matches("chronik-")).collect();
         let allowed = match allowed.as_slice() {
             [] => "nothing".to_owned(),
-            all if all.len() >= ALL_BELOW_BROKER.len() => "all above".to_owned(),
+            all if ALL_BELOW_BROKER
+                .iter()
+                .all(|package| all.contains(&package.trim_start_matches("chronik-"))) =>
+            {
+                "all above".to_owned()
+            }
             some => some.join(", "),
         };
         Some(format!("| `{name}` | {allowed} |"))

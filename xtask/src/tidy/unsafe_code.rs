@@ -12,6 +12,10 @@ const ALLOWED: &[(&str, &str)] = &[
     ("crates/log/src/disk/page_cache.rs", "a system call that no crate wraps"),
     ("crates/server/src/memory.rs", "the allocator's own functions, which no crate wraps"),
     ("crates/server/src/low_water.rs", "a socket option that no crate wraps"),
+    (
+        "crates/tier/src/bucket/oaep.rs",
+        "RSA-OAEP with SHA3-512, which AWS-LC has and `aws-lc-rs` does not wrap",
+    ),
 ];
 
 pub fn check(repo: &Repo) -> Result<Vec<Finding>> {

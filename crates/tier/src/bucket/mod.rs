@@ -1,0 +1,212 @@
+//! Segments as objects in a store, in the layouts of Aiven's plugin and of Kafka's `LocalTieredStorage`.
+//!
+//! A [`Bucket`] needs no node, so commands use it too. What it reads from the store is checked and never trusted. It
+//! has no time-outs and repeats no request: the store does that. `docs/design/tier-formats.md` gives the reasons.
+
+mod batches;
+mod cache;
+mod chunks;
+mod custom;
+mod encryption;
+mod list;
+mod manifest;
+mod names;
+mod oaep;
+mod open;
+mod requests;
+#[cfg(test)]
+mod tests;
+mod upload;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_config::LayoutConfig;
+use chronik_runtime::blocking;
+use chronik_runtime::env::{Env, Urgency};
+use chronik_runtime::store::{Object, Store, StoreError};
+use parking_lot::Mutex;
+
+pub use self::batches::Batches;
+use self::cache::Cache;
+pub use self::encryption::Keys;
+pub use self::list::{Described, Listed, Listing};
+pub use self::names::IndexKind;
+pub use self::open::OpenSegment;
+pub use self::requests::Counters;
+use self::requests::Requests;
+pub use self::upload::{Content, Throttle, Uploaded};
+use crate::RemoteSegment;
+
+/// The folder, after the prefix, of the objects that only Chronik knows.
+pub const OWN_FOLDER: &str = ".chronik/";
+
+/// Why objects could not be read or written.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The object with this key does not exist.
+    #[error("the object {0} does not exist")]
+    Missing(String),
+    /// The store returned something other than what was uploaded.
+    #[error("the object {key} is damaged: {reason}")]
+    Damaged { key: String, reason: String },
+    /// The configuration has to change: credentials, rights or encryption keys.
+    #[error("{0}")]
+    Refused(String),
+    /// The store did not answer. The same request may succeed later.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The bytes to upload could not be read or encoded.
+    #[error("{0}")]
+    Source(String),
+}
+
+impl Error {
+    fn damaged(key: &str, reason: impl Into<String>) -> Error {
+        Error::Damaged { key: key.to_owned(), reason: reason.into() }
+    }
+}
+
+impl From<StoreError> for Error {
+    fn from(error: StoreError) -> Error {
+        match error {
+            StoreError::NotFound(key) => Error::Missing(key),
+            StoreError::Refused(reason) => Error::Refused(reason),
+            StoreError::Unavailable(reason) => Error::Unavailable(reason),
+        }
+    }
+}
+
+/// Where files are read and where compression and encryption run.
+#[derive(Clone)]
+pub enum Workers {
+    /// On a node's threads for blocking work.
+    Env(Arc<dyn Env>),
+    /// On the caller's thread, for commands and tests.
+    Inline,
+}
+
+impl Workers {
+    /// Runs `work` and yields what it returns.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        urgency: Urgency,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        match self {
+            Workers::Env(env) => blocking::run_as(&**env, urgency, work).await,
+            Workers::Inline => work(),
+        }
+    }
+}
+
+/// How segments are written. A segment's manifest says how it is read.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    pub layout: LayoutConfig,
+    /// The content of the files that `layout.encryption` names. New segments are encrypted if it is set.
+    pub keys: Option<Arc<Keys>>,
+}
+
+impl Options {
+    /// Completes `layout` with its encryption keys. `read_file` returns a file's content, or an error that names it.
+    pub fn load(
+        layout: &LayoutConfig,
+        read_file: impl FnMut(&str) -> Result<Vec<u8>, String>,
+    ) -> Result<Options, String> {
+        let keys = layout.encryption.as_ref().map(|config| Keys::load(config, read_file)).transpose()?;
+        Ok(Options { layout: layout.clone(), keys: keys.map(Arc::new) })
+    }
+}
+
+/// A cluster's objects in a store. Clones share the counters and the cache of manifests.
+#[derive(Clone)]
+pub struct Bucket {
+    requests: Arc<Requests>,
+    options: Arc<Options>,
+    workers: Workers,
+    manifests: Arc<Mutex<Cache>>,
+}
+
+impl Bucket {
+    pub fn new(store: Arc<dyn Store>, options: Options, workers: Workers) -> Bucket {
+        assert!(options.layout.chunk_bytes > 0, "the configuration refuses empty chunks");
+        assert!(options.layout.encryption.is_none() || options.keys.is_some(), "the keys are loaded");
+        let requests = Arc::new(Requests { store, counters: Counters::default() });
+        Bucket { requests, options: Arc::new(options), workers, manifests: Arc::default() }
+    }
+
+    pub fn options(&self) -> &Options {
+        &self.options
+    }
+
+    /// What every key begins with.
+    pub fn prefix(&self) -> &Arc<str> {
+        &self.options.layout.prefix
+    }
+
+    pub fn workers(&self) -> &Workers {
+        &self.workers
+    }
+
+    pub fn counters(&self) -> &Counters {
+        &self.requests.counters
+    }
+
+    /// Returns the objects of another cluster in the same store.
+    pub fn with_prefix(&self, prefix: &str) -> Bucket {
+        let mut options = Options::clone(&self.options);
+        options.layout.prefix = prefix.into();
+        Bucket { options: Arc::new(options), ..self.clone() }
+    }
+
+    /// Returns the keys of all objects that a segment may have, in the order in which they are written.
+    pub fn keys(&self, segment: &RemoteSegment) -> Vec<String> {
+        let stem = self.stem(segment);
+        names::suffixes(self.options.layout.kind).iter().map(|suffix| format!("{stem}{suffix}")).collect()
+    }
+
+    /// Deletes those of a segment's objects that exist, unless they belong to another cluster. The manifest goes first,
+    /// so that it never names objects that are gone.
+    pub async fn delete(&self, segment: &RemoteSegment) -> Result<(), Error> {
+        if segment.origin.is_some() {
+            return Ok(());
+        }
+        self.manifests.lock().remove(&self.stem(segment));
+        let mut keys = self.keys(segment);
+        while let Some(key) = keys.pop() {
+            self.requests.delete(&key).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads an object that is no part of a segment. Here and below, names are keys without the prefix.
+    pub async fn get_object(&self, name: &str) -> Result<Bytes, Error> {
+        self.requests.get(&format!("{}{name}", self.prefix()), None).await
+    }
+
+    /// Writes an object as it is, without compression or encryption.
+    pub async fn put_object(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
+        self.requests.put(&format!("{}{name}", self.prefix()), bytes).await
+    }
+
+    /// Deletes an object, if it exists.
+    pub async fn delete_object(&self, name: &str) -> Result<(), Error> {
+        self.requests.delete(&format!("{}{name}", self.prefix())).await
+    }
+
+    /// Lists the objects whose names begin with `name_prefix`, in order. The results hold names in place of keys.
+    pub async fn list_objects(&self, name_prefix: &str) -> Result<Vec<Object>, Error> {
+        let objects = self.requests.list(&format!("{}{name_prefix}", self.prefix())).await?;
+        let named = |object: Object| {
+            Some(Object { key: object.key.strip_prefix(&**self.prefix())?.to_owned(), ..object })
+        };
+        Ok(objects.into_iter().filter_map(named).collect())
+    }
+
+    /// Returns the key of a segment's objects without their suffixes.
+    fn stem(&self, segment: &RemoteSegment) -> String {
+        let (prefix, name) = names::of_segment(&self.options.layout, segment);
+        format!("{prefix}{name}")
+    }
+}

@@ -1,0 +1,99 @@
+//! Requests to the store, and their counters.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_runtime::store::{Object, Store, StoreError, Upload};
+use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+
+use super::Error;
+
+/// What a bucket has asked of its store. The store's own retries, parts of uploads and pages of listings are not seen.
+#[derive(Clone, Debug, Default)]
+pub struct Counters {
+    pub gets: Counter,
+    pub puts: Counter,
+    pub deletes: Counter,
+    pub lists: Counter,
+    /// Requests that were refused or not answered.
+    pub failures: Counter,
+    pub bytes_read: Counter,
+    pub bytes_written: Counter,
+    /// Why the latest request failed; `None` if it did not.
+    pub failure: Arc<Mutex<Option<String>>>,
+}
+
+pub(super) struct Requests {
+    pub(super) store: Arc<dyn Store>,
+    pub(super) counters: Counters,
+}
+
+impl Requests {
+    pub(super) async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes, Error> {
+        self.counters.gets.inc();
+        let bytes = self.count(self.store.get(key, range).await)?;
+        self.counters.bytes_read.inc_by(bytes.len() as u64);
+        Ok(bytes)
+    }
+
+    /// Reads a range that the object must have. An empty range takes no request.
+    pub(super) async fn get_exactly(&self, key: &str, range: Range<u64>) -> Result<Bytes, Error> {
+        if range.is_empty() {
+            return Ok(Bytes::new());
+        }
+        let (start, expected) = (range.start, range.end - range.start);
+        let bytes = self.get(key, Some(range)).await?;
+        if bytes.len() as u64 != expected {
+            let reason = format!("it has {} bytes from position {start}, not {expected}", bytes.len());
+            return Err(Error::damaged(key, reason));
+        }
+        Ok(bytes)
+    }
+
+    pub(super) async fn put(&self, key: &str, bytes: Bytes) -> Result<(), Error> {
+        let mut upload = self.begin(key, bytes.len() as u64);
+        self.write(&mut *upload, bytes).await?;
+        self.finish(upload).await
+    }
+
+    pub(super) fn begin(&self, key: &str, size_hint: u64) -> Box<dyn Upload> {
+        self.counters.puts.inc();
+        self.store.put(key, size_hint)
+    }
+
+    pub(super) async fn write(&self, upload: &mut dyn Upload, bytes: Bytes) -> Result<(), Error> {
+        self.counters.bytes_written.inc_by(bytes.len() as u64);
+        // A write that succeeds may only have been buffered.
+        upload.write(bytes).await.or_else(|error| self.count(Err(error)))
+    }
+
+    pub(super) async fn finish(&self, upload: Box<dyn Upload>) -> Result<(), Error> {
+        self.count(upload.finish().await)
+    }
+
+    pub(super) async fn delete(&self, key: &str) -> Result<(), Error> {
+        self.counters.deletes.inc();
+        self.count(self.store.delete(key).await)
+    }
+
+    /// Lists objects in the order of their keys.
+    pub(super) async fn list(&self, prefix: &str) -> Result<Vec<Object>, Error> {
+        self.counters.lists.inc();
+        let mut objects = self.count(self.store.list(prefix).await)?;
+        objects.sort_by(|a, b| a.key.cmp(&b.key));
+        Ok(objects)
+    }
+
+    fn count<T>(&self, result: Result<T, StoreError>) -> Result<T, Error> {
+        *self.counters.failure.lock() = match &result {
+            Err(StoreError::Refused(reason) | StoreError::Unavailable(reason)) => {
+                self.counters.failures.inc();
+                Some(reason.clone())
+            }
+            Ok(_) | Err(StoreError::NotFound(_)) => None,
+        };
+        Ok(result?)
+    }
+}

@@ -1,0 +1,368 @@
+//! The remote segments of one partition, and the look-ups in them.
+//!
+//! Finished segments overlap: replicas roll at different offsets, deposed leaders finish their uploads, and a rewrite
+//! replaces several segments with one. So each (epoch, offset) is assigned to the last segment that finished with it,
+//! in a map of disjoint *pieces*. A segment that has lost offsets to a later one is *shadowed*, and gets them back if
+//! that one is deleted first.
+//!
+//! Unlike Kafka's catalog, this one has no highest uploaded offset that outlives the segments: what is covered follows
+//! from the segments that are finished now.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use chronik_types::{LeaderEpoch, Millis, Offset};
+use uuid::Uuid;
+
+use crate::lineage::{Lineage, runs_of};
+use crate::records::Update;
+use crate::segment::{RemoteSegment, SegmentId, SegmentState};
+
+/// Offsets of a log that are read from one segment. The segment may go on with records of another lineage.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Span {
+    pub segment: Arc<RemoteSegment>,
+    pub start: Offset,
+    pub end: Offset,
+}
+
+impl Span {
+    /// Estimates the span's share of its segment's size.
+    pub fn size_bytes(&self) -> u64 {
+        share(&self.segment, self.end.0 - self.start.0)
+    }
+}
+
+fn share(segment: &RemoteSegment, offsets: i64) -> u64 {
+    let all = (segment.end.0 - segment.start.0).max(1);
+    u64::try_from(i128::from(segment.size_bytes) * i128::from(offsets) / i128::from(all)).unwrap_or(0)
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Entry {
+    pub(super) segment: Arc<RemoteSegment>,
+    /// If the segment was ever finished: as which one of the partition, and when.
+    pub(super) finished: Option<(u64, Millis)>,
+}
+
+#[derive(Clone, Debug)]
+struct Piece {
+    end: Offset,
+    segment: Arc<RemoteSegment>,
+}
+
+type ByStart = BTreeMap<(Offset, SegmentId), Arc<RemoteSegment>>;
+
+/// The remote segments of a partition.
+#[derive(Debug, Default)]
+pub struct Segments {
+    pub(super) entries: BTreeMap<SegmentId, Entry>,
+    finished: ByStart,
+    unfinished: BTreeSet<SegmentId>,
+    /// By epoch and first offset.
+    pieces: BTreeMap<(LeaderEpoch, Offset), Piece>,
+    shadowed: ByStart,
+    finishes: u64,
+    /// The number of finished segments that have an origin.
+    restored: usize,
+    size_bytes: u64,
+    pub(super) removed_end: Offset,
+}
+
+impl Segments {
+    pub(super) const fn new() -> Segments {
+        Segments {
+            entries: BTreeMap::new(),
+            finished: BTreeMap::new(),
+            unfinished: BTreeSet::new(),
+            pieces: BTreeMap::new(),
+            shadowed: BTreeMap::new(),
+            finishes: 0,
+            restored: 0,
+            size_bytes: 0,
+            removed_end: Offset::ZERO,
+        }
+    }
+
+    /// Whether there is no segment in any state.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Returns the number of finished segments.
+    pub fn count(&self) -> usize {
+        self.finished.len()
+    }
+
+    /// Returns the size of the finished segments, of whatever lineage.
+    pub fn size_bytes(&self) -> u64 {
+        self.size_bytes
+    }
+
+    pub fn get(&self, id: SegmentId) -> Option<&Arc<RemoteSegment>> {
+        self.entries.get(&id).map(|entry| &entry.segment)
+    }
+
+    /// Returns the finished segments of every lineage, by their first offset.
+    pub fn finished(&self) -> impl DoubleEndedIterator<Item = &Arc<RemoteSegment>> {
+        self.finished.values()
+    }
+
+    /// Returns the finished segments whose objects belong to another cluster, by their first offset.
+    pub fn restored(&self) -> impl Iterator<Item = &Arc<RemoteSegment>> {
+        self.finished().filter(|segment| segment.origin.is_some()).take(self.restored)
+    }
+
+    /// Returns the segments that are being uploaded or deleted.
+    pub fn unfinished(&self) -> impl Iterator<Item = &Arc<RemoteSegment>> {
+        self.unfinished.iter().filter_map(|id| self.get(*id))
+    }
+
+    /// Returns the finished segments that a later one overlaps or once overlapped, by their first offset.
+    pub fn shadowed(&self) -> impl Iterator<Item = &Arc<RemoteSegment>> {
+        self.shadowed.values()
+    }
+
+    /// Returns a number that is higher for segments that finished later, and the time at which this one did.
+    pub fn finish(&self, id: SegmentId) -> Option<(u64, Millis)> {
+        self.entries.get(&id)?.finished
+    }
+
+    /// Returns the highest end of a finished segment whose deletion has begun since.
+    pub fn removed_end(&self) -> Offset {
+        self.removed_end
+    }
+
+    /// Returns the finished segment that holds an offset in an epoch.
+    pub fn find_in_epoch(&self, epoch: LeaderEpoch, offset: Offset) -> Option<Arc<RemoteSegment>> {
+        self.holder(epoch, offset).ok().map(|(segment, _)| Arc::clone(segment))
+    }
+
+    /// Returns the span of a log that begins at `offset`, if a finished segment holds that offset.
+    pub fn find(&self, lineage: &Lineage, offset: Offset) -> Option<Span> {
+        let run = |at: Offset| {
+            let (epoch, epoch_end) = lineage.run_at(at);
+            let (segment, end) =
+                self.holder(epoch, at).ok().filter(|_| (lineage.start..epoch_end).contains(&at))?;
+            Some((segment, end.min(epoch_end)))
+        };
+        let (segment, mut end) = run(offset)?;
+        while let Some((_, further)) = run(end).filter(|(next, _)| next.id == segment.id) {
+            end = further;
+        }
+        Some(Span { segment: Arc::clone(segment), start: offset, end })
+    }
+
+    /// Returns the spans of a log from `from` on, in order. Offsets that no segment holds are skipped.
+    pub fn spans<'a>(&'a self, lineage: &'a Lineage, from: Offset) -> impl Iterator<Item = Span> + 'a {
+        let mut at = from.max(lineage.start);
+        std::iter::from_fn(move || {
+            while at < lineage.end {
+                if let Some(span) = self.find(lineage, at) {
+                    at = span.end;
+                    return Some(span);
+                }
+                let (epoch, epoch_end) = lineage.run_at(at);
+                at =
+                    self.holder(epoch, at).err().map_or(epoch_end, |next| next.min(epoch_end)).max(at.next());
+            }
+            None
+        })
+    }
+
+    /// Returns how far finished, valid segments cover a log from `from` on without a hole.
+    pub fn covered(&self, lineage: &Lineage, from: Offset) -> Offset {
+        self.covered_within(lineage, from..lineage.end)
+    }
+
+    /// As [`Segments::covered`], but looks no further than it takes to cover `offsets`.
+    pub fn covered_within(&self, lineage: &Lineage, offsets: Range<Offset>) -> Offset {
+        let mut at = offsets.start;
+        while at < offsets.end
+            && let Ok((holder, _)) = self.holder(lineage.epoch_at(at), at)
+        {
+            let others = self.shadowed.range(..=(at, SegmentId(Uuid::max()))).rev().map(|(_, other)| other);
+            let mut holders = std::iter::once(holder).chain(others);
+            let Some(valid) = holders.find(|segment| segment.end > at && lineage.is_valid(segment)) else {
+                break;
+            };
+            at = valid.end;
+        }
+        at
+    }
+
+    /// Returns the end of a log's last span.
+    pub fn uploaded_end(&self, lineage: &Lineage) -> Option<Offset> {
+        lineage.runs().rev().find_map(|(epoch, run)| {
+            let last = |of| self.pieces.range((of, Offset(i64::MIN))..(of, run.end)).next_back();
+            let end = self.agreeing(epoch).filter_map(last).map(|(_, piece)| piece.end).max()?;
+            (end > run.start).then(|| end.min(run.end))
+        })
+    }
+
+    /// Returns the size of a log's spans, so each offset counts once.
+    pub fn size_in(&self, lineage: &Lineage) -> u64 {
+        let unused = self.partly_unused(lineage).into_iter();
+        let unused = unused.map(|(segment, used)| u64::from(segment.size_bytes) - share(segment, used));
+        self.size_bytes - unused.sum::<u64>()
+    }
+
+    /// Returns the finished segments that may have offsets outside of a log's spans, each with the number of its
+    /// offsets inside. Does not visit the other segments.
+    pub(crate) fn partly_unused(&self, lineage: &Lineage) -> Vec<(&Arc<RemoteSegment>, i64)> {
+        let mut found: BTreeMap<_, _> = self.shadowed.iter().map(|(key, segment)| (*key, segment)).collect();
+        let mut from = (LeaderEpoch(i32::MIN), Offset(i64::MIN));
+        let past_all = (LeaderEpoch(i32::MAX), Offset(i64::MAX)..Offset(i64::MAX));
+        for (epoch, run) in lineage.runs().chain([past_all]) {
+            let between = self.pieces.range(from..(epoch, run.start).max(from)).map(|(_, piece)| piece);
+            for piece in between.chain(self.piece_at(epoch, run.end)) {
+                found.insert((piece.segment.start, piece.segment.id), &piece.segment);
+            }
+            from = (epoch, run.end);
+        }
+        let used = |segment: &RemoteSegment| {
+            let spans = self.spans(lineage, segment.start).take_while(|span| span.start < segment.end);
+            spans.filter(|span| span.segment.id == segment.id).map(|span| span.end.0 - span.start.0).sum()
+        };
+        found.into_values().map(|segment| (segment, used(segment))).collect()
+    }
+
+    /// Adds a segment in its state, unless it is known.
+    pub(super) fn add(&mut self, segment: RemoteSegment, finished: Option<Millis>) -> bool {
+        if self.entries.contains_key(&segment.id) {
+            return false;
+        }
+        self.finishes += 1;
+        let (segment, finished) = (Arc::new(segment), finished.map(|time| (self.finishes, time)));
+        if segment.state == SegmentState::CopyFinished {
+            self.size_bytes += u64::from(segment.size_bytes);
+            self.restored += usize::from(segment.origin.is_some());
+            self.finished.insert((segment.start, segment.id), Arc::clone(&segment));
+            for (epoch, run) in runs_of(&segment) {
+                self.assign(epoch, run, &segment);
+            }
+        } else {
+            self.unfinished.insert(segment.id);
+        }
+        self.entries.insert(segment.id, Entry { segment, finished });
+        true
+    }
+
+    /// Begins the deletion of a segment if it is still being uploaded.
+    pub(super) fn abandon(&mut self, id: SegmentId) -> bool {
+        let entry =
+            self.entries.get_mut(&id).filter(|entry| entry.segment.state == SegmentState::CopyStarted);
+        entry.map(|entry| Arc::make_mut(&mut entry.segment).state = SegmentState::DeleteStarted).is_some()
+    }
+
+    /// Takes a segment to another state, if that is a valid step.
+    pub(super) fn update(&mut self, update: &Update) -> bool {
+        use SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
+        let step = self.get(update.id).map(|segment| (segment.state, update.state));
+        let Some(
+            (CopyStarted, CopyFinished)
+            | (CopyStarted | CopyFinished, DeleteStarted)
+            | (DeleteStarted, DeleteFinished),
+        ) = step
+        else {
+            return false;
+        };
+        let Some(Entry { segment, finished }) = self.remove(update.id) else { return false };
+        let Update { broker, event_time, state, .. } = *update;
+        if state != DeleteFinished {
+            let custom = update.custom.clone();
+            let segment =
+                RemoteSegment { broker, event_time, custom, state, ..Arc::unwrap_or_clone(segment) };
+            self.add(segment, if state == CopyFinished { Some(event_time) } else { finished.map(|at| at.1) });
+        }
+        true
+    }
+
+    fn remove(&mut self, id: SegmentId) -> Option<Entry> {
+        let entry = self.entries.remove(&id)?;
+        let (segment, key) = (&entry.segment, (entry.segment.start, id));
+        self.unfinished.remove(&id);
+        self.shadowed.remove(&key);
+        if self.finished.remove(&key).is_some() {
+            self.size_bytes -= u64::from(segment.size_bytes);
+            self.restored -= usize::from(segment.origin.is_some());
+            self.removed_end = self.removed_end.max(segment.end);
+            for (epoch, run) in runs_of(segment) {
+                let within = (epoch, run.start)..(epoch, run.end);
+                let freed: Vec<_> =
+                    self.pieces.extract_if(within, |_, piece| piece.segment.id == id).collect();
+                for ((_, first), piece) in freed {
+                    self.reassign(epoch, &(first..piece.end));
+                }
+            }
+        }
+        Some(entry)
+    }
+
+    /// Returns the epochs of pieces that a log may use where it has `epoch`, the preferred one first.
+    fn agreeing(&self, epoch: LeaderEpoch) -> impl Iterator<Item = LeaderEpoch> {
+        let others = move |before: &LeaderEpoch| {
+            if epoch != LeaderEpoch::NONE {
+                return (*before == epoch).then_some(LeaderEpoch::NONE);
+            }
+            let below = if *before == epoch { LeaderEpoch(i32::MAX) } else { *before };
+            let ((lower, _), _) = self.pieces.range(..(below, Offset(i64::MIN))).next_back()?;
+            Some(*lower).filter(|lower| *lower > epoch)
+        };
+        std::iter::successors(Some(epoch), others)
+    }
+
+    /// Returns the segment to read an offset from where a log has `epoch`, and up to where. If there is none, returns
+    /// the next offset that has one.
+    fn holder(&self, epoch: LeaderEpoch, offset: Offset) -> Result<(&Arc<RemoteSegment>, Offset), Offset> {
+        let mut next = Offset(i64::MAX);
+        for epoch in self.agreeing(epoch) {
+            if let Some(piece) = self.piece_at(epoch, offset) {
+                return Ok((&piece.segment, piece.end.min(next)));
+            }
+            let later = self.pieces.range((epoch, offset)..=(epoch, Offset(i64::MAX))).next();
+            next = later.map_or(next, |((_, first), _)| next.min(*first));
+        }
+        Err(next)
+    }
+
+    fn piece_at(&self, epoch: LeaderEpoch, offset: Offset) -> Option<&Piece> {
+        let ((of, _), piece) = self.pieces.range(..=(epoch, offset)).next_back()?;
+        (*of == epoch && piece.end > offset).then_some(piece)
+    }
+
+    /// Gives offsets to a segment, and takes them from the segments that had them.
+    fn assign(&mut self, epoch: LeaderEpoch, run: Range<Offset>, segment: &Arc<RemoteSegment>) {
+        for cut in [run.start, run.end] {
+            if let Some(((of, _), before)) = self.pieces.range_mut(..(epoch, cut)).next_back()
+                && *of == epoch
+                && before.end > cut
+            {
+                let rest = before.clone();
+                before.end = cut;
+                self.pieces.insert((epoch, cut), rest);
+            }
+        }
+        for (_, taken) in self.pieces.extract_if((epoch, run.start)..(epoch, run.end), |_, _| true) {
+            self.shadowed.insert((taken.segment.start, taken.segment.id), taken.segment);
+        }
+        self.pieces.insert((epoch, run.start), Piece { end: run.end, segment: Arc::clone(segment) });
+    }
+
+    /// Gives offsets that a deleted segment had back to the segments that it shadowed.
+    fn reassign(&mut self, epoch: LeaderEpoch, freed: &Range<Offset>) {
+        let before_end =
+            self.shadowed.range(..(freed.end, SegmentId(Uuid::nil()))).map(|(_, segment)| segment);
+        let mut heirs: Vec<_> = before_end.filter(|segment| segment.end > freed.start).cloned().collect();
+        heirs.sort_by_key(|segment| self.finish(segment.id));
+        for heir in &heirs {
+            for (_, run) in runs_of(heir).filter(|(of, _)| *of == epoch) {
+                let shared = run.start.max(freed.start)..run.end.min(freed.end);
+                if !shared.is_empty() {
+                    self.assign(epoch, shared, heir);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,265 @@
+//! The task of a reader: plans ranges from its end on and across segments, downloads them in parallel, and checks them
+//! in order. After a failure it begins again at the reader's end, once a client asks.
+
+use std::future::poll_fn;
+use std::ops::Range;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_runtime::env::Urgency;
+use chronik_types::Offset;
+use futures_util::future::join;
+use futures_util::{FutureExt, StreamExt, stream};
+
+use super::memory::Memory;
+use super::split::{Piece, Splitter};
+use super::{Failure, Place, Readers, Source};
+use crate::bucket::{IndexKind, OpenSegment};
+use crate::{SegmentId, Span};
+
+/// The most requests of a reader at a time. With large ranges its window allows fewer.
+const DOWNLOADS_MAX: usize = 16;
+/// What a request costs at least, so that memory also bounds the number of requests.
+const COST_BYTES_MIN: u64 = 64 << 10;
+/// The first and the longest pause after a failure.
+pub(super) const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+pub(super) struct Task {
+    pub(super) readers: Arc<Readers>,
+    pub(super) source: Arc<dyn Source>,
+    pub(super) id: u64,
+}
+
+/// Where the next range begins.
+struct Cursor {
+    span: Span,
+    position: u64,
+    /// The least size of the next range.
+    needed: u64,
+    open: Option<OpenSegment>,
+}
+
+/// What the planner has reserved memory for.
+struct Job {
+    span: Span,
+    range: Range<u64>,
+    cost: u64,
+    open: Option<OpenSegment>,
+}
+
+/// A failure, with the span that it concerns.
+type Failed = (Span, Failure);
+
+pub(super) async fn run(readers: Arc<Readers>, source: Arc<dyn Source>, id: u64) {
+    let task = Task { readers, source, id };
+    let mut work = pin!(join(task.download(), task.search_aborted()));
+    poll_fn(|cx| {
+        let register = |memory: &mut Memory| memory.change(id, |it| it.task = Some(cx.waker().clone()));
+        match task.readers.with(register) {
+            Some(()) => work.as_mut().poll(cx).map(drop),
+            None => Poll::Ready(()),
+        }
+    })
+    .await;
+}
+
+impl Task {
+    /// Waits until `look` finds something. Whatever changes the reader for it must wake the task.
+    pub(super) async fn until<T>(&self, mut look: impl FnMut(&mut Memory) -> Option<T>) -> T {
+        poll_fn(|_| self.readers.with(&mut look).map_or(Poll::Pending, Poll::Ready)).await
+    }
+
+    /// Waits for `pause`, which then doubles, and for a client that asks again.
+    pub(super) async fn back_off(&self, pause: &mut Duration) {
+        self.readers.env.sleep(*pause).await;
+        *pause = (*pause * 2).min(PAUSE_MAX);
+        self.until(|memory| memory.readers.get(&self.id).filter(|it| !it.waiters.is_empty()).map(drop)).await;
+    }
+
+    /// Whether the catalog still names this segment for the offset.
+    pub(super) fn is_current(&self, segment: SegmentId, offset: Offset) -> bool {
+        matches!(self.source.find(offset), Place::Remote(span) if span.segment.id == segment)
+    }
+
+    async fn download(&self) {
+        let (id, mut pause) = (self.id, PAUSE_MIN);
+        let mut splitter: Option<Splitter> = None;
+        loop {
+            let before = self.until(|memory| Some(memory.readers.get(&id)?.end)).await;
+            splitter.take_if(|it| it.is_done() || !self.is_current(it.span.segment.id, before));
+            let result = self.download_from(before, &mut splitter).await;
+            self.readers.with(|memory| memory.cancel(id));
+            let end = self.until(|memory| Some(memory.readers.get(&id)?.end)).await;
+            let Err((span, failure)) = result else { continue };
+            // The objects of a segment that was replaced or deleted meanwhile may be gone.
+            if !self.is_current(span.segment.id, end.max(span.start)) {
+                continue;
+            }
+            if let Some(splitter) = &mut splitter {
+                splitter.rewind();
+            }
+            let code = self.readers.report(&*self.source, &failure);
+            self.readers.with(|memory| {
+                memory.announce(id, |it| (it.failure, it.is_awaited, it.progress) = (Some(code), false, 0));
+            });
+            if end > before {
+                pause = PAUSE_MIN;
+            }
+            self.back_off(&mut pause).await;
+        }
+    }
+
+    /// Downloads from `offset` on, until the ranges that are planned are of no more use.
+    async fn download_from(&self, offset: Offset, splitter: &mut Option<Splitter>) -> Result<(), Failed> {
+        let cursor = splitter.as_mut().map(|splitter| {
+            let needed = splitter.rewind();
+            Cursor { span: splitter.span.clone(), position: splitter.position, needed, open: None }
+        });
+        let jobs = stream::unfold(Some((offset, cursor)), |plan| async move {
+            let (mut offset, mut cursor) = plan?;
+            let job = self.plan(&mut offset, &mut cursor).await;
+            let next = job.is_ok().then_some((offset, cursor));
+            Some((job, next))
+        });
+        let mut downloads = jobs.boxed().map(|job| self.get(job).boxed()).buffered(DOWNLOADS_MAX).boxed();
+        while let Some(download) = downloads.next().await {
+            let (Job { span, range, cost, open }, bytes) = download?;
+            let taken = splitter.take().filter(|splitter| !splitter.is_done());
+            let mut moved = taken.unwrap_or_else(|| Splitter::new(span.clone(), range.start));
+            let split = move || {
+                let split = moved.push(&bytes);
+                (moved, split)
+            };
+            let (moved, (pieces, result)) =
+                self.readers.bucket.workers().run(Urgency::ReadAhead, split).await;
+            let splitter = splitter.insert(moved);
+            let goes_on = self.publish(pieces, cost, splitter.partial.len() as u64);
+            match result {
+                // The index may be what is damaged.
+                Err(_) if splitter.previous.is_none() => {
+                    *splitter = Splitter::new(splitter.span.clone(), 0);
+                    break;
+                }
+                Err(reason) => {
+                    let (key, position) = (open.as_ref().map_or("", OpenSegment::key), splitter.position);
+                    let reason = format!("the object {key} is damaged at position {position}: {reason}");
+                    return Err((span, Failure::of_store(&reason)));
+                }
+                Ok(()) if !goes_on || (splitter.is_done() && range.end < span.segment.size_bytes.into()) => {
+                    break;
+                }
+                Ok(()) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Reserves memory for the next range. Without a cursor, that is in the segment that has `offset`.
+    async fn plan(&self, offset: &mut Offset, cursor: &mut Option<Cursor>) -> Result<Job, Failed> {
+        let mut at = match cursor.take() {
+            Some(cursor) => cursor,
+            None => {
+                let span = self.span_at(*offset).await;
+                let position = self.seek(&span).await.map_err(|failure| (span.clone(), failure))?;
+                Cursor { span, position, needed: 0, open: None }
+            }
+        };
+        let size = u64::from(at.span.segment.size_bytes);
+        let (range_bytes, _) = self.until(|memory| memory.sizes(self.id)).await;
+        // A small segment is one range. It is opened with its download, so that many are opened at a time.
+        if at.open.is_none() && (at.position > 0 || size > range_bytes * 3 / 2) {
+            let open = self.readers.open(&at.span.segment).await;
+            at.open = Some(open.map_err(|failure| (at.span.clone(), failure))?);
+        }
+        let alignment = at.open.as_ref().map_or(size, OpenSegment::alignment).max(1);
+        let first = at.position - at.position % alignment;
+        let end_for = |bytes: u64| {
+            let end = (first + bytes).max(at.position + at.needed.max(1)).next_multiple_of(alignment);
+            if end + bytes / 2 >= size { size } else { end }
+        };
+        let cost = |bytes| (end_for(bytes) - first).max(COST_BYTES_MIN);
+        let bytes = self.until(|memory| memory.reserve(self.id, cost)).await;
+        let (range, cost) = (at.position..end_for(bytes), cost(bytes));
+        *offset = at.span.end;
+        *cursor = (range.end < size).then(|| Cursor {
+            span: at.span.clone(),
+            position: range.end,
+            needed: 0,
+            open: at.open.clone(),
+        });
+        Ok(Job { span: at.span, range, cost, open: at.open })
+    }
+
+    /// Waits until `offset` is in a remote segment. If a client waits for it and it is not, closes the reader: the
+    /// client then looks the offset up itself.
+    async fn span_at(&self, offset: Offset) -> Span {
+        poll_fn(|_| {
+            if let Place::Remote(span) = self.source.find(offset) {
+                return Poll::Ready(Span { start: offset, ..span });
+            }
+            self.readers.with(|memory| {
+                if memory.readers.get(&self.id).is_some_and(|it| it.is_awaited && it.end == offset) {
+                    memory.close(self.id);
+                }
+            });
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Returns the position of a batch at or before the start of the span.
+    async fn seek(&self, span: &Span) -> Result<u64, Failure> {
+        let (segment, offset) = (&span.segment, span.start);
+        if offset <= segment.start || u64::from(segment.size_bytes) <= COST_BYTES_MIN {
+            return Ok(0);
+        }
+        let base = segment.start;
+        let floor = move |index: &[u8]| chronik_log::position_before(index, base, offset);
+        let position = self.readers.search_index(segment, IndexKind::Offset, floor).await?;
+        Ok(if position < segment.size_bytes { position.into() } else { 0 })
+    }
+
+    async fn get(&self, job: Result<Job, Failed>) -> Result<(Job, Bytes), Failed> {
+        let mut job = job?;
+        if job.range.is_empty() {
+            return Ok((job, Bytes::new()));
+        }
+        let span = job.span.clone();
+        let open = match job.open.take() {
+            Some(open) => open,
+            None => self.readers.open(&span.segment).await.map_err(|failure| (span.clone(), failure))?,
+        };
+        let bytes = open.read(job.range.clone()).await.map_err(|error| (span, Failure::of_store(&error)))?;
+        Ok((Job { open: Some(open), ..job }, bytes))
+    }
+
+    /// Turns a reservation into pieces and a partial batch. Returns whether there is memory to keep the latter.
+    fn publish(&self, pieces: Vec<Piece>, cost: u64, partial: u64) -> bool {
+        self.readers.with(|memory| {
+            let (now, has_pieces) = (memory.now, !pieces.is_empty());
+            let reserved = memory.change(self.id, |reader| {
+                (reader.usage.reserved, reader.usage.partial) = (reader.usage.reserved - cost, partial);
+                if pieces.iter().all(|piece| piece.batches.is_empty()) {
+                    // The range lay before the wanted offset, or within one batch.
+                    (reader.progress, reader.is_sequential) = (reader.progress + cost, true);
+                }
+                for piece in pieces {
+                    assert_eq!(piece.start, reader.end, "pieces follow each other");
+                    (reader.end, reader.usage.unread) = (piece.end, reader.usage.unread + piece.memory());
+                    reader.pieces.push_back(Piece { arrived: now, ..piece });
+                }
+                // The search for aborted transactions looks at the new pieces.
+                reader.wake_task();
+                reader.usage.reserved
+            });
+            if has_pieces {
+                memory.announce(self.id, |reader| (reader.failure, reader.is_awaited) = (None, false));
+            }
+            partial == 0 || reserved != Some(0) || !memory.has_too_many_partial()
+        })
+    }
+}

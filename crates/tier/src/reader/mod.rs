@@ -1,0 +1,253 @@
+//! Reads of remote segments.
+//!
+//! A request never waits for the store: [`Readers::take`] serves what is in memory and leaves the rest to a *reader*,
+//! which outlives the request. A reader belongs to one position in one partition, serves all clients there, and reads
+//! ahead of them. All readers of a node share one bound on memory. While nobody reads there is no task and no memory.
+
+mod aborted;
+mod download;
+mod indexes;
+mod memory;
+mod split;
+mod take;
+#[cfg(test)]
+mod tests;
+mod time;
+
+use std::any::Any;
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use chronik_log::AbortedTxn;
+use chronik_runtime::env::Env;
+use chronik_runtime::line_limit::LineLimit;
+use chronik_runtime::tasks::Tasks;
+use chronik_types::{ErrorCode, Name, Offset, PartitionIndex, TopicId};
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
+
+use crate::Span;
+use crate::bucket::Bucket;
+use indexes::Lanes;
+use memory::Memory;
+pub use take::{Batches, Request, Taken};
+pub use time::Search;
+
+/// The most manifests and the most indexes that are loaded at a time.
+const MANIFEST_LANES: usize = 64;
+const INDEX_LANES: usize = 16;
+/// How often readers are looked after, and how often while there is a quota that they may wait for.
+const SWEEP: Duration = Duration::from_secs(1);
+const SWEEP_WITH_QUOTA: Duration = Duration::from_millis(100);
+
+/// A replica whose remote segments are read. It is displayed as the partition's name.
+pub trait Source: fmt::Display + Send + Sync {
+    fn key(&self) -> (TopicId, PartitionIndex);
+
+    /// Looks an offset up, as things are now.
+    fn find(&self, offset: Offset) -> Place;
+
+    /// Returns the aborted transactions that begin below `to` and whose markers are at or after `from`, or `None` if
+    /// `from` is no longer local.
+    fn local_aborted(
+        &self,
+        from: Offset,
+        to: Offset,
+    ) -> BoxFuture<'_, Result<Option<Vec<AbortedTxn>>, ErrorCode>>;
+}
+
+/// Where an offset is.
+pub enum Place {
+    /// The span ends after the offset, and at the local start or before it.
+    Remote(Span),
+    Local,
+    /// It should be remote, but the catalog has no segment for it.
+    Missing,
+    /// The catalog is not loaded, or the replica has been closed or no longer has the offset.
+    Unknown,
+}
+
+/// Who reads. Memory is divided among clients.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Client {
+    Connection(u64),
+    ShareGroup(Name),
+}
+
+/// The settings that may change at any time.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Limits {
+    pub memory_bytes: u64,
+    /// The most bytes of segments that are downloaded in a second.
+    pub rate_max: Option<u64>,
+}
+
+impl Limits {
+    /// The part of the memory that is for indexes.
+    fn index_bytes(self) -> u64 {
+        self.memory_bytes / 8
+    }
+}
+
+/// The metrics of remote reads.
+#[derive(Clone, Debug, Default)]
+pub struct ReadMetrics {
+    /// Bytes of batches that were served.
+    pub bytes: Counter,
+    /// Reads that failed because of the store, an object or a hole in the catalog.
+    pub failures: Counter,
+    pub readers: Gauge,
+    pub memory_bytes: Gauge,
+}
+
+/// Somebody to be woken once, when a request is worth repeating.
+pub struct Waiter {
+    target: Weak<dyn Any + Send + Sync>,
+    wake: Box<dyn FnOnce() + Send>,
+}
+
+impl Waiter {
+    /// The waiter lasts no longer than `target`, and replaces an earlier one for it. `wake` is called without a lock.
+    pub fn new<T: Send + Sync + 'static>(target: &Arc<T>, wake: impl FnOnce(&T) + Send + 'static) -> Waiter {
+        let weak = Arc::downgrade(target);
+        let target = Weak::<T>::clone(&weak);
+        Waiter { target, wake: Box::new(move || weak.upgrade().map_or((), |target| wake(&target))) }
+    }
+
+    fn is_alive(&self) -> bool {
+        self.target.strong_count() > 0
+    }
+
+    fn is_same(&self, other: &Waiter) -> bool {
+        self.target.ptr_eq(&other.target)
+    }
+}
+
+/// What clients are told, and what the operator is told if the cause does not pass by itself.
+struct Failure {
+    code: ErrorCode,
+    reason: Option<String>,
+}
+
+impl Failure {
+    fn of_store(reason: &dyn fmt::Display) -> Failure {
+        Failure { code: ErrorCode::KafkaStorageError, reason: Some(reason.to_string()) }
+    }
+
+    fn silent(code: ErrorCode) -> Failure {
+        Failure { code, reason: None }
+    }
+
+    fn at(place: &Place, offset: Offset) -> Failure {
+        match place {
+            Place::Missing => Failure::of_store(&format!("no remote segment has the offset {offset}")),
+            _ => Failure::silent(ErrorCode::ReplicaNotAvailable),
+        }
+    }
+}
+
+/// The remote reads of a node.
+pub struct Readers {
+    bucket: Bucket,
+    env: Arc<dyn Env>,
+    tasks: Arc<Tasks>,
+    limits: Box<dyn Fn() -> Limits + Send + Sync>,
+    metrics: ReadMetrics,
+    memory: Mutex<Memory>,
+    /// Whether a reader waits for memory. It spares the fetches of local records the lock.
+    has_queue: AtomicBool,
+    manifest_lanes: Lanes,
+    index_lanes: Lanes,
+    lines: LineLimit,
+}
+
+impl Readers {
+    pub fn new(
+        bucket: Bucket,
+        (env, tasks): (Arc<dyn Env>, Arc<Tasks>),
+        limits: impl Fn() -> Limits + Send + Sync + 'static,
+        metrics: ReadMetrics,
+    ) -> Arc<Readers> {
+        Arc::new(Readers {
+            bucket,
+            env,
+            tasks,
+            limits: Box::new(limits),
+            metrics,
+            memory: Mutex::default(),
+            has_queue: AtomicBool::new(false),
+            manifest_lanes: Lanes::new(MANIFEST_LANES),
+            index_lanes: Lanes::new(INDEX_LANES),
+            lines: LineLimit::default(),
+        })
+    }
+
+    /// Takes note that a client has found none of the remote batches that it wants now. Those that were read for its
+    /// other partitions, which it may have paused, then do not keep it waiting. `has_asked` says that it has just
+    /// asked for some.
+    pub fn starve(self: &Arc<Self>, client: &Client, has_asked: bool) {
+        if has_asked || self.has_queue.load(Ordering::Relaxed) {
+            self.with(|memory| memory.starve(client));
+        }
+    }
+
+    fn report(&self, source: &dyn Source, failure: &Failure) -> ErrorCode {
+        if let Some(reason) = &failure.reason {
+            self.metrics.failures.inc();
+            // Clients retry for as long as the cause lasts, so the limit of a second applies to a minute.
+            if let Some(left_out) = self.lines.take(self.env.elapsed() / 60) {
+                tracing::warn!(
+                    partition = %source,
+                    left_out,
+                    "remote records cannot be read: {reason}. Clients retry; `chronik tier verify` checks the bucket"
+                );
+            }
+        }
+        failure.code
+    }
+
+    /// Calls `change` under the lock, and then does what follows from it.
+    fn with<T>(self: &Arc<Self>, change: impl FnOnce(&mut Memory) -> T) -> T {
+        let (limits, now) = ((self.limits)(), self.env.elapsed());
+        let mut memory = self.memory.lock();
+        (memory.limits, memory.now) = (limits, now.max(memory.now));
+        let result = change(&mut memory);
+        memory.grant();
+        self.has_queue.store(memory.has_queue(), Ordering::Relaxed);
+        let bytes = memory.usage.total() + memory.indexes.bytes;
+        self.metrics.memory_bytes.set(bytes as i64);
+        self.metrics.readers.set(memory.readers.len() as i64);
+        let is_used = bytes > 0 || !memory.readers.is_empty();
+        let needs_sweeper = is_used && !std::mem::replace(&mut memory.has_sweeper, true);
+        let woken = std::mem::take(&mut memory.woken);
+        drop(memory);
+        for waiter in woken {
+            (waiter.wake)();
+        }
+        if needs_sweeper {
+            self.tasks.spawn(Arc::clone(self).sweep());
+        }
+        result
+    }
+
+    fn sweep(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            loop {
+                self.env
+                    .sleep(if (self.limits)().rate_max.is_some() { SWEEP_WITH_QUOTA } else { SWEEP })
+                    .await;
+                let goes_on = self.with(|memory| {
+                    memory.has_sweeper = memory.sweep();
+                    memory.has_sweeper
+                });
+                if !goes_on {
+                    return;
+                }
+            }
+        })
+    }
+}

@@ -1,0 +1,137 @@
+//! Searches by time in remote segments (ListOffsets).
+//!
+//! The catalog selects the segment and its time index the offset from which an ordinary reader gets the batches. So a
+//! search takes its memory like a consumer, and the fetch that follows it finds its batches in memory.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_log::Located;
+use chronik_log::batch::{BatchError, Entries, Entry, first_at_or_after, max_timestamp_from};
+use chronik_runtime::env::Urgency;
+use chronik_types::{ErrorCode, Millis, Offset};
+
+use super::{Client, Failure, Readers, Request, Source, Taken};
+use crate::Span;
+use crate::bucket::IndexKind;
+
+/// Cap for the decompression of one batch, in bytes.
+const DECOMPRESSED_MAX: usize = 256 << 20;
+
+/// A search in one partition. Its errors are those that clients retry.
+pub struct Search<'a> {
+    pub readers: &'a Arc<Readers>,
+    pub source: &'a Arc<dyn Source>,
+    pub client: &'a Client,
+}
+
+impl Search<'_> {
+    /// Returns the first record in `spans`, which ascend, whose timestamp is at least `timestamp`.
+    pub async fn at_or_after(&self, spans: &[Span], timestamp: Millis) -> Result<Option<Located>, ErrorCode> {
+        for span in spans.iter().filter(|span| span.segment.max_timestamp >= timestamp) {
+            let (readers, segment, base) = (self.readers, &span.segment, span.segment.start);
+            if segment.size_bytes == 0 {
+                continue;
+            }
+            let floor = move |index: &[u8]| chronik_log::offset_before(index, base, timestamp);
+            let floor = readers.search_index(segment, IndexKind::Timestamp, floor).await;
+            let from = floor.map_err(|failure| readers.report(&**self.source, &failure))?.max(span.start);
+            if let Some(found) = self.scan(from, span.end, Some(timestamp)).await? {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the first record with the largest timestamp, of those in `spans` and `later`, which follows them.
+    pub async fn max_timestamp(
+        &self,
+        mut spans: Vec<Span>,
+        later: Option<Located>,
+    ) -> Result<Option<Located>, ErrorCode> {
+        let rank = |found: &Located| (found.timestamp, Reverse(found.offset));
+        let mut best = later;
+        spans.sort_by_key(|span| Reverse(span.segment.max_timestamp));
+        for span in &spans {
+            let max = span.segment.max_timestamp;
+            if max.0 < 0 || best.is_some_and(|best| rank(&best) > (max, Reverse(span.start))) {
+                break;
+            }
+            let found = match self.at_or_after(std::slice::from_ref(span), max).await? {
+                // That record was deleted, and the index cannot tell the largest timestamp of the others.
+                None => self.scan(span.start, span.end, None).await?,
+                found => found,
+            };
+            best = best.into_iter().chain(found).max_by_key(rank);
+        }
+        Ok(best)
+    }
+
+    /// Returns the first record in `[from, to)` at or after the timestamp; without one, the first with the largest.
+    async fn scan(
+        &self,
+        mut from: Offset,
+        to: Offset,
+        timestamp: Option<Millis>,
+    ) -> Result<Option<Located>, ErrorCode> {
+        let (readers, mut best) = (self.readers, None);
+        while best.is_none() || timestamp.is_none() {
+            let request = Request {
+                client: self.client,
+                offset: from,
+                upper: to,
+                min_bytes: 0,
+                max_bytes: 1 << 20,
+                at_least_one: true,
+                read_committed: false,
+            };
+            let mut batches = match readers.read(self.source, request).await {
+                Taken::Batches(batches) => batches,
+                Taken::Failed(code) => return Err(code),
+                // The segments have come back to disk meanwhile.
+                Taken::Local(_) => return Err(ErrorCode::ReplicaNotAvailable),
+                _ => break,
+            };
+            let bytes = batches.send();
+            let search = move || search(&bytes, from, timestamp, best);
+            best = readers.bucket.workers().run(Urgency::Heavy, search).await.map_err(|error| {
+                let reason = format!("a batch at or after offset {from} cannot be decoded: {error}");
+                readers.report(&**self.source, &Failure::of_store(&reason))
+            })?;
+            from = batches.end;
+            if best.is_some() && timestamp.is_some() {
+                batches.stop();
+            }
+        }
+        Ok(best)
+    }
+}
+
+fn search(
+    bytes: &[u8],
+    from: Offset,
+    timestamp: Option<Millis>,
+    mut best: Option<Located>,
+) -> Result<Option<Located>, BatchError> {
+    for entry in Entries::new(bytes) {
+        let (entry, mut buffer) = (entry?, Bytes::new());
+        let least = timestamp.unwrap_or(Millis(best.map_or(0, |best| best.timestamp.0.saturating_add(1))));
+        if matches!(entry, Entry::Batch(batch) if batch.header().max_timestamp() < least) {
+            continue;
+        }
+        let batch = entry.to_batch(&mut buffer, DECOMPRESSED_MAX)?;
+        let wanted = match timestamp {
+            Some(timestamp) => timestamp,
+            None => max_timestamp_from(batch, from, DECOMPRESSED_MAX)?.max(least),
+        };
+        if let Some(found) = first_at_or_after(batch, wanted, from, DECOMPRESSED_MAX)? {
+            let leader_epoch = Some(batch.header().leader_epoch()).filter(|epoch| epoch.0 >= 0);
+            best = Some(Located { timestamp: found.timestamp, offset: found.offset, leader_epoch });
+            if timestamp.is_some() {
+                break;
+            }
+        }
+    }
+    Ok(best)
+}

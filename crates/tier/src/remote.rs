@@ -1,0 +1,151 @@
+//! What the parts of a broker share of tiered storage: the bucket, the catalogs that it follows, and the metrics.
+//!
+//! There is one catalog for each partition of the metadata topic. It counts as *loaded* once it has everything that was
+//! committed when the broker began to follow it. From then on it lags by one fetch, or by more while that partition has
+//! no leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_runtime::wait::{Changes, Wait};
+use chronik_types::{Offset, PartitionIndex, TopicId};
+use parking_lot::{Mutex, RwLock};
+
+use crate::bucket::Bucket;
+use crate::catalog::{Catalog, Segments};
+use crate::lineage::Lineage;
+use crate::metrics::TierMetrics;
+use crate::records::metadata_partition;
+
+/// A broker's view of the object store.
+pub struct Remote {
+    pub bucket: Bucket,
+    pub metrics: TierMetrics,
+    /// May be taken under a partition's lock. No lock is taken under it.
+    state: RwLock<State>,
+    touched: Mutex<BTreeSet<(TopicId, PartitionIndex)>>,
+    changes: Changes,
+}
+
+/// What a broker has read of one partition of the metadata topic.
+#[derive(Debug, Default)]
+pub struct Followed {
+    pub catalog: Catalog,
+    /// The offset of the next record.
+    pub next: Offset,
+    /// The elapsed time at which it last had all that was committed; `None` until it is loaded.
+    pub current_at: Option<Duration>,
+}
+
+#[derive(Default)]
+struct State {
+    /// By partition of the metadata topic.
+    followed: Vec<Followed>,
+    /// The topics whose finished segments may be about to be deleted, each with the elapsed time until which they may.
+    distrusted: BTreeMap<TopicId, Duration>,
+}
+
+impl State {
+    fn place(&self, topic_id: TopicId, index: PartitionIndex) -> PartitionIndex {
+        metadata_partition(topic_id, index, self.followed.len() as u32)
+    }
+
+    /// Returns a partition's segments, and when they were last known to be current.
+    fn segments(&self, topic_id: TopicId, index: PartitionIndex) -> Option<(&Segments, Duration)> {
+        let followed = self.followed.get(self.place(topic_id, index).0 as usize)?;
+        Some((followed.catalog.partition(topic_id, index), followed.current_at?))
+    }
+}
+
+impl Remote {
+    pub fn new(bucket: Bucket) -> Remote {
+        let (metrics, changes) = (TierMetrics::new(bucket.counters()), Changes::default());
+        Remote { bucket, metrics, state: RwLock::default(), touched: Mutex::default(), changes }
+    }
+
+    /// Calls `look` with a partition's segments, under a lock. Returns `None` while its catalog is not loaded.
+    pub fn with<T>(
+        &self,
+        topic_id: TopicId,
+        index: PartitionIndex,
+        look: impl FnOnce(&Segments) -> T,
+    ) -> Option<T> {
+        self.state.read().segments(topic_id, index).map(|(segments, _)| look(segments))
+    }
+
+    /// Returns up to where local retention may delete `offsets` of a log: as [`Segments::covered_within`], but
+    /// nothing while the catalog is not loaded or not trusted.
+    pub fn covered(
+        &self,
+        topic_id: TopicId,
+        index: PartitionIndex,
+        lineage: &Lineage,
+        offsets: Range<Offset>,
+    ) -> Offset {
+        let state = self.state.read();
+        let distrusted = state.distrusted.get(&topic_id);
+        let trusted =
+            state.segments(topic_id, index).filter(|(_, at)| distrusted.is_none_or(|until| at > until));
+        trusted.map_or(offsets.start, |(segments, _)| segments.covered_within(lineage, offsets))
+    }
+
+    /// Lets no segment of a topic count for [`Remote::covered`] until its catalog has been current after `until`. When
+    /// tiering is switched off and on again, a deletion that was decided in between may still be on its way.
+    pub fn distrust(&self, topic_id: TopicId, until: Duration) {
+        self.state.write().distrusted.insert(topic_id, until);
+    }
+
+    /// Forgets what [`Remote::distrust`] was told of a deleted topic.
+    pub fn forget_topic(&self, topic_id: TopicId) {
+        self.state.write().distrusted.remove(&topic_id);
+    }
+
+    /// Notes a change of a partition that does not mark it for periodic work: its segments changed, or it was closed.
+    pub fn touch(&self, topic_id: TopicId, index: PartitionIndex) {
+        self.touched.lock().insert((topic_id, index));
+    }
+
+    /// Returns the partitions that were touched since the last call.
+    pub fn take_touched(&self) -> BTreeSet<(TopicId, PartitionIndex)> {
+        std::mem::take(&mut self.touched.lock())
+    }
+
+    /// Completes when any catalog has read further or is loaded. Call it before looking, or a change may be missed.
+    pub fn changed(&self) -> Arc<Wait> {
+        self.changes.next()
+    }
+
+    /// Returns the partition of the metadata topic that holds a partition's records.
+    pub fn place(&self, topic_id: TopicId, index: PartitionIndex) -> PartitionIndex {
+        self.state.read().place(topic_id, index)
+    }
+
+    /// Replaces all catalogs. The metadata topic has as many partitions as `followed` has elements.
+    pub fn reset(&self, followed: Vec<Followed>) {
+        let former = std::mem::replace(&mut self.state.write().followed, followed);
+        drop(former);
+        self.changes.notify();
+    }
+
+    /// Changes the catalog of a partition of the metadata topic.
+    pub fn update<T>(&self, at: PartitionIndex, change: impl FnOnce(&mut Followed) -> T) -> Option<T> {
+        let mut state = self.state.write();
+        let followed = state.followed.get_mut(at.0 as usize)?;
+        let progress = |followed: &Followed| (followed.next, followed.current_at.is_some());
+        let before = progress(followed);
+        let done = change(followed);
+        let has_changed = progress(followed) != before;
+        drop(state);
+        if has_changed {
+            self.changes.notify();
+        }
+        Some(done)
+    }
+
+    /// Calls `look` with the catalog of a partition of the metadata topic, loaded or not.
+    pub fn followed<T>(&self, at: PartitionIndex, look: impl FnOnce(&Followed) -> T) -> Option<T> {
+        self.state.read().followed.get(at.0 as usize).map(look)
+    }
+}

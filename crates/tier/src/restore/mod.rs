@@ -1,0 +1,19 @@
+//! What makes the bucket alone enough for a new cluster (docs/design/tier-restore.md).
+//!
+//! Brokers save what the manifests lack ([`Saved`]). A restore picks one lineage of each partition's segments
+//! ([`choose`]), joins it with what the cluster had itself restored ([`Restorable`]), and enters the result into the
+//! new cluster's catalog as segments with an [`Origin`](crate::Origin).
+
+mod choose;
+mod objects;
+mod outcomes;
+mod plan;
+mod saved;
+#[cfg(test)]
+mod tests;
+
+pub use choose::{Chosen, choose, newest};
+pub use objects::{SavedObject, list_saved, load};
+pub use outcomes::{aborted_later, describe_aborted};
+pub use plan::{Obstacle, Present, Restorable, Step, restored_range};
+pub use saved::{Ancestor, Groups, Id, Saved, SavedOffset, SavedOffsets, SavedPartition, SavedTopic, Topics};

@@ -1,0 +1,90 @@
+//! The objects that hold the saved state: `.chronik/saved/<cluster>/<broker>-<sequence>.json.zst`.
+//!
+//! No object is overwritten, so a write that lands late replaces nothing. A broker writes a new object, then deletes
+//! those that it has merged into it.
+
+use std::collections::BTreeMap;
+
+use chronik_types::NodeId;
+
+use super::Saved;
+use crate::bucket::{Bucket, Error, OWN_FOLDER};
+
+const FOLDER: &str = "saved/";
+const SUFFIX: &str = ".json.zst";
+/// How often [`load`] begins again because a broker has replaced its object.
+const ATTEMPTS_MAX: usize = 5;
+
+/// The name of an object with saved state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SavedObject {
+    /// `<cluster id>.<id of __remote_log_metadata>`. The second part tells a cluster from one that was formatted with
+    /// the same id to replace it.
+    pub cluster: String,
+    pub broker: NodeId,
+    pub sequence: u64,
+}
+
+impl SavedObject {
+    /// Returns the key without the bucket's prefix.
+    pub fn name(&self) -> String {
+        format!("{OWN_FOLDER}{FOLDER}{}/{}-{:020}{SUFFIX}", self.cluster, self.broker, self.sequence)
+    }
+
+    fn parse(name: &str) -> Option<SavedObject> {
+        let (cluster, file) = name.strip_prefix(OWN_FOLDER)?.strip_prefix(FOLDER)?.rsplit_once('/')?;
+        let (broker, sequence) = file.strip_suffix(SUFFIX)?.split_once('-')?;
+        let (broker, sequence) = (NodeId(broker.parse().ok()?), sequence.parse().ok()?);
+        Some(SavedObject { cluster: cluster.to_owned(), broker, sequence })
+    }
+
+    /// # Errors
+    /// The store fails, or the object is missing or damaged.
+    pub async fn read(&self, bucket: &Bucket) -> Result<Saved, Error> {
+        let (key, bytes) = (self.name(), bucket.get_object(&self.name()).await?);
+        let decode = move || Saved::decode(&bytes).map_err(|reason| Error::Damaged { key, reason });
+        bucket.workers().run(chronik_runtime::env::Urgency::Maintenance, decode).await
+    }
+}
+
+/// Lists the objects of one cluster, or of all under the bucket's prefix.
+///
+/// # Errors
+/// The store fails.
+pub async fn list_saved(bucket: &Bucket, cluster: Option<&str>) -> Result<Vec<SavedObject>, Error> {
+    let within = cluster.map(|cluster| format!("{cluster}/")).unwrap_or_default();
+    let objects = bucket.list_objects(&format!("{OWN_FOLDER}{FOLDER}{within}")).await?;
+    Ok(objects.iter().filter_map(|object| SavedObject::parse(&object.key)).collect())
+}
+
+/// Returns what each cluster under the bucket's prefix has saved, by [`SavedObject::cluster`].
+///
+/// # Errors
+/// The store fails, or an object is damaged: without it, deleted records could return.
+pub async fn load(bucket: &Bucket) -> Result<BTreeMap<String, Saved>, Error> {
+    let mut clusters: BTreeMap<String, Saved> = BTreeMap::new();
+    let (mut merged, mut attempts) = (Vec::new(), 0);
+    loop {
+        let mut missing = None;
+        for object in list_saved(bucket, None).await? {
+            if merged.contains(&object) {
+                continue;
+            }
+            match object.read(bucket).await {
+                Ok(saved) => clusters.entry(object.cluster.clone()).or_default().merge(saved),
+                Err(error @ Error::Missing(_)) => {
+                    missing = Some(error);
+                    continue;
+                }
+                Err(error) => return Err(error),
+            }
+            merged.push(object);
+        }
+        attempts += 1;
+        match missing {
+            None => return Ok(clusters),
+            Some(error) if attempts == ATTEMPTS_MAX => return Err(error),
+            Some(_) => {}
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! What the manifests lack: topics with their settings, log starts and committed offsets.
+//!
+//! Each broker saves what it knows. Every part carries a version, and [`Saved::merge`] keeps the highest, so neither
+//! the order of writes nor a deposed writer matters. The encoding is JSON in a zstd frame with a checksum; readers
+//! ignore members that they do not know.
+
+use std::collections::BTreeMap;
+use std::io::{Read, Write};
+
+use bytes::Bytes;
+use chronik_types::{Offset, PartitionIndex, TopicId, uuid_from_text};
+use serde::{Deserialize, Serialize};
+
+use crate::RemoteSegment;
+
+/// The most bytes of JSON that are read from one object.
+const DECODED_BYTES_MAX: u64 = 1 << 30;
+
+/// A topic id, written as Kafka prints it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub struct Id(pub TopicId);
+
+impl From<Id> for String {
+    fn from(id: Id) -> String {
+        id.0.to_string()
+    }
+}
+
+impl TryFrom<String> for Id {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Id, Self::Error> {
+        uuid_from_text(&text).map(|id| Id(TopicId(id))).ok_or("not a topic id")
+    }
+}
+
+/// What one broker has saved, or the merge of several.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Saved {
+    /// When it was saved, in milliseconds since the epoch. Only for display.
+    pub time: i64,
+    pub topics: Topics,
+    /// The partitions of tiered topics that do not begin at 0 or were restored, by topic and index.
+    pub partitions: BTreeMap<Id, BTreeMap<i32, SavedPartition>>,
+    /// By partition of `__consumer_offsets`.
+    pub offsets: BTreeMap<i32, SavedOffsets>,
+}
+
+/// The topics at one offset of the metadata log. A topic that is not among them is not restored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Topics {
+    pub version: i64,
+    /// The brokers' values of the topic settings that decide which records are kept.
+    pub defaults: BTreeMap<String, String>,
+    pub all: BTreeMap<Id, SavedTopic>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedTopic {
+    pub name: String,
+    pub partitions: i32,
+    /// `None` if it is not known.
+    pub replication_factor: Option<i16>,
+    pub is_tiered: bool,
+    /// The topic's own settings.
+    pub settings: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedPartition {
+    /// The log start offset.
+    pub start: i64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ancestors: Vec<Ancestor>,
+}
+
+/// A topic of another cluster from which a partition was restored, up to `end`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ancestor {
+    pub prefix: String,
+    pub topic: String,
+    pub topic_id: Id,
+    pub end: i64,
+}
+
+/// Committed offsets by group, topic and partition.
+pub type Groups = BTreeMap<String, BTreeMap<Id, BTreeMap<i32, SavedOffset>>>;
+
+/// A committed offset and its metadata.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedOffset(pub i64, pub String);
+
+/// The offsets in tiered topics that one shard of the group coordinator holds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedOffsets {
+    /// The leader epoch and the end offset of the shard's log.
+    pub version: (i32, i64),
+    pub groups: Groups,
+}
+
+impl SavedPartition {
+    /// Describes a partition with this log start and these finished segments.
+    pub fn new<'a>(start: Offset, segments: impl Iterator<Item = &'a RemoteSegment>) -> SavedPartition {
+        let mut saved = SavedPartition { start: start.0, ancestors: Vec::new() };
+        for segment in segments.filter(|segment| segment.end > start) {
+            let Some(origin) = &segment.origin else { continue };
+            let (prefix, topic) = (origin.prefix.to_string(), origin.topic.to_string());
+            saved.add(Ancestor { prefix, topic, topic_id: Id(origin.topic_id), end: segment.end.0 });
+        }
+        saved
+    }
+
+    fn add(&mut self, ancestor: Ancestor) {
+        match self.ancestors.iter_mut().find(|known| known.topic_id == ancestor.topic_id) {
+            Some(known) => known.end = known.end.max(ancestor.end),
+            None => self.ancestors.push(ancestor),
+        }
+    }
+
+    fn merge(&mut self, other: SavedPartition) {
+        self.start = self.start.max(other.start);
+        other.ancestors.into_iter().for_each(|ancestor| self.add(ancestor));
+        self.ancestors.retain(|ancestor| ancestor.end > self.start);
+        self.ancestors.sort_by_key(|ancestor| (ancestor.end, ancestor.topic_id));
+    }
+}
+
+impl Saved {
+    pub fn topic(&self, id: TopicId) -> Option<&SavedTopic> {
+        self.topics.all.get(&Id(id))
+    }
+
+    pub fn partition(&self, id: TopicId, index: PartitionIndex) -> Option<&SavedPartition> {
+        self.partitions.get(&Id(id))?.get(&index.0)
+    }
+
+    /// Returns a partition's log start; `None` if its topic is not saved.
+    pub fn start(&self, id: TopicId, index: PartitionIndex) -> Option<Offset> {
+        self.topic(id).map(|_| Offset(self.partition(id, index).map_or(0, |partition| partition.start)))
+    }
+
+    /// Merges in what is known of one partition. Returns whether that changed anything.
+    pub fn merge_partition(&mut self, id: TopicId, index: PartitionIndex, other: SavedPartition) -> bool {
+        if other == SavedPartition::default() {
+            return false;
+        }
+        let known = self.partitions.entry(Id(id)).or_default().entry(index.0).or_default();
+        let before = known.clone();
+        known.merge(other);
+        *known != before
+    }
+
+    /// Keeps the later version of each part. The result does not depend on the order.
+    pub fn merge(&mut self, other: Saved) {
+        self.time = self.time.max(other.time);
+        if other.topics.version > self.topics.version {
+            self.topics = other.topics;
+        }
+        for (id, partitions) in other.partitions {
+            for (index, partition) in partitions {
+                self.merge_partition(id.0, PartitionIndex(index), partition);
+            }
+        }
+        for (shard, offsets) in other.offsets {
+            if self.offsets.get(&shard).is_none_or(|known| known.version < offsets.version) {
+                self.offsets.insert(shard, offsets);
+            }
+        }
+    }
+
+    /// Forgets the starts and offsets of topics that do not exist.
+    pub fn forget_deleted(&mut self) {
+        let all = &self.topics.all;
+        self.partitions.retain(|id, _| all.contains_key(id));
+        for offsets in self.offsets.values_mut() {
+            offsets.groups.retain(|_, topics| {
+                topics.retain(|id, _| all.contains_key(id));
+                !topics.is_empty()
+            });
+        }
+    }
+
+    pub fn encode(&self) -> Bytes {
+        let json = serde_json::to_vec(self).expect("all keys are strings or numbers");
+        let compress = || {
+            let mut encoder = zstd::Encoder::new(Vec::new(), 1)?;
+            encoder.include_checksum(true)?;
+            encoder.write_all(&json)?;
+            encoder.finish()
+        };
+        compress().expect("compressing into memory does not fail").into()
+    }
+
+    /// # Errors
+    /// Why the bytes are not a saved state.
+    pub fn decode(bytes: &[u8]) -> Result<Saved, String> {
+        let mut json = Vec::new();
+        let read =
+            zstd::Decoder::new(bytes).and_then(|all| all.take(DECODED_BYTES_MAX).read_to_end(&mut json));
+        read.map_err(|error| error.to_string())?;
+        serde_json::from_slice(&json).map_err(|error| error.to_string())
+    }
+}
