@@ -2,7 +2,7 @@
 //!
 //! Entries are updated as logs change, so writing a file locks no partition, and a file that has not changed is not
 //! written. A log keeps its entry while it is closed, until it is deleted. An offset of 0 is left out, because that is
-//! what a missing entry means.
+//! what a missing entry means. Only the start of a tiered log is always listed, as in Kafka.
 
 use chronik_log::{CheckpointFile, CheckpointText};
 use chronik_types::{Offset, TopicPartition};
@@ -68,9 +68,11 @@ impl Entries {
     /// Sets a log's entry.
     pub fn set(&mut self, name: &TopicPartition, checkpoint: &LogCheckpoint) {
         let listed = |offset: Offset| if offset > Offset::ZERO { offset } else { Offset::NONE };
-        let LogCheckpoint { recovery_point, log_start, high_watermark, cleaned_to, .. } = *checkpoint;
+        let LogCheckpoint { recovery_point, log_start, high_watermark, cleaned_to, is_tiered, .. } =
+            *checkpoint;
+        let log_start = if is_tiered { log_start } else { listed(log_start) };
         let cleaned_to = cleaned_to.unwrap_or(Offset::NONE);
-        self.replace(name, [listed(recovery_point), listed(log_start), listed(high_watermark), cleaned_to]);
+        self.replace(name, [listed(recovery_point), log_start, listed(high_watermark), cleaned_to]);
     }
 
     /// Sets the entry of a log that has only a recovery point.
@@ -143,6 +145,7 @@ mod tests {
             log_start: Offset::ZERO,
             high_watermark: Offset(high_watermark),
             cleaned_to: None,
+            is_tiered: false,
             is_closed: false,
             unlisted: None,
         }
@@ -164,6 +167,16 @@ mod tests {
         assert_eq!(write(&mut entries, true), 0);
         entries.set(&name, &committed(4));
         assert_eq!([false, true, true].map(|is_written| write(&mut entries, is_written)), [1, 1, 0]);
+    }
+
+    #[test]
+    fn the_start_of_a_tiered_log_is_listed_even_at_zero() {
+        let name = TopicPartition::new("t", 0);
+        let mut entries = Entries::new([(name.clone(), committed(0))], Vec::new());
+        write(&mut entries, true);
+        entries.set(&name, &LogCheckpoint { is_tiered: true, ..committed(0) });
+        assert_eq!(entries.by_name[&name], [Offset::NONE, Offset::ZERO, Offset::NONE, Offset::NONE]);
+        assert_eq!(write(&mut entries, true), 1);
     }
 
     #[test]

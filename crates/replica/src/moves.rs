@@ -71,7 +71,7 @@ impl Move {
     pub fn new(partition: Arc<Partition>, dirs: &Arc<Vec<Dir>>, to: usize, future: FutureLog) -> Move {
         let from = partition.dir_index(dirs);
         assert_ne!(from, to, "a log moves to another directory");
-        let start = partition.with_log(|log, _| log.start_offset()).unwrap_or_default();
+        let start = partition.with_log(|log, _| log.local_start_offset()).unwrap_or_default();
         let copying = Mutex::new(Some(Copying { future, listed: Listed::Unknown }));
         Move { partition, from, to, dirs: Arc::clone(dirs), copying, progress: Mutex::new((0, start)) }
     }

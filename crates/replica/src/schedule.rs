@@ -23,6 +23,8 @@ pub enum Work {
     Flush,
     /// Deleting old segments.
     Retention,
+    /// Saving the log start offset in the object store.
+    SavedStart,
     /// Forgetting silent producers.
     Producers,
     /// Measuring how long open transactions hold back the last stable offset.
@@ -31,6 +33,8 @@ pub enum Work {
     Compaction,
     /// Writing the summaries of bare logs ([`chronik_log::Log::needs_summary`]).
     Summary,
+    /// Uploading segments, and expiring remote ones. Changes mark only the partitions that are or were tiered.
+    Tiering,
     /// Updating the gauges that sum over partitions.
     Metrics,
 }

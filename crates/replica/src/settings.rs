@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use chronik_config::{CompressionType, TopicConfig};
 use chronik_log::batch::{Codec, Compression, Origin, TimestampType, TopicCompression, ValidateOptions};
-use chronik_log::{LogOptions, ProducerOptions};
+use chronik_log::{LogOptions, ProducerOptions, Tiering};
 use chronik_types::Millis;
 
 /// The limit on a batch's decompressed size when its records are validated or recompressed.
@@ -78,6 +78,11 @@ fn log_options(topic: &TopicConfig, producer_id_expiration_ms: u64) -> LogOption
         max_compaction_lag_ms: signed(topic.max_compaction_lag_ms),
         delete_retention_ms: signed(topic.delete_retention_ms),
         producers: ProducerOptions { expiration_ms: signed(producer_id_expiration_ms) },
+        tiering: topic.remote_storage.then(|| Tiering {
+            local_retention_ms: topic.local_retention_ms.map_or(-1, signed),
+            local_retention_bytes: topic.local_retention_bytes.map_or(-1, signed),
+            copies: !topic.remote_copy_disabled,
+        }),
     }
 }
 

@@ -17,6 +17,8 @@ pub struct ReplicaView {
     pub high_watermark: Offset,
     /// The log start offset.
     pub log_start: Offset,
+    /// The first offset on the local disk. It is above the start only in a tiered log.
+    pub local_start: Offset,
     /// The log end offset.
     pub log_end: Offset,
     /// The offset below which the log survives a power failure.

@@ -19,6 +19,7 @@ use crate::schedule::{Kinds, Schedule, Work};
 /// The work that depends on the log's content, its committed part, the settings or the role.
 const UPKEEP: Kinds = Work::Flush.bit()
     | Work::Retention.bit()
+    | Work::SavedStart.bit()
     | Work::Producers.bit()
     | Work::Transactions.bit()
     | Work::Compaction.bit()
@@ -90,7 +91,9 @@ impl Stamp {
             let entry = stamp.entry.map(|entry| LogCheckpoint { high_watermark: Offset::ZERO, ..entry });
             (stamp.generation, entry)
         };
+        let is_tiered = |stamp: &Stamp| stamp.entry.is_some_and(|entry| entry.is_tiered);
         UPKEEP
+            | only_if(is_tiered(self) || is_tiered(after), Work::Tiering)
             | only_if(committed(self) != committed(after), Work::HighWatermark)
             | only_if(rest(self) != rest(after), Work::CheckpointEntry)
     }

@@ -193,7 +193,9 @@ impl State {
     /// Checks that what was fetched continues the log.
     fn check_continues(&mut self, epoch: LeaderEpoch, fetched: &Fetched) -> Result<(), CopyError> {
         let log = self.log.as_ref().filter(|log| log.end_offset() == fetched.from).ok_or(CopyError::Stale)?;
-        let is_empty = log.start_offset() == fetched.from;
+        let is_empty = log.local_start_offset() == fetched.from;
+        // Starting over inside a batch sets the start there, which would delete a remote part.
+        let is_at_start = log.start_offset() == fetched.from;
         let initial_copy = match self.rare.get_mut().and_then(|rare| rare.initial_copy.take()) {
             _ if fetched.from >= fetched.high_watermark => None,
             _ if is_empty => Some(Box::new(InitialCopy::begin(epoch, fetched.received))),
@@ -203,7 +205,7 @@ impl State {
             self.rare.initial_copy = initial_copy;
         }
         let Some(records) = &fetched.records else { return Ok(()) };
-        let starts_inside = is_empty && records.first_offset() < fetched.from;
+        let starts_inside = is_at_start && records.first_offset() < fetched.from;
         let retention = Duration::from_millis(self.settings.topic.delete_retention_ms);
         // The log ends below the high watermark, so this replica is neither in sync nor eligible to lead, and its
         // records can be discarded.

@@ -25,6 +25,7 @@ mod switch;
 mod sync;
 #[cfg(test)]
 mod tests;
+mod tiered;
 mod together;
 mod truncate;
 mod verification;
@@ -48,7 +49,7 @@ use crate::watch::{PartitionEvent, Watch};
 pub use follower::{CopyError, CopyOutcome, Fetched, Position};
 pub use isr::Proposal;
 pub use leader::{AppendOutcome, Fence, LeaderAssignment};
-pub use read::{Consumer, FollowerFetch, Reader, ReaderKind};
+pub use read::{Consumer, FollowerFetch, Readable, Reader, ReaderKind};
 pub use starts::persist_starts;
 pub use truncate::{PendingTruncation, Saved};
 pub use verification::{AppendOptions, Verification, Verified};
@@ -136,6 +137,8 @@ pub struct LogCheckpoint {
     pub log_start: Offset,
     pub high_watermark: Offset,
     pub cleaned_to: Option<Offset>,
+    /// Whether the log is tiered, so that its start is listed even at 0.
+    pub is_tiered: bool,
     /// The log was closed cleanly.
     pub is_closed: bool,
     /// The log's generation, if the checkpoint files do not list this log yet.
@@ -146,6 +149,8 @@ pub struct LogCheckpoint {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Offsets {
     pub log_start: Offset,
+    /// The first offset on the local disk. Earlier records are in the object store.
+    pub local_start: Offset,
     pub high_watermark: Offset,
     pub last_stable: Offset,
     pub log_end: Offset,
@@ -164,7 +169,7 @@ impl Partition {
         settings: Arc<Settings>,
     ) -> Arc<Partition> {
         dir.prepare_for(&settings);
-        let high_watermark = high_watermark.clamp(log.start_offset(), log.end_offset());
+        let high_watermark = high_watermark.clamp(log.local_start_offset(), log.end_offset());
         let state = State {
             log: Some(log),
             settings,
@@ -240,14 +245,22 @@ impl Partition {
         (durable > end).then(|| Bounds { start: start.min(end), end })
     }
 
-    /// Applies the topic's new settings. May block, as [`DataDir::prepare_for`] does.
+    /// Applies the topic's new settings. May block, as [`DataDir::prepare_for`] does. If they switch tiering off, the
+    /// start rises, and [`Partition::has_unsynced_start`] holds.
     pub fn reconfigure(&self, settings: Arc<Settings>) {
         self.dir().prepare_for(&settings);
         let mut state = self.state.lock();
         // The log may have moved meanwhile.
         self.dir().prepare_for(&settings);
         if let Some(log) = &mut state.log {
+            let before = log.start_offset();
             log.reconfigure(Arc::clone(&settings.log));
+            let start = log.start_offset();
+            if start > before {
+                state.high_watermark = state.high_watermark.max(start);
+                state.rare.durable_start.get_or_insert(before);
+                state.notify_watches(PartitionEvent::Changed);
+            }
         }
         state.settings = settings;
         // If `flush.messages` is no longer 1, records that were waiting for a sync may now be committed.
@@ -320,6 +333,7 @@ impl Partition {
             leader_epoch: state.leader_epoch,
             high_watermark: state.high_watermark,
             log_start: log.start_offset(),
+            local_start: log.local_start_offset(),
             log_end: log.end_offset(),
             durable: log.durable_offset(),
             bytes: log.size_bytes(),
@@ -452,6 +466,7 @@ impl State {
             log_start: log.start_offset(),
             high_watermark: self.high_watermark,
             cleaned_to: log.cleaned_to(),
+            is_tiered: log.is_tiered(),
             is_closed: false,
             unlisted: log.is_unlisted().then(|| log.generation()),
         })
@@ -515,6 +530,7 @@ impl State {
         let log = self.log.as_mut().ok_or(ErrorCode::NotLeaderOrFollower)?;
         Ok(Offsets {
             log_start: log.start_offset(),
+            local_start: log.local_start_offset(),
             high_watermark,
             last_stable: log.last_stable_offset(high_watermark),
             log_end: log.end_offset(),

@@ -70,6 +70,8 @@ pub struct Readable {
     pub is_catching_up: bool,
     /// Whether there are records that the reader gets only once the replication quota has room.
     pub is_held_back: bool,
+    /// Whether the records at the fetch offset are only in the object store. There is no slice then.
+    pub is_remote: bool,
 }
 
 impl Partition {
@@ -87,6 +89,7 @@ impl Partition {
             read_again: true,
             is_catching_up: false,
             is_held_back: false,
+            is_remote: false,
         };
         readable.diverging = diverging(log, wanted)?;
         #[cfg(debug_assertions)]
@@ -101,6 +104,11 @@ impl Partition {
             ReaderKind::Consumer(_) => offsets.last_stable,
             ReaderKind::Follower(_) => offsets.log_end,
         };
+        if (offsets.log_start..offsets.local_start).contains(&wanted.fetch_offset) {
+            readable.is_remote = wanted.fetch_offset < upper;
+            readable.read_again = readable.is_remote;
+            return Ok(readable);
+        }
         let (mut max_bytes, mut at_least_one) = (reader.max_bytes, reader.at_least_one);
         if let ReaderKind::Follower(follower) = reader.who
             && reader.held_back

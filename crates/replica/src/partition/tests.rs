@@ -3,6 +3,7 @@
 mod joining;
 mod marks;
 mod syncs;
+mod tiered;
 mod truncation;
 
 use std::sync::Arc;

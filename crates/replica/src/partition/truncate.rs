@@ -75,7 +75,11 @@ impl Partition {
             let Some(log) = &mut state.log else { return Ok(Saved::Nothing) };
             log.hold_recovery_point(Some(pending.to));
             state.is_truncating = true;
-            TruncatedRange { from: pending.to.max(log.start_offset()), end: log.end_offset(), high_watermark }
+            TruncatedRange {
+                from: pending.to.max(log.local_start_offset()),
+                end: log.end_offset(),
+                high_watermark,
+            }
         };
         if range.from >= range.end {
             return Ok(Saved::Nothing);

@@ -1,0 +1,116 @@
+//! What tiered storage does to a partition: it exports segments, raises the log start offset, and lets a replica begin
+//! behind the records that are in the object store.
+
+use std::sync::Arc;
+
+use chronik_log::{Bounds, LogError, RemotePart, SegmentExport, SegmentIndexes};
+use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset};
+
+use super::{Partition, Role, State, persist_starts};
+use crate::watch::PartitionEvent;
+
+impl Partition {
+    /// Verifies an exported segment and returns its indexes, with a rebuilt producer snapshot if that is missing.
+    /// Blocks.
+    ///
+    /// Errors: `NOT_LEADER_OR_FOLLOWER` if the log has changed under the export; those of [`Partition::unreadable`],
+    /// which also reports a damaged log.
+    pub fn export_indexes(&self, export: &SegmentExport) -> Result<SegmentIndexes, ErrorCode> {
+        const STALE: ErrorCode = ErrorCode::NotLeaderOrFollower;
+        let epoch = self.leader_epoch();
+        let indexes = export.indexes();
+        if export.is_stale() {
+            return Err(STALE);
+        }
+        let mut indexes = indexes.map_err(|error| self.read_failed(epoch, export.segment.start, error))?;
+        if indexes.producer_snapshot.is_empty() {
+            let planned =
+                self.with_log(|log, _| Some((log.rebuild_snapshot(export)?, log.local_start_offset())));
+            let (rebuild, from) = planned.flatten().ok_or(STALE)?;
+            indexes.producer_snapshot =
+                rebuild.run().map_err(|error| self.read_failed(epoch, from, error))?;
+            match self.with_log(|log, _| log.keep_snapshot(export, &indexes.producer_snapshot)) {
+                Some(Ok(true)) => {}
+                // The upload is what frees a full disk, so it goes on.
+                Some(Err(error)) => self.dir().failed(&error),
+                Some(Ok(false)) | None => return Err(STALE),
+            }
+        }
+        Ok(indexes)
+    }
+
+    /// Durably raises the log start offset to `to`, or to the high watermark if that is lower. Returns the start.
+    /// Blocks.
+    ///
+    /// Errors: as [`Partition::check_leads`]; `KAFKA_STORAGE_ERROR`.
+    pub fn raise_start(self: &Arc<Self>, epoch: LeaderEpoch, to: Offset) -> Result<Offset, ErrorCode> {
+        let start = {
+            let mut state = self.open_state()?;
+            state.leading(epoch)?;
+            let to = to.min(state.high_watermark);
+            if state.log.as_mut().is_some_and(|log| log.delete_records(to)) {
+                state.notify_watches(PartitionEvent::Changed);
+            }
+            self.note_bounds(&state);
+            state.offsets()?.log_start
+        };
+        persist_starts(std::slice::from_ref(self));
+        if self.dir().is_offline() { Err(ErrorCode::KafkaStorageError) } else { Ok(start) }
+    }
+
+    /// Empties the log, which ends at `end`, and continues it behind `remote`. Blocks, under the partition's lock.
+    ///
+    /// Returns false, with nothing done, if the leader epoch or the log's end is another, or the log cannot do that now
+    /// ([`chronik_log::Log::can_start_behind`]). A leader does it only while it has no local records, and its high
+    /// watermark follows when the in-sync replicas have done the same.
+    ///
+    /// Errors: `Corrupt` if `remote` is not valid. Others have been reported to the log directory.
+    pub fn start_behind(
+        &self,
+        epoch: LeaderEpoch,
+        end: Offset,
+        remote: &RemotePart,
+        now: Millis,
+    ) -> Result<bool, LogError> {
+        if !remote.is_valid() {
+            let reason = format!("the remote producer snapshot at offset {} is damaged", remote.end);
+            return Err(LogError::Corrupt { path: self.name.to_string().into(), reason });
+        }
+        self.leave_journal(Offset(i64::MAX));
+        let mut state = self.state.lock();
+        let state = &mut *state;
+        let may = state.may_start_behind(epoch, end, remote);
+        let Some(log) = state.log.as_mut().filter(|_| may) else { return Ok(false) };
+        let (dir, bounds) = (self.dir(), Bounds { start: remote.start, end: Offset::ZERO });
+        let lowered = dir.bounds.lower(self.topic_id, self.name.partition, bounds);
+        let done = lowered.and_then(|()| log.start_behind(remote, now));
+        if let Role::Leader(leading) = &mut state.role {
+            log.assign_epoch(epoch);
+            state.high_watermark = state.high_watermark.clamp(log.start_offset(), log.end_offset());
+            leading.epoch_start = leading.epoch_start.min(log.end_offset());
+        } else {
+            // Only committed records are uploaded.
+            let committed = if done.is_ok() { remote.end } else { state.high_watermark };
+            state.high_watermark = committed.clamp(log.start_offset(), log.end_offset());
+        }
+        state.rare.durable_start = None;
+        self.note_bounds(state);
+        state.advance();
+        state.notify_watches(PartitionEvent::Changed);
+        done.and_then(|()| dir.bounds.sync()).map(|()| true).inspect_err(|error| dir.failed(error))
+    }
+}
+
+impl State {
+    fn may_start_behind(&self, epoch: LeaderEpoch, end: Offset, remote: &RemotePart) -> bool {
+        let Some(log) = &self.log else { return false };
+        let fits_role = match self.role {
+            Role::None => false,
+            Role::Follower(_) => !self.is_truncating,
+            Role::Leader(_) => {
+                log.size_bytes() == 0 && remote.epochs.iter().all(|(other, _)| *other <= epoch)
+            }
+        };
+        fits_role && self.leader_epoch == epoch && log.end_offset() == end && log.can_start_behind(remote)
+    }
+}
