@@ -6,3 +6,4 @@ pub mod group;
 pub mod quorum;
 pub mod scram;
 pub mod sizes;
+pub mod tier;

@@ -175,7 +175,7 @@ fn root_cause(error: reqwest::Error) -> anyhow::Error {
 }
 
 /// Resolves host names as all other connections do.
-struct Resolver;
+pub struct Resolver;
 
 impl Resolve for Resolver {
     fn resolve(&self, name: Name) -> Resolving {

@@ -25,6 +25,8 @@ const BY_ID: i16 = 13;
 const BY_REPLICA_STATE: i16 = 15;
 const RESPONSE_BYTES_MAX: i32 = 50 << 20;
 const PARTITION_BYTES_MAX: i32 = 4 << 20;
+/// How long a broker may take to get records from its object store.
+const REMOTE_WAIT_MS: i32 = 3000;
 /// A batch that decompresses to more than this is rejected.
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 
@@ -49,7 +51,7 @@ pub fn fetch(
     fetch_up_to(client, leader, topic, positions, isolation, (wait_ms, PARTITION_BYTES_MAX))
 }
 
-/// Fetches from one partition without waiting: the batch with `position.next`, and later ones up to `bytes_max`.
+/// Fetches records that exist from one partition: the batch with `position.next`, and later ones up to `bytes_max`.
 pub(crate) fn fetch_one(
     client: &mut Client,
     topic: &Topic,
@@ -58,7 +60,8 @@ pub(crate) fn fetch_one(
     bytes_max: i32,
 ) -> Result<Fetched, Error> {
     client.retry_at_leaders(topic, &[position.partition], |client, leaders| {
-        let fetched = fetch_up_to(client, leaders[0].0, topic, &[position], isolation, (0, bytes_max))?;
+        let fetched =
+            fetch_up_to(client, leaders[0].0, topic, &[position], isolation, (REMOTE_WAIT_MS, bytes_max))?;
         Ok(fetched.into_iter().next().unwrap_or_else(|| Fetched::new(position.partition, Bytes::new())))
     })
 }
@@ -111,7 +114,7 @@ fn fetched(topic: &str, data: PartitionData) -> Result<Fetched, Error> {
 
 impl Fetched {
     /// Wraps batches that are to be read whether or not their transactions were aborted.
-    pub(crate) fn new(partition: i32, records: Bytes) -> Fetched {
+    pub fn new(partition: i32, records: Bytes) -> Fetched {
         Fetched { partition, records, aborted: Vec::new() }
     }
 

@@ -133,7 +133,9 @@ fn explanation(code: ErrorCode, message: Option<&str>) -> String {
             Some("raise the topic's max.message.bytes or send smaller records")
         }
         ErrorCode::NotEnoughReplicas => Some("fewer replicas are in sync than min.insync.replicas requires"),
-        ErrorCode::KafkaStorageError => Some("the broker's log directory is offline; see the broker's log"),
+        ErrorCode::KafkaStorageError => {
+            Some("the broker's log directory is offline, or its object store fails; see the broker's log")
+        }
         ErrorCode::OffsetOutOfRange => {
             Some("that offset is not in the log; use --from beginning or --from end")
         }

@@ -68,12 +68,20 @@ impl Client {
 
     /// Like `log_dirs`, but lists only the replicas of the `wanted` partitions.
     pub fn log_dirs_with(&mut self, node: NodeId, wanted: &Wanted) -> Result<Vec<LogDir>, Error> {
+        log_dirs(self.describe_log_dirs(node, wanted)?)
+    }
+
+    pub(crate) fn describe_log_dirs(
+        &mut self,
+        node: NodeId,
+        wanted: &Wanted,
+    ) -> Result<DescribeLogDirsResponse, Error> {
         let topics = wanted.iter().map(|(name, partitions)| DescribableLogDirTopic {
             topic: name.as_str().into(),
             partitions: partitions.iter().copied().map(PartitionIndex).collect(),
         });
         let request = DescribeLogDirsRequest { topics: Some(topics.collect()) };
-        log_dirs(self.call_node(node, VERSION_MAX, |_| request)?)
+        self.call_node(node, VERSION_MAX, |_| request)
     }
 
     /// Starts moving a broker's replicas to its log directory `path`. Skips partitions that no longer exist.

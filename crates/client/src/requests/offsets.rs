@@ -14,6 +14,8 @@ const VERSION_MAX: i16 = 9;
 pub enum At {
     /// The log start offset.
     Beginning,
+    /// The first offset on the leader's disk. Earlier ones are in tiered storage.
+    LocalBeginning,
     /// The end offset (for `read_committed`, the last stable offset).
     End,
     /// The first record whose timestamp is this or later, in milliseconds since the epoch.
@@ -55,6 +57,7 @@ impl At {
     fn timestamp(self) -> i64 {
         match self {
             At::Beginning => -2,
+            At::LocalBeginning => -4,
             At::End => -1,
             At::Timestamp(millis) => millis,
         }

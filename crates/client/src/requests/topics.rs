@@ -1,6 +1,6 @@
 //! CreateTopics (19), DeleteTopics (20) and CreatePartitions (37).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_types::{ErrorCode, TopicId};
 use chronik_wire::messages::create_partitions_request::CreatePartitionsTopic;
@@ -69,6 +69,27 @@ impl Client {
         })
     }
 
+    /// Returns the settings that a new topic with this name would get. It is not created.
+    pub fn topic_defaults(&mut self, name: &str) -> Result<BTreeMap<String, String>, Error> {
+        let topic = CreatableTopic {
+            name: name.into(),
+            num_partitions: 1,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let request =
+            CreateTopicsRequest { topics: vec![topic], timeout_ms: self.timeout_ms(), validate_only: true };
+        self.retry(|client| {
+            let answer =
+                client.call_any(CREATE_VERSION_MAX, |_| request.clone())?.topics.pop().unwrap_or_default();
+            Error::check("the defaults of topics", answer.error_code, answer.error_message.as_deref())?;
+            let configs = answer.configs.into_iter().flatten();
+            Ok(configs
+                .filter_map(|config| Some((config.name.to_string(), config.value?.to_string())))
+                .collect())
+        })
+    }
+
     /// Deletes a topic and all its records.
     pub fn delete_topic(&mut self, name: &str) -> Result<(), Error> {
         self.retry(|client| {
@@ -121,7 +142,7 @@ impl Client {
         })
     }
 
-    fn timeout_ms(&self) -> i32 {
+    pub(super) fn timeout_ms(&self) -> i32 {
         i32::try_from(self.options.timeout.as_millis()).unwrap_or(i32::MAX)
     }
 }

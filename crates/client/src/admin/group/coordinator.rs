@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_types::{ErrorCode, NodeId, Offset, PartitionIndex};
+use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex};
 use chronik_wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use chronik_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use chronik_wire::messages::offset_fetch_response::OffsetFetchResponseGroup;
@@ -60,20 +60,30 @@ pub fn list(client: &mut Client) -> Result<Vec<Listed>, Error> {
 /// Commits offsets for a group without members, by topic and partition. Thousands of them take several requests, so a
 /// failure may leave only some of them committed.
 pub fn commit(client: &mut Client, group: &str, offsets: &BTreeMap<(String, i32), i64>) -> Result<(), Error> {
-    let longest = offsets.keys().map(|(topic, _)| topic.len()).max().unwrap_or(0);
+    let plain = |offset: &i64| Committed { offset: *offset, leader_epoch: -1, metadata: String::new() };
+    commit_all(client, group, &offsets.iter().map(|(key, offset)| (key.clone(), plain(offset))).collect())
+}
+
+/// Like [`commit`], with leader epochs and metadata.
+pub fn commit_all(client: &mut Client, group: &str, offsets: &Offsets) -> Result<(), Error> {
+    let longest = offsets.iter().map(|((topic, _), one)| topic.len() + one.metadata.len()).max().unwrap_or(0);
     let at_once = COMMIT_BYTES_MAX / (group.len() + longest + COMMITTED_BYTES);
     let offsets: Vec<_> = offsets.iter().collect();
     offsets.chunks(at_once.max(1)).try_for_each(|part| commit_at_once(client, group, part))
 }
 
-fn commit_at_once(client: &mut Client, group: &str, offsets: &[(&(String, i32), &i64)]) -> Result<(), Error> {
+fn commit_at_once(
+    client: &mut Client,
+    group: &str,
+    offsets: &[(&(String, i32), &Committed)],
+) -> Result<(), Error> {
     let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for &((topic, partition), offset) in offsets {
+    for &((topic, partition), committed) in offsets {
         let partition = OffsetCommitRequestPartition {
             partition_index: PartitionIndex(*partition),
-            committed_offset: Offset(*offset),
-            committed_metadata: None,
-            ..Default::default()
+            committed_offset: Offset(committed.offset),
+            committed_leader_epoch: LeaderEpoch(committed.leader_epoch),
+            committed_metadata: Some(committed.metadata.as_str().into()),
         };
         topics.entry(topic).or_default().push(partition);
     }

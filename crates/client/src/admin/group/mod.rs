@@ -8,7 +8,7 @@ mod reset;
 pub mod share;
 pub mod streams;
 
-pub use coordinator::{Committed, Listed, Offsets, commit, committed, committed_by, list};
+pub use coordinator::{Committed, Listed, Offsets, commit, commit_all, committed, committed_by, list};
 pub use delete::delete;
 pub use describe::{Described, Kind, Member, check_empty, describe, describe_if_exists, own_settings};
 pub use lag::{Row, rows_of};

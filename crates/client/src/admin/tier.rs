@@ -1,0 +1,79 @@
+//! Tiered storage as a client sees it: which topics are tiered, and what the brokers report.
+
+use std::collections::BTreeMap;
+
+use chronik_types::NodeId;
+use chronik_wire::messages::describe_log_dirs_response::TierState;
+pub use chronik_wire::messages::describe_log_dirs_response::TieredPartition;
+
+use crate::{Client, Error, Owner, Topic, Wanted, in_requests, led_partitions};
+
+pub const ENABLE_KEY: &str = "remote.storage.enable";
+/// A tiered topic is read-only while this is 0.
+pub const READ_ONLY_KEY: &str = "max.message.bytes";
+const POLICY_KEY: &str = "cleanup.policy";
+
+/// A topic with `remote.storage.enable=true`.
+#[derive(Clone, Debug)]
+pub struct TieredTopic {
+    pub topic: Topic,
+    /// Whether it follows a bucket, or is being restored.
+    pub is_read_only: bool,
+    pub is_compacted: bool,
+}
+
+/// Returns the tiered ones among `topics`.
+pub fn tiered(client: &mut Client, topics: &[Topic]) -> Result<Vec<TieredTopic>, Error> {
+    let topics: Vec<&Topic> =
+        topics.iter().filter(|topic| !topic.is_internal && topic.error.is_none()).collect();
+    let owners: Vec<Owner> = topics.iter().map(|topic| Owner::Topic(topic.name.clone())).collect();
+    let settings = client.settings_of(&owners, Some(&[ENABLE_KEY, READ_ONLY_KEY, POLICY_KEY]))?;
+    let found = topics.into_iter().zip(settings).filter_map(|(topic, settings)| {
+        let value =
+            |key: &str| settings.iter().find(|one| one.name == key).and_then(|one| one.value.as_deref());
+        (value(ENABLE_KEY) == Some("true")).then(|| TieredTopic {
+            topic: topic.clone(),
+            is_read_only: value(READ_ONLY_KEY) == Some("0"),
+            is_compacted: value(POLICY_KEY).is_some_and(|policy| policy.contains("compact")),
+        })
+    });
+    Ok(found.collect())
+}
+
+/// What the brokers report of tiered storage.
+#[derive(Default)]
+pub struct Status {
+    /// Each live broker's requests to the store. `None` from a Kafka broker, and for a user who may not describe the
+    /// cluster.
+    pub brokers: BTreeMap<NodeId, Result<Option<TierState>, Error>>,
+    /// What the leaders report, by topic and partition.
+    pub partitions: BTreeMap<String, BTreeMap<i32, TieredPartition>>,
+}
+
+impl Status {
+    /// Asks each broker about itself, and about the partitions of `topics` that it leads.
+    pub fn ask(client: &mut Client, topics: &[Topic]) -> Result<Status, Error> {
+        let (led, mut status) = (led_partitions(topics), Status::default());
+        for broker in client.brokers()? {
+            let mut parts: Vec<Wanted> = led.get(&broker).into_iter().flat_map(in_requests).collect();
+            parts.extend(parts.is_empty().then(Wanted::new));
+            let answer = parts.iter().try_fold(None, |_, part| {
+                let mut state = client.describe_log_dirs(broker, part)?.tier.pop();
+                for one in state.iter_mut().flat_map(|state| std::mem::take(&mut state.partitions)) {
+                    status
+                        .partitions
+                        .entry(one.topic.to_string())
+                        .or_default()
+                        .insert(one.partition_index.0, one);
+                }
+                Ok(state)
+            });
+            status.brokers.insert(broker, answer);
+        }
+        Ok(status)
+    }
+
+    pub fn partition(&self, topic: &str, index: i32) -> Option<&TieredPartition> {
+        self.partitions.get(topic)?.get(&index)
+    }
+}
