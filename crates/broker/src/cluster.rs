@@ -17,17 +17,19 @@ use chronik_runtime::peers::{Channel, Peers, Purpose};
 use chronik_runtime::suspects::SuspectedBrokers;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::topic_client::{Leader, Leaders, TopicClient};
-use chronik_runtime::wait::{Changes, Wait};
+use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline};
 use chronik_state::cluster::{Ask, ConfigResource, ResourceKind, SHARE_VERSION};
 use chronik_state::image::MetadataImage;
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId, Offset, PartitionIndex, TopicId};
 use chronik_wire::client::PeerVersions;
-use chronik_wire::messages::RequestMessage;
+use chronik_wire::messages::{DescribeQuorumRequest, RequestMessage, describe_quorum_request};
 use futures_util::future::{Either, select};
 use uuid::Uuid;
 
 /// The longest a response waits for all brokers to learn of a change, since one of them may have just died.
 const AWAIT_BROKERS_MAX: Duration = Duration::from_millis(500);
+/// How long [`Cluster::current_image`] waits for the controller, and again for the image.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The cluster state and configuration that all parts of a node share.
 pub(crate) struct Cluster {
@@ -207,6 +209,38 @@ impl Cluster {
             tracing::debug!(%error, "the controller gave no answer");
             error.code()
         })
+    }
+
+    /// Returns an image that has everything that the controller had committed when this was called.
+    ///
+    /// # Errors
+    /// As [`Cluster::ask_controller`]; `REQUEST_TIMED_OUT` if this node does not catch up.
+    pub(crate) async fn current_image(self: &Arc<Cluster>) -> Result<Arc<MetadataImage>, ErrorCode> {
+        let end = if let Some(quorum) = self.quorum.describe().filter(|_| self.quorum.is_controlling()) {
+            Some(quorum.high_watermark)
+        } else {
+            let to = self.quorum.leadership().address.ok_or(ErrorCode::NotController)?;
+            let partitions = vec![describe_quorum_request::PartitionData::default()];
+            let topic =
+                describe_quorum_request::TopicData { topic_name: "__cluster_metadata".into(), partitions };
+            let channel = self.peers.channel(&to.host, to.port, Purpose::Forwarding);
+            let asked = channel.ask(CATCH_UP_TIMEOUT, move |_| DescribeQuorumRequest { topics: vec![topic] });
+            let response = asked.await.map_err(|error| error.code())?;
+            let answer = response.topics.first().and_then(|topic| topic.partitions.first());
+            let answer = answer.ok_or(response.error_code)?;
+            (answer.error_code == ErrorCode::None).then_some(answer.high_watermark)
+        };
+        let (end, mut deadline) =
+            (end.filter(|end| end.0 > 0).ok_or(ErrorCode::NotController)?, self.env.sleep(CATCH_UP_TIMEOUT));
+        loop {
+            let (changed, image) = (self.quorum.image_changed(), self.image());
+            if image.end >= end {
+                return Ok(image);
+            }
+            if (WaitOrDeadline { wait: &changed, deadline: &mut deadline }).await != ErrorCode::None {
+                return Err(ErrorCode::RequestTimedOut);
+            }
+        }
     }
 
     /// Awaits a call to `leader`, or returns `None` as soon as another node leads the quorum. A frozen or partitioned

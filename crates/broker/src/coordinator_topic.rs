@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_config::BrokerConfig;
+use chronik_config::{BrokerConfig, NodeConfig};
 use chronik_runtime::peers::Purpose;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_state::cluster::ClusterState;
@@ -24,7 +24,7 @@ pub(crate) struct CoordinatorTopic {
     pub(crate) name: &'static str,
     replication_factor_key: &'static str,
     /// Returns the partition count, replication factor and configs that the topic is created with.
-    layout: fn(&BrokerConfig) -> (u32, u16, TopicSettings),
+    layout: fn(&BrokerConfig, &NodeConfig) -> (u32, u16, TopicSettings),
 }
 
 type TopicSettings = Vec<(&'static str, String)>;
@@ -52,7 +52,7 @@ impl CoordinatorTopic {
     pub(crate) const GROUPS: CoordinatorTopic = CoordinatorTopic {
         name: "__consumer_offsets",
         replication_factor_key: "offsets.topic.replication.factor",
-        layout: |BrokerConfig { groups, .. }| {
+        layout: |BrokerConfig { groups, .. }, _| {
             let settings = vec![
                 ("cleanup.policy", "compact".to_owned()),
                 ("compression.type", "producer".to_owned()),
@@ -65,7 +65,7 @@ impl CoordinatorTopic {
     pub(crate) const TRANSACTIONS: CoordinatorTopic = CoordinatorTopic {
         name: "__transaction_state",
         replication_factor_key: "transaction.state.log.replication.factor",
-        layout: |BrokerConfig { transactions, .. }| {
+        layout: |BrokerConfig { transactions, .. }, _| {
             let settings = vec![
                 ("cleanup.policy", "compact".to_owned()),
                 ("compression.type", "uncompressed".to_owned()),
@@ -80,7 +80,7 @@ impl CoordinatorTopic {
     pub(crate) const SHARE_STATE: CoordinatorTopic = CoordinatorTopic {
         name: "__share_group_state",
         replication_factor_key: "share.coordinator.state.topic.replication.factor",
-        layout: |BrokerConfig { shares, defaults, .. }| {
+        layout: |BrokerConfig { shares, defaults, .. }, _| {
             let mut settings = vec![
                 ("cleanup.policy", "delete".to_owned()),
                 ("compression.type", "producer".to_owned()),
@@ -91,6 +91,30 @@ impl CoordinatorTopic {
             // Only the coordinator may remove records, so the broker's `log.retention.bytes` must not apply.
             settings.extend(defaults.retention_bytes.map(|_| ("retention.bytes", "-1".to_owned())));
             (shares.state.topic_partitions, shares.state.topic_replication_factor, settings)
+        },
+    };
+
+    /// The catalog of tiered storage. It has no coordinator, but is created in the same way.
+    pub(crate) const REMOTE_LOG_METADATA: CoordinatorTopic = CoordinatorTopic {
+        name: chronik_tier::METADATA_TOPIC,
+        replication_factor_key: "rlmm.config.remote.log.metadata.topic.replication.factor",
+        layout: |BrokerConfig { defaults, .. }, node| {
+            let topic =
+                node.tier.as_ref().expect("only a broker with an object store creates it").metadata_topic;
+            let mut settings = vec![
+                ("cleanup.policy", "delete".to_owned()),
+                ("min.insync.replicas", topic.min_isr.to_string()),
+                ("remote.storage.enable", "false".to_owned()),
+                ("retention.ms", topic.retention_ms.to_string()),
+            ];
+            // The broker's defaults must not cost it a record.
+            settings.extend(defaults.retention_bytes.map(|_| ("retention.bytes", "-1".to_owned())));
+            settings.extend(
+                defaults
+                    .unclean_leader_election
+                    .then(|| ("unclean.leader.election.enable", "false".to_owned())),
+            );
+            (topic.partitions, topic.replication_factor, settings)
         },
     };
 
@@ -143,7 +167,7 @@ impl CoordinatorTopics {
                     tracing::warn!(
                         topic = topic.name, code = %code.unwrap_or(ErrorCode::UnknownServerError),
                         reason = reason.unwrap_or_default(),
-                        "there is no coordinator: its topic cannot be created; with fewer brokers than that, set {}",
+                        "an internal topic cannot be created; with fewer brokers than that, set {}",
                         topic.replication_factor_key
                     );
                 }
@@ -180,7 +204,8 @@ impl CoordinatorTopics {
 
     /// Returns the topic's entry for a CreateTopics request.
     pub(crate) fn wanted(&self, topic: CoordinatorTopic) -> CreatableTopic {
-        let (partitions, replication_factor, configs) = (topic.layout)(&self.cluster.config.load());
+        let (partitions, replication_factor, configs) =
+            (topic.layout)(&self.cluster.config.load(), &self.cluster.options);
         let configs = configs
             .into_iter()
             .map(|(key, value)| CreatableTopicConfig { name: key.into(), value: Some(value.into()) });

@@ -37,6 +37,7 @@ mod shares;
 mod start_error;
 pub mod storage;
 mod telemetry;
+mod tiering;
 mod tokens;
 mod unsent;
 

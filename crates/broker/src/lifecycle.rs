@@ -14,7 +14,7 @@ use chronik_runtime::blocking;
 use chronik_runtime::health::{Assessment, tick_interval};
 use chronik_runtime::peers::Purpose;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
-use chronik_state::cluster::{Broker, SUPPORTED_FEATURES};
+use chronik_state::cluster::{Broker, SUPPORTED_FEATURES, TIER_FEATURE};
 use chronik_state::image::MetadataImage;
 use chronik_types::{BrokerEpoch, ErrorCode, Millis, Offset};
 use chronik_wire::messages::broker_registration_request::{Feature, Listener};
@@ -154,8 +154,8 @@ impl Lifecycle {
             }
             // The response does not name the feature. The quorum does, and halts the node, when it reads the level.
             code @ ErrorCode::UnsupportedVersion => Err(Attempt::Again(format!(
-                "{code}: the cluster has a feature level that this node does not support. `chronik cluster \
-                 features` shows the levels"
+                "{code}: the cluster has a feature level that this node does not support (`chronik cluster \
+                 features` shows the levels), or a compacted topic that needs tiered storage on every broker"
             ))),
             code => Err(Attempt::Refused(code.to_string())),
         }
@@ -196,7 +196,8 @@ impl Lifecycle {
             port: endpoint.port,
             security_protocol: endpoint.protocol.code(),
         };
-        let features = SUPPORTED_FEATURES.iter().map(|feature| Feature {
+        let tier = self.cluster.options.tier.is_some().then_some(&TIER_FEATURE);
+        let features = SUPPORTED_FEATURES.iter().chain(tier).map(|feature| Feature {
             name: feature.name.into(),
             min_supported_version: feature.min,
             max_supported_version: feature.max,
@@ -407,11 +408,12 @@ impl Lifecycle {
             port: endpoint.port,
             security_protocol: endpoint.protocol.code(),
         };
-        let features = SUPPORTED_FEATURES.iter().map(|feature| of_controller::Feature {
-            name: feature.name.into(),
-            min_supported_version: feature.min,
-            max_supported_version: feature.max,
-        });
+        let features =
+            SUPPORTED_FEATURES.iter().chain([&TIER_FEATURE]).map(|feature| of_controller::Feature {
+                name: feature.name.into(),
+                min_supported_version: feature.min,
+                max_supported_version: feature.max,
+            });
         ControllerRegistrationRequest {
             controller_id: self.cluster.node_id(),
             incarnation_id: self.cluster.incarnation,

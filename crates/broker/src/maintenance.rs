@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use chronik_log::{Journal, LogError, RetentionBlock};
-use chronik_replica::partition::{Partition, sync_together};
+use chronik_log::{Journal, LogError, Offload, RetentionBlock};
+use chronik_replica::partition::{Partition, persist_starts, sync_together};
 use chronik_replica::removal::remove_later;
 use chronik_replica::schedule::{Next, Work};
 use chronik_runtime::blocking;
@@ -21,6 +21,7 @@ use chronik_types::{ErrorCode, Millis};
 
 use crate::lifecycle::Lifecycle;
 use crate::replicas::Replicas;
+use crate::replicas::offload::offload;
 
 /// The interval between attempts to open logs that failed on a full disk.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
@@ -115,7 +116,7 @@ fn tick_journals(replicas: &Arc<Replicas>) {
 }
 
 fn retention(replicas: &Arc<Replicas>) {
-    let mut blocked = BlockedRetention::new();
+    let (mut blocked, mut unchecked) = (BlockedRetention::new(), Vec::new());
     let now = || replicas.cluster.clocks.now(&*replicas.cluster.env);
     replicas.partitions.visit(Work::Retention, now(), |partition| {
         if partition.dir().is_unusable() {
@@ -124,16 +125,44 @@ fn retention(replicas: &Arc<Replicas>) {
         let failed = |error: &LogError| partition.dir().failed(error);
         let removed = remove_expired(replicas, partition, now()).inspect_err(failed);
         let next = note_blocked(partition, now(), &mut blocked).inspect_err(failed);
+        let next = match offload(replicas, partition, now()).inspect_err(failed) {
+            Ok(None) => next,
+            Ok(Some(Offload::NotDue(deadline))) => Ok(deadline.into()),
+            Ok(Some(Offload::AwaitsCheckpoint)) => {
+                unchecked.push(Arc::clone(partition));
+                Ok(Next::Again)
+            }
+            _ => Ok(Next::Again),
+        };
         removed.and(next).unwrap_or(Next::Again)
     });
+    if !unchecked.is_empty() {
+        replicas.checkpoints.take();
+    }
+    for partition in unchecked {
+        if let Err(error) = offload(replicas, &partition, now()) {
+            partition.dir().failed(&error);
+        }
+    }
     *replicas.metrics.usage.blocked_retention.lock() = blocked;
 }
 
 fn remove_expired(replicas: &Replicas, partition: &Arc<Partition>, now: Millis) -> Result<(), LogError> {
-    let expired = partition.with_log(|log, high_watermark| log.expired_below(now, high_watermark));
-    let Some(below) = expired.transpose()?.flatten() else { return Ok(()) };
+    let expired = partition.with_log(|log, high_watermark| {
+        log.expire_uncopied(now, high_watermark)?;
+        let tiered_start = log.is_tiered().then(|| log.start_offset());
+        Ok::<_, LogError>(log.expired_below(now, high_watermark)?.map(|below| (below, tiered_start)))
+    });
+    let Some((below, tiered_start)) = expired.transpose()?.flatten() else { return Ok(()) };
+    if tiered_start.is_some() {
+        persist_starts(std::slice::from_ref(partition));
+    }
     partition.leave_journal(below);
-    let removal = partition.with_log(|log, high_watermark| log.apply_retention(now, high_watermark));
+    let removal = partition.with_log(|log, high_watermark| {
+        // A tiered log's files do not show its start, so none goes for a start that is not durable.
+        let is_durable = tiered_start == Some(log.start_offset()) && !partition.dir().is_unusable();
+        if log.is_tiered() && !is_durable { Ok(None) } else { log.apply_retention(now, high_watermark) }
+    });
     if let Some(job) = removal.transpose()?.flatten() {
         tracing::debug!(partition = %partition.name, segments = job.segments().len(), "retention removes segments");
         remove_later(&replicas.cluster.env, &replicas.cluster.tasks, partition, job);

@@ -21,6 +21,9 @@ pub enum StartError {
         /// The controller's error.
         reason: String,
     },
+    /// The keys that encrypt remote segments cannot be used.
+    #[error("{0}")]
+    Tiering(String),
     /// The node belongs to another cluster, or is a known voter with an empty directory.
     #[error("{0}")]
     Admission(String),

@@ -55,7 +55,7 @@ struct Own {
 
 /// A buffer that is counted until it is dropped.
 struct Counted {
-    bytes: Vec<u8>,
+    bytes: Bytes,
     of: Unread,
 }
 
@@ -148,7 +148,8 @@ impl Unsent {
 
 impl Unread {
     /// Wraps a response's records, counting them until the last reference is dropped.
-    pub(crate) fn hold(&self, bytes: Vec<u8>) -> Bytes {
+    pub(crate) fn hold(&self, bytes: impl Into<Bytes>) -> Bytes {
+        let bytes: Bytes = bytes.into();
         if bytes.is_empty() {
             return Bytes::new();
         }

@@ -4,16 +4,18 @@
 //! (KIP-1066). A null topic list means all topics. A failed directory is reported with `KAFKA_STORAGE_ERROR` and no
 //! partitions. A replica that moves is listed twice: its copy is a future replica, with an estimate of its lag.
 //!
-//! A tagged field of our own lists the replicas that the broker cannot serve, whichever topics were asked for.
+//! A tagged field of our own lists the replicas that the broker cannot serve, whichever topics were asked for. Another
+//! has the state of tiered storage.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_replica::dirs::Dir;
 use chronik_replica::partition::Partition;
+use chronik_tier::METADATA_TOPIC;
 use chronik_types::ErrorCode;
 use chronik_wire::messages::describe_log_dirs_response::{
-    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic, UnservedReplica,
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic, TierState, UnservedReplica,
 };
 use chronik_wire::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
@@ -43,7 +45,16 @@ fn handle(context: &RequestContext, request: DescribeLogDirsRequest) -> Describe
         partition_index: name.partition,
         reason: why.explanation().into(),
     });
-    DescribeLogDirsResponse { results: dirs, unserved_replicas: unserved.collect(), ..Default::default() }
+    let tier = match &context.services.tiering {
+        Some(tiering) => Some(tiering.describe(&partitions)),
+        None => replicas.cluster.image().state.topic_named(METADATA_TOPIC).map(|_| TierState::default()),
+    };
+    DescribeLogDirsResponse {
+        results: dirs,
+        unserved_replicas: unserved.collect(),
+        tier: tier.into_iter().collect(),
+        ..Default::default()
+    }
 }
 
 fn describe(replicas: &Replicas, dir: &Dir, partitions: &[Arc<Partition>]) -> DescribeLogDirsResult {

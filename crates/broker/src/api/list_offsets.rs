@@ -2,8 +2,9 @@
 //!
 //! v2 adds the isolation level, v4 the leader epoch, v6 is flexible. v7 can ask for the offset of the largest timestamp
 //! (-3, KIP-734), v8 for the earliest local offset (-4, KIP-405), v9 for the last tiered one (-5, KIP-1005), v11 for
-//! the earliest one pending upload (-6, KIP-1023). v10 adds a timeout for remote lookups (KIP-1075). There is no remote
-//! tier here.
+//! the earliest one pending upload (-6, KIP-1023). v10 adds a timeout for remote lookups (KIP-1075), which gives
+//! `REQUEST_TIMED_OUT`. Searches by time cover the remote and the local part of a log. Until a partition's remote
+//! segments are loaded, those and -5 get `REPLICA_NOT_AVAILABLE`, and -6 gets the offset -1.
 //!
 //! Timestamp -2 returns the log start offset. -1 returns the upper bound of all lookups: the high watermark, the last
 //! stable offset for `READ_COMMITTED`, or the log end offset for a replica. Replica id -2 is for debugging and is also
@@ -16,16 +17,19 @@
 //! lookups that depend on it get `OFFSET_NOT_AVAILABLE` (KIP-207; `LEADER_NOT_AVAILABLE` before v5).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::pin::pin;
+use std::time::Duration;
 
 use chronik_log::{Located, TimestampQuery};
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
+use chronik_replica::partition::Partition;
+use chronik_tier::Lineage;
+use chronik_tier::reader::Client;
 use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, Millis, Name, Offset, PartitionIndex};
 use chronik_wire::messages::list_offsets_request::ListOffsetsPartition;
 use chronik_wire::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use chronik_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use futures_util::{StreamExt, stream};
 
 use crate::context::RequestContext;
 use crate::replicas::Replicas;
@@ -40,12 +44,16 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
+/// The most searches of a request that wait for the object store at a time.
+const REMOTE_SEARCHES_MAX: usize = 16;
+
 super::serve!(ListOffsetsRequest => async handle);
 
 async fn handle(context: RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
-    let (replicas, version) = (context.replicas(), context.header.version);
+    let version = context.header.version;
     let mut repeated = repeated(&request);
     let mut topics = Vec::with_capacity(request.topics.len());
+    let mut remote = Vec::new();
     let bound = match (request.replica_id.0, request.isolation_level) {
         (DEBUGGING_REPLICA, _) => Bound::LogEndOfAnyReplica,
         (0.., _) => Bound::LogEnd,
@@ -60,7 +68,11 @@ async fn handle(context: RequestContext, request: ListOffsetsRequest) -> ListOff
             let index = wanted.partition_index;
             let found = match refused.as_mut().and_then(|refused| refused.get_mut(&index.0)) {
                 None => match permitted {
-                    Ok(()) => locate(replicas, version, &topic.name, &wanted, bound).await,
+                    Ok(()) if searches_remote(context.replicas(), &topic.name, &wanted) => {
+                        remote.push(((topics.len(), partitions.len()), topic.name.clone(), wanted));
+                        Err(ErrorCode::RequestTimedOut)
+                    }
+                    Ok(()) => locate(&context, &topic.name, &wanted, bound).await,
                     Err(code) => Err(code),
                 },
                 Some(true) => continue,
@@ -73,7 +85,33 @@ async fn handle(context: RequestContext, request: ListOffsetsRequest) -> ListOff
         }
         topics.push(ListOffsetsTopicResponse { name: topic.name, partitions });
     }
+    if !remote.is_empty() {
+        let (context, cluster) = (&context, context.cluster());
+        let asked = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0);
+        let timeout =
+            Duration::from_millis(asked.unwrap_or(cluster.config.load().tier.list_offsets_timeout_ms));
+        let searches = stream::iter(remote)
+            .map(|(at, topic, wanted)| async move { (at, locate(context, &topic, &wanted, bound).await) });
+        let mut searches =
+            pin!(searches.buffer_unordered(REMOTE_SEARCHES_MAX).take_until(cluster.env.sleep(timeout)));
+        while let Some(((topic, at), found)) = searches.next().await {
+            let partition = &mut topics[topic].partitions[at];
+            *partition = answer(version, partition.partition_index, found);
+        }
+    }
     ListOffsetsResponse { topics, ..Default::default() }
+}
+
+/// Whether the lookup may have to wait for the object store.
+fn searches_remote(replicas: &Replicas, topic: &str, wanted: &ListOffsetsPartition) -> bool {
+    let has_remote_part = || {
+        let partition =
+            replicas.led_partition(&replicas.cluster.image(), topic, wanted.partition_index).ok()?;
+        partition.with_log(|log, _| log.start_offset() < log.local_start_offset())
+    };
+    replicas.remote.is_some()
+        && matches!(wanted.timestamp, MAX_TIMESTAMP | 0..)
+        && has_remote_part() == Some(true)
 }
 
 /// Returns the partitions that are named more than once, which is ambiguous. Each has a flag for whether its error is
@@ -123,12 +161,12 @@ enum Bound {
 }
 
 async fn locate(
-    replicas: &Arc<Replicas>,
-    version: i16,
+    context: &RequestContext,
     topic: &str,
     wanted: &ListOffsetsPartition,
     bound: Bound,
 ) -> Result<Option<Located>, ErrorCode> {
+    let (replicas, version) = (context.replicas(), context.header.version);
     let partition = replicas.led_partition(&replicas.cluster.image(), topic, wanted.partition_index)?;
     let asked_epoch = wanted.current_leader_epoch;
     if bound != Bound::LogEndOfAnyReplica {
@@ -166,23 +204,37 @@ async fn locate(
         timestamp if timestamp < 0 => return Err(ErrorCode::UnsupportedVersion),
         timestamp => TimestampQuery::AtOrAfter(Millis(timestamp)),
     };
-    let lookup = partition.with_log(|log, _| log.lookup(query)).ok_or(ErrorCode::NotLeaderOrFollower)?;
-    let found = match query {
+    let found = if let TimestampQuery::MaxTimestamp | TimestampQuery::AtOrAfter(_) = query {
+        replicas
+            .search_by_time((&partition, epoch), query, &Client::Connection(context.client.number))
+            .await?
+    } else {
+        let planned = partition.with_log(|log, _| (log.lookup(query), log.is_tiered()));
+        let (lookup, is_tiered) = planned.ok_or(ErrorCode::NotLeaderOrFollower)?;
+        if is_tiered && wanted.timestamp != EARLIEST {
+            return tier_bound(replicas, &partition, wanted.timestamp);
+        }
         // These lookups do no disk I/O.
-        TimestampQuery::Earliest | TimestampQuery::Tiered => lookup.run(),
-        TimestampQuery::MaxTimestamp | TimestampQuery::AtOrAfter(_) => {
-            // These lookups may have to decompress a batch.
-            blocking::run_as(&*replicas.cluster.env, Urgency::Heavy, move || lookup.run()).await
-        }
+        lookup.run().map_err(|error| partition.unreadable(epoch, Offset::ZERO, &error))?
     };
-    match found {
-        Ok(found) => {
-            let is_bounded = query != TimestampQuery::Earliest;
-            let visible = found.filter(|found| !is_bounded || found.offset < upper);
-            if visible.is_none() && is_bounded && lags { Err(not_available) } else { Ok(visible) }
-        }
-        Err(error) => Err(partition.unreadable(epoch, Offset::ZERO, &error)),
-    }
+    let is_bounded = query != TimestampQuery::Earliest;
+    let visible = found.filter(|found| !is_bounded || found.offset < upper);
+    if visible.is_none() && is_bounded && lags { Err(not_available) } else { Ok(visible) }
+}
+
+/// Answers -4, -5 and -6 for a tiered log.
+fn tier_bound(replicas: &Replicas, partition: &Partition, which: i64) -> Result<Option<Located>, ErrorCode> {
+    let log = partition.with_log(|log, _| (Lineage::of(log), log.local_start_offset()));
+    let (lineage, local_start) = log.ok_or(ErrorCode::NotLeaderOrFollower)?;
+    let uploaded_end = || replicas.remote_segments(partition, |segments| segments.uploaded_end(&lineage));
+    let offset = match which {
+        EARLIEST_LOCAL => Some(local_start),
+        LATEST_TIERED => uploaded_end()?.map(|end| end.plus(-1)),
+        _ => uploaded_end().ok().map(|end| end.map_or(lineage.start, |end| end.max(lineage.start))),
+    };
+    let located =
+        |offset| Located { timestamp: Millis::NONE, offset, leader_epoch: Some(lineage.epoch_at(offset)) };
+    Ok(offset.map(located))
 }
 
 #[cfg(test)]

@@ -49,6 +49,8 @@ use crate::reply::{Reply, Started};
 const INLINE_COMPRESSED_MAX: usize = 256;
 /// The most partitions that a request appends to in one poll. Between polls its connection can give up the thread.
 const APPENDS_IN_A_ROW_MAX: usize = 2000;
+const READ_ONLY: &str = "The topic is read-only (max.message.bytes=0): it follows a bucket, or is being restored. \
+                         `chronik tier restore` without --follow makes it writable.";
 
 /// A partition waiting for its commit: its position in the response, and the wait.
 struct Awaited {
@@ -256,6 +258,8 @@ impl Stage {
 /// Why a batch was not appended.
 enum Failure {
     Code(ErrorCode),
+    /// The topic takes its records from another cluster's bucket.
+    ReadOnly,
     Batch(BatchError),
     Refused(Refusal),
 }
@@ -313,7 +317,11 @@ impl Check<'_> {
         if !self.may_be_zstd && codec == Ok(Codec::Zstd) {
             return Err(Failure::Code(ErrorCode::UnsupportedCompressionType));
         }
-        let options = partition.settings().validate_options(self.now);
+        let settings = partition.settings();
+        if settings.topic.is_read_only() {
+            return Err(Failure::ReadOnly);
+        }
+        let options = settings.validate_options(self.now);
         if codec.is_ok_and(|codec| codec != Codec::None) {
             self.compressed.set(self.compressed.get() + 1);
             if self.compressed.get() > INLINE_COMPRESSED_MAX {
@@ -496,6 +504,11 @@ impl Append<'_> {
         };
         match failure {
             Failure::Code(code) => PartitionProduceResponse { error_code: code, ..answer },
+            Failure::ReadOnly => PartitionProduceResponse {
+                error_code: ErrorCode::PolicyViolation,
+                error_message: Some(READ_ONLY.into()),
+                ..answer
+            },
             Failure::Batch(error) => {
                 let records = error.record_errors().iter().map(|record| BatchIndexAndErrorMessage {
                     batch_index: record.batch_index,

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use chronik_replica::share::{Delivery, Demand, Refusal, Rules};
 use chronik_runtime::wait::WaitOrDeadline;
+use chronik_tier::reader::Client;
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::messages::share_fetch_response::{
@@ -167,6 +168,9 @@ impl Fetch {
                 break;
             }
             let has_answer = (is_late || self.has_min_bytes()) && self.acquire().await;
+            if let Some(readers) = self.context.replicas().readers.as_ref().filter(|_| !has_answer) {
+                readers.starve(&Client::ShareGroup(self.session.group.clone()), false);
+            }
             if has_answer || is_late {
                 break;
             }

@@ -15,6 +15,7 @@ use crate::recently_fenced::RecentlyFenced;
 use crate::replicas::Replicas;
 use crate::shares::Shares;
 use crate::telemetry::Telemetry;
+use crate::tiering::Tiering;
 use crate::unsent::Unsent;
 
 /// The components shared by all connections of a node.
@@ -33,4 +34,5 @@ pub(crate) struct Services {
     pub(crate) refusals: LineLimit,
     pub(crate) quota_usage: QuotaUsage,
     pub(crate) telemetry: Arc<Telemetry>,
+    pub(crate) tiering: Option<Arc<Tiering>>,
 }

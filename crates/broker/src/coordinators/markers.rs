@@ -207,6 +207,11 @@ fn append(
 ) -> Result<Option<Arc<Wait>>, ErrorCode> {
     let partition =
         coordinators.replicas.led_partition(&coordinators.cluster.image(), &at.topic, at.partition)?;
+    // A coordinator's transaction has no records in a read-only topic, and its marker would take an offset that
+    // belongs to the other cluster. Only a restore, which is no coordinator, ends transactions there.
+    if ending.marker.coordinator_epoch >= 0 && partition.settings().topic.is_read_only() {
+        return Ok(None);
+    }
     let now = coordinators.cluster.clocks.now(&*coordinators.cluster.env);
     let mut batch = marker_batch(ending.producer, ending.marker, now);
     let options = AppendOptions {

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
 use chronik_config::{BrokerConfig, Layers, NoOverrides, NodeConfig};
+use chronik_log::disk::read_file;
 use chronik_log::{DirKind, Files, LogOptions, Replayed};
 use chronik_quorum::reserve::Reserve;
 use chronik_quorum::{Boot, ControllerOptions};
@@ -15,6 +16,8 @@ use chronik_replica::dirs::{Dir, SINGLY_MAX};
 use chronik_replica::entries::Entries;
 use chronik_runtime::env::Env;
 use chronik_state::cluster::{ClusterOptions, STEP_PARTITIONS};
+use chronik_tier::Remote;
+use chronik_tier::bucket::{self, Bucket, Workers};
 use chronik_types::{BrokerEpoch, Offset, TopicPartition};
 use indexmap::IndexMap;
 use uuid::Uuid;
@@ -147,6 +150,18 @@ fn log_replay(dir: &Path, replayed: &Replayed) {
 fn last_epoch(of_dirs: &[Option<BrokerEpoch>]) -> BrokerEpoch {
     let first = of_dirs.first().copied().flatten();
     first.filter(|_| of_dirs.iter().all(|epoch| *epoch == first)).unwrap_or(BrokerEpoch(-1))
+}
+
+/// Returns the broker's view of its object store, if it has one.
+///
+/// Errors: the keys that encrypt segments cannot be read.
+pub(super) fn remote(env: &Arc<dyn Env>, options: &NodeOptions) -> Result<Option<Arc<Remote>>, StartError> {
+    let Some((config, store)) = options.config.tier.as_ref().zip(env.store()) else { return Ok(None) };
+    let read = |path: &str| {
+        read_file(&*options.disk, Path::new(path)).map_err(|error| format!("read {path}: {error}"))
+    };
+    let layout = bucket::Options::load(&config.layout, read).map_err(StartError::Tiering)?;
+    Ok(Some(Arc::new(Remote::new(Bucket::new(store, layout, Workers::Env(Arc::clone(env)))))))
 }
 
 /// Builds the inputs for starting the quorum.

@@ -31,7 +31,13 @@ impl Node {
         self.services.shares.measure();
         self.metrics.streams_rebalances.inc_by(self.services.coordinators.take_streams_rebalances());
         let (groups, left_out) = self.services.coordinators.progress_of_groups();
-        self.metrics.page(&groups, left_out)
+        let of_tiering = replicas.remote.as_ref().map(|remote| remote.metrics.page()).unwrap_or_default();
+        of_tiering + &self.metrics.page(&groups, left_out)
+    }
+
+    /// The metrics of tiered storage under Kafka's names; empty without an object store.
+    pub fn kafka_tiering_metrics(&self) -> String {
+        self.services.replicas.remote.as_ref().map(|remote| remote.metrics.kafka_page()).unwrap_or_default()
     }
 
     /// The metrics that clients have pushed, as lines to put before [`Node::metrics_page`].

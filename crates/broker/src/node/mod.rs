@@ -67,11 +67,12 @@ use crate::replicas::outdated::OutdatedSettings;
 use crate::replicas::reconcile::Reconcile;
 use crate::replicas::replication::{self, Replication};
 use crate::replicas::unserved::Unserved;
-use crate::replicas::{QuorumLog, Replicas, damage};
+use crate::replicas::{QuorumLog, Replicas, damage, remote_reads};
 use crate::shares::Shares;
 use crate::start_error::StartError;
 use crate::storage;
 use crate::telemetry::Telemetry;
+use crate::tiering::Tiering;
 use crate::unsent::Unsent;
 
 pub use inspect::Inspection;
@@ -164,7 +165,9 @@ impl Node {
         let recently_fenced = Arc::new(RecentlyFenced::default());
         let health = Arc::new(Health::default());
         let unserved = Arc::default();
+        let remote = boot::remote(&env, &options)?;
         let reconcile = Reconcile {
+            remote: remote.clone(),
             health: Arc::clone(&health),
             env: Arc::clone(&env),
             tasks: Arc::clone(&tasks),
@@ -266,6 +269,8 @@ impl Node {
             coordinators: Arc::clone(&engine),
             unserved,
             reconcile,
+            readers: remote.as_ref().map(|remote| remote_reads::readers(&cluster, remote)),
+            remote,
         });
         let lifecycle = Arc::new(Lifecycle {
             cluster: Arc::clone(&cluster),
@@ -286,6 +291,7 @@ impl Node {
             liveness_probes: LivenessProbes::new(&cluster),
             shares: Shares::new(&coordinators),
             telemetry: Telemetry::new(&cluster, &metrics),
+            tiering: Tiering::new(&coordinators),
             cluster,
             replicas,
             coordinators,
@@ -320,6 +326,7 @@ impl Node {
             replication::start(replicas);
             moves::start(replicas);
             coordinators::table::start(coordinators);
+            self.services.tiering.iter().for_each(Tiering::start);
         }
         Ok(())
     }

@@ -57,6 +57,7 @@ impl FoundLog {
             log_start: self.start_offset,
             high_watermark: self.high_watermark,
             cleaned_to: self.cleaned_to,
+            is_tiered: false,
             is_closed: true,
             unlisted: None,
         }
@@ -80,7 +81,7 @@ pub(crate) enum OpenFailure {
     NoRoom,
     /// The log has lost durable records, and must be refetched from other replicas (`damage.rs`).
     Damaged,
-    /// The topic uses tiered storage (`offline.rs`).
+    /// The topic uses tiered storage, and the broker has no object store (`offline.rs`).
     Tiered,
 }
 

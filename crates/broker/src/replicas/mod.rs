@@ -8,8 +8,10 @@ mod deletion;
 pub(crate) mod found;
 pub(crate) mod moves;
 mod offline;
+pub(crate) mod offload;
 pub(crate) mod outdated;
 pub(crate) mod reconcile;
+pub(crate) mod remote_reads;
 pub(crate) mod replication;
 pub(crate) mod settings;
 pub(crate) mod unserved;
@@ -30,6 +32,8 @@ use chronik_runtime::critical::Critical;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::metrics::Metrics;
 use chronik_state::image::MetadataImage;
+use chronik_tier::Remote;
+use chronik_tier::reader::Readers;
 use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
 
 use crate::cluster::Cluster;
@@ -67,6 +71,9 @@ pub(crate) struct Replicas {
     pub(crate) coordinators: Arc<Engine>,
     pub(crate) unserved: Arc<UnservedReplicas>,
     pub(crate) reconcile: Arc<Critical<Reconcile>>,
+    /// Both are set if the broker has an object store.
+    pub(crate) remote: Option<Arc<Remote>>,
+    pub(crate) readers: Option<Arc<Readers>>,
 }
 
 impl Replicas {

@@ -1,7 +1,7 @@
 //! Replicas that are kept offline on purpose, because serving them would lose records.
 //!
-//! - The topic uses tiered storage. Its leader's log start offset includes the remote segments; a leader that reported
-//!   the start of its local log would make Kafka's followers delete them. The log is left as it is.
+//! - The topic uses tiered storage, and this broker has no object store. As a leader it could serve no remote record,
+//!   and as a follower it could not begin behind them. The log is left as it is.
 //! - The replica's log directory is missing, as when a disk is not mounted. An empty log in its place is safe only
 //!   while another replica leads. Otherwise it would hand out used offsets again, or become the leader and truncate the
 //!   others.
@@ -16,10 +16,15 @@ use super::found::{FoundLog, OpenFailure, Unopened};
 use super::reconcile::Reconcile;
 
 impl Reconcile {
-    /// Takes the replica offline if its topic uses tiered storage, and lets it be opened again once the topic does not.
+    /// Whether the topic is tiered, and this broker has no object store.
+    pub(super) fn lacks_store(&mut self, image: &MetadataImage, topic: &Topic) -> bool {
+        self.remote.is_none() && self.settings_of(image, topic).topic.remote_storage
+    }
+
+    /// Takes the replica offline if it lacks a store, and lets it be opened again once its topic is not tiered.
     pub(super) fn check_tiered(&mut self, image: &MetadataImage, topic: &Topic, index: PartitionIndex) {
         let key = (topic.id, index);
-        let is_tiered = self.settings_of(image, topic).topic.remote_storage;
+        let is_tiered = self.lacks_store(image, topic);
         if is_tiered == self.is_unopened(key, OpenFailure::Tiered) {
             return;
         }
@@ -32,8 +37,8 @@ impl Reconcile {
         if self.reported.insert(topic.id.0) {
             tracing::error!(
                 topic = %topic.name,
-                "the topic uses tiered storage (remote.storage.enable), which Chronik does not have: its replicas on this \
-                 broker stay offline and unchanged. Move them to Kafka brokers, or start Kafka here again"
+                "the topic uses tiered storage (remote.storage.enable), and this broker has no object store: its replicas \
+                 here stay offline and unchanged. Give it the other brokers' chronik.tier.url or rsm.config.* lines"
             );
         }
         self.opened.swap_remove(&key);

@@ -27,6 +27,7 @@ use chronik_state::cluster::{
     UNAVAILABLE_DIRECTORY,
 };
 use chronik_state::image::{MetadataImage, Published};
+use chronik_tier::Remote;
 use chronik_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicPartition};
 use foldhash::fast::FixedState;
 use indexmap::IndexMap;
@@ -86,6 +87,8 @@ pub(crate) struct Reconcile {
     /// The ids of the tiered topics and missing directories for which an error was already logged.
     pub(crate) reported: BTreeSet<Uuid>,
     pub(crate) outdated: OutdatedSettings,
+    /// Set if the broker has an object store.
+    pub(crate) remote: Option<Arc<Remote>>,
 }
 
 impl Reconcile {
@@ -114,10 +117,10 @@ impl Reconcile {
         for resource in delta.configs.iter().filter(|resource| resource.kind == ResourceKind::Topic) {
             let Some(topic) = image.state.topic_named(&resource.name) else { continue };
             self.reconfigure_topic(image, topic.id);
-            let is_tiered = self.settings_of(image, topic).topic.remote_storage;
+            let lacks_store = self.lacks_store(image, topic);
             for &index in topic.partitions.keys() {
                 // A setting may take a replica offline or bring it back.
-                if is_tiered
+                if lacks_store
                     || self.is_replica(topic, index) && self.partitions.get(topic.id, index).is_none()
                 {
                     self.place(image, topic, index);
@@ -151,7 +154,7 @@ impl Reconcile {
             let topic = found.topic_id.and_then(|id| image.state.topic(id));
             let Some(topic) = topic.filter(|topic| self.is_replica(topic, name.partition)) else { continue };
             let settings = self.settings_of(&image, topic);
-            if settings.topic.remote_storage {
+            if self.lacks_store(&image, topic) {
                 continue;
             }
             let on_damage = on_damage(topic, name.partition);
@@ -358,6 +361,9 @@ impl Reconcile {
         if let Some(load) = self.load.get_mut(at) {
             *load += 1;
         }
+        if settings.topic.remote_delete_on_disable {
+            self.distrust_remote(topic.id);
+        }
         let metrics = Arc::clone(&self.metrics);
         let (data, log) = (Arc::clone(&dir.data), (log, high_watermark));
         let partition = Partition::new((name, topic.id), data, metrics, log, settings);
@@ -382,10 +388,19 @@ impl Reconcile {
         let recovery_point = found.map_or(Offset::ZERO, |found| found.recovery_point);
         #[cfg(debug_assertions)]
         let on_damage = if trusts_damage(self.env.planted_fault()) { OnDamage::Truncate } else { on_damage };
+        let options = Arc::clone(&settings.log);
+        #[cfg(debug_assertions)]
+        let options = match self.env.planted_fault() {
+            Some(chronik_runtime::PlantedFault::StartAtLocalSegments) => Arc::new(chronik_log::LogOptions {
+                tiering: None,
+                ..chronik_log::LogOptions::clone(&options)
+            }),
+            _ => options,
+        };
         Open {
             dir: dir.log_dir.log_path(name),
             topic_id,
-            options: Arc::clone(&settings.log),
+            options,
             start_offset: known.map_or(start, |known| known.start),
             recovery_point: known.map_or(recovery_point, |known| recovery_point.min(known.end)),
             known_durable: known.map_or(recovery_point, |known| known.end),
@@ -437,8 +452,8 @@ impl Reconcile {
     }
 
     /// Reports the replica's directory to the controller, if the image has a different one. A damaged log is reported
-    /// as lost, a tiered one as unavailable. Other replicas that cannot be used are reported as unavailable or lost
-    /// only if another one can lead.
+    /// as lost, a tiered one without a store as unavailable. Other replicas that cannot be used are reported as
+    /// unavailable or lost only if another one can lead.
     pub(crate) fn report_assignment(
         &self,
         image: &MetadataImage,
@@ -534,6 +549,7 @@ impl Reconcile {
     fn remove_topic(&mut self, id: TopicId, name: &Arc<str>, topic: Option<&Arc<Topic>>) {
         self.settings.swap_remove(&id);
         self.coordinators.topic_deleted(id, name);
+        self.remote.iter().for_each(|remote| remote.forget_topic(id));
         for &index in topic.iter().flat_map(|topic| topic.partitions.keys()) {
             self.remove(id, name, index);
         }
@@ -545,6 +561,7 @@ impl Reconcile {
         self.replication.release(id, index);
         self.coordinators.resigns(&partition.name.topic, index);
         drop(partition.close());
+        self.remote.iter().for_each(|remote| remote.touch(id, index));
         self.cancel_move((id, index));
         // Only a closed log stays in its directory.
         let at = partition.dir_index(&self.dirs);

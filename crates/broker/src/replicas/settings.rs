@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_config::{BrokerConfig, Layers, Lookup, NoOverrides, Occasion, TopicConfig};
 use chronik_replica::settings::Settings;
-use chronik_state::cluster::{ConfigResource, Topic};
+use chronik_state::cluster::{ConfigResource, Topic, can_be_tiered};
 use chronik_state::image::MetadataImage;
 use chronik_types::{NodeId, TopicId};
 
@@ -20,7 +21,12 @@ impl Reconcile {
         let Some(overrides) = image.state.config(&ConfigResource::topic(topic.name.clone())) else {
             return Arc::clone(&self.plain);
         };
-        let settings = self.resolve(image, overrides);
+        let mut overrides = overrides.clone();
+        if !can_be_tiered(&topic.name) {
+            // Kafka stores the key for such a topic, and ignores it.
+            overrides.remove("remote.storage.enable");
+        }
+        let settings = self.resolve(image, &overrides);
         self.settings.insert(topic.id, Arc::clone(&settings));
         settings
     }
@@ -40,8 +46,23 @@ impl Reconcile {
         let settings = self.settings_of(image, topic);
         for &index in topic.partitions.keys() {
             if let Some(partition) = self.partitions.get(id, index) {
+                // One image may include both switching tiering off and on again.
+                let may_have_been_off =
+                    settings.topic.remote_delete_on_disable || !partition.settings().topic.remote_storage;
+                if settings.topic.remote_storage && may_have_been_off {
+                    self.distrust_remote(id);
+                }
                 partition.reconfigure(Arc::clone(&settings));
             }
+        }
+    }
+
+    /// Suspends a topic's local retention until a deletion of its remote segments, if one was decided while its tiering
+    /// was off, must have reached the catalog.
+    pub(super) fn distrust_remote(&self, id: TopicId) {
+        if let Some(remote) = &self.remote {
+            remote
+                .distrust(id, self.env.elapsed() + Duration::from_millis(self.config.load().tier.settle_ms));
         }
     }
 

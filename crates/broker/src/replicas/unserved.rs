@@ -29,7 +29,7 @@ pub enum Unserved {
     Damaged,
     /// The only replica has a batch that cannot be read, at or after this offset.
     Unreadable(Offset),
-    /// The topic uses tiered storage.
+    /// The topic uses tiered storage, and the broker has no object store.
     Tiered,
     /// The log cannot be opened for another reason.
     Unopened,
@@ -68,7 +68,9 @@ impl Unserved {
             Unserved::Unreadable(_) => {
                 "a batch is damaged and has no other replica; restore the segment, or delete the records up to its end"
             }
-            Unserved::Tiered => "the topic uses tiered storage; move the replica to a Kafka broker",
+            Unserved::Tiered => {
+                "the topic is tiered and the broker has no object store; set chronik.tier.url"
+            }
             Unserved::Unopened => "the log cannot be opened; see the broker's log",
             Unserved::Unloaded => "the coordinator cannot load the partition; see the broker's log",
         }

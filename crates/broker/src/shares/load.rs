@@ -12,8 +12,7 @@ use chronik_config::OffsetReset;
 use chronik_coordinator::share_state::{Read, StoredState};
 use chronik_log::TimestampQuery;
 use chronik_replica::share::{Refusal, SharePartition, StateChange};
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
+use chronik_tier::reader::Client;
 use chronik_types::{ErrorCode, Millis, Offset};
 
 use super::queue::{Closure, Queue};
@@ -123,10 +122,9 @@ impl Queue {
             OffsetReset::Latest => Ok(log.high_watermark),
             OffsetReset::ByDuration { ms } => {
                 let query = TimestampQuery::AtOrAfter(Millis(cluster.env.now().0.saturating_sub(ms).max(0)));
-                let lookup = self.source.with_log(|log, _| log.lookup(query));
-                let lookup = lookup.ok_or(ErrorCode::NotLeaderOrFollower)?;
-                let found = blocking::run_as(self.env(), Urgency::Heavy, move || lookup.run()).await;
-                let found = found.map_err(|error| self.source.unreadable(epoch, Offset::ZERO, &error))?;
+                let (replicas, client) =
+                    (&self.coordinators.replicas, Client::ShareGroup(self.key.group.clone()));
+                let found = replicas.search_by_time((&self.source, epoch), query, &client).await?;
                 Ok(found.map_or(log.high_watermark, |found| found.offset.min(log.high_watermark)))
             }
         }

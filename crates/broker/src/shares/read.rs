@@ -1,16 +1,20 @@
 //! A fetch's visit to one share partition: gets the batches that the machine needs, and acquires records.
 //!
 //! The log is read outside of the share partition's lock, by one fetch at a time. What that fetch does not acquire is
-//! kept for the next, as long as the node has memory for it.
+//! kept for the next, as long as the node has memory for it. A visit does not wait for the object store: it leaves with
+//! what there is, and the records are offered again when they have been downloaded.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_log::ReadSlice;
+use chronik_log::AbortedTxn;
 use chronik_log::batch::{Entries, Entry};
-use chronik_replica::partition::{Consumer, Reader, ReaderKind};
+use chronik_replica::partition::{Consumer, Readable, Reader, ReaderKind};
 use chronik_replica::share::{Delivery, Demand, LogBatch, Need, Refusal, Rules, SharePartition, Unpacked};
 use chronik_replica::watch::PartitionFetch;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
+use chronik_tier::reader::{Client, Request, Taken, Waiter};
 use chronik_types::{ErrorCode, LeaderEpoch, Offset};
 
 use super::queue::Queue;
@@ -29,6 +33,8 @@ const BUFFERED_BYTES_MAX: usize = 64 << 20;
 enum Supply {
     Batches(Vec<LogBatch>),
     Index(Unpacked),
+    /// The batches are being downloaded, or that has failed.
+    Later(Option<ErrorCode>),
 }
 
 /// Lets other fetches in again, also if this one fails or is dropped while it reads.
@@ -50,7 +56,7 @@ impl Queue {
     ///
     /// Errors: this broker does not lead the partition, or cannot read it.
     pub(crate) async fn fetch(
-        &self,
+        self: &Arc<Self>,
         (shares, session): (&Shares, &Session),
         demand: &Demand,
         rules: Rules,
@@ -61,7 +67,8 @@ impl Queue {
             let log = self.log_offsets()?;
             rounds += 1;
             let has_memory = shares.buffers.held() <= BUFFERED_BYTES_MAX;
-            let may_need = rounds <= if has_memory { ROUNDS_MAX } else { ROUNDS_MIN };
+            let later = if let Some(Supply::Later(failure)) = supply { Some(failure) } else { None };
+            let may_need = later.is_none() && rounds <= if has_memory { ROUNDS_MAX } else { ROUNDS_MIN };
             let outcome = self.change(|state, now| {
                 state.is_reading &= !std::mem::take(&mut reading.is_active);
                 state.last_fetch = now;
@@ -75,7 +82,7 @@ impl Queue {
                 match supply.take() {
                     Some(Supply::Batches(batches)) => machine.supply(batches),
                     Some(Supply::Index(index)) => machine.supply_index(index),
-                    None => {}
+                    Some(Supply::Later(_)) | None => {}
                 }
                 let delivery = match machine.acquire(demand, now, may_need) {
                     Ok(delivery) => delivery,
@@ -102,7 +109,10 @@ impl Queue {
                 Ok(delivery)
             });
             supply = match outcome {
-                Ok(delivery) => return Ok(delivery),
+                Ok(delivery) => {
+                    let failure = later.flatten().filter(|_| delivery.records == 0);
+                    return failure.map_or(Ok(delivery), |code| Err(refusal(code)));
+                }
                 Err(None) => None,
                 Err(Some(need)) => self.get(shares, need, rules).await?,
             };
@@ -115,7 +125,7 @@ impl Queue {
         let first = self
             .change(|state, _| state.observe(log, self.env()).and_then(|machine| machine.first_acquirable()));
         let Some(first) = first else { return Some(0) };
-        let slice = self.plan_read(self.epoch(), first, bytes_max, rules).ok()??;
+        let slice = self.plan_read(self.epoch(), first, bytes_max, rules).ok()?.slice?;
         (!slice.is_partial()).then(|| slice.size_hint())
     }
 
@@ -132,11 +142,16 @@ impl Queue {
     }
 
     /// Returns `None` if the log or the leader epoch has changed meanwhile, which the next round takes note of.
-    async fn get(&self, shares: &Shares, need: Need, rules: Rules) -> Result<Option<Supply>, Refusal> {
+    async fn get(
+        self: &Arc<Self>,
+        shares: &Shares,
+        need: Need,
+        rules: Rules,
+    ) -> Result<Option<Supply>, Refusal> {
         use ErrorCode::{FencedLeaderEpoch, NotLeaderOrFollower, OffsetOutOfRange};
         match need {
             Need::Read { from, bytes } => match self.read(shares, from, bytes, rules).await {
-                Ok(batches) => Ok(Some(Supply::Batches(batches))),
+                Ok(supply) => Ok(Some(supply)),
                 Err(FencedLeaderEpoch | NotLeaderOrFollower | OffsetOutOfRange) => Ok(None),
                 Err(code) => Err(refusal(code)),
             },
@@ -149,20 +164,42 @@ impl Queue {
     }
 
     async fn read(
-        &self,
+        self: &Arc<Self>,
         shares: &Shares,
         from: Offset,
         bytes_max: usize,
         rules: Rules,
-    ) -> Result<Vec<LogBatch>, ErrorCode> {
+    ) -> Result<Supply, ErrorCode> {
         let epoch = self.epoch();
-        let Some(slice) = self.plan_read(epoch, from, bytes_max, rules)? else { return Ok(Vec::new()) };
+        let mut readable = self.plan_read(epoch, from, bytes_max, rules)?;
+        if readable.is_remote {
+            let (offsets, read_committed) = (readable.offsets, rules.read_committed);
+            let request = Request {
+                client: &Client::ShareGroup(self.key.group.clone()),
+                offset: from,
+                upper: if read_committed { offsets.last_stable } else { offsets.high_watermark },
+                min_bytes: 0,
+                max_bytes: bytes_max,
+                at_least_one: true,
+                read_committed,
+            };
+            let (readers, source) = self.coordinators.replicas.remote_log(&self.source)?;
+            let wake = || Waiter::new(self, |queue| queue.change(|state, _| state.waiters.resume()));
+            match readers.take(&source, request, wake) {
+                Taken::Batches(mut batches) => {
+                    let read = shares.buffers.hold(batches.send());
+                    return Ok(self.split(shares, read, from, batches.aborted).await);
+                }
+                Taken::Local(offset) => readable = self.plan_read(epoch, offset, bytes_max, rules)?,
+                Taken::Failed(code) => return Ok(Supply::Later(Some(code))),
+                Taken::Pending | Taken::Nothing | Taken::TooLarge => return Ok(Supply::Later(None)),
+            }
+        }
+        let Some(slice) = readable.slice else { return Ok(Supply::Batches(Vec::new())) };
         let is_quick = slice.size_hint() <= INLINE_READ_BYTES_MAX && slice.is_cached();
         let (source, planned) = (self.source.clone(), slice.clone());
         let read: Bytes =
             shares.buffers.hold(self.run(is_quick, move || source.load(epoch, &planned)).await?);
-        // Old messages have to be converted, and precede all batches in a log.
-        let is_quick = !matches!(Entry::parse(&read), Ok(Entry::Message(_)));
         let last = || Entries::new(&read).map_while(Result::ok).last().map(Entry::next_offset);
         let aborted = match rules.read_committed.then(last).flatten() {
             Some(end) => {
@@ -171,10 +208,15 @@ impl Queue {
             }
             None => Vec::new(),
         };
+        Ok(self.split(shares, read, from, aborted).await)
+    }
+
+    async fn split(&self, shares: &Shares, read: Bytes, from: Offset, aborted: Vec<AbortedTxn>) -> Supply {
+        // Old messages have to be converted, and precede all batches in a log.
+        let is_quick = !matches!(Entry::parse(&read), Ok(Entry::Message(_)));
         let buffers = shares.buffers.clone();
-        Ok(self
-            .run(is_quick, move || LogBatch::split(&read, from, &aborted, |bytes| buffers.hold(bytes)))
-            .await)
+        let split = move || LogBatch::split(&read, from, &aborted, |bytes| buffers.hold(bytes));
+        Supply::Batches(self.run(is_quick, split).await)
     }
 
     fn plan_read(
@@ -183,7 +225,7 @@ impl Queue {
         from: Offset,
         max_bytes: usize,
         rules: Rules,
-    ) -> Result<Option<ReadSlice>, ErrorCode> {
+    ) -> Result<Readable, ErrorCode> {
         let wanted = PartitionFetch {
             fetch_offset: from,
             max_bytes: i32::MAX,
@@ -193,7 +235,7 @@ impl Queue {
         };
         let who = &ReaderKind::Consumer(Consumer { read_committed: rules.read_committed, leader_only: true });
         let reader = Reader { who, max_bytes, at_least_one: true, held_back: false };
-        Ok(self.source.read(&wanted, reader)?.slice)
+        self.source.read(&wanted, reader)
     }
 
     /// Runs `work` here if it is quick, and otherwise as blocking work.

@@ -4,10 +4,11 @@
 use std::sync::Arc;
 
 use chronik_log::batch::{Entries, Header};
-use chronik_log::{LENT_BYTES_MIN, ReadAhead, ReadSlice};
+use chronik_log::{AbortedTxn, LENT_BYTES_MIN, ReadAhead, ReadSlice};
 use chronik_replica::partition::Partition;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::wait::Wait;
+use chronik_tier::reader::Batches;
 use chronik_types::{ErrorCode, LeaderEpoch, Offset};
 use chronik_wire::fetch::{AbortedTransaction, Records};
 
@@ -29,7 +30,16 @@ pub(super) struct Found {
     pub(super) read_committed: bool,
 }
 
-/// The result of reading a [`Found`].
+/// The batches of a partition's remote part that are in memory.
+pub(super) struct Downloaded {
+    /// The index in the pass's `partitions`.
+    pub(super) at: usize,
+    pub(super) batches: Batches,
+    pub(super) partition: Arc<Partition>,
+    pub(super) read_committed: bool,
+}
+
+/// The result of reading a [`Found`] or a [`Downloaded`].
 pub(super) struct Read {
     pub(super) at: usize,
     pub(super) throttled: bool,
@@ -89,12 +99,29 @@ impl Found {
             return Ok(None);
         }
         let Some(end) = end() else { return Ok(Some(Vec::new())) };
-        let aborted = self.partition.aborted_in(self.epoch, &self.slice, end)?;
-        let aborted = aborted
-            .iter()
-            .map(|txn| AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset });
-        Ok(Some(aborted.collect()))
+        Ok(Some(for_response(&self.partition.aborted_in(self.epoch, &self.slice, end)?)))
     }
+}
+
+impl Downloaded {
+    pub(super) fn read(mut self, unread: &Unread) -> Read {
+        let bytes = self.batches.send();
+        self.partition.traffic.bytes_consumed.inc_by(bytes.len() as u64);
+        let loaded = Loaded {
+            count: Header::parse(&bytes).map_or(0, |first| estimate_count(first, bytes.len())),
+            records: Records::Bytes(unread.hold(bytes)),
+            aborted: self.read_committed.then(|| for_response(&self.batches.aborted)),
+        };
+        Read { at: self.at, throttled: false, loaded: Ok(loaded) }
+    }
+}
+
+fn for_response(aborted: &[AbortedTxn]) -> Vec<AbortedTransaction> {
+    let convert = |txn: &AbortedTxn| AbortedTransaction {
+        producer_id: txn.producer_id,
+        first_offset: txn.first_offset,
+    };
+    aborted.iter().map(convert).collect()
 }
 
 /// Starts reading what the client will ask for next, if it reads from the disk. A client has one such job at a time;

@@ -12,6 +12,10 @@
 //! Since version 11 a consumer may fetch from followers; with a rack-aware `replica.selector.class` the leader directs
 //! it to the nearest replica. A consumer that reads a backlog in bursts is paced ([`crate::pace`]).
 //!
+//! Records that are only in the object store are served once they are in memory, and count as not available until
+//! then. If they cannot be read, the error waits like the records, so that clients do not retry in a tight loop. A
+//! fetch that asks for no wait and would be empty waits for them up to `remote.fetch.max.wait.ms`.
+//!
 //! A follower (`replica_id >= 0`) reads up to the log end offset, and its fetch offset advances the high watermark. Its
 //! wait ends with the next append, or when it sends another request on the same connection.
 
@@ -102,7 +106,13 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
             wait_and_read(replicas, client, context, limits, Some(first)).await
         }));
     }
-    let mut first = Some(Pass::scan(replicas, &context, &limits));
+    let first = Pass::scan(replicas, &context, &limits);
+    if first.awaits_remote && (limits.max_wait.is_zero() || limits.min_bytes == 0) {
+        // A client that does not wait may take an empty response for the end of the log.
+        let remote_wait = Duration::from_millis(replicas.cluster.config.load().tier.fetch_wait_ms);
+        (limits.max_wait, limits.min_bytes) = (remote_wait, 1);
+    }
+    let mut first = Some(first);
     if let Some(pass) = first.take_if(|pass| pass.is_enough(&limits) && pass.can_read_inline()) {
         let pass = pass.load_now(replicas, client);
         if pass.is_enough(&limits) {

@@ -1,5 +1,6 @@
 //! One pass over a fetch's partitions: finds the available records, then reads them.
 
+use std::borrow::Borrow;
 use std::sync::Arc;
 
 use chronik_log::ReadSlice;
@@ -7,27 +8,31 @@ use chronik_replica::fetch_sessions::{
     FetchContext, PartitionKey, ReportedState, Session, SessionTopic, Turn,
 };
 use chronik_replica::partition::{Partition, Reader, ReaderKind};
-use chronik_replica::watch::PartitionFetch;
+use chronik_replica::watch::{PartitionEvent, PartitionFetch};
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::wait::Wait;
 use chronik_state::image::MetadataImage;
-use chronik_types::{ErrorCode, NodeId};
+use chronik_tier::reader::{self, Request, Taken, Waiter};
+use chronik_types::{ErrorCode, LeaderEpoch, NodeId};
 use chronik_wire::fetch::{FetchResponse, FetchedPartition, FetchedTopic};
 use smallvec::SmallVec;
 
-use super::found::{Found, Read, read_ahead};
+use super::found::{Downloaded, Found, Read, read_ahead};
 use super::{Limits, response, topic_key};
 use crate::api::topics::endpoints;
 use crate::client::Client;
 use crate::cost::INLINE_READ_BYTES_MAX;
 use crate::replicas::{Replicas, replication};
+use crate::unsent::Unread;
 
 /// The most partitions with records in a response of a fetch session. Each costs a read here and an append on a
 /// follower, and every partition of the session waits for that.
 const WITH_RECORDS_MAX: usize = 2000;
 /// The most partitions that a pass of an incremental fetch examines, besides those that the request lists.
 const EXAMINED_MAX: usize = 4 * WITH_RECORDS_MAX;
+/// The most bytes of remote batches that are copied on the thread that serves connections.
+const INLINE_COPY_BYTES_MAX: usize = 256 << 10;
 
 /// The result of checking the partitions that may have changed.
 #[derive(Default)]
@@ -36,6 +41,7 @@ pub(super) struct Pass {
     partitions: Vec<(Examined, FetchedPartition)>,
     /// Records that were located but not read yet.
     found: SmallVec<[Found; 1]>,
+    downloaded: Vec<Downloaded>,
     /// Total record bytes: an estimate until the records are read, then exact.
     bytes: usize,
     /// An estimate of the number of records that were read.
@@ -52,6 +58,8 @@ pub(super) struct Pass {
     is_cut_short: bool,
     /// The fetch has no partitions to wait for.
     is_empty: bool,
+    /// Records of a partition are being downloaded.
+    pub(super) awaits_remote: bool,
     /// Pending syncs that will make acknowledged records visible ([`Partition::sync_acknowledged`]).
     pub(super) pending_syncs: SmallVec<[Arc<Wait>; 1]>,
 }
@@ -95,6 +103,12 @@ impl Pass {
         while let Some(at) = session.take_listed() {
             pass.scan_slot(&scan, &mut session, at);
         }
+        if let (Some(readers), ReaderKind::Consumer(_)) = (&replicas.readers, &limits.who)
+            && pass.downloaded.is_empty()
+            && !(pass.is_full || pass.is_cut_short)
+        {
+            readers.starve(&reader::Client::Connection(limits.requester.client.number), pass.awaits_remote);
+        }
         pass
     }
 
@@ -133,12 +147,12 @@ impl Pass {
 
     fn scan_partition(
         &mut self,
-        &Scan { replicas, image, context, limits }: &Scan<'_>,
+        scan @ &Scan { replicas, image, context, limits }: &Scan<'_>,
         (session, slot): (&mut Session, u32),
         partition: &Arc<Partition>,
         wanted: &PartitionFetch,
     ) -> Result<(FetchedPartition, bool), ErrorCode> {
-        let has_room = context.session_id == 0 || self.found.len() < WITH_RECORDS_MAX;
+        let has_room = context.session_id == 0 || self.found.len() + self.downloaded.len() < WITH_RECORDS_MAX;
         let left = if has_room { limits.max_bytes.saturating_sub(self.bytes) } else { 0 };
         let max_bytes = usize::try_from(wanted.max_bytes).unwrap_or(0).min(left);
         let at_least_one = self.bytes == 0;
@@ -168,6 +182,12 @@ impl Pass {
             self.is_urgent = true;
             return Ok((answer, true));
         }
+        if readable.is_remote && matches!(limits.who, ReaderKind::Follower(_)) {
+            // Kafka's followers take their log start offset from this answer.
+            answer.error = ErrorCode::OffsetMovedToTieredStorage;
+            self.is_urgent = true;
+            return Ok((answer, true));
+        }
         let nearest = limits.consumer_rack.as_ref().and_then(|consumer_rack| {
             partition
                 .nearest(wanted.fetch_offset, replicas.cluster.node_id(), |id| consumer_rack.has(image, id))
@@ -179,6 +199,51 @@ impl Pass {
         }
         let read_committed = matches!(&limits.who, ReaderKind::Consumer(consumer) if consumer.read_committed);
         answer.aborted_transactions = read_committed.then(Vec::new);
+        if readable.is_remote {
+            let request = Request {
+                client: &reader::Client::Connection(limits.requester.client.number),
+                offset: wanted.fetch_offset,
+                upper: if read_committed { answer.last_stable_offset } else { answer.high_watermark },
+                min_bytes: limits.min_bytes.saturating_sub(self.bytes),
+                max_bytes,
+                at_least_one,
+                read_committed,
+            };
+            let (readers, source) = replicas.remote_log(partition)?;
+            let wake = || Waiter::new(&context.watch, move |it| it.note(slot, PartitionEvent::Committed));
+            match readers.take(&source, request, wake) {
+                Taken::Batches(batches) => {
+                    self.bytes += batches.size_bytes;
+                    self.is_full |= !batches.will_grow;
+                    let (at, partition) = (self.partitions.len(), Arc::clone(partition));
+                    self.downloaded.push(Downloaded { at, batches, partition, read_committed });
+                }
+                Taken::TooLarge => {
+                    self.is_full = true;
+                    self.is_cut_short |= max_bytes == left;
+                }
+                // The slot is set aside, so that any number of them leave the others their turn.
+                Taken::Pending => {
+                    self.awaits_remote = true;
+                    return Ok((answer, false));
+                }
+                Taken::Nothing => return Ok((answer, false)),
+                Taken::Local(fetch_offset) => {
+                    let wanted =
+                        PartitionFetch { fetch_offset, last_fetched_epoch: LeaderEpoch::NONE, ..*wanted };
+                    return self.scan_partition(scan, (session, slot), partition, &wanted);
+                }
+                #[cfg(debug_assertions)]
+                Taken::Failed(_)
+                    if replicas.cluster.env.planted_fault()
+                        == Some(chronik_runtime::PlantedFault::HideMissingObjects) =>
+                {
+                    return Err(ErrorCode::UnknownServerError);
+                }
+                Taken::Failed(code) => answer = FetchedPartition::refused(answer.index, code),
+            }
+            return Ok((answer, true));
+        }
         let is_consumer = matches!(limits.who, ReaderKind::Consumer(_));
         let is_partial = !readable.is_held_back && readable.slice.as_ref().is_some_and(ReadSlice::is_partial);
         self.is_full |= is_consumer && is_partial;
@@ -208,7 +273,11 @@ impl Pass {
 
     /// Whether the read is cheap enough for the thread that serves connections.
     pub(super) fn can_read_inline(&self) -> bool {
-        self.bytes <= INLINE_READ_BYTES_MAX && self.found.iter().all(Found::is_in_memory)
+        let remote = self.downloaded.iter().map(|downloaded| &downloaded.batches);
+        let copied: usize = remote.clone().filter(|it| it.is_copied()).map(|it| it.size_bytes).sum();
+        copied <= INLINE_COPY_BYTES_MAX
+            && self.bytes <= INLINE_READ_BYTES_MAX + remote.map(|it| it.size_bytes).sum::<usize>()
+            && self.found.iter().all(Found::is_in_memory)
     }
 
     /// Reads the located records, on a blocking thread unless the read is cheap.
@@ -225,9 +294,8 @@ impl Pass {
             return self.load_now(replicas, client);
         }
         read_ahead(&self.found, replicas, client);
-        let found = std::mem::take(&mut self.found);
-        let unread = client.unread.clone();
-        let read = move || found.into_iter().map(|found| found.read(&unread)).collect::<Vec<_>>();
+        let read = self.read(client.unread.clone());
+        let read = move || read.collect::<Vec<_>>();
         let read = blocking::run_as(&*replicas.cluster.env, Urgency::Inline, read).await;
         self.take(read)
     }
@@ -235,8 +303,18 @@ impl Pass {
     /// Reads the located records on the current thread.
     pub(super) fn load_now(mut self, replicas: &Replicas, client: &Client) -> Pass {
         read_ahead(&self.found, replicas, client);
-        let found = std::mem::take(&mut self.found);
-        self.take(found.into_iter().map(|found| found.read(&client.unread)))
+        let read = self.read(&client.unread);
+        self.take(read)
+    }
+
+    /// Returns an iterator that reads the located records.
+    fn read<U: Borrow<Unread>>(&mut self, unread: U) -> impl Iterator<Item = Read> + use<U> {
+        let mut found = std::mem::take(&mut self.found).into_iter();
+        let mut downloaded = std::mem::take(&mut self.downloaded).into_iter();
+        std::iter::from_fn(move || match found.next() {
+            Some(found) => Some(found.read(unread.borrow())),
+            None => Some(downloaded.next()?.read(unread.borrow())),
+        })
     }
 
     fn take(mut self, read: impl IntoIterator<Item = Read>) -> Pass {

@@ -15,6 +15,7 @@ use chronik_wire::messages::FetchResponse;
 use chronik_wire::messages::fetch_response::PartitionData;
 
 use super::fetcher::Fetcher;
+use super::skip::Skip;
 use super::{Key, lag_max};
 
 /// The follow-up action for a partition after its part of a fetch response.
@@ -25,6 +26,8 @@ enum FollowUp {
     Sync(Arc<Partition>),
     Truncate(EpochEnd),
     OutOfRange,
+    /// Continue behind the records that are in the object store.
+    Skip(Skip),
     /// Restart the log at this offset, with the batches that contain it, if any.
     StartOver(Offset, Option<Verified>),
     BackOff(ErrorCode),
@@ -74,6 +77,7 @@ impl Fetcher {
                         self.mark_due(key);
                         restarts.push((key, start, first_batches));
                     }
+                    FollowUp::Skip(skip) => self.skip(key, skip),
                     FollowUp::BackOff(code) => self.back_off(key, code),
                 }
             }
@@ -118,15 +122,22 @@ impl Fetcher {
             // The log or leader epoch has changed since the request, so this response is stale.
             return FollowUp::Nothing;
         }
+        let skip =
+            |is_needed| Skip { end: sent.position.end, leader_start: data.log_start_offset, is_needed };
         match data.error_code {
             ErrorCode::None => {}
             ErrorCode::OffsetOutOfRange => return FollowUp::OutOfRange,
+            ErrorCode::OffsetMovedToTieredStorage => return FollowUp::Skip(skip(true)),
             code => return FollowUp::BackOff(code),
         }
         let diverging = &data.diverging_epoch;
         if diverging.end_offset >= Offset(0) {
             let epoch = diverging.epoch;
             return FollowUp::Truncate(EpochEnd { epoch, end_offset: diverging.end_offset });
+        }
+        // A replica that ends below the high watermark is not in sync, so no producer waits for it.
+        if sent.position.end < data.high_watermark && self.may_skip(one) {
+            return FollowUp::Skip(skip(false));
         }
         let records = match records {
             Ok(records) => records,

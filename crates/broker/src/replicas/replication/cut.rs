@@ -190,7 +190,12 @@ impl Fetcher {
         }
     }
 
-    fn offset_lookup(&self, partition: &Partition, epoch: LeaderEpoch, timestamp: i64) -> OffsetLookup {
+    pub(super) fn offset_lookup(
+        &self,
+        partition: &Partition,
+        epoch: LeaderEpoch,
+        timestamp: i64,
+    ) -> OffsetLookup {
         let wanted = ListOffsetsPartition {
             partition_index: partition.name.partition,
             current_leader_epoch: epoch,
@@ -207,13 +212,13 @@ impl Fetcher {
     }
 }
 
-/// A ListOffsets request for the leader's log start or end, with its timeout.
-struct OffsetLookup {
+/// A ListOffsets request for the leader's log start, local start or end, with its timeout.
+pub(super) struct OffsetLookup {
     request: ListOffsetsRequest,
     timeout: Duration,
 }
 
-async fn ask_offset(
+pub(super) async fn ask_offset(
     channel: Result<Arc<Channel>, CallError>,
     offset_lookup: OffsetLookup,
 ) -> Result<Offset, ErrorCode> {

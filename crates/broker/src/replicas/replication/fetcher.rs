@@ -26,6 +26,7 @@ use chronik_wire::messages::{FetchRequest, FetchResponse};
 use super::additions::Additions;
 use super::cut::{TruncationOutcome, Truncations};
 use super::session::{SentState, Session, SessionRequest};
+use super::skip::{SkipOutcome, Skips};
 use super::{ByKey, Inbox, Key, Keys, is_listed, limit};
 use crate::replicas::Replicas;
 
@@ -64,6 +65,7 @@ pub(super) struct Fetcher {
     paused: BTreeSet<(Duration, Key)>,
     pub(super) session: Session,
     pub(super) truncations: Truncations,
+    pub(super) skips: Skips,
     in_flight: VecDeque<InFlight>,
     failures: u32,
 }
@@ -74,6 +76,8 @@ pub(super) struct Followed {
     pub(super) epoch: LeaderEpoch,
     paused_until: Option<Duration>,
     failures: u32,
+    /// How often it has failed to skip records that it could also copy.
+    pub(super) failed_skips: u32,
     /// Whether the log reaches the leader's last reported high watermark.
     pub(super) is_in_sync: bool,
 }
@@ -83,6 +87,7 @@ enum Event {
     Changed,
     Answer(Result<FetchResponse, CallError>),
     Truncate(TruncationOutcome),
+    Skipped(SkipOutcome),
 }
 
 /// Runs a fetcher until it has no partitions left.
@@ -96,12 +101,14 @@ pub(super) async fn run(replicas: Arc<Replicas>, inbox: Arc<Inbox>) {
         paused: BTreeSet::new(),
         session: Session::default(),
         truncations: Truncations::default(),
+        skips: Skips::default(),
         in_flight: VecDeque::new(),
         failures: 0,
     };
     loop {
         fetcher.take_changes().await;
-        let is_idle = fetcher.followed.is_empty() && fetcher.truncations.are_made();
+        let is_idle =
+            fetcher.followed.is_empty() && fetcher.truncations.are_made() && fetcher.skips.are_made();
         if is_idle && fetcher.replicas.replication.retire(&fetcher.inbox) {
             return;
         }
@@ -116,6 +123,7 @@ pub(super) async fn run(replicas: Arc<Replicas>, inbox: Arc<Inbox>) {
         match event {
             Event::Changed => {}
             Event::Truncate(made) => fetcher.on_truncated(made),
+            Event::Skipped(outcome) => fetcher.on_skipped(outcome),
             Event::Answer(Ok(response)) => {
                 let epoch = fetcher.in_flight.pop_front().map_or(0, |request| request.session_epoch);
                 fetcher.failures = 0;
@@ -151,7 +159,14 @@ impl Fetcher {
             if partition.position(epoch).is_none() && partition.settings().durable_first() {
                 unsynced.push(Arc::clone(&partition));
             }
-            let one = Followed { partition, epoch, paused_until: None, failures: 0, is_in_sync: false };
+            let one = Followed {
+                partition,
+                epoch,
+                paused_until: None,
+                failures: 0,
+                failed_skips: 0,
+                is_in_sync: false,
+            };
             self.to_add.push(key, Some(one.partition.last_sync()));
             self.followed.insert(key, one);
             has_added = true;
@@ -261,6 +276,9 @@ impl Fetcher {
             }
             if let Poll::Ready(made) = self.truncations.poll(cx) {
                 return Poll::Ready(Event::Truncate(made));
+            }
+            if let Poll::Ready(outcome) = self.skips.poll(cx) {
+                return Poll::Ready(Event::Skipped(outcome));
             }
             if let Some(oldest) = self.in_flight.front_mut()
                 && let Poll::Ready(answer) = oldest.answer.as_mut().poll(cx)

@@ -14,6 +14,7 @@ mod fetcher;
 mod isr;
 mod queue;
 mod session;
+mod skip;
 mod throttled;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -136,8 +136,8 @@ impl<F: FnMut(Offset, Offset) + Send> Writer<'_, F> {
         let destination = Destination::find_or_create(&replicas.cluster, topic, self.key.partition).await?;
         let ranges = Vec::from(self.left.clone());
         let offsets = ranges[0].first..=ranges[ranges.len() - 1].last;
-        let (source, epoch, read_committed) = (Arc::clone(self.source), self.epoch, group.read_committed);
-        let piece = blocking::run(env, move || source::read(&source, epoch, offsets, read_committed)).await?;
+        let reader = (&self.key.group, group.read_committed);
+        let piece = source::read(replicas, (self.source, self.epoch), offsets, reader).await?;
         let form = Form {
             group: self.key.group.clone(),
             source: self.source.name.clone(),

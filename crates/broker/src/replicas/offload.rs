@@ -1,0 +1,59 @@
+//! Local retention of tiered logs (`local.retention.ms`, `local.retention.bytes`), on leaders and followers alike.
+//!
+//! A segment is deleted only if finished remote segments of this log's lineage cover it at that moment, under the
+//! partition's lock. A replica whose catalog is not loaded deletes nothing.
+
+use std::sync::Arc;
+
+use chronik_log::{Log, LogError, Offload};
+use chronik_replica::partition::Partition;
+use chronik_replica::removal::remove_later;
+use chronik_tier::Lineage;
+use chronik_types::Millis;
+
+use super::Replicas;
+
+/// Deletes the local segments that are due. Returns what the first of the others waits for, or `None` if local
+/// retention does not apply to the log. Blocks.
+pub(crate) fn offload(
+    replicas: &Replicas,
+    partition: &Arc<Partition>,
+    now: Millis,
+) -> Result<Option<Offload>, LogError> {
+    let Some(remote) = &replicas.remote else { return Ok(None) };
+    let (topic_id, index) = (partition.topic_id, partition.name.partition);
+    let covered = |log: &Log| {
+        let covered = remote.covered(topic_id, index, &Lineage::of(log), log.first_segment());
+        #[cfg(debug_assertions)]
+        let covered = planted(replicas, partition).map_or(covered, |planted| planted.max(covered));
+        covered
+    };
+    loop {
+        let plan = |log: &mut Log, high_watermark| {
+            log.is_offloaded().then(|| log.plan_offload(now, high_watermark, covered(log)))
+        };
+        let base = match partition.with_log(plan).flatten().transpose()? {
+            Some(Offload::Due(base)) => base,
+            other => return Ok(other),
+        };
+        partition.leave_journal(base.next());
+        let removal =
+            partition.with_log(|log, high_watermark| log.offload(now, high_watermark, covered(log)));
+        let Some(job) = removal.transpose()?.flatten() else { return Ok(Some(Offload::AwaitsUpload)) };
+        job.make_durable()?;
+        remove_later(&replicas.cluster.env, &replicas.cluster.tasks, partition, job);
+    }
+}
+
+/// Returns the offset up to which a planted fault takes a log for uploaded.
+#[cfg(debug_assertions)]
+fn planted(replicas: &Replicas, partition: &Partition) -> Option<chronik_types::Offset> {
+    use chronik_runtime::PlantedFault::{DeleteBeforeUploaded, TrustUploadedOffset};
+    let fault = replicas.cluster.env.planted_fault()?;
+    let end = replicas.remote_segments(partition, |segments| match fault {
+        TrustUploadedOffset => Some(segments.removed_end()),
+        DeleteBeforeUploaded => segments.unfinished().map(|segment| segment.end).max(),
+        _ => None,
+    });
+    end.ok()?
+}

@@ -1,0 +1,41 @@
+//! The leader of a read-only topic, which `chronik tier restore` fills: its empty log continues behind the segments
+//! that the command has entered into the catalog (docs/design/tier-restore.md). Its followers then do the same.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_log::RemotePart;
+use chronik_runtime::blocking;
+use chronik_runtime::env::Urgency;
+use chronik_tier::Origin;
+use chronik_tier::restore::restored_range;
+use chronik_types::LeaderEpoch;
+
+use super::Failure;
+use super::turn::Turn;
+
+impl Turn {
+    pub(super) async fn take_over_restored(&mut self, epoch: LeaderEpoch) -> Result<(), Failure> {
+        let (lineage, _) = self.lineage().await?;
+        let (range, last) = self.segments(|segments| {
+            let (range, last) = restored_range(lineage.start, segments.finished());
+            (range, last.cloned())
+        })?;
+        if range.end <= lineage.end {
+            return Ok(());
+        }
+        let producer_snapshot = match last {
+            Some(last) => self.tiering.remote.bucket.open(&last).await?.indexes().await?.producer_snapshot,
+            None => Bytes::new(),
+        };
+        let epochs = vec![(Origin::EPOCH, range.start)];
+        let remote = RemotePart { start: range.start, end: range.end, epochs, producer_snapshot };
+        let (partition, now) = (Arc::clone(&self.partition), self.tiering.env().now());
+        let start = move || partition.start_behind(epoch, lineage.end, &remote, now);
+        if blocking::run_as(self.tiering.env(), Urgency::Maintenance, start).await? {
+            Ok(())
+        } else {
+            Err(Failure::Stale)
+        }
+    }
+}
