@@ -21,6 +21,7 @@ use chronik_runtime::audit::AuditEvent;
 use chronik_runtime::env::{
     Blocking, Connecting, Destination, Env, OwnedTask, Post, PostError, Posting, Reading, Task, Urgency,
 };
+use chronik_runtime::store::Store;
 use chronik_security::sasl::JaasEntry;
 use chronik_types::Millis;
 use tokio::runtime::Handle;
@@ -29,7 +30,7 @@ use tracing::{Instrument, Span};
 use super::audit::AuditLog;
 use super::lane::Lane;
 use super::link::Connector;
-use crate::logging;
+use crate::{logging, store};
 
 /// The number of threads for background work, and again for reading ahead and for maintenance. They mostly wait for
 /// the disk, so they may outnumber the cores.
@@ -50,6 +51,7 @@ pub(crate) struct TokioEnv {
     heavy: Lane,
     connector: Arc<Connector>,
     audit: Option<AuditLog>,
+    store: Option<Arc<dyn Store>>,
     span: Span,
 }
 
@@ -58,7 +60,8 @@ impl TokioEnv {
     /// logged within `span`, and audit events go to `audit`, if given.
     ///
     /// # Errors
-    /// A thread cannot be started, or the token or ticket for the controllers cannot be fetched.
+    /// A thread cannot be started, the object store cannot be opened, or the token or ticket for the controllers cannot
+    /// be fetched.
     pub(crate) fn new(
         runtime: Handle,
         node: &NodeConfig,
@@ -84,6 +87,7 @@ impl TokioEnv {
             heavy,
             connector,
             audit,
+            store: node.tier.as_ref().map(store::open_for_node).transpose()?,
             span,
         }))
     }
@@ -131,6 +135,10 @@ impl Env for TokioEnv {
     fn connect(&self, host: &str, port: u16, to: Destination) -> Connecting {
         let (connector, host) = (Arc::clone(&self.connector), host.to_owned());
         Box::pin(async move { connector.connect(host, port, to).await })
+    }
+
+    fn store(&self) -> Option<Arc<dyn Store>> {
+        self.store.clone()
     }
 
     fn read_url(&self, url: &str, jaas: Option<&str>) -> Reading {

@@ -108,6 +108,7 @@ impl KafkaNames {
             errors(&mut more, &node.metrics.requests);
             topics(&mut more, &node.metrics);
             sizes(&mut more, node);
+            more += &node.kafka_tiering_metrics();
         }
         if self.is_controller {
             gauges(&mut more, &node.metrics, OF_CONTROLLERS);

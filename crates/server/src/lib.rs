@@ -26,6 +26,7 @@ mod page_listener;
 mod process_metrics;
 mod spare_buffers;
 mod stop;
+pub mod store;
 mod tickets;
 mod transport;
 

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
 use chronik_client::connect::jvm::{self, JvmOptions};
-use chronik_config::{ConfigError, NodeConfig, Scope, concern};
+use chronik_config::{ConfigError, NodeConfig, PLUGIN_PREFIXES, Scope, concern, find};
 use chronik_types::properties;
 
 pub use review::{Remark, Verdict};
@@ -101,6 +101,16 @@ pub fn review(file: &Path, environment: &[(String, String)]) -> Result<(Vec<Rema
     Ok((review::review(&gathered.settings), finish(gathered, &hosts::own_name())))
 }
 
+/// Returns the settings of a file and of the process's environment, without checking them.
+///
+/// # Errors
+/// The file cannot be read, or a provider fails.
+pub fn read(file: &Path) -> Result<BTreeMap<String, String>> {
+    let arguments = Arguments { config: Some(file.to_owned()), set: Vec::new() };
+    let gathered = gather(Settings::new(), &arguments, &jvm::environment())?;
+    Ok(gathered.settings.into_iter().map(|(key, (value, _))| (key, value)).collect())
+}
+
 /// Loads a configuration without a file or environment variables. `own` holds the settings that the command chooses
 /// itself, which cause no warnings about unimplemented features. `set` holds the user's `key=value` overrides.
 ///
@@ -151,6 +161,7 @@ fn gather(
         settings.insert(key.trim().to_owned(), (value.to_owned(), Origin::CommandLine));
     }
     providers::resolve(&mut settings, environment)?;
+    rename_plugin_keys(&mut settings);
     let has_builtin =
         arguments.config.is_none() && !builtin::QUORUM.iter().any(|key| settings.contains_key(*key));
     if has_builtin {
@@ -161,6 +172,18 @@ fn gather(
         }
     }
     Ok(Gathered { settings, repeated, jvm: JvmOptions::of(environment), has_builtin })
+}
+
+/// Gives the keys of the plugins of tiered storage their usual prefixes, if the settings choose others.
+fn rename_plugin_keys(settings: &mut Settings) {
+    for (key, usual) in PLUGIN_PREFIXES {
+        let chosen = settings.get(key).map(|(prefix, _)| prefix.trim().to_owned());
+        let Some(chosen) = chosen.filter(|chosen| !chosen.is_empty() && chosen != usual) else { continue };
+        let is_plugins =
+            |name: &String, _: &mut _| name.starts_with(&chosen) && find(Scope::Broker, name).is_none();
+        let renamed: Vec<_> = settings.extract_if(.., is_plugins).collect();
+        settings.extend(renamed.into_iter().map(|(name, value)| (name.replacen(&chosen, usual, 1), value)));
+    }
 }
 
 fn finish(gathered: Gathered, own_name: &str) -> Result<Loaded> {

@@ -101,10 +101,7 @@ pub(crate) fn grouped(remarks: &[Remark]) -> Vec<String> {
 
 /// Returns advice for a setting that needs an unsupported feature.
 fn remedy(key: &str) -> &'static str {
-    if key.starts_with("remote.") {
-        "records that are only in remote storage could not be read. In Kafka, first take every topic off tiered storage (set \
-         remote.storage.enable=false and remote.log.delete.on.disable=true, which deletes such records), then remove this line"
-    } else if key.starts_with("zookeeper.") {
+    if key.starts_with("zookeeper.") {
         "finish it with Kafka 3.9. Its last step restarts the controllers without this line"
     } else {
         "remove it to run without it"

@@ -31,6 +31,9 @@ const TARGET_ALIASES: [(&str, &str); 3] = [
     ("chronik::own_token", "chronik_client::connect::own_token"),
 ];
 
+/// Comes before every filter. The library logs each retry at the info level, and the node logs the request that failed.
+const QUIET: &str = "object_store::client::retry=off";
+
 /// The current log levels; `None` until logging is set up.
 static LEVELS: Mutex<Option<Levels>> = Mutex::new(None);
 
@@ -63,7 +66,7 @@ pub enum Format {
 /// The filter is invalid, or the thread cannot be started.
 pub fn begin(filter: &str, to: impl Write + Send + 'static, format: Format) -> Result<Log> {
     check(filter)?;
-    let directives = with_current_targets(filter);
+    let directives = format!("{QUIET},{}", with_current_targets(filter));
     let parsed = EnvFilter::try_new(&directives).with_context(|| format!("--log {filter}"))?;
     let writer = thread::Builder::new().name("chronik-log".to_owned());
     writer.spawn(move || LINES.write_to(to, format)).context("start the thread that writes the log")?;
