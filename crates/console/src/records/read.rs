@@ -104,7 +104,9 @@ impl Reading<'_> {
     ) -> Result<()> {
         let (topic, partition) = (self.topic, at.partition);
         let fetched = client.retry_at_leaders(topic, &[partition], |client, leaders| {
-            fetch(client, leaders[0].0, topic, std::slice::from_ref(at), Isolation::ReadUncommitted, 0)
+            // The records exist, so the leader waits only if they are in its object store.
+            let wait_ms = until.saturating_duration_since(Instant::now()).as_millis() as i32;
+            fetch(client, leaders[0].0, topic, std::slice::from_ref(at), Isolation::ReadUncommitted, wait_ms)
         })?;
         for data in fetched {
             let (end, mut stopped) = (at.end, None);

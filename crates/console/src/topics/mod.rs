@@ -6,6 +6,7 @@ mod delete;
 mod list;
 mod set;
 mod show;
+mod tiering;
 
 use chronik_client::{Partition, Topic};
 

@@ -7,7 +7,7 @@ use chronik_client::admin::sizes::of_partitions;
 use chronik_client::{At, Client, Error, Isolation, Owner, Partition, Setting, Source, Topic};
 use maud::{Markup, html};
 
-use super::state;
+use super::{state, tiering};
 use crate::page;
 use crate::parts::{Paged, State, badge, bytes, command, count, ids, quoted};
 use crate::visit::{Answer, Visit, link};
@@ -60,6 +60,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let sizes = sizes(&mut client, &topic);
     let page = Paged::new(visit, topic.partitions.iter().collect());
     let records: i64 = offsets.values().map(|(first, end)| end - first).sum();
+    let tiering = tiering::section(&mut client, &topic, settings.as_deref().unwrap_or_default(), &page.rows);
     let (how, words) = state(&topic);
     let body = html! {
         div.title {
@@ -85,6 +86,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
             } }
             (page.links("/topic", &[("name", name)]))
         }
+        (tiering)
         @match &settings {
             Some(settings) => { (shown(name, settings)) }
             None => { p.quiet { "You are not authorized to see this topic's settings." } }

@@ -1,0 +1,55 @@
+//! The part of `/topic` about tiered storage: what is local, remote and waiting for its upload.
+
+use chronik_client::admin::tier::{ENABLE_KEY, READ_ONLY_KEY, Status, TieredPartition};
+use chronik_client::text::time;
+use chronik_client::{Client, Partition, Setting, Topic};
+use chronik_types::Millis;
+use maud::{Markup, html};
+
+use crate::parts::{State, badge, bytes, count};
+
+/// Renders the section, with a row for each of `shown`. It is empty unless the topic is tiered.
+pub(super) fn section(
+    client: &mut Client,
+    topic: &Topic,
+    settings: &[Setting],
+    shown: &[&Partition],
+) -> Markup {
+    let is_set =
+        |key, value| settings.iter().any(|one| one.name == key && one.value.as_deref() == Some(value));
+    if !is_set(ENABLE_KEY, "true") {
+        return html! {};
+    }
+    let status = Status::ask(client, std::slice::from_ref(topic)).unwrap_or_default();
+    let all = || status.partitions.values().flat_map(|partitions| partitions.values());
+    let sum = |of: fn(&TieredPartition) -> i64| all().map(of).fold(0, i64::saturating_add);
+    let states = status.brokers.iter().filter_map(|(id, answer)| Some((id, answer.as_ref().ok()?.as_ref()?)));
+    html! { section { h2 { "Tiered storage" }
+        @if is_set(READ_ONLY_KEY, "0") { p { (badge(State::Warning, "read-only")) " This topic follows a bucket, or is being restored." } }
+        @for (id, state) in states.filter(|(_, state)| !state.failure.is_empty()) {
+            p { (badge(State::Bad, "store fails")) " Broker " (id) ": " (&*state.failure) }
+        }
+        @if all().next().is_none() {
+            p.quiet { "No leader reports its state. Only Chronik brokers do, to users who may describe the cluster." }
+        } @else {
+            dl.facts {
+                div { dt { "Remote size" } dd { (bytes(sum(|one| one.remote_bytes))) } }
+                div { dt { "Remote segments" } dd { (count(sum(|one| one.segments.into()))) } }
+                div { dt title="Closed segments that are not uploaded yet" { "Upload lag" } dd { (bytes(sum(|one| one.lag_bytes))) } }
+            }
+            div.scroll { table {
+                thead { tr {
+                    @for heading in ["Partition", "First local offset", "Uploaded to", "Remote size", "Segments", "Upload lag"] { th.number { (heading) } }
+                } }
+                tbody { @for one in shown.iter().filter_map(|partition| status.partition(&topic.name, partition.index)) { tr {
+                    th.number scope="row" { (one.partition_index) }
+                    td.number { (count(one.local_start.0)) }
+                    td.number { (count(one.uploaded_end.0)) }
+                    td.number { (bytes(one.remote_bytes)) }
+                    td.number { (count(one.segments.into())) }
+                    td.number { (bytes(one.lag_bytes)) @if one.lag_ms > 0 { ", " (time::age(Millis(0), Millis(one.lag_ms))) } }
+                } } }
+            } }
+        }
+    } }
+}
