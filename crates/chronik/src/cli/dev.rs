@@ -21,7 +21,7 @@ use anyhow::{Context, Result, bail};
 use chronik_broker::Node;
 use chronik_broker::storage::{Format, InitialVoters, format_directories, new_id};
 use chronik_client::text::counted;
-use chronik_config::{BrokerConfig, Layers, NetworkConfig, NoOverrides};
+use chronik_config::{BrokerConfig, Layers, NetworkConfig, NoOverrides, StoreConfig};
 use chronik_log::Files;
 use chronik_log::disk::real::RealDisk;
 use chronik_server as server;
@@ -150,6 +150,9 @@ pub fn run(arguments: &Arguments, output: Output, pages: Pages) -> Result<ExitCo
         }
         let loaded = config::load_settings(settings, &arguments.set)?;
         if at == 0 {
+            if let Some(StoreConfig::Folder(folder)) = loaded.node.tier.as_ref().map(|tier| &tier.store) {
+                std::fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
+            }
             loaded.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
         }
         if let Some(Secured { users, .. }) = secured.as_ref().filter(|secured| !secured.users.is_empty()) {

@@ -37,6 +37,7 @@ mod quota;
 mod recover;
 mod show;
 mod start;
+mod tier;
 mod top;
 mod topic;
 mod transaction;
@@ -90,6 +91,8 @@ enum Command {
     Cluster(cluster::Arguments),
     /// List, describe and abort transactions, and explain which ones block consumers
     Transaction(transaction::Arguments),
+    /// Tiered storage: show its state, verify and read the bucket, restore a cluster from it, and recall topics
+    Tier(tier::Arguments),
     /// List, add and delete ACLs, and explain why an operation is allowed or denied
     Acl(acl::Arguments),
     /// Show the live write rate of each topic
@@ -164,6 +167,7 @@ fn run(cli: Cli, console: Pages) -> Result<ExitCode> {
         Command::Consume(arguments) => consume::run(&arguments, &mut printer)?,
         Command::Group(arguments) => group::run(&arguments, &mut printer)?,
         Command::Cluster(arguments) => cluster::run(&arguments, &mut printer)?,
+        Command::Tier(arguments) => tier::run(&arguments, &mut printer)?,
         Command::Transaction(arguments) => transaction::run(&arguments, &mut printer)?,
         Command::Acl(arguments) => acl::run(&arguments, &mut printer)?,
         Command::Top(arguments) => top::run(&arguments, &mut printer)?,

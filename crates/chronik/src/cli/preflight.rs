@@ -3,9 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
+use chronik_client::text::format_error;
 use chronik_config::{Finding, Layers, Severity};
 use chronik_server::config::validate::validate;
 use chronik_server::config::{Loaded, Origin};
+use chronik_server::store;
 use chronik_types::NodeId;
 
 /// Formats the origin of a setting, without the file name, which the user already knows.
@@ -42,10 +44,23 @@ pub fn on_this_machine(loaded: &Loaded, layers: &Layers<'_>) -> Result<LocalChec
     let notes =
         loaded.notes.iter().cloned().chain(others.into_iter().map(|finding| finding.message)).collect();
     let mut here = LocalCheck { node: node.node_id, notes, lacks_files, has_risks };
+    match node.tier.as_ref().map_or(Ok(()), store::check) {
+        Err(error) if is_not_found(&error) => {
+            here.lacks_files = true;
+            here.notes.push(format_error(&error));
+        }
+        checked => checked?,
+    }
     let is_empty = |dir: &Path| !dir.join("meta.properties").exists();
     let mut dirs = node.log_dirs.iter().map(PathBuf::as_path).chain([node.metadata_log_dir.as_path()]);
     if node.cluster_id.is_none() && !node.quorum.is_standalone() && dirs.all(is_empty) {
         here.notes.push("log.dirs has no data on this machine; a new node also needs cluster.id".to_owned());
     }
     Ok(here)
+}
+
+fn is_not_found(error: &anyhow::Error) -> bool {
+    error.chain().any(|cause| {
+        cause.downcast_ref().is_some_and(|io: &std::io::Error| io.kind() == std::io::ErrorKind::NotFound)
+    })
 }

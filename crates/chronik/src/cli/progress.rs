@@ -42,7 +42,9 @@ impl Progress {
         }
         if let Some(bar) = &self.bar {
             bar.set_position(self.bytes);
-            bar.set_message(format!("{} records", self.records));
+            if self.records > 0 {
+                bar.set_message(format!("{} records", self.records));
+            }
         }
     }
 

@@ -32,12 +32,23 @@ pub struct Place<'a> {
 }
 
 /// The format of text output.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, clap::Args)]
 pub struct Layout {
+    /// Columns to print, in this order (JSON always has all of them)
+    #[arg(
+        long = "print",
+        value_enum,
+        value_delimiter = ',',
+        default_value = "value",
+        value_name = "COLUMN,..."
+    )]
     pub columns: Vec<Column>,
-    pub separator: Vec<u8>,
-    /// Printed in place of null.
-    pub null: Vec<u8>,
+    /// Text between printed columns
+    #[arg(long, default_value = "\t", value_name = "TEXT")]
+    pub separator: String,
+    /// Text printed for null
+    #[arg(long, default_value = "", value_name = "TEXT")]
+    pub null: String,
 }
 
 impl Layout {
@@ -46,19 +57,19 @@ impl Layout {
         let mut line = Vec::new();
         for (index, column) in self.columns.iter().enumerate() {
             if index > 0 {
-                line.extend_from_slice(&self.separator);
+                line.extend_from_slice(self.separator.as_bytes());
             }
             match column {
                 Column::Topic => line.extend_from_slice(place.topic.as_bytes()),
                 Column::Partition => line.extend_from_slice(place.partition.to_string().as_bytes()),
                 Column::Offset => line.extend_from_slice(record.offset.to_string().as_bytes()),
                 Column::Timestamp => line.extend_from_slice(time::format(record.timestamp).as_bytes()),
-                Column::Key => line.extend_from_slice(record.key.unwrap_or(&self.null)),
-                Column::Value => line.extend_from_slice(record.value.unwrap_or(&self.null)),
+                Column::Key => line.extend_from_slice(record.key.unwrap_or(self.null.as_bytes())),
+                Column::Value => line.extend_from_slice(record.value.unwrap_or(self.null.as_bytes())),
                 Column::Headers => self.headers(record, &mut line),
                 Column::DeliveryCount => match place.delivery_count {
                     Some(count) => line.extend_from_slice(count.to_string().as_bytes()),
-                    None => line.extend_from_slice(&self.null),
+                    None => line.extend_from_slice(self.null.as_bytes()),
                 },
             }
         }
@@ -74,7 +85,7 @@ impl Layout {
             }
             line.extend_from_slice(header.key);
             line.push(b'=');
-            line.extend_from_slice(header.value.unwrap_or(&self.null));
+            line.extend_from_slice(header.value.unwrap_or(self.null.as_bytes()));
         }
     }
 }
@@ -147,7 +158,7 @@ mod tests {
             delivery_count: None,
         };
         let columns = vec![Column::Partition, Column::Timestamp, Column::Key, Column::Value, Column::Headers];
-        let layout = Layout { columns, separator: b"|".to_vec(), null: b"NULL".to_vec() };
+        let layout = Layout { columns, separator: "|".into(), null: "NULL".into() };
         assert_eq!(layout.line(place, &record), b"2|1970-01-01T00:00:01.000Z|k|NULL|a=\xff,b=NULL\n");
         let expected = serde_json::json!({
             "topic": "t", "partition": 2, "offset": 0, "timestamp": 1000, "timestampType": "CreateTime",

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use anyhow::{Result, anyhow, ensure};
 use chronik_client::history::read_state;
-use chronik_client::text::{counted, format_error};
-use chronik_config::{Concern, Scope, concern, outdated};
+use chronik_client::text::{counted, format_error, named};
+use chronik_config::{Concern, NodeConfig, Scope, concern, outdated};
 use chronik_server::config::Verdict;
 use chronik_state::cluster::{ClusterState, ResourceKind, unsupported_level};
 use chronik_types::NodeId;
@@ -47,6 +47,33 @@ pub(super) fn examine(state: &ClusterState, node: NodeId, report: &mut Report) {
         (behind, "with replicas out of sync: wait for them before you stop a node"),
     ] {
         report.warnings.extend((count > 0).then(|| format!("{} {what}", counted(count, "partition"))));
+    }
+}
+
+/// Reports the tiered topics, which a broker can serve only with an object store.
+pub(super) fn examine_tiering(state: &ClusterState, node: &NodeConfig, report: &mut Report) {
+    let tiered = state.configs_of(ResourceKind::Topic).filter(|(_, overrides)| {
+        overrides.get("remote.storage.enable").is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    });
+    let names: Vec<String> = tiered.map(|(name, _)| name.to_string()).collect();
+    match &node.tier {
+        Some(tier) => {
+            report.unchanged.push(format!(
+                "tiered storage in {}: {}",
+                tier.store,
+                counted(names.len(), "topic")
+            ));
+            report.different.push(
+                "small remote segments are merged, unless chronik.tier.merge.bytes=0, and what a restore needs is saved \
+                 under .chronik/ in the bucket, unless chronik.tier.save.interval.ms=0"
+                    .to_owned(),
+            );
+        }
+        None if node.is_broker && !names.is_empty() => report.blockers.push(format!(
+            "the file does not switch tiered storage on, so these tiered topics would be offline here: {}",
+            named(&names)
+        )),
+        None => {}
     }
 }
 
@@ -125,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_cluster_and_a_tiered_topic_block_a_migration() {
+    fn a_newer_cluster_and_a_tiered_topic_without_a_store_block_a_migration() {
         let (mut state, mut report) = (ClusterState::default(), Report::default());
         let level =
             FeatureLevelRecord { name: "metadata.version".into(), feature_level: 34, ..Default::default() };
@@ -138,10 +165,15 @@ mod tests {
             ..Default::default()
         }));
         examine(&state, NodeId(1), &mut report);
+        examine_tiering(
+            &state,
+            &chronik_server::config::load_settings(Vec::new(), &[]).unwrap().node,
+            &mut report,
+        );
         let wanted = [
             "metadata.version is at level 34; Chronik supports 7 to 33, as Kafka 4.4 does: run a newer Chronik or \
              the Kafka that set this level, or format a new cluster with --release-version 4.4",
-            "topic archive: remote.storage.enable needs tiered storage: turn it off with kafka-configs.sh",
+            "the file does not switch tiered storage on, so these tiered topics would be offline here: archive",
         ];
         assert_eq!(report.blockers, wanted);
     }

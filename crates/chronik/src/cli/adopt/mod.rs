@@ -90,6 +90,7 @@ fn node(loaded: &Loaded, file: &Path, report: &mut Report) -> Result<()> {
     directories::examine(&loaded.node, report)?;
     let state = cluster::read(&loaded.node.metadata_log_dir)?;
     cluster::examine(&state, loaded.node.node_id, report);
+    cluster::examine_tiering(&state, &loaded.node, report);
     let stored = |resource| state.config(&resource).cloned().unwrap_or_default();
     let (own, all) =
         (stored(ConfigResource::broker(loaded.node.node_id)), stored(ConfigResource::all_brokers()));
@@ -104,7 +105,7 @@ fn node(loaded: &Loaded, file: &Path, report: &mut Report) -> Result<()> {
     report.warnings.extend(here.notes);
     ensure!(
         !here.lacks_files,
-        "keys, certificates or users of a listener are missing: provide those that the warnings name"
+        "keys, certificates or users of a listener, or files of the object store, are missing: provide those that the warnings name"
     );
     kafka3::examine(&state, loaded.node.node_id, &layers, report);
     if loaded.node.is_broker && !loaded.file.contains_key("log.flush.interval.messages") {

@@ -145,15 +145,8 @@ mod tests {
             "secured.properties",
             &expect![[r#"
                 line 26: warning: ssl.secure.random.implementation is ignored: it selects parts of Java, which Chronik does not use
-                line 39: error: remote.log.storage.system.enable=true asks for tiered storage, which Chronik does not have: records that are only in remote storage could not be read. In Kafka, first take every topic off tiered storage (set remote.storage.enable=false and remote.log.delete.on.disable=true, which deletes such records), then remove this line
-                line 40: warning: remote.log.storage.manager.class.name has no effect: not built yet (tiered storage)
-                line 41: warning: remote.log.storage.manager.class.path has no effect: not built yet (tiered storage)
-                line 43: warning: remote.log.metadata.manager.listener.name has no effect: not built yet (tiered storage)
-                line 44: warning: rsm.config.chunk.size is ignored: it belongs to a Java plugin for tiered storage
-                line 45: warning: rsm.config.storage.backend.class is ignored: it belongs to a Java plugin for tiered storage
-                line 46: warning: rsm.config.storage.s3.bucket.name is ignored: it belongs to a Java plugin for tiered storage
-                line 47: warning: rlmm.config.remote.log.metadata.topic.replication.factor is ignored: it belongs to a Java plugin for tiered storage
-                line 48: warning: log.local.retention.ms has no effect: not built yet (tiered storage)
+                line 41: warning: remote.log.storage.manager.class.path is ignored: tiered storage is built in
+                line 43: warning: remote.log.metadata.manager.listener.name is ignored: __remote_log_metadata is read and written over the inter-broker listener
                 line 51: warning: metric.reporters is ignored: metrics are served as Prometheus text, not through Java reporters
                 line 52: warning: confluent.metrics.reporter.bootstrap.servers is ignored: it belongs to Confluent's own server
                 line 53: warning: confluent.metrics.reporter.topic.replicas is ignored: it belongs to Confluent's own server
@@ -171,7 +164,7 @@ mod tests {
                 line 68: warning: client.quota.callback.static.consume is ignored: it belongs to a Java plugin for quotas
                 line 69: warning: strimzi.authorization.token.endpoint.uri is ignored: it belongs to a Java plugin that checks rights or tokens
                 line 70: error: create.topic.policy.class.name=com.example.kafka.NamingPolicy asks for a Java plugin class, which Chronik does not have: remove it to run without it
-                error: secured.properties: a node cannot start with it until 3 settings are changed
+                error: secured.properties: a node cannot start with it until 2 settings are changed
             "#]],
         );
     }

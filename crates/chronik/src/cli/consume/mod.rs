@@ -20,7 +20,7 @@ use super::Printer;
 use super::candidates::{groups, topics};
 use super::connect::Connect;
 use super::progress::Progress;
-use super::show::{self, Column, Layout, Place};
+use super::show::{self, Layout, Place};
 
 /// How long one round of fetches waits for records. It is split among the round's fetches.
 const WAIT_MS: i32 = 500;
@@ -71,25 +71,14 @@ pub struct Arguments {
     /// Skip records of open and aborted transactions
     #[arg(long)]
     read_committed: bool,
-    /// Columns to print, in this order (JSON always has all of them)
-    #[arg(long, value_enum, value_delimiter = ',', default_value = "value", value_name = "COLUMN,...")]
-    print: Vec<Column>,
-    /// Text between printed columns
-    #[arg(long, default_value = "\t", value_name = "TEXT")]
-    separator: String,
-    /// Text printed for null
-    #[arg(long, default_value = "", value_name = "TEXT")]
-    null: String,
+    #[command(flatten)]
+    layout: Layout,
     #[command(flatten)]
     connect: Connect,
 }
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let layout = Layout {
-        columns: arguments.print.clone(),
-        separator: arguments.separator.clone().into_bytes(),
-        null: arguments.null.clone().into_bytes(),
-    };
+    let layout = arguments.layout.clone();
     if let Some(group) = &arguments.share {
         return share::run(arguments, group, &layout, printer);
     }

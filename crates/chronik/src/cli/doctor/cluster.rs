@@ -8,7 +8,7 @@ use chronik_client::text::{counted, named};
 use chronik_client::{Client, ClientOptions, Topic};
 use chronik_types::NodeId;
 
-use super::{Finding, Severity, dead_letters};
+use super::{Finding, Severity, dead_letters, tier};
 use crate::cli::connect::Connect;
 use crate::cli::progress::size;
 
@@ -72,6 +72,7 @@ pub fn check(connect: &Connect) -> Vec<Finding> {
     replication.retain(|finding| unserved.is_empty() || finding.severity != Severity::Fine);
     findings.extend(unserved.into_iter().chain(replication));
     findings.extend(disks(&status));
+    findings.extend(tier::check(&mut connect.client(), &status));
     findings.extend(dead_letters::check(&mut connect.client()));
     findings
 }

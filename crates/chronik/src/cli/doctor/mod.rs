@@ -6,6 +6,7 @@ mod cluster;
 mod dead_letters;
 mod machine;
 mod node;
+mod tier;
 
 use anyhow::{Result, bail};
 use chronik_server::config;

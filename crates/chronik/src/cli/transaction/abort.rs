@@ -6,10 +6,10 @@
 //! Kafka's tool does not check.
 
 use anyhow::{Context, Result, bail};
-use chronik_client::{Client, CoordinatorType, Error};
-use chronik_types::{ErrorCode, Offset, PartitionIndex, ProducerEpoch};
-use chronik_wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use chronik_wire::messages::{InitProducerIdRequest, WriteTxnMarkersRequest};
+use chronik_client::{Client, CoordinatorType, Error, OpenTransaction};
+use chronik_log::batch::EndTxnMarker;
+use chronik_types::Offset;
+use chronik_wire::messages::InitProducerIdRequest;
 use serde_json::json;
 
 use super::open::{self, Open};
@@ -93,23 +93,8 @@ fn in_partition(client: &mut Client, partition: &PartitionName, offset: i64, for
         }
         eprintln!("warning: {}", crate::cli::print::printable(&warning));
     }
-    let topic = WritableTxnMarkerTopic {
-        name: partition.topic.as_str().into(),
-        partition_indexes: vec![PartitionIndex(partition.index)],
-    };
-    let marker = WritableTxnMarker {
-        producer_id: producer.producer_id,
-        producer_epoch: ProducerEpoch(
-            i16::try_from(producer.producer_epoch).context("the producer's epoch")?,
-        ),
-        coordinator_epoch: producer.coordinator_epoch.max(0),
-        transaction_result: false,
-        topics: vec![topic],
-        ..Default::default()
-    };
-    let answer = client.call_node(leader, 1, |_| WriteTxnMarkersRequest { markers: vec![marker] })?;
-    let mut answers =
-        answer.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions);
-    let code = answers.next().map_or(ErrorCode::UnknownServerError, |answer| answer.error_code);
-    Ok(Error::check(format!("abort the transaction in {partition}"), code, None)?)
+    let marker = EndTxnMarker { commit: false, coordinator_epoch: producer.coordinator_epoch.max(0) };
+    let open =
+        OpenTransaction { topic: partition.topic.clone(), partition: partition.index, leader, producer };
+    Ok(client.write_marker(&open, marker)?)
 }

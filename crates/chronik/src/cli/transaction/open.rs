@@ -7,10 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use chronik_client::{Client, Error, Topic, in_requests, led_partitions};
-use chronik_types::{NodeId, Offset, PartitionIndex};
-use chronik_wire::messages::DescribeProducersRequest;
-use chronik_wire::messages::describe_producers_request::TopicRequest;
+use chronik_client::{Client, Error, OpenTransaction, Topic};
+use chronik_types::NodeId;
 use chronik_wire::messages::describe_producers_response::ProducerState;
 use chronik_wire::messages::describe_transactions_response::TransactionState;
 
@@ -59,34 +57,10 @@ pub(super) fn find(client: &mut Client, topics: &[Topic]) -> Result<Vec<Open>, E
 }
 
 fn in_partitions(client: &mut Client, topics: &[Topic]) -> Result<BTreeMap<(String, i32, i64), Open>, Error> {
-    let (led, mut found) = (led_partitions(topics), BTreeMap::new());
-    for (leader, part) in
-        led.iter().flat_map(|(leader, wanted)| in_requests(wanted).map(|part| (*leader, part)))
-    {
-        let wanted = part.into_iter().map(|(name, indexes)| TopicRequest {
-            name: name.as_str().into(),
-            partition_indexes: indexes.into_iter().map(PartitionIndex).collect(),
-        });
-        for topic in
-            client.call_node(leader, 0, |_| DescribeProducersRequest { topics: wanted.collect() })?.topics
-        {
-            for answer in topic.partitions {
-                let partition =
-                    PartitionName { topic: topic.name.to_string(), index: answer.partition_index.0 };
-                Error::check(format!("producers of {partition}"), answer.error_code, None)?;
-                for producer in answer
-                    .active_producers
-                    .into_iter()
-                    .filter(|one| one.current_txn_start_offset >= Offset(0))
-                {
-                    let key = (partition.topic.clone(), partition.index, producer.current_txn_start_offset.0);
-                    found.insert(
-                        key,
-                        Open { partition: partition.clone(), leader, producer, coordinated: None },
-                    );
-                }
-            }
-        }
-    }
-    Ok(found)
+    let found = client.open_transactions(topics)?.into_iter().map(|open| {
+        let OpenTransaction { topic, partition: index, leader, producer } = open;
+        let key = (topic.clone(), index, producer.current_txn_start_offset.0);
+        (key, Open { partition: PartitionName { topic, index }, leader, producer, coordinated: None })
+    });
+    Ok(found.collect())
 }

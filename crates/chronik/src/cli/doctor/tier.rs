@@ -1,0 +1,128 @@
+//! Checks tiered storage: the store, the upload lag, Kafka brokers, and the way back to Kafka.
+
+use chronik_client::admin::facts::Facts;
+use chronik_client::admin::tier::{Status, TieredTopic, tiered};
+use chronik_client::text::{counted, named};
+use chronik_client::{Client, Error};
+
+use super::Finding;
+
+const ABOUT: &str = "tiering";
+/// A segment that has waited this long for its upload is late.
+const LAG_MS: i64 = 30 * 60_000;
+
+/// Finds nothing in a cluster without tiered topics, or if the user may not see the brokers' state.
+pub fn check(client: &mut Client, facts: &Facts) -> Vec<Finding> {
+    let mut ask = || -> Result<_, Error> {
+        let topics = tiered(client, &facts.topics)?;
+        let status = Status::ask(client, &topics.iter().map(|one| one.topic.clone()).collect::<Vec<_>>())?;
+        Ok(if topics.is_empty() { Vec::new() } else { judge(&topics, &status) })
+    };
+    let is_set_up = facts.topics.iter().any(|topic| topic.name == chronik_tier::METADATA_TOPIC);
+    if !is_set_up || facts.known_dirs().next().is_none() {
+        return Vec::new();
+    }
+    ask().unwrap_or_else(|error| {
+        vec![Finding::warning(ABOUT, format!("not checked: {error}"), "see `chronik tier status`")]
+    })
+}
+
+fn judge(topics: &[TieredTopic], status: &Status) -> Vec<Finding> {
+    let (mut findings, mut kafka) = (Vec::new(), Vec::new());
+    for (id, answer) in &status.brokers {
+        match answer {
+            Ok(Some(state)) if !state.has_store => findings.push(Finding::wrong(
+                ABOUT,
+                format!("broker {id} has no object store, so it can neither upload nor serve remote records"),
+                "give it the other brokers' chronik.tier.url or rsm.config.* lines",
+            )),
+            Ok(Some(state)) if !state.failure.is_empty() => findings.push(Finding::wrong(
+                ABOUT,
+                format!("broker {id}: the object store fails: {}", &*state.failure),
+                "check the store, the network and the credentials; the disks keep what is not uploaded",
+            )),
+            Ok(None) => kafka.push(id.to_string()),
+            // A broker that does not answer is another check's finding.
+            Ok(Some(_)) | Err(_) => {}
+        }
+    }
+    let all = status.partitions.values().flat_map(|partitions| partitions.values());
+    let late =
+        all.filter(|one| one.lag_ms > LAG_MS).map(|one| format!("{}-{}", one.topic, one.partition_index));
+    let late: Vec<String> = late.collect();
+    if !late.is_empty() {
+        findings.push(Finding::warning(
+            ABOUT,
+            format!("uploads are more than 30 minutes behind in {}", named(&late)),
+            "see `chronik tier status`; look for an open transaction, a copy quota or remote.copy.lag.ms",
+        ));
+    }
+    if !kafka.is_empty() {
+        findings.push(Finding::warning(
+            ABOUT,
+            format!(
+                "Kafka runs on broker {}: it loses records if a topic's tiering is switched off and on again, and saves \
+                 no starts or offsets for a restore",
+                named(&kafka)
+            ),
+            "leave remote.storage.enable as it is until all brokers are Chronik",
+        ));
+    }
+    let is_restored = |name: &str| {
+        status.partitions.get(name).is_some_and(|all| all.values().any(|one| one.restored_segments > 0))
+    };
+    let closed = topics.iter().filter(|one| one.is_compacted || is_restored(&one.topic.name));
+    let closed: Vec<String> = closed.map(|one| one.topic.name.clone()).collect();
+    if !closed.is_empty() {
+        findings.push(Finding::warning(
+            ABOUT,
+            format!(
+                "Kafka cannot take over the remote part of compacted or restored topics: {}",
+                named(&closed)
+            ),
+            "before a broker goes back to Kafka, run `chronik tier recall` for each",
+        ));
+    }
+    if findings.is_empty() {
+        findings.push(Finding::fine(ABOUT, format!("uploads of {} keep up", counted(topics.len(), "topic"))));
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_client::Topic;
+    use chronik_client::admin::tier::TieredPartition;
+    use chronik_types::{ErrorCode, NodeId, TopicId};
+    use chronik_wire::messages::describe_log_dirs_response::TierState;
+
+    use super::*;
+
+    #[test]
+    fn each_fault_is_told() {
+        let (name, error) = ("orders".to_owned(), ErrorCode::None);
+        let topic = Topic { name, id: TopicId::ZERO, is_internal: false, error, partitions: Vec::new() };
+        let topics = [TieredTopic { topic, is_read_only: false, is_compacted: false }];
+        let told = |state: Option<TierState>, partition: TieredPartition| {
+            let partitions = [("orders".to_owned(), [(0, partition)].into())].into();
+            let findings = judge(&topics, &Status { brokers: [(NodeId(1), Ok(state))].into(), partitions });
+            assert_eq!(findings.len(), 1);
+            format!("{} {}", findings[0].severity.word(), findings[0].text)
+        };
+        let (state, idle) = (TierState { has_store: true, ..TierState::default() }, TieredPartition::default);
+        for (state, partition, expected) in [
+            (Some(state.clone()), idle(), "ok uploads"),
+            (None, idle(), "warning Kafka runs"),
+            (Some(TierState::default()), idle(), "wrong broker 1 has no"),
+            (
+                Some(TierState { failure: "403".into(), ..state.clone() }),
+                idle(),
+                "wrong broker 1: the object store",
+            ),
+            (Some(state.clone()), TieredPartition { lag_ms: LAG_MS + 1, ..idle() }, "warning uploads"),
+            (Some(state), TieredPartition { restored_segments: 1, ..idle() }, "warning Kafka cannot"),
+        ] {
+            assert!(told(state, partition).starts_with(expected), "{expected}");
+        }
+    }
+}
