@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use chronik_types::NodeId;
 
 use crate::clients::share::Cases;
-use crate::invariants::Invariants;
+use crate::invariants::{Invariants, tiered};
 use crate::journal;
 use crate::network::Network;
 use crate::node::{Death, SimNode};
@@ -56,6 +56,8 @@ pub struct Tally {
     pub transactions: u64,
     /// What happened in share groups.
     pub shares: Cases,
+    /// What happened in tiered storage.
+    pub tiering: tiered::Cases,
 }
 
 impl Tally {
@@ -79,6 +81,7 @@ impl Tally {
         self.refused += other.refused;
         self.transactions += other.transactions;
         self.shares.add(&other.shares);
+        self.tiering.add(&other.tiering);
     }
 }
 
@@ -89,7 +92,7 @@ impl std::fmt::Display for Tally {
             "{} steps, {} elections, {} crashes, {} network partitions, {} disk faults, {} waits for disk space, \
              {} voter changes, {} moves, {} snapshots, {} topics created, {} metadata offsets committed, \
              {} records acknowledged, {} members, {} generations, {} offsets committed, {} late commits refused, \
-             {} transactions{}",
+             {} transactions{}{}",
             self.steps,
             self.elections,
             self.crashes,
@@ -107,7 +110,8 @@ impl std::fmt::Display for Tally {
             self.commits,
             self.refused,
             self.transactions,
-            self.shares
+            self.shares,
+            self.tiering
         )
     }
 }

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use chronik_runtime::PlantedFault;
 use chronik_runtime::env::{Blocking, Connecting, Destination, Env, OwnedTask, Task, Urgency};
+use chronik_runtime::store::Store;
 use chronik_types::Millis;
 
 use crate::journal;
 use crate::network::{Host, Network};
+use crate::store::SimStore;
 use crate::world::{Halted, Life, World};
 
 /// The wall-clock time at which the simulation starts.
@@ -30,6 +32,8 @@ pub struct Machine {
     pub disk_delay_us: Arc<AtomicU64>,
     /// No disk work ends before this time, in microseconds since the simulation began.
     pub disk_hangs_until_us: Arc<AtomicU64>,
+    /// The object store that the host reaches, if any.
+    pub store: Option<SimStore>,
 }
 
 /// How long disk work takes at most on a good disk, in microseconds.
@@ -46,6 +50,7 @@ impl Machine {
             disk_us,
             disk_delay_us: Arc::default(),
             disk_hangs_until_us: Arc::default(),
+            store: None,
         }
     }
 }
@@ -93,6 +98,10 @@ impl Env for SimEnv {
 
     fn connect(&self, host: &str, port: u16, _: Destination) -> Connecting {
         self.network.connect(&self.machine.host, self.life, host, port)
+    }
+
+    fn store(&self) -> Option<Arc<dyn Store>> {
+        self.machine.store.as_ref().map(|store| store.for_life(self.life))
     }
 
     fn block(&self, urgency: Urgency, work: Blocking) {

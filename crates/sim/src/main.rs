@@ -5,7 +5,7 @@
 //! any seed fails. To reproduce a failure and print every line, use `--scenario NAME --seeds 1 --from SEED
 //! --echo`. `--traces` prints a hash of each run, which is equal for two versions of the code that behave the same.
 //! `--planted FAULT` plants a bug in all nodes; `--find-planted` checks that every bug in [`search::SEARCHES`] is
-//! detected.
+//! detected, except those in [`search::SLOW`] with `--skip-slow`.
 //!
 //! `--controller-cost PARTITIONS [--brokers N]` runs no scenario, and prints what such a cluster costs its controller.
 
@@ -27,7 +27,7 @@ use chronik_sim::{journal, search};
 /// One seed in this many is run twice, to detect nondeterminism.
 const TWICE: u64 = 16;
 /// The scenarios by name.
-const SCENARIOS: [(&str, Scenario); 14] = [
+const SCENARIOS: [(&str, Scenario); 15] = [
     ("single-node", scenarios::single_node::run),
     ("cluster", scenarios::cluster::run),
     ("groups", scenarios::groups::run),
@@ -41,6 +41,7 @@ const SCENARIOS: [(&str, Scenario); 14] = [
     ("disk-moves", scenarios::disk_moves::run),
     ("lost-writes", scenarios::lost_writes::run),
     ("absence", scenarios::absence::run),
+    ("tiered", scenarios::tiered::run),
     ("topic-client", scenarios::topic_client::run),
 ];
 
@@ -65,6 +66,7 @@ struct Arguments {
     traces: bool,
     planted: Option<PlantedFault>,
     find_planted: bool,
+    skip_slow: bool,
     controller_cost: Option<u64>,
     brokers: u64,
 }
@@ -79,6 +81,7 @@ impl Arguments {
             traces: false,
             planted: None,
             find_planted: false,
+            skip_slow: false,
             controller_cost: None,
             brokers: 100,
         };
@@ -93,13 +96,14 @@ impl Arguments {
                 "--from" => options.from = number(value()?)?,
                 "--planted" => options.planted = Some(planted(&value()?)?),
                 "--find-planted" => options.find_planted = true,
+                "--skip-slow" => options.skip_slow = true,
                 "--controller-cost" => options.controller_cost = Some(number(value()?)?),
                 "--brokers" => options.brokers = number(value()?)?,
                 "--echo" => options.echo = true,
                 "--traces" => options.traces = true,
                 other => bail!(
-                    "{other}: unknown; use --scenario NAME, --seeds N, --from SEED, --planted FAULT, --find-planted, --traces and --echo, \
-                     or --controller-cost PARTITIONS and --brokers N"
+                    "{other}: unknown; use --scenario NAME, --seeds N, --from SEED, --planted FAULT, \
+                     --find-planted, --skip-slow, --traces and --echo, or --controller-cost PARTITIONS and --brokers N"
                 ),
             }
         }
@@ -126,7 +130,7 @@ fn run() -> Result<bool> {
         "release builds have no planted faults: run this without --release"
     );
     if options.find_planted {
-        return Ok(find_planted());
+        return Ok(find_planted(options.skip_slow));
     }
     if let Some(partitions) = options.controller_cost {
         let (brokers, topics) = (options.brokers.try_into()?, usize::try_from(partitions)? / PER_TOPIC);
@@ -180,10 +184,13 @@ fn in_parallel(numbers: Range<u64>, work: impl Fn(u64) + Sync) {
 }
 
 /// Searches for each planted fault; true if all are found.
-fn find_planted() -> bool {
+fn find_planted(skip_slow: bool) -> bool {
     let missed = AtomicU64::new(0);
     in_parallel(0..search::SEARCHES.len() as u64, |at| {
         let (fault, scenario, words) = search::SEARCHES[at as usize];
+        if skip_slow && search::SLOW.contains(&fault) {
+            return;
+        }
         let _ = if let Some(seed) = search::first_seed(fault, scenario, words) {
             writeln!(std::io::stdout(), "{fault:?} is found by seed {seed}")
         } else {

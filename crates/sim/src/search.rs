@@ -11,7 +11,7 @@ use crate::scenarios::{self, Scenario};
 pub const SEEDS_MAX: u64 = 300;
 
 /// Each fault, the scenario that detects it, and text that the violation must contain. Only faults that at least about
-/// one seed in twenty detects are listed.
+/// one seed in thirty detects are listed.
 pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::FollowersPropose, scenarios::cluster::run, "Failed to propose"),
     (PlantedFault::SkipPersist, scenarios::cluster::run, "epochs go up"),
@@ -41,7 +41,19 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::RecreateMissingLogs, scenarios::lost_writes::run, ""),
     (PlantedFault::RefuseStraddlingBatch, scenarios::absence::run, "never in sync again"),
     (PlantedFault::KeepStaleRecords, scenarios::absence::run, "has other keys"),
+    (PlantedFault::TrustUploadedOffset, scenarios::tiered::run, "covered"),
+    (PlantedFault::KeepLeaderlessObjects, scenarios::tiered::run, "its topic is deleted"),
+    (PlantedFault::ForgetRemoteTimestamps, scenarios::tiered::run, "lookups are exact"),
+    (PlantedFault::HideMissingObjects, scenarios::tiered::run, "reads are exact"),
+    (PlantedFault::CountUploadedTwice, scenarios::tiered::run, "start is allowed"),
+    (PlantedFault::CopyUploadedRecords, scenarios::tiered::run, "only the tail"),
+    (PlantedFault::StartAtLocalSegments, scenarios::tiered::run, "start is allowed"),
+    (PlantedFault::DeleteBeforeUploaded, scenarios::tiered::run, "covered"),
 ];
+
+/// The faults that take many long seeds to find. CI leaves them to the long run.
+pub const SLOW: [PlantedFault; 3] =
+    [PlantedFault::TrustDamagedLog, PlantedFault::TrustUploadedOffset, PlantedFault::KeepLeaderlessObjects];
 
 /// Returns the first seed in which `fault` causes a violation whose text contains `words`.
 pub fn first_seed(fault: PlantedFault, scenario: Scenario, words: &str) -> Option<u64> {

@@ -107,6 +107,11 @@ fn share_groups_finish_every_record() {
 }
 
 #[test]
+fn tiered_records_are_read_from_every_replica_and_leave_nothing_behind() {
+    run(scenarios::tiered::run, 0);
+}
+
+#[test]
 fn a_node_that_hangs_or_cannot_be_reached_is_out_of_the_way_within_seconds() {
     run(scenarios::gray_failure::run, 0);
 }

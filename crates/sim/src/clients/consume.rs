@@ -93,10 +93,7 @@ fn records(bytes: &[u8]) -> Vec<(i64, RecordId)> {
         let Ok(batch) = batch else { break };
         for record in Records::new(batch.header(), batch.body()) {
             let record = record.expect("the log holds what was sent");
-            let text = std::str::from_utf8(record.value.unwrap_or_default()).unwrap_or_default();
-            let id = text.split_once(':').and_then(|(producer, number)| {
-                Some(RecordId { producer: producer.parse().ok()?, number: number.parse().ok()? })
-            });
+            let id = RecordId::parse(record.value.unwrap_or_default());
             found.push((record.offset.0, id.expect("the log holds what was sent")));
         }
     }

@@ -12,6 +12,7 @@ pub mod moves;
 pub mod produce;
 pub mod records;
 pub mod share;
+mod tiered;
 pub mod topics;
 pub mod transactions;
 pub mod voters;
@@ -22,6 +23,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use chronik_types::Name;
+
+use self::produce::Style;
 use crate::client::{Address, Lost, Session};
 use crate::network::{Host, Network};
 use crate::world::{CLIENTS, World};
@@ -45,6 +49,10 @@ pub struct Clients {
     pub may_stop_cleanly: bool,
     /// Whether transactional records have keys, which a compacted topic requires.
     pub has_keys: bool,
+    /// The topic that producers write to.
+    pub topic: Name,
+    /// How the records of idempotent producers vary. Without a style they have no key, and all have one timestamp.
+    pub style: Option<Style>,
     stop: Arc<AtomicBool>,
     busy: Arc<Mutex<BTreeMap<usize, &'static str>>>,
     number: usize,
@@ -67,6 +75,8 @@ impl Clients {
             think_time: Duration::ZERO,
             may_stop_cleanly: false,
             has_keys: false,
+            topic: produce::topic(),
+            style: None,
             stop: Arc::default(),
             busy: Arc::default(),
             number: 0,
@@ -81,6 +91,11 @@ impl Clients {
     /// Gives transactional records keys.
     pub fn with_keys(self) -> Clients {
         Clients { has_keys: true, ..self }
+    }
+
+    /// Makes producers write to another topic, in a style.
+    pub fn with_topic(self, topic: &str, style: Style) -> Clients {
+        Clients { topic: topic.into(), style: Some(style), ..self }
     }
 
     /// Tells all clients to finish their outstanding work and stop.

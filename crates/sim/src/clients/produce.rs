@@ -22,12 +22,22 @@ use chronik_wire::messages::{CreateTopicsRequest, InitProducerIdRequest, Metadat
 use super::Clients;
 use super::records::{Oracle, Partition, RecordId};
 use crate::client::{Address, Lost, Session};
+use crate::env::EPOCH_MS;
 
 /// The workload's topic.
 pub const TOPIC: &str = "orders";
 const IN_FLIGHT_MAX: usize = 5;
 pub(super) const PRODUCE: i16 = 11;
 const METADATA: i16 = 9;
+
+/// Records that have keys and various timestamps.
+#[derive(Clone, Copy, Debug)]
+pub struct Style {
+    /// A batch's timestamp lies within a span of this length, around the time when it is sent.
+    pub time_spread_ms: u64,
+    /// Whether every third record is a tombstone.
+    pub has_tombstones: bool,
+}
 
 impl Clients {
     /// Creates the workload's topic, retrying until it exists.
@@ -42,7 +52,7 @@ impl Clients {
         replication_factor: i16,
         configs: &[(&'static str, &'static str)],
     ) {
-        self.create_named_topic(&topic(), partitions, replication_factor, configs).await;
+        self.create_named_topic(&self.topic, partitions, replication_factor, configs).await;
     }
 
     /// Creates a topic with these config overrides, retrying until it exists.
@@ -79,7 +89,7 @@ impl Clients {
 
     /// Connects to the broker that leads a partition of the workload's topic.
     pub async fn open_leader(&self, partition: Partition) -> Session {
-        self.open_leader_of(&topic(), partition).await
+        self.open_leader_of(&self.topic, partition).await
     }
 
     /// Connects to the broker that leads a partition.
@@ -188,7 +198,7 @@ impl Producer {
                     self.next += count;
                 }
                 let (first, count) = self.unanswered[sent];
-                session.send(PRODUCE, &request(self.partition, self.id, first, count))?;
+                session.send(PRODUCE, &request(clients, self.partition, self.id, first, count))?;
                 sent += 1;
                 if clients.world.chance(60) {
                     clients.pause_briefly().await;
@@ -238,19 +248,25 @@ pub(crate) fn topic() -> Name {
     TOPIC.into()
 }
 
-fn request(partition: Partition, producer: i64, first: u64, count: u64) -> ProduceRequest {
+fn request(clients: &Clients, partition: Partition, producer: i64, first: u64, count: u64) -> ProduceRequest {
     let sequence = i32::try_from(first).unwrap_or(i32::MAX);
     let mut batch =
         BatchBuilder::new(Compression::None).producer(ProducerId(producer), ProducerEpoch(0), sequence);
+    let timestamp = Millis(clients.style.map_or(EPOCH_MS, |style| {
+        let ahead_ms = clients.world.below(style.time_spread_ms) as i64 - style.time_spread_ms as i64 / 2;
+        EPOCH_MS + clients.world.now().as_millis() as i64 + ahead_ms
+    }));
     for number in first..first + count {
         let value = format!("{producer}:{number}");
-        batch.push(NewRecord {
-            timestamp: Millis(1_700_000_000_000),
-            value: Some(value.as_bytes()),
-            ..NewRecord::default()
-        });
+        // Each key is written a few times and then never again.
+        let key = clients.style.map(|_| format!("{:040}", number / 8 + number % 4));
+        let is_tombstone = clients.style.is_some_and(|style| style.has_tombstones) && number % 3 == 0;
+        let (key, value) = (key.as_ref().map(String::as_bytes), (!is_tombstone).then_some(value.as_bytes()));
+        batch.push(NewRecord { timestamp, key, value, headers: &[] });
     }
-    request_for(partition, batch.build())
+    let mut request = request_for(partition, batch.build());
+    request.topic_data[0].name = clients.topic.clone();
+    request
 }
 
 /// A request with acks=all for one batch.

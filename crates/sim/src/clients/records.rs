@@ -21,6 +21,14 @@ pub struct RecordId {
     pub number: u64,
 }
 
+impl RecordId {
+    /// Reads the id from a record's value.
+    pub fn parse(value: &[u8]) -> Option<RecordId> {
+        let (producer, number) = std::str::from_utf8(value).ok()?.split_once(':')?;
+        Some(RecordId { producer: producer.parse().ok()?, number: number.parse().ok()? })
+    }
+}
+
 /// The record oracle. Clones share its state.
 #[derive(Clone, Default)]
 pub struct Oracle {
@@ -81,6 +89,14 @@ impl Oracle {
 
     /// Checks the whole content of a partition, read after the cluster has settled.
     pub fn judge(&self, partition: Partition, log: &[(i64, RecordId)]) {
+        if let Some((at, (offset, _))) = (0..).zip(log).find(|(at, (offset, _))| offset != at) {
+            self.lock().violations.push(format!("{partition}: offset {offset} follows {at} records"));
+        }
+        self.judge_among_others(partition, log);
+    }
+
+    /// As [`Oracle::judge`], for a partition that also holds transactions, which `log` leaves out.
+    pub fn judge_among_others(&self, partition: Partition, log: &[(i64, RecordId)]) {
         let content: BTreeMap<i64, RecordId> = log.iter().copied().collect();
         let mut known = self.lock();
         let mut found = Vec::new();
@@ -93,10 +109,7 @@ impl Oracle {
             }
         }
         let mut next: BTreeMap<u64, u64> = BTreeMap::new();
-        for (at, (offset, id)) in log.iter().enumerate() {
-            if *offset != at as i64 {
-                found.push(format!("{partition}: offset {offset} follows {at} records"));
-            }
+        for (offset, id) in log {
             let expected = next.entry(id.producer).or_insert(0);
             if id.number != *expected {
                 found.push(format!("{partition}@{offset}: {id:?}, but number {expected} was due"));

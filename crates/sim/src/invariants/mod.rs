@@ -23,6 +23,7 @@ mod one_time_per_batch;
 mod only_the_leader_proposes;
 mod replicas_agree;
 pub mod share;
+pub mod tiered;
 mod votes_are_kept;
 
 use std::collections::BTreeMap;
@@ -65,6 +66,8 @@ pub struct Invariants {
     pub elections: u64,
     /// The number of snapshots that nodes took or installed.
     pub snapshots: u64,
+    /// The history of the tiered topics, in a scenario that has any.
+    pub tiered: Option<tiered::History>,
     leaders: one_leader_per_epoch::Leaders,
     votes: votes_are_kept::Votes,
     batches: log_matching::Batches,
@@ -92,6 +95,7 @@ impl Invariants {
     pub fn life_ends(&mut self, node: NodeId) {
         self.last.remove(&node);
         self.replicas.life_ends(node);
+        self.tiered.iter().for_each(|history| history.life_ends(node));
     }
 
     /// Checks a node after one of its steps.
@@ -121,6 +125,9 @@ impl Invariants {
         }
         if image_changed {
             self.check_new_image(id, now, &seen.image)?;
+        }
+        if let Some(history) = &self.tiered {
+            history.check_node(id, now, node, &seen.image)?;
         }
         self.last.insert(id, Last { quorum: seen.quorum, image: seen.image, compared });
         // Check replicas last, against the image that this step may have produced.

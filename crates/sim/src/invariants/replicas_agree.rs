@@ -4,8 +4,8 @@
 //!
 //! Replicas of a compacted partition may lack different batches or records, but batch boundaries must match.
 //!
-//! The first node to see a batch committed provides the reference copy. Each replica is compared up to its own high
-//! watermark, in full after every restart and then incrementally.
+//! The first node to see a batch committed provides the reference copy. Each replica is compared from its local start
+//! to its own high watermark, in full after every restart and then incrementally.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
@@ -108,11 +108,11 @@ impl Replicas {
             }
         }
         let before = self.compared.get(&(id, key)).copied();
-        let (mut at, mark) = before.unwrap_or((replica.log_start, Offset::ZERO));
+        let (mut at, mark) = before.unwrap_or_default();
         if replica.leads && replica.high_watermark < mark && replica.log_end < mark {
             return wrong(format!("{mark} was committed, and now {}", replica.high_watermark));
         }
-        at = at.max(replica.log_start);
+        at = at.max(replica.local_start);
         while at < replica.high_watermark {
             // Skip a log that cannot be read right now; it is checked once the disk works again.
             let Ok(bytes) = node.replica_batches(replica.topic_id, replica.name.partition, at, BYTES) else {

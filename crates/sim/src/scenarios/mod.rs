@@ -17,6 +17,7 @@ pub mod lost_writes;
 pub mod scale;
 pub mod share;
 pub mod single_node;
+pub mod tiered;
 pub mod topic_client;
 pub mod transactions;
 mod workload;

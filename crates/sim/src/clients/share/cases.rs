@@ -2,19 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::cases::cases;
 use crate::invariants::share::{DeadLetter, Delivery, History, Log, Trail, Verdict};
-
-macro_rules! cases {
-    ($($name:ident = $text:literal,)*) => {
-        /// A situation that is counted.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub enum Case {
-            $(#[doc = concat!("Counts ", $text, ".")] $name,)*
-        }
-
-        const NAMES: &[&str] = &[$($text,)*];
-    };
-}
 
 cases! {
     Accepted = "records accepted",
@@ -36,21 +25,7 @@ cases! {
     GroupCoordinator = "changes of group coordinator",
 }
 
-/// How often each [`Case`] occurred.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Cases(pub [u64; NAMES.len()]);
-
 impl Cases {
-    /// Counts `times` occurrences.
-    pub fn count(&mut self, case: Case, times: usize) {
-        self.0[case as usize] += times as u64;
-    }
-
-    /// Adds the counts of another group or run.
-    pub fn add(&mut self, other: &Cases) {
-        self.0.iter_mut().zip(other.0).for_each(|(sum, more)| *sum += more);
-    }
-
     /// Counts the cases that show in a group's history.
     pub(super) fn of(history: &History, logs: &[Log], letters: &[DeadLetter]) -> Cases {
         let mut cases = Cases::default();
@@ -90,15 +65,5 @@ impl Cases {
         ] {
             self.count(case, has_occurred.into());
         }
-    }
-}
-
-impl std::fmt::Display for Cases {
-    /// Writes a comma and a count for each case, or nothing if none occurred.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        if *self == Cases::default() {
-            return Ok(());
-        }
-        self.0.iter().zip(NAMES).try_for_each(|(count, name)| write!(f, ", {count} {name}"))
     }
 }

@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_log::batch::{
-    BatchBuilder, BatchError, BatchIter, Compression, ControlType, NewRecord, Records, decompress,
-};
+use chronik_log::batch::{BatchBuilder, BatchIter, Compression, NewRecord};
 use chronik_types::{ErrorCode, Millis, Name, NodeId, Offset, PartitionIndex};
 use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -15,12 +13,11 @@ use crate::client::Session;
 use crate::clients::Clients;
 use crate::clients::produce::{PRODUCE, request_for};
 use crate::env::EPOCH_MS;
-use crate::invariants::share::{Content, Entry, Log};
+use crate::invariants::share::{Log, entries};
 use crate::world::CLIENTS;
 
 const FETCH: i16 = 11;
 const EARLIEST: i64 = -2;
-const BATCH_BYTES_MAX: usize = 1 << 20;
 
 impl Clients {
     /// Writes batches of various sizes and codecs to a partition until stopped. Half of the records have one of a few
@@ -116,31 +113,4 @@ async fn log_start(leader: &mut Session, topic: &Name, partition: i32) -> Option
     let response = leader.call(7, &request).await.ok()?;
     let answer = &response.topics[0].partitions[0];
     (answer.error_code == ErrorCode::None).then_some(answer.offset.0)
-}
-
-/// Decodes the batches of a response. The last one may be incomplete.
-pub(super) fn entries(bytes: &[u8]) -> Result<BTreeMap<i64, Entry>, BatchError> {
-    let mut found = BTreeMap::new();
-    for batch in BatchIter::new(bytes).map_while(Result::ok) {
-        batch.verify_crc()?;
-        let (header, body) = (batch.header(), decompress(batch, BATCH_BYTES_MAX)?);
-        let producer = header.producer_id().0;
-        for record in Records::new(header, &body) {
-            let record = record?;
-            let owned = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
-            let entry = if header.is_control() {
-                Entry::Marker { producer, aborts: ControlType::of(&record)? == Some(ControlType::Abort) }
-            } else {
-                Entry::Record(Content {
-                    timestamp: record.timestamp,
-                    key: owned(record.key),
-                    value: owned(record.value),
-                    headers: record.headers.iter().map(|it| (it.key.to_vec(), owned(it.value))).collect(),
-                    transaction: header.is_transactional().then_some(producer),
-                })
-            };
-            found.insert(record.offset.0, entry);
-        }
-    }
-    Ok(found)
 }

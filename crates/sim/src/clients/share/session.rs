@@ -14,11 +14,12 @@ use chronik_wire::messages::{
     ShareAcknowledgeRequest, ShareFetchRequest, share_acknowledge_request, share_fetch_request,
 };
 
-use super::logs::entries;
 use super::{Case, ShareGroup};
 use crate::client::{Lost, Session};
 use crate::clients::Clients;
-use crate::invariants::share::{Acknowledgement, Delivery, Entry, Exchange, LostFetch, Position, Verdict};
+use crate::invariants::share::{
+    Acknowledgement, Delivery, Entry, Exchange, LostFetch, Position, Verdict, entries,
+};
 use crate::node::NodeHandle;
 use crate::world::CLIENTS;
 

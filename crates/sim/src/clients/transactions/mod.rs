@@ -17,6 +17,7 @@ use super::records::Partition;
 use crate::invariants::Violation;
 use crate::invariants::all_or_nothing::{Id, Ledger, Record};
 use producer::{Producer, Step, Stop};
+pub(crate) use read::record_of;
 
 /// The transaction oracle. Clones share its state.
 #[derive(Clone, Default)]
@@ -33,7 +34,7 @@ impl Transactions {
         inspect(&mut self.lock().0);
     }
 
-    fn judge(&self, inspect: impl FnOnce(&mut Ledger) -> Result<(), Violation>) {
+    pub(crate) fn judge(&self, inspect: impl FnOnce(&mut Ledger) -> Result<(), Violation>) {
         let mut known = self.lock();
         if let Err(violation) = inspect(&mut known.0) {
             let what = violation.to_string();

@@ -13,7 +13,6 @@ use chronik_wire::messages::{
 use super::Transactions;
 use crate::client::{Address, Lost, Session};
 use crate::clients::Clients;
-use crate::clients::produce::topic;
 use crate::clients::records::Partition;
 use crate::invariants::all_or_nothing::Record;
 
@@ -198,7 +197,10 @@ impl Producer {
 
     async fn add(&mut self, partition: Partition) -> Result<(), Stop> {
         let mut session = self.coordinator().await?;
-        let of_topic = AddPartitionsToTxnTopic { name: topic(), partitions: vec![PartitionIndex(partition)] };
+        let of_topic = AddPartitionsToTxnTopic {
+            name: self.clients.topic.clone(),
+            partitions: vec![PartitionIndex(partition)],
+        };
         let request = AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: self.transactional_id(),
             v3_and_below_producer_id: ProducerId(self.id),
@@ -228,7 +230,11 @@ impl Producer {
             batch.push(NewRecord { timestamp, key, value: Some(value.as_bytes()), ..NewRecord::default() });
         }
         let data = PartitionProduceData { index: PartitionIndex(partition), records: Some(batch.build()) };
-        let of_topic = TopicProduceData { name: topic(), partition_data: vec![data], ..Default::default() };
+        let of_topic = TopicProduceData {
+            name: self.clients.topic.clone(),
+            partition_data: vec![data],
+            ..Default::default()
+        };
         let request = ProduceRequest {
             transactional_id: Some(self.transactional_id()),
             acks: -1,

@@ -130,14 +130,15 @@ fn committed(bytes: &[u8], aborted: &[(i64, i64)], at: i64) -> (Vec<Record>, i64
                     aborting.remove(&producer);
                 }
             } else if record.offset.0 >= at && !aborting.contains(&producer) {
-                found.push(id(record.value.unwrap_or_default()).expect("the log holds what was sent"));
+                found.push(record_of(record.value.unwrap_or_default()).expect("the log holds what was sent"));
             }
         }
     }
     (found, next)
 }
 
-fn id(value: &[u8]) -> Option<Record> {
+/// The record that a value names, if it is that of a transactional producer.
+pub(crate) fn record_of(value: &[u8]) -> Option<Record> {
     let mut numbers = std::str::from_utf8(value).ok()?.split(':').map(str::parse::<u64>);
     let mut next = || numbers.next()?.ok();
     Some((Id { seat: next()?, number: next()? }, next()?))

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chronik_log::batch::{BatchError, BatchIter, ControlType, Records, decompress};
 use chronik_types::Millis;
 
 use crate::env::EPOCH_MS;
@@ -112,4 +113,34 @@ impl Log {
     pub fn written_after(&self, offset: i64) -> Duration {
         self.times.range(..=offset).next_back().map_or(Duration::ZERO, |(_, time)| *time)
     }
+}
+
+/// Decodes the batches of a response. The last one may be incomplete.
+///
+/// # Errors
+/// A batch is damaged.
+pub fn entries(bytes: &[u8]) -> Result<BTreeMap<i64, Entry>, BatchError> {
+    let mut found = BTreeMap::new();
+    for batch in BatchIter::new(bytes).map_while(Result::ok) {
+        batch.verify_crc()?;
+        let (header, body) = (batch.header(), decompress(batch, 1 << 20)?);
+        let producer = header.producer_id().0;
+        for record in Records::new(header, &body) {
+            let record = record?;
+            let owned = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
+            let entry = if header.is_control() {
+                Entry::Marker { producer, aborts: ControlType::of(&record)? == Some(ControlType::Abort) }
+            } else {
+                Entry::Record(Content {
+                    timestamp: record.timestamp,
+                    key: owned(record.key),
+                    value: owned(record.value),
+                    headers: record.headers.iter().map(|it| (it.key.to_vec(), owned(it.value))).collect(),
+                    transaction: header.is_transactional().then_some(producer),
+                })
+            };
+            found.insert(record.offset.0, entry);
+        }
+    }
+    Ok(found)
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use super::Violation;
 use crate::network::Lifetime;
 pub use dead_letters::DeadLetter;
-pub use log::{Content, Entry, Log};
+pub use log::{Content, Entry, Log, entries};
 
 /// How long a group coordinator asks for the end offsets at which a group with `latest` starts.
 const LOOKUP_MAX: Duration = Duration::from_secs(5);

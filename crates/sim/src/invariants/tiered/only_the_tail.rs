@@ -1,0 +1,41 @@
+//! While the store works, a replica that begins empty copies from its leader only what is not uploaded (KIP-1023).
+
+use std::collections::BTreeMap;
+
+use chronik_types::{NodeId, Offset};
+
+use super::{History, Key};
+use crate::invariants::Violation;
+
+/// Where the remote part of each partition that uploads ended at some time.
+pub struct Uploaded(BTreeMap<Key, Offset>);
+
+impl Uploaded {
+    /// Notes the present ends.
+    pub fn of(history: &History) -> Uploaded {
+        let known = history.lock();
+        let is_copied = |topic| !known.has_config(topic, "remote.log.copy.disable", "true");
+        let logs = known.logs.iter().filter(|(_, log)| is_copied(&log.name.topic));
+        let ends =
+            logs.filter_map(|(key, _)| Some((*key, known.catalog.finished(*key).map(|it| it.end).max()?)));
+        Uploaded(ends.collect())
+    }
+
+    /// Checks the replicas of a node whose disk was replaced since.
+    ///
+    /// # Errors
+    /// One has copied what was uploaded.
+    pub fn check(&self, history: &History, node: NodeId) -> Result<(), Violation> {
+        for (key, end) in &self.0 {
+            if let Some(replica) =
+                history.replica(*key, node).filter(|replica| replica.view.local_start < *end)
+            {
+                return Err(Violation::new(
+                    "only the tail",
+                    format!("{replica}: all up to {end} was uploaded"),
+                ));
+            }
+        }
+        Ok(())
+    }
+}

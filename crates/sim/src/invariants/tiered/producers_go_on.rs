@@ -1,0 +1,37 @@
+//! A store that is slow, down or wrong delays no producer: while nothing else fails, every partition keeps committing.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_types::Offset;
+
+use super::{History, Key};
+use crate::invariants::Violation;
+
+/// The longest time without a commit. It exceeds the producers' pauses, and is shorter than the store's time-out.
+pub const GAP_MAX: Duration = Duration::from_secs(1);
+
+/// What each partition had committed at some time.
+pub struct Committed(BTreeMap<Key, Offset>);
+
+impl Committed {
+    /// Notes the present ends.
+    pub fn of(history: &History) -> Committed {
+        Committed(history.lock().logs.iter().map(|(key, log)| (*key, log.end)).collect())
+    }
+
+    /// Checks the partitions, [`GAP_MAX`] later.
+    ///
+    /// # Errors
+    /// One has committed nothing since.
+    pub fn check(&self, history: &History) -> Result<(), Violation> {
+        let known = history.lock();
+        let Some((key, _)) = self.0.iter().find(|(key, end)| known.logs[key].end == **end) else {
+            return Ok(());
+        };
+        Err(Violation::new(
+            "producers go on",
+            format!("{} took nothing for {GAP_MAX:?}", known.logs[key].name),
+        ))
+    }
+}
