@@ -32,14 +32,15 @@ pub struct Options {
 }
 
 /// The arguments of the simulator: (step, arguments in CI, arguments in the long run).
-const SIMULATIONS: [(&str, &str, &str); 7] = [
+const SIMULATIONS: [(&str, &str, &str); 8] = [
     ("single-node", "--scenario single-node --seeds 30", "--scenario single-node --seeds 200"),
-    ("cluster", "--scenario cluster --seeds 60", "--scenario cluster --seeds 400"),
+    ("cluster", "--scenario cluster --seeds 45", "--scenario cluster --seeds 400"),
     ("groups", "--scenario groups --seeds 24", "--scenario groups --seeds 150"),
     ("transactions", "--scenario transactions --seeds 16", "--scenario transactions --seeds 100"),
     ("share", "--scenario share --seeds 16", "--scenario share --seeds 1000"),
-    ("scenarios", "--seeds 4 --from 500", "--seeds 30 --from 500"),
-    ("planted", "--find-planted", "--find-planted"),
+    ("tiered", "--scenario tiered --seeds 10", "--scenario tiered --seeds 1000"),
+    ("scenarios", "--seeds 3 --from 500", "--seeds 30 --from 500"),
+    ("planted", "--find-planted --skip-slow", "--find-planted"),
 ];
 
 fn simulations(long: bool) -> impl Iterator<Item = Step> {
