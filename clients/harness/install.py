@@ -1,8 +1,9 @@
 """Installs the tools that the suites need into a cache outside the repository, each on first use.
 
-Everything comes from package registries (Maven, pip, npm, go, cargo, apt). A step runs again only when its inputs
-change, and holds a file lock, so parallel workers can share the cache. A tool that cannot be installed is an error.
-This module uses only the standard library, because `clients/run` imports it before the virtual environment exists.
+Everything comes from package registries (Maven, pip, npm, go, cargo, apt, conda-forge). A step runs again only when
+its inputs change, and holds a file lock, so parallel workers can share the cache. A tool that cannot be installed is an
+error. This module uses only the standard library, because `clients/run` imports it before the virtual environment
+exists.
 """
 
 import contextlib
@@ -26,6 +27,7 @@ PROGRAMS = ROOT / "clients/programs"
 CACHE = pathlib.Path(os.environ.get("CHRONIK_CLIENTS_CACHE", pathlib.Path.home() / ".cache/chronik-clients"))
 KAFKA_VERSION = "4.4.0"
 PLAYWRIGHT = "playwright==1.66.1"
+SEAWEEDFS, AZURITE = "seaweedfs=4.18", "azurite@3.37.0"
 STREAMS_TESTS_VERSION = "4.2.0"
 RDKAFKA_SYS_VERSION = "4.10.0+2.12.1"
 RDKAFKA_HEADERS = {"openssl/ssl.h": "libssl-dev", "zlib.h": "zlib1g-dev", "zstd.h": "libzstd-dev",
@@ -235,6 +237,24 @@ def streams_tests():
     return folder / f"kafka-streams-{STREAMS_TESTS_VERSION}-test.jar"
 
 
+def local_tiered_storage():
+    """Returns the jar with LocalTieredStorage, the storage plugin of Kafka's own tests."""
+    artifact = f"-Dartifact=org.apache.kafka:kafka-storage:{KAFKA_VERSION}:jar:test-fixtures"
+    folder = once("storage-tests", [artifact], lambda to: maven("dependency:copy", artifact, f"-DoutputDirectory={to}"))
+    return folder / f"kafka-storage-{KAFKA_VERSION}-test-fixtures.jar"
+
+
+def seaweedfs():
+    assert shutil.which("micromamba"), "install micromamba, which gets SeaweedFS from conda-forge"
+    command = ["micromamba", "create", "-qy", "-c", "conda-forge", SEAWEEDFS, "-p"]
+    return once("seaweedfs", [SEAWEEDFS], lambda folder: _run([*command, folder / "env"])) / "env/bin/weed"
+
+
+def azurite():
+    command = ["npm", "install", "--silent", "--no-audit", "--no-fund", "--ignore-scripts", AZURITE, "--prefix"]
+    return once("azurite", [AZURITE], lambda folder: _run([*command, folder])) / "node_modules/.bin/azurite-blob"
+
+
 @functools.cache
 def python():
     """Returns the interpreter of a virtual environment with pytest, ruff and the Python clients."""
@@ -399,4 +419,5 @@ STEPS = {
     "chronik": chronik_binary, "kafka": kafka_home, "python": python, "browser": browser, "kcat": kcat,
     "rdkafka_performance": rdkafka_performance, "paced": paced, "librdkafka-tests": librdkafka_tests,
     "franz-go": franz_go, "franz-go-tests": franz_go_tests, "kafkajs": kafkajs, "kerberos": kerberos,
+    "seaweedfs": seaweedfs, "azurite": azurite,
 }

@@ -18,6 +18,7 @@ RULES, DASHBOARD = install.ROOT / "deploy/prometheus/alerts.yml", install.ROOT /
 @pytest.fixture
 def broker(servers):
     return servers.broker({"chronik.http.listener": f"127.0.0.1:{proc.free_ports(1)[0]}",
+                           "chronik.tier.url": f"file://{servers.directory}",
                            "log.retention.check.interval.ms": 100}).start()
 
 
@@ -66,9 +67,10 @@ def test_every_metric_in_the_rules_and_the_dashboard_is_served(broker):
     def check():
         assert named and named <= set(re.findall(r"^\w+", metrics(broker), re.M))
 
-    # Some metrics appear only when there is a blocked topic, a group, a queue or an error.
+    # Some metrics appear only when there is a blocked topic, a group, a queue, a tiered topic or an error.
     block_retention(broker)
     block_dead_letters(broker)
+    command(broker, "topic", "create", "archive", "--config", "remote.storage.enable=true")
     command(broker, "produce", "orders", stdin="coffee\n")
     command(broker, "consume", "orders", "--group", "shop")
     command(broker, "topic", "create", "orders", expect="failure")
