@@ -87,3 +87,16 @@ tests:
             exp_annotations:
               summary: "3 dead letters of group workers cannot be written to dlq.jobs: its queue will stop"
               todo: "chronik doctor"
+  - name: the object store fails once for one broker, and for good for another
+    interval: 1m
+    input_series:
+      - { series: 'chronik_tier_store_failures_total{instance="a"}', values: "0 1x30" }
+      - { series: 'chronik_tier_store_failures_total{instance="b"}', values: "0+2x30" }
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: ChronikObjectStoreFailing
+        exp_alerts:
+          - exp_labels: { severity: page, instance: b }
+            exp_annotations:
+              summary: "Requests of b to the object store keep failing: its disks will fill"
+              todo: "chronik tier status"

@@ -105,3 +105,31 @@ groups:
         annotations:
           summary: "The active controller has changed {{ $value }} times within an hour"
           todo: "Look for slow disks and lost connections among the controllers"
+      - alert: ChronikObjectStoreFailing
+        expr: increase(chronik_tier_store_failures_total[5m]) > 0
+        for: 15m
+        labels: { severity: page }
+        annotations:
+          summary: "Requests of {{ $labels.instance }} to the object store keep failing: its disks will fill"
+          todo: "chronik tier status"
+      - alert: ChronikUploadsBehind
+        expr: min_over_time(chronik_tier_copy_lag_segments[1h]) > 0 and delta(chronik_tier_copy_lag_bytes[1h]) > 0
+        for: 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: "Uploads of {{ $labels.topic }} fall behind on {{ $labels.instance }}"
+          todo: "chronik tier status; look for an open transaction or a copy quota"
+      - alert: ChronikRemoteReadsFailing
+        expr: increase(chronik_tier_read_failures_total[5m]) > 0
+        for: 10m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} cannot serve records from the object store"
+          todo: "chronik tier verify"
+      - alert: ChronikRemoteCatalogBehind
+        expr: chronik_tier_catalogs_behind > 0
+        for: 10m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} cannot read {{ $value }} partitions of __remote_log_metadata"
+          todo: "chronik topic describe __remote_log_metadata"
