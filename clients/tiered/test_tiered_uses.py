@@ -136,3 +136,12 @@ def test_records_in_the_old_formats_are_uploaded_and_read(servers):
         assert before and read(topic) == before
         assert tiering.tier(cluster.nodes[1], "cat", topic, "-o", "json").splitlines() == before
     assert not json.loads(tiering.tier(cluster.nodes[1], "verify", "--deep", "-o", "json"))["holes"]
+
+
+def test_a_client_does_not_create_the_catalog_by_asking_for_it(servers):
+    broker = servers.broker(QUICK | folder(servers)).start()
+    names = ["__remote_log_metadata", "ordinary"]
+    client.ask_any(broker.bootstrap, "Metadata", 9, topics=[{"name": name} for name in names],
+                   allow_auto_topic_creation=True)
+    proc.eventually(lambda: commands(broker)("topic describe ordinary"))
+    commands(broker)("topic describe __remote_log_metadata", expect="failure")

@@ -188,12 +188,12 @@ fn by_id_or_name(mut wanted: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTo
 }
 
 /// Returns the settings for an auto-created topic. Coordinator topics have their own
-/// (`DefaultAutoTopicCreationManager.creatableTopic`). `__share_group_state` is not created, because there is no share
-/// coordinator here.
+/// (`DefaultAutoTopicCreationManager.creatableTopic`). `__share_group_state` is created by its coordinators only, and
+/// `__remote_log_metadata` with the first tiered topic: with the default retention it would forget remote segments.
 fn to_create(context: &RequestContext, name: &str) -> Option<CreatableTopic> {
     match (CoordinatorTopic::named(name), name) {
         (Some(topic), _) => Some(context.coordinators().topics.wanted(topic)),
-        (None, "__share_group_state") => None,
+        (None, "__share_group_state" | chronik_tier::METADATA_TOPIC) => None,
         (None, name) => Some(plain(name, &context.cluster().config.load().topics)),
     }
 }
