@@ -34,6 +34,7 @@ mod refused_batches;
 mod replicas;
 mod reply;
 mod shares;
+mod special_offsets;
 mod start_error;
 pub mod storage;
 mod telemetry;

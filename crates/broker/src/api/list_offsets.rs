@@ -25,7 +25,7 @@ use chronik_replica::partition::Partition;
 use chronik_tier::Lineage;
 use chronik_tier::reader::Client;
 use chronik_types::acl::Operation;
-use chronik_types::{ErrorCode, Millis, Name, Offset, PartitionIndex};
+use chronik_types::{ErrorCode, Millis, Name, NodeId, Offset, PartitionIndex};
 use chronik_wire::messages::list_offsets_request::ListOffsetsPartition;
 use chronik_wire::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use chronik_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
@@ -33,16 +33,10 @@ use futures_util::{StreamExt, stream};
 
 use crate::context::RequestContext;
 use crate::replicas::Replicas;
-
-/// `ListOffsetsRequest.DEBUGGING_REPLICA_ID`.
-const DEBUGGING_REPLICA: i32 = -2;
-
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
-const MAX_TIMESTAMP: i64 = -3;
-const EARLIEST_LOCAL: i64 = -4;
-const LATEST_TIERED: i64 = -5;
-const EARLIEST_PENDING_UPLOAD: i64 = -6;
+use crate::special_offsets::{
+    DEBUGGING_REPLICA, EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST, LATEST_TIERED,
+    MAX_TIMESTAMP,
+};
 
 /// The most searches of a request that wait for the object store at a time.
 const REMOTE_SEARCHES_MAX: usize = 16;
@@ -54,9 +48,9 @@ async fn handle(context: RequestContext, request: ListOffsetsRequest) -> ListOff
     let mut repeated = repeated(&request);
     let mut topics = Vec::with_capacity(request.topics.len());
     let mut remote = Vec::new();
-    let bound = match (request.replica_id.0, request.isolation_level) {
+    let bound = match (request.replica_id, request.isolation_level) {
         (DEBUGGING_REPLICA, _) => Bound::LogEndOfAnyReplica,
-        (0.., _) => Bound::LogEnd,
+        (NodeId(0..), _) => Bound::LogEnd,
         (_, 1) => Bound::LastStable,
         _ => Bound::HighWatermark,
     };

@@ -12,10 +12,9 @@ use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOff
 use futures_util::future::{join, join_all};
 
 use super::Coordinators;
+use crate::special_offsets::LATEST;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// The timestamp that asks ListOffsets for the end.
-const LATEST: i64 = -1;
 
 /// The partitions to ask one leader for, by topic name.
 type Asked = BTreeMap<Name, (TopicId, Vec<PartitionIndex>)>;

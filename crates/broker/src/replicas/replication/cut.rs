@@ -24,11 +24,7 @@ use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOff
 
 use super::Key;
 use super::fetcher::{Fetcher, NEVER};
-
-/// The ListOffsets timestamp for the leader's log end offset.
-const LATEST: i64 = -1;
-/// The ListOffsets timestamp for the leader's log start offset.
-const EARLIEST: i64 = -2;
+use crate::special_offsets::{EARLIEST, LATEST};
 
 /// The most logs that are truncated together. None of them is fetched until all are done.
 const TOGETHER_MAX: usize = 4096;

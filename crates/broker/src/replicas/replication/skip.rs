@@ -32,9 +32,8 @@ use super::Key;
 use super::cut::{OffsetLookup, ask_offset};
 use super::fetcher::{Fetcher, Followed, NEVER};
 use crate::replicas::Replicas;
+use crate::special_offsets::EARLIEST_LOCAL;
 
-/// The ListOffsets timestamp for the leader's local start.
-const EARLIEST_LOCAL: i64 = -4;
 /// The most skips of one fetcher at a time.
 const RUNNING_MAX: usize = 16;
 /// A follower that has the choice copies after this many attempts, each of at most this time.

@@ -9,17 +9,15 @@ use chronik_config::TopicConfig;
 use chronik_log::{OffsetMap, RemoteCleaning, Staging};
 use chronik_runtime::peers::Purpose;
 use chronik_tier::{Lineage, SegmentId, SegmentState, Segments, Span, rewrite};
-use chronik_types::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset};
+use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset};
 use chronik_wire::messages::ListOffsetsRequest;
 use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
 use super::stream::Blocking;
+use crate::special_offsets::{DEBUGGING_REPLICA, EARLIEST_LOCAL};
 use crate::tiering::turn::Turn;
 use crate::tiering::{Failure, Tiering};
 
-/// The replica id with which ListOffsets is answered by followers too, and the timestamp that asks for the local start.
-const DEBUGGING_REPLICA: NodeId = NodeId(-2);
-const EARLIEST_LOCAL: i64 = -4;
 const ASK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running pass. Each has an offset map, so there are at most `log.cleaner.threads` of them.
