@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use chronik_client::admin::tier::{ENABLE_KEY, TieredTopic, tiered};
 use chronik_client::text::counted;
 use chronik_client::{Client, Owner, Topic};
 use chronik_log::staging_room;
@@ -27,11 +28,8 @@ const COPY_DISABLE: &str = "remote.log.copy.disable";
 /// Kafka's settings for a topic whose disks keep all that they have.
 const KEEP_LOCAL: [(&str, Option<&str>); 3] =
     [(COPY_DISABLE, Some("true")), ("local.retention.ms", Some("-2")), ("local.retention.bytes", Some("-2"))];
-const DISABLE: [(&str, Option<&str>); 3] = [
-    ("remote.storage.enable", Some("false")),
-    ("remote.log.delete.on.disable", Some("true")),
-    (COPY_DISABLE, None),
-];
+const DISABLE: [(&str, Option<&str>); 3] =
+    [(ENABLE_KEY, Some("false")), ("remote.log.delete.on.disable", Some("true")), (COPY_DISABLE, None)];
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -65,16 +63,11 @@ struct Survey {
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let (name, mut client) = (&arguments.topic, arguments.connect.client());
     let topic = client.topic(name, false)?;
-    let mut has = |key, value: &str| -> Result<bool> {
-        Ok(client
-            .setting(Owner::Topic(name.clone()), key)?
-            .is_some_and(|set| set.eq_ignore_ascii_case(value)))
-    };
-    let (is_tiered, is_read_only) = (has("remote.storage.enable", "true")?, has("max.message.bytes", "0")?);
-    if !is_tiered {
+    let Some(TieredTopic { is_read_only, .. }) = tiered(&mut client, std::slice::from_ref(&topic))?.pop()
+    else {
         set_listed(&mut client, &topic, false)?;
         return report(printer, name, "not tiered", "tiering is off, so there is nothing to recall");
-    }
+    };
     ensure!(!is_read_only, "topic {name} follows a bucket: finish `chronik tier restore` first");
     if arguments.cancel {
         set_listed(&mut client, &topic, false)?;
