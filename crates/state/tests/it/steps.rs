@@ -81,6 +81,19 @@ fn steps_are_bounded_move_leaders_first_and_end_as_one_batch_does() {
 }
 
 #[test]
+fn internal_and_small_topics_are_changed_in_the_first_step() {
+    let mut cluster = Cluster::of(3);
+    let large = (0..20).map(|number| topic(&format!("large-{number}"), 60, 3));
+    let urgent = [topic("__consumer_offsets", 50, 3), topic("small", 2, 3)];
+    cluster.ask(create(large.chain(urgent).collect()));
+    let mut cluster = cluster.succeeded(512);
+    let first = cluster.decide(FenceBrokers::one(NodeId(1), cluster.epoch(1)).into()).remove(0);
+    let name = |(id, _)| &*cluster.state().topic(id).unwrap().name;
+    let names = first.changes.iter().filter_map(Change::partition).map(name);
+    assert_eq!(names.take_while(|name| !name.starts_with("large")).count(), 52);
+}
+
+#[test]
 fn the_next_controller_finishes_after_any_step() {
     for (before, command) in events() {
         let mut whole = before.succeeded(STEP_PARTITIONS);

@@ -1,6 +1,6 @@
 //! Divides a broker event that changes many partitions into steps, each of which is one batch of the metadata log.
 //!
-//! The partitions that need a leader come first. No other change may be decided between the steps
+//! Partitions are changed in the order of [`Pass`]. No other change may be decided between the steps
 //! ([`crate::leader::Leader`]), so together they do what one batch would. Each partition changes in one record, so the
 //! state after any step is valid, and the next controller can continue from it.
 
@@ -15,9 +15,40 @@ pub const STEP_PARTITIONS: usize = 4096;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Rest {
     event: Event,
-    /// Whether the partitions that need a leader are done, and those that only lose a follower remain.
-    has_elected: bool,
+    pass: Pass,
     next: PartitionKey,
+}
+
+/// A topic is small if a step can change this many topics of its size.
+const SMALL_TOPICS_PER_STEP: usize = 256;
+
+/// A class of partitions, in the order in which they are changed.
+///
+/// Every group and transaction waits for the internal topics. A producer waits for the last partition of its topic, so
+/// taking small topics next gets the most producers going soonest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Pass {
+    /// Whether the topic is neither internal nor small.
+    is_large: bool,
+    /// Whether the partition keeps its leader, and only loses a follower.
+    keeps_leader: bool,
+}
+
+impl Pass {
+    const ALL: [Pass; 4] = [
+        Pass { is_large: false, keeps_leader: false },
+        Pass { is_large: false, keeps_leader: true },
+        Pass { is_large: true, keeps_leader: false },
+        Pass { is_large: true, keeps_leader: true },
+    ];
+
+    fn of(context: &Context<'_>, event: &Event, (topic, _, partition): &Located<'_>) -> Pass {
+        let small_max = context.options.step_partitions / SMALL_TOPICS_PER_STEP;
+        Pass {
+            is_large: topic.partitions.len() > small_max && !topic.is_internal(),
+            keeps_leader: partition.has_leader() && !event.leaving().contains(&partition.leader),
+        }
+    }
 }
 
 /// The changes of one step, and what remains after them.
@@ -35,22 +66,18 @@ pub(crate) fn first_step(context: &Context<'_>, event: Event) -> Step {
         return Step { changes, rest: None };
     }
     drop(changes);
-    next_step(context, &Rest { event, has_elected: false, next: FIRST_KEY })
+    next_step(context, &Rest { event, pass: Pass::ALL[0], next: FIRST_KEY })
 }
 
 /// Decides the step that follows the applied ones.
 pub(crate) fn next_step(context: &Context<'_>, rest: &Rest) -> Step {
-    let Rest { event, has_elected, next } = rest;
-    let needs_leader = |(_, _, partition): &Located<'_>| {
-        !partition.has_leader() || event.leaving().contains(&partition.leader)
-    };
-    let mut changes = Vec::new();
-    let passes = [(false, *next), (true, if *has_elected { *next } else { FIRST_KEY })];
-    for (has_elected, first) in passes.into_iter().skip(usize::from(*has_elected)) {
-        let partitions = concerned(context, event, first).filter(|it| needs_leader(it) != has_elected);
+    let (event, mut changes) = (&rest.event, Vec::new());
+    for pass in Pass::ALL.into_iter().filter(|pass| *pass >= rest.pass) {
+        let first = if pass == rest.pass { rest.next } else { FIRST_KEY };
+        let partitions = concerned(context, event, first).filter(|it| Pass::of(context, event, it) == pass);
         for (next, change) in changes_of(context, event, partitions) {
             if changes.len() == context.options.step_partitions {
-                return Step { changes, rest: Some(Rest { event: event.clone(), has_elected, next }) };
+                return Step { changes, rest: Some(Rest { event: event.clone(), pass, next }) };
             }
             changes.push(change);
         }
