@@ -5,10 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chronik_types::{BrokerEpoch, Offset, TopicId, TopicPartition};
+use foldhash::fast::FixedState;
+use indexmap::IndexMap;
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::bounds::LogBounds;
@@ -17,16 +21,29 @@ use crate::checkpoint::{
     partition_metadata, properties,
 };
 use crate::dir_name::{DirKind, DirName};
-use crate::disk::{FileSystem, Lock, Space, map_parallel, replace_file, sync_all};
+use crate::disk::{FileSystem, Lock, Mode, Space, map_parallel, replace_file, sync_all};
 use crate::error::{Context, LogError};
 use crate::files::Files;
-use crate::journal::{self, Journal, Replayed};
+use crate::journal::{self, Journal, Replayed, Resumption};
 use crate::log::{Folder, is_bare_folder, read_text};
-use crate::summaries::{Stamps, Summaries, Summary};
+use crate::segment::Kind;
+use crate::summaries::{ByName, Stamps, Summaries, Summary};
 
 const LOCK: &str = ".lock";
 
 type Offsets = BTreeMap<TopicPartition, Offset>;
+type Resumed = IndexMap<Arc<str>, Content, FixedState>;
+
+/// What a log's folder holds.
+#[derive(Clone)]
+struct Content {
+    topic_id: Option<TopicId>,
+    folder: Folder,
+    /// Whether the checkpoint files apply to the log.
+    is_listed: bool,
+    /// The length of the first segment in bytes, if it was looked at.
+    segment_len: Option<u64>,
+}
 
 /// A log directory, held exclusively.
 #[derive(Debug)]
@@ -133,7 +150,7 @@ impl LogDir {
     /// Errors: `Io`, `DiskFull`; `Corrupt` if the journal has an unknown format. On error the journal is kept and
     /// nothing is lost.
     pub fn replay_journal(&self) -> Result<Option<Replayed>, LogError> {
-        journal::replay(&**self.files.disk(), &self.path, &self.bounds)
+        journal::replay(&**self.files.disk(), &self.path, &self.bounds, None)
     }
 
     /// Returns the path of the log directory.
@@ -166,10 +183,12 @@ impl LogDir {
         self.path.join(topic_partition.to_string())
     }
 
-    /// Replays the journal and scans the directory. The clean shutdown marker is read and removed, so that a later
-    /// crash is detected as one.
+    /// Replays or resumes the journal, and scans the directory. The clean shutdown marker is read and removed, so that
+    /// a later crash is detected as one.
     pub fn scan(&self) -> Result<Found, LogError> {
-        let mut found = Found { replayed: self.replay_journal()?, ..Found::default() };
+        let summaries = self.summaries.load();
+        let (replayed, resumed) = self.resume_journal(&summaries)?;
+        let mut found = Found { replayed, ..Found::default() };
         if let Some(text) = self.read_text(clean_shutdown::NAME)? {
             found.clean = true;
             found.broker_epoch = clean_shutdown::parse(&text);
@@ -198,10 +217,12 @@ impl LogDir {
             }
             folders.push((path, name));
         }
-        let summaries = self.summaries.load();
         let look = |(path, DirName { topic_partition, kind }): (PathBuf, DirName)| {
-            let summary = path.file_name().and_then(|name| summaries.get(name.as_encoded_bytes()));
-            let (topic_id, folder, is_listed) = self.look_into(&path, summary)?;
+            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+            let Content { topic_id, folder, is_listed, .. } = match resumed.get(name) {
+                Some(content) => content.clone(),
+                None => self.look_into(&path, summaries.get(name.as_bytes()))?,
+            };
             let listed = |offsets: &Offsets| offsets.get(&topic_partition).copied().filter(|_| is_listed);
             let of = |offsets: &Offsets| listed(offsets).unwrap_or_default();
             Ok(FoundLog {
@@ -226,23 +247,50 @@ impl LogDir {
         Ok(found)
     }
 
-    /// Returns a log's topic id, what its folder holds, and whether the checkpoint files apply to it.
-    fn look_into(
-        &self,
-        folder: &Path,
-        summary: Option<&Summary>,
-    ) -> Result<(Option<TopicId>, Folder, bool), LogError> {
+    /// Like [`LogDir::replay_journal`], but leaves the entries of bare logs in this directory's journal, if it has one.
+    /// Also returns what the folders of those logs hold.
+    fn resume_journal(&self, summaries: &ByName) -> Result<(Option<Replayed>, Resumed), LogError> {
+        let (disk, resumed) = (&**self.files.disk(), Mutex::new(Resumed::default()));
+        let is_bare = |name: &Arc<str>, topic_id, lengths: RangeInclusive<u64>| {
+            let path = self.path.join(&**name);
+            // The replay reports an error.
+            let Ok(mut content) = self.look_into(&path, summaries.get(name.as_bytes())) else { return false };
+            let open = || disk.open(&path.join(Kind::Log.name(Offset::ZERO)), Mode::Read)?.len();
+            let is_bare = content.folder != Folder::Unknown
+                && content.topic_id == Some(topic_id)
+                && content.segment_len.or_else(|| open().ok()).is_some_and(|len| lengths.contains(&len));
+            if is_bare {
+                let summary =
+                    if let Folder::Summarized(summary) = content.folder { Some(summary) } else { None };
+                content.folder = Folder::Resumed(summary);
+                resumed.lock().insert(Arc::clone(name), content);
+            }
+            is_bare
+        };
+        let resumption = self.journal.as_deref().map(|journal| Resumption { journal, is_bare: &is_bare });
+        let replayed = journal::replay(disk, &self.path, &self.bounds, resumption)?;
+        Ok((replayed, resumed.into_inner()))
+    }
+
+    fn look_into(&self, folder: &Path, summary: Option<&Summary>) -> Result<Content, LogError> {
         let disk = &**self.files.disk();
-        if let Some(summary) = summary.filter(|summary| Stamps::of(disk, folder) == Some(summary.stamps())) {
-            return Ok((Some(summary.topic_id()), Folder::Summarized(summary.clone()), true));
+        let stamps = summary.and_then(|_| Stamps::of(disk, folder));
+        let segment_len = stamps.map(|stamps| stamps.segment.len);
+        if let Some((summary, stamps)) = summary.zip(stamps)
+            && stamps.has_folder_of(summary.stamps())
+        {
+            // The folder has the same files as when the log was bare, but the segment may have changed.
+            let folder =
+                if stamps == summary.stamps() { Folder::Summarized(summary.clone()) } else { Folder::Bare };
+            return Ok(Content { topic_id: Some(summary.topic_id()), folder, is_listed: true, segment_len });
         }
         let entries = disk.names(folder).context("list", folder)?;
         let names = || entries.iter().map(|entry| entry.name.as_str());
         let metadata = read_text(&self.files, &folder.join(partition_metadata::NAME))?;
         let topic_id = metadata.and_then(|text| partition_metadata::parse(&text).ok());
-        let content =
+        let folder =
             if topic_id.is_some() && is_bare_folder(names()) { Folder::Bare } else { Folder::Unknown };
-        Ok((topic_id, content, names().all(|name| name != UNLISTED)))
+        Ok(Content { topic_id, folder, is_listed: names().all(|name| name != UNLISTED), segment_len })
     }
 
     /// `meta.properties`, if there is one.
@@ -321,7 +369,7 @@ impl LogDir {
     ) -> Result<Vec<PathBuf>, LogError> {
         let logs: Vec<_> = logs.into_iter().collect();
         // Release all first, so that a full disk does not leave some of them renamed.
-        logs.iter().try_for_each(|(name, _)| self.leave_journal(name))?;
+        self.leave_journal(logs.iter().map(|(name, _)| name))?;
         let renamed = logs.into_iter().map(|(name, unique)| self.rename(&name, DirKind::Deleted, unique));
         let renamed = renamed.filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()?;
         if !renamed.is_empty() {
@@ -363,8 +411,8 @@ impl LogDir {
     fn segment_bases(&self, topic_partition: &TopicPartition) -> Result<Vec<Offset>, LogError> {
         let path = self.log_path(topic_partition);
         let entries = self.files.disk().list(&path).context("list", &path)?;
-        let names = entries.iter().filter_map(|entry| crate::segment::Kind::parse(&entry.name));
-        Ok(names.filter(|(kind, _)| *kind == crate::segment::Kind::Log).map(|(_, base)| base).collect())
+        let names = entries.iter().filter_map(|entry| Kind::parse(&entry.name));
+        Ok(names.filter(|(kind, _)| *kind == Kind::Log).map(|(_, base)| base).collect())
     }
 
     /// Durably makes such a copy a future log again. `unique` is any fresh id.
@@ -379,7 +427,7 @@ impl LogDir {
         kind: DirKind,
         unique: Uuid,
     ) -> Result<Option<PathBuf>, LogError> {
-        self.leave_journal(topic_partition)?;
+        self.leave_journal([topic_partition])?;
         let from = self.log_path(topic_partition);
         let to = self.path.join(DirName::with_suffix(topic_partition, kind, unique));
         match self.files.disk().rename(&from, &to) {
@@ -389,10 +437,13 @@ impl LogDir {
         Ok(Some(to))
     }
 
-    fn leave_journal(&self, topic_partition: &TopicPartition) -> Result<(), LogError> {
-        self.journal
-            .iter()
-            .try_for_each(|journal| journal.release(&topic_partition.to_string(), Offset(i64::MAX)))
+    /// Takes logs out of the journal together ([`Journal::release`]). Blocks.
+    pub fn leave_journal<'a>(
+        &self,
+        logs: impl IntoIterator<Item = &'a TopicPartition>,
+    ) -> Result<(), LogError> {
+        let Some(journal) = &self.journal else { return Ok(()) };
+        journal.release_all(&logs.into_iter().map(ToString::to_string).collect::<Vec<_>>(), Offset(i64::MAX))
     }
 
     /// Syncs the entries of this directory.

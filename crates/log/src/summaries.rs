@@ -37,7 +37,7 @@ const NAME_AT: usize = 54;
 /// The file is compacted when it has doubled, but not below this size in bytes.
 const COMPACTED_BYTES_MIN: u64 = 1 << 20;
 
-type ByName = IndexMap<Bytes, Summary, FixedState>;
+pub(crate) type ByName = IndexMap<Bytes, Summary, FixedState>;
 
 /// The stamps of a bare log's folder and segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +52,11 @@ impl Stamps {
     pub fn take(disk: &dyn Disk, folder: &Path) -> Option<Stamps> {
         let is_copy = disk.exists(&folder.join(COPY_MARKER)).ok()?;
         Stamps::of(disk, folder).filter(|_| !is_copy)
+    }
+
+    /// Whether the folder's entries are the same in both.
+    pub(crate) fn has_folder_of(self, other: Stamps) -> bool {
+        self.folder == other.folder
     }
 
     pub(crate) fn of(disk: &dyn Disk, folder: &Path) -> Option<Stamps> {

@@ -54,6 +54,10 @@ pub fn truncate_together(
 fn truncate_in(checkpoints: &Checkpoints, at: usize, mut logs: Vec<Truncating<'_>>, now: Millis) {
     let dir = &checkpoints.dirs()[at];
     let whole = (logs.len() > SINGLY_MAX).then(|| dir.log_dir.whole()).flatten();
+    // The logs share the syncs of this. Each checks again when it is truncated.
+    if let Err(error) = dir.log_dir.leave_journal(logs.iter().map(|one| &one.partition.name)) {
+        dir.data.failed(&error);
+    }
     step(&mut logs, |one| one.prepare(now));
     // A log may have moved before it was prepared. Its leader reports the divergence again.
     logs.extract_if(.., |one| !one.partition.is_in(&dir.data))

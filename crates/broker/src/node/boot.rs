@@ -125,7 +125,10 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
 }
 
 fn log_replay(dir: &Path, replayed: &Replayed) {
-    tracing::info!(dir = %dir.display(), logs = replayed.logs, bytes = replayed.bytes, "replayed the journal");
+    tracing::info!(
+        dir = %dir.display(), logs = replayed.logs, resumed = replayed.resumed, bytes = replayed.bytes,
+        "replayed the journal"
+    );
     for reason in &replayed.damage {
         tracing::error!(
             reason,

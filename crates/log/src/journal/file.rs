@@ -2,7 +2,7 @@
 //! syncs persist no length or allocation change and need no new disk space.
 
 use std::io::{self, IoSlice};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::format::{FIRST_BLOCK, FRAME_LEN, HEADERS, MAGIC, end_marker, seal};
@@ -22,21 +22,24 @@ pub(super) struct JournalFile {
 }
 
 impl JournalFile {
-    /// Creates a file of `len` bytes under a temporary name, and renames it once the headers are written. The caller
-    /// syncs the directory.
-    pub(super) fn create(
+    /// Creates an empty file of `len` bytes under a temporary name, until [`JournalFile::install`] renames it to
+    /// `path`.
+    pub(super) fn prepare(
         disk: &dyn Disk,
         path: PathBuf,
         len: usize,
         generation: u64,
     ) -> io::Result<JournalFile> {
-        let temporary = path.with_extension("tmp");
-        let file = disk.open(&temporary, Mode::Truncate)?;
+        let file = disk.open(&path.with_extension("tmp"), Mode::Truncate)?;
         file.write_all_at(&mut [IoSlice::new(&vec![0; len])], 0)?;
         let mut created = JournalFile { path, file, len, generation };
         created.reset(generation)?;
-        disk.rename(&temporary, &created.path)?;
         Ok(created)
+    }
+
+    /// Gives a prepared file its name. The caller syncs the directory.
+    pub(super) fn install(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+        disk.rename(&path.with_extension("tmp"), path)
     }
 
     /// Durably invalidates all blocks by starting a new generation. One header is synced before the other is written,

@@ -24,11 +24,15 @@ pub(super) const HEADERS: [usize; 2] = [0, SECTOR];
 pub(super) const FIRST_BLOCK: usize = 2 * SECTOR;
 /// The size of a frame header in bytes.
 pub(super) const FRAME_LEN: usize = 16;
+/// The most bytes that an entry's fields take, beside the log's name and the batches.
+const FIELDS_LEN_MAX: usize = 55;
 /// Identifies the format and its version. A file header contains this magic and the file's length when it was written
 /// (8 bytes).
-pub(super) const MAGIC: &[u8] = b"chronik journal 2";
+pub(super) const MAGIC: &[u8] = b"chronik journal 3";
+/// The previous version, which differs only in having no cancellations.
+pub(super) const FORMER_MAGIC: &[u8] = b"chronik journal 2";
 
-/// Batches that were appended to a segment.
+/// Batches that were appended to a segment. An entry without batches is a [cancellation](Entry::cancellation).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     /// The name of the log's directory.
@@ -46,6 +50,33 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
+    /// Returns the entry that cancels a log's earlier entries for segments that begin below `below`.
+    pub(super) fn cancellation(log: &Arc<str>, below: Offset) -> Entry {
+        Entry {
+            log: Arc::clone(log),
+            topic_id: TopicId::ZERO,
+            is_first: false,
+            segment: below,
+            position: 0,
+            bounds: Bounds::default(),
+            batches: Bytes::new(),
+        }
+    }
+
+    pub(super) fn is_cancellation(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    /// The byte position behind the batches in the segment.
+    pub(super) fn end_position(&self) -> usize {
+        self.position as usize + self.batches.len()
+    }
+
+    /// An upper bound on the bytes that [`Entry::write`] appends.
+    pub(super) fn len_max(&self) -> usize {
+        FRAME_LEN + FIELDS_LEN_MAX + self.log.len() + self.batches.len()
+    }
+
     /// Appends the entry in its frame.
     pub(super) fn write(&self, out: &mut Vec<u8>, generation: u64) {
         let at = out.len();

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use chronik_types::Offset;
 use parking_lot::Mutex;
@@ -57,6 +58,8 @@ pub(super) struct Generation {
 #[derive(Debug)]
 struct Written {
     file: JournalFile,
+    /// The position behind the last block in the file.
+    end: usize,
     /// The file position up to which entries are durable, or the error of a failed write, which is never retried.
     durable: Result<usize, SyncError>,
     /// A block did not fit on the disk, so no more are written.
@@ -74,14 +77,111 @@ struct Gathered {
 }
 
 /// A log with entries in this generation.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct UnsyncedLog {
-    first_segment: Offset,
+    /// The base offset of the first segment with entries that are not cancelled.
+    first_segment: AtomicI64,
+    last: LastEntry,
     is_new: bool,
     /// The bytes journaled since the log last synced its own file.
-    bytes: usize,
+    bytes: u32,
     /// The log's unsynced files and write buffers. Closing a file could lose the error that its sync would report.
-    files: SmallVec<[Arc<dyn File>; 2]>,
+    files: SmallVec<[Arc<dyn File>; 1]>,
+}
+
+impl UnsyncedLog {
+    fn is_covered(&self, below: Offset) -> bool {
+        self.first_segment.load(Ordering::Relaxed) < below.0
+    }
+}
+
+/// The journal position and the segment of a log's last entry in a generation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct LastEntry {
+    end: usize,
+    segment: Offset,
+}
+
+/// A log whose entries are to be cancelled, and what must be synced first.
+#[derive(Debug)]
+pub(super) struct Covered {
+    name: Arc<str>,
+    pub(super) is_new: bool,
+    files: Vec<Arc<dyn File>>,
+    /// In the current generation.
+    last: Option<LastEntry>,
+}
+
+impl Covered {
+    /// Returns `None` unless the log has entries for a segment that begins below `below`.
+    pub(super) fn find(
+        log: &str,
+        below: Offset,
+        current: Option<&Generation>,
+        previous: Option<&Generation>,
+    ) -> Option<Covered> {
+        let (mut found, mut last) = (None, None);
+        for (generation, is_current) in [(previous, false), (current, true)] {
+            let Some(gathered) = generation.map(|generation| generation.gathered.lock()) else { continue };
+            let Some((name, log)) = gathered.logs.get_key_value(log) else { continue };
+            last = is_current.then_some(log.last);
+            if log.is_covered(below) {
+                let new = || Covered { name: Arc::clone(name), is_new: false, files: Vec::new(), last: None };
+                let covered = found.get_or_insert_with(new);
+                covered.is_new |= log.is_new;
+                covered.files.extend(log.files.iter().cloned());
+            }
+        }
+        found.map(|covered| Covered { last, ..covered })
+    }
+
+    /// Flushes the write buffers among the files.
+    pub(super) fn flush(&self) -> io::Result<()> {
+        self.files.iter().try_for_each(|file| file.flush())
+    }
+
+    /// Syncs the files, and the folder of a new log in the log directory `dir`.
+    pub(super) fn sync(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        sync_log(disk, &self.files, self.is_new.then(|| dir.join(&*self.name)))
+    }
+
+    /// Whether the current generation has got no further entry for a segment that begins below `below`.
+    fn is_unchanged(&self, current: &Gathered, below: Offset) -> bool {
+        self.last.is_some_and(|last| last.segment >= below)
+            || self.last == current.logs.get(&self.name).map(|log| log.last)
+    }
+}
+
+fn sync_log(disk: &dyn Disk, files: &[Arc<dyn File>], new_folder: Option<PathBuf>) -> io::Result<()> {
+    files.iter().try_for_each(|file| file.sync_data())?;
+    match new_folder.map_or(Ok(()), |folder| disk.sync_dir(&folder)) {
+        // The log has been released and deleted.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}
+
+impl Gathered {
+    /// Notes that the log's entries for segments that begin below `below` are cancelled.
+    fn uncover(&self, log: &str, below: Offset) {
+        if let Some(log) = self.logs.get(log) {
+            log.first_segment.fetch_max(below.0, Ordering::Relaxed);
+        }
+    }
+
+    /// Buffers an entry and returns its end position, or `None` if it does not fit or the generation is closed.
+    fn push(&mut self, entry: &Entry, of: &Generation) -> Option<usize> {
+        let before = self.block.len();
+        self.block.reserve(entry.batches.len() + 3 * SECTOR);
+        self.block.resize(before.max(FRAME_LEN), 0);
+        entry.write(&mut self.block, of.number);
+        let end = self.at + self.block.len();
+        if self.is_closed || end + SECTOR > of.len_max {
+            self.block.truncate(before);
+            return None;
+        }
+        Some(end)
+    }
 }
 
 impl Generation {
@@ -93,7 +193,12 @@ impl Generation {
             number: file.generation,
             len_max: len_max.max(file.len),
             gathered: Mutex::new(gathered),
-            written: Mutex::new(Written { file, durable: Ok(FIRST_BLOCK), is_out_of_room: false }),
+            written: Mutex::new(Written {
+                file,
+                end: FIRST_BLOCK,
+                durable: Ok(FIRST_BLOCK),
+                is_out_of_room: false,
+            }),
         })
     }
 
@@ -101,23 +206,19 @@ impl Generation {
     /// if it does not fit or the generation is closed.
     pub(super) fn add(&self, entry: &Entry, files: &[Arc<dyn File>]) -> Option<usize> {
         let gathered = &mut *self.gathered.lock();
-        let before = gathered.block.len();
-        gathered.block.reserve(entry.batches.len() + 3 * SECTOR);
-        gathered.block.resize(before.max(FRAME_LEN), 0);
-        entry.write(&mut gathered.block, self.number);
-        let end = gathered.at + gathered.block.len();
-        if gathered.is_closed || end + SECTOR > self.len_max {
-            gathered.block.truncate(before);
-            return None;
-        }
-        let first = UnsyncedLog {
-            first_segment: entry.segment,
-            is_new: entry.is_first,
+        let end = gathered.push(entry, self)?;
+        let last = LastEntry { end, segment: entry.segment };
+        let logs = Arc::get_mut(&mut gathered.logs).expect("the logs are shared only after closing");
+        let log = logs.entry(Arc::clone(&entry.log)).or_insert_with(|| UnsyncedLog {
+            first_segment: AtomicI64::new(i64::MAX),
+            last,
+            is_new: false,
             bytes: 0,
             files: SmallVec::new(),
-        };
-        let log = Arc::make_mut(&mut gathered.logs).entry(Arc::clone(&entry.log)).or_insert(first);
-        log.bytes += entry.batches.len();
+        });
+        log.first_segment.fetch_min(entry.segment.0, Ordering::Relaxed);
+        (log.last, log.is_new) = (last, log.is_new || entry.is_first);
+        log.bytes += entry.batches.len() as u32;
         for file in files {
             if log.files.last().is_none_or(|last| !Arc::ptr_eq(last, file)) {
                 log.files.push(Arc::clone(file));
@@ -130,11 +231,12 @@ impl Generation {
     pub(super) fn take_bytes(&self, log: &str, bytes: usize) -> bool {
         let mut gathered = self.gathered.lock();
         let log = Arc::get_mut(&mut gathered.logs).and_then(|logs| logs.get_mut(log));
-        log.filter(|log| log.bytes >= bytes).map(|log| log.bytes = 0).is_some()
+        log.filter(|log| log.bytes as usize >= bytes).map(|log| log.bytes = 0).is_some()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.gathered.lock().logs.is_empty()
+        let gathered = self.gathered.lock();
+        gathered.at == FIRST_BLOCK && gathered.block.is_empty()
     }
 
     pub(super) fn is_mostly_full(&self) -> bool {
@@ -143,32 +245,69 @@ impl Generation {
 
     /// Whether there are entries for a segment of this log that begins below the offset.
     pub(super) fn covers(&self, log: &str, below: Offset) -> bool {
-        self.gathered.lock().logs.get(log).is_some_and(|log| log.first_segment < below)
+        self.gathered.lock().logs.get(log).is_some_and(|log| log.is_covered(below))
+    }
+
+    /// Durably cancels the logs' entries for segments that begin below `below`, here and in the `previous` generation.
+    /// Returns false if the file has not taken every cancellation. Blocks.
+    pub(super) fn cancel(
+        &self,
+        logs: &[Covered],
+        below: Offset,
+        previous: Option<&Generation>,
+    ) -> Result<bool, SyncError> {
+        let push = |_, log: &Covered| {
+            let mut gathered = self.gathered.lock();
+            log.is_unchanged(&gathered, below)
+                .then(|| gathered.push(&Entry::cancellation(&log.name, below), self))?
+        };
+        let Some(end) = logs.iter().try_fold(0, push) else { return Ok(false) };
+        {
+            let written = &mut *self.written.lock();
+            self.write(written, end)?;
+            // Entries also count as durable once their segments are synced, but a cancellation must be in the file.
+            if written.end < end {
+                return Ok(false);
+            }
+        }
+        for log in logs {
+            previous.inspect(|previous| previous.gathered.lock().uncover(&log.name, below));
+            let gathered = self.gathered.lock();
+            if log.is_unchanged(&gathered, below) {
+                gathered.uncover(&log.name, below);
+            }
+        }
+        Ok(true)
     }
 
     /// Makes the entries up to `end` durable. Blocks.
     pub(super) fn commit(&self, end: usize, syncer: &Mutex<SegmentSyncer>) -> Result<(), SyncError> {
-        let Written { file, durable, is_out_of_room } = &mut *self.written.lock();
-        if durable.clone()? >= end {
-            return Ok(());
-        }
-        if !*is_out_of_room {
-            let (mut block, at) = self.take_block();
-            seal(&mut block, file.generation);
-            let next = at + block.len();
-            match file.write_block(block, at, self.len_max) {
-                Err(error) if is_full(&error) => *is_out_of_room = true,
-                written => *durable = written.map(|()| next).map_err(SyncError::failed),
-            }
-        }
-        if *is_out_of_room {
+        let written = &mut *self.written.lock();
+        self.write(written, end)?;
+        if written.durable.clone()? < end {
             // The journal cannot grow, so sync the segments instead. Most of their space is already allocated.
             match self.sync_logs(syncer, &|| Pace { is_urgent: true, is_parallel: true }) {
                 Err(error @ SyncError::Unflushed(_)) => return Err(error),
-                synced => *durable = synced.map(|()| usize::MAX),
+                synced => written.durable = synced.map(|()| usize::MAX),
             }
         }
-        durable.clone().map(drop)
+        written.durable.clone().map(drop)
+    }
+
+    /// Writes and syncs the buffered entries, unless those up to `end` are durable or the disk has no room.
+    fn write(&self, written: &mut Written, end: usize) -> Result<(), SyncError> {
+        if written.durable.clone()? >= end || written.is_out_of_room {
+            return Ok(());
+        }
+        let (mut block, at) = self.take_block();
+        seal(&mut block, written.file.generation);
+        let next = at + block.len();
+        match written.file.write_block(block, at, self.len_max) {
+            Ok(()) => (written.end, written.durable) = (next, Ok(next)),
+            Err(error) if is_full(&error) => written.is_out_of_room = true,
+            Err(error) => written.durable = Err(SyncError::failed(error)),
+        }
+        written.durable.clone().map(drop)
     }
 
     fn take_block(&self) -> (Vec<u8>, usize) {
@@ -235,8 +374,7 @@ impl SegmentSyncer {
         }
         self.synced.clone()?;
         let sync = |&(name, log): &(&Arc<str>, &UnsyncedLog)| {
-            log.files.iter().try_for_each(|file| file.sync_data())?;
-            if log.is_new { self.disk.sync_dir(&self.path.join(&**name)) } else { Ok(()) }
+            sync_log(&*self.disk, &log.files, log.is_new.then(|| self.path.join(&**name)))
         };
         let (mut files, mut rest) = (Ok(()), logs);
         let has_closed = self.buffers.take_closed_unsynced();

@@ -1,12 +1,12 @@
 //! The journal of a log directory: small appends to any number of logs become durable with one sync of one file.
 //!
 //! Batches are written to their segment (the page cache, or a write buffer) as usual, and a copy goes to the journal.
-//! After a crash the copies are written to the segments again ([`replay`]). Two files alternate: one is filled while the
-//! segments that the other covers are flushed and synced.
+//! After a crash the copies are written to the segments again ([`replay`]), or return to their write buffers
+//! ([`resume`]). Two files alternate: one is filled while the segments that the other covers are flushed and synced.
 //!
 //! - If the journal lacks a file, space or descriptors, an append neither waits nor fails: the log syncs its own files.
-//! - Replay never restores stale data: the journal is emptied before bytes that it covers are truncated, replaced,
-//!   renamed or removed ([`Journal::release`]).
+//! - Replay never restores stale data: a log's entries are cancelled before bytes that they cover are truncated,
+//!   replaced, renamed or removed ([`Journal::release`]).
 //! - While a full disk refuses a write buffer, the entries stay, and emptying the journal fails with `DiskFull`.
 //! - After a failure the journal is never emptied again, because it may hold the only good copy.
 //! - Loss of journal data is detected: [`LogBounds`] records which files must exist, and each file has an end marker.
@@ -15,7 +15,9 @@ mod file;
 mod format;
 mod generation;
 mod read;
+mod release;
 mod replay;
+mod resume;
 #[cfg(test)]
 mod tests;
 
@@ -25,10 +27,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_types::Offset;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 
 use crate::bounds::LogBounds;
-use crate::disk::{File, Space, is_full};
+use crate::disk::{File, FileSystem, Space, is_full};
 use crate::error::{LogError, SyncError};
 use crate::files::Files;
 use crate::segment::WriteBuffers;
@@ -38,7 +40,7 @@ use generation::{Generation, Pace, SegmentSyncer};
 
 pub(crate) use format::Entry;
 pub use replay::Replayed;
-pub(crate) use replay::replay;
+pub(crate) use replay::{Resumption, replay};
 
 /// The journal lives in a subdirectory because Kafka refuses to start when it finds an unknown one. Kafka would ignore
 /// a plain file, and lose the records in it.
@@ -51,6 +53,8 @@ pub(crate) const ENTRY_BYTES_MAX: usize = 16 << 10;
 /// After so many bytes in one journal file a log syncs its own file once: writing megabytes at a time would delay other
 /// syncs.
 const UNSYNCED_BYTES_MAX: usize = 512 << 10;
+/// Up to this many logs are synced file by file. A sync of the file system also waits for the writes of all other logs.
+const SINGLY_MAX: usize = 64;
 /// A new file starts at this fraction (1/n) of its maximum length.
 const INITIAL_LEN_DIVISOR: usize = 64;
 /// A file is only made, grown or kept while the disk has this many times its size free.
@@ -71,6 +75,11 @@ pub struct Journal {
     folder: PathBuf,
     buffers: Arc<WriteBuffers>,
     syncer: Mutex<SegmentSyncer>,
+    /// The handle with which [`Journal::release`] syncs the file system. The kernel reports a failed write once to
+    /// each.
+    whole_for_releases: Option<Arc<dyn FileSystem>>,
+    /// Shared while a release syncs logs, until it has recorded a failure.
+    releasing: RwLock<()>,
     /// Never held during disk I/O.
     state: Mutex<State>,
     /// Held while the two files are rotated.
@@ -90,11 +99,15 @@ struct State {
     is_room_claimed: bool,
     /// [`Journal::create_logs`] is running or about to.
     is_creation_claimed: bool,
+    /// The current generation was resumed. A node that has just started takes no appends, which is not a pause.
+    is_resumed: bool,
     /// The time since the last rotation as [`Journal::tick`] counts it.
     age: Duration,
     /// How many entries were added since the last tick, and in the tick before.
     added: usize,
     added_before: usize,
+    /// The first failed sync of a covered log, after which no entry is dropped or cancelled.
+    failure: Option<SyncError>,
 }
 
 #[derive(Debug)]
@@ -105,7 +118,6 @@ struct Rotation {
     len: usize,
     len_max: usize,
     is_closed: bool,
-    failure: Option<LogError>,
 }
 
 /// An entry that is buffered in the journal but may not be durable yet.
@@ -140,7 +152,7 @@ impl Journal {
         random: u64,
     ) -> Arc<Journal> {
         let disk = Arc::clone(files.disk());
-        let whole = disk.whole(dir);
+        let (whole, whole_for_releases) = (disk.whole(dir), disk.whole(dir));
         let buffers = WriteBuffers::new(files, whole.is_some(), bytes_max);
         buffers.set_space(disk.space(dir).ok());
         let syncer =
@@ -154,15 +166,10 @@ impl Journal {
             folder: dir.join(FOLDER),
             buffers,
             syncer: Mutex::new(syncer),
+            whole_for_releases,
+            releasing: RwLock::default(),
             state: Mutex::default(),
-            rotation: Mutex::new(Rotation {
-                spare: None,
-                generation: random / 2,
-                len,
-                len_max,
-                is_closed,
-                failure: None,
-            }),
+            rotation: Mutex::new(Rotation { spare: None, generation: random / 2, len, len_max, is_closed }),
         })
     }
 
@@ -245,7 +252,7 @@ impl Journal {
     /// be flushed; a disk that has no room for the journal itself is not an error.
     pub fn make_room(&self) -> Result<(), LogError> {
         self.rotating(|rotation| {
-            self.resume(rotation)?;
+            self.complete_rotation(rotation)?;
             self.prepare_spare(rotation)?;
             self.rotate(rotation)?;
             self.prepare_spare(rotation)?;
@@ -268,7 +275,7 @@ impl Journal {
     pub fn tick(&self) -> Result<bool, LogError> {
         self.buffers.set_space(self.space());
         let interval = self.tick_interval();
-        let (is_due, added) = {
+        let (is_due, added, is_resumed) = {
             let mut state = self.state.lock();
             state.age += interval;
             let is_due = state.age >= FLUSH_INTERVAL;
@@ -276,11 +283,11 @@ impl Journal {
                 state.age = Duration::ZERO;
             }
             state.added_before = std::mem::take(&mut state.added);
-            (is_due, state.added_before)
+            (is_due, state.added_before, state.is_resumed)
         };
         let count = self.buffers.count();
-        let frees_buffers =
-            count > added * PAUSED_BUFFERS_PER_ENTRY || count > 0 && !self.buffers.has_room(0);
+        let has_paused = count > added * PAUSED_BUFFERS_PER_ENTRY && !is_resumed;
+        let frees_buffers = has_paused || count > 0 && !self.buffers.has_room(0);
         let flushes = is_due || frees_buffers || self.buffers.is_sync_due();
         // Another thread may be rotating, which can take seconds.
         if flushes && !self.rotation.is_locked() { self.flush().map(|()| true) } else { Ok(false) }
@@ -292,35 +299,20 @@ impl Journal {
     /// Errors: as [`Journal::make_room`].
     pub fn flush(&self) -> Result<(), LogError> {
         self.rotating(|rotation| {
-            self.resume(rotation)?;
+            self.complete_rotation(rotation)?;
             let current = self.state.lock().current.clone();
             if self.room() < rotation.len {
                 FILES.iter().try_for_each(|_| self.rotate(rotation))?;
                 rotation.len = first_len(rotation.len_max);
             } else if current.is_some_and(|current| !current.is_empty()) {
+                // A resumed journal has one file.
+                self.prepare_spare(rotation)?;
                 self.rotate(rotation)?;
             }
             let mut state = self.state.lock();
             state.is_room_claimed &= state.current.is_some();
             Ok(())
         })
-    }
-
-    /// Ensures that neither a replay nor a flush can write to the log's segments that start below `below`. The log must
-    /// not append to them or start a sync of them meanwhile. Blocks if there are entries or a write buffer for them.
-    ///
-    /// Errors: as [`Journal::make_room`].
-    pub fn release(&self, log: &str, below: Offset) -> Result<(), LogError> {
-        self.buffers.flush(log, below).map_err(|error| self.unflushed(error))?;
-        let is_covered = || {
-            let state = self.state.lock();
-            state.current.iter().chain(&state.previous).any(|generation| generation.covers(log, below))
-        };
-        if !is_covered() {
-            return Ok(());
-        }
-        // Check again under the lock: a concurrent rotation may have released the entries.
-        self.urgently(|rotation| if is_covered() { self.rotate(rotation) } else { Ok(()) })
     }
 
     /// Syncs all covered segments, removes the journal's folder, and stops taking entries. Blocks.
@@ -344,24 +336,33 @@ impl Journal {
 
     fn rotating(&self, work: impl FnOnce(&mut Rotation) -> Result<(), SyncError>) -> Result<(), LogError> {
         let mut rotation = self.rotation.lock();
-        rotation.failure.clone().map_or(Ok(()), Err)?;
-        let done = work(&mut rotation).map_err(|error| error.at("flush", &self.folder));
-        rotation.failure = done.clone().err().filter(|error| !error.is_disk_full());
-        done
+        self.refuse_if_failed().and_then(|()| work(&mut rotation)).map_err(|error| self.failed(error))
+    }
+
+    fn refuse_if_failed(&self) -> Result<(), SyncError> {
+        self.state.lock().failure.clone().map_or(Ok(()), Err)
+    }
+
+    /// Remembers an error, unless it is only a lack of space.
+    fn failed(&self, error: SyncError) -> LogError {
+        let located = error.clone().at("flush", &self.folder);
+        if !located.is_disk_full() {
+            self.state.lock().failure.get_or_insert(error);
+        }
+        located
     }
 
     /// Switches to the spare file, or to none if there is no spare, and empties the old one.
     fn rotate(&self, rotation: &mut Rotation) -> Result<(), SyncError> {
-        assert!(rotation.failure.is_none(), "a journal that has failed is never emptied");
         assert!(!rotation.is_closed || rotation.spare.is_none(), "a closed journal takes no more entries");
-        self.resume(rotation)?;
+        self.complete_rotation(rotation)?;
         // Allow only half of the available room, so that growth does not bring the file near the threshold at which it
         // is removed.
         let len_max = rotation.len_max.min(self.room() / 2 / SECTOR * SECTOR);
         let next = rotation.spare.take().map(|file| Generation::new(file, len_max));
         {
             let mut state = self.state.lock();
-            (state.wants_room, state.age) = (false, Duration::ZERO);
+            (state.wants_room, state.is_resumed, state.age) = (false, false, Duration::ZERO);
             assert!(state.previous.is_none(), "only one journal file is emptied at a time");
             state.previous = std::mem::replace(&mut state.current, next);
         }
@@ -369,7 +370,7 @@ impl Journal {
     }
 
     /// Completes a rotation that a full disk has interrupted, if there is one.
-    fn resume(&self, rotation: &mut Rotation) -> Result<(), SyncError> {
+    fn complete_rotation(&self, rotation: &mut Rotation) -> Result<(), SyncError> {
         if self.state.lock().previous.is_some() {
             self.empty_previous(rotation)?;
             self.state.lock().is_room_claimed = false;
@@ -388,6 +389,9 @@ impl Journal {
             let has_paused = buffers > state.added.max(state.added_before) * PAUSED_BUFFERS_PER_ENTRY;
             Pace { is_urgent: is_needed || self.files.is_crowded(), is_parallel: is_needed || has_paused }
         })?;
+        // A release may have taken the error of a sync meanwhile.
+        drop(self.releasing.write());
+        self.refuse_if_failed()?;
         self.bounds.write_noted();
         rotation.len = rotation.len.max(file.len);
         rotation.generation += 1;
@@ -418,7 +422,8 @@ impl Journal {
             self.state.lock().current.as_ref().is_some_and(|current| current.path.ends_with(FILES[0]));
         let index = usize::from(is_first_used);
         disk.create_dir_all(&self.folder)?;
-        let file = JournalFile::create(&**disk, self.folder.join(FILES[index]), len, generation)?;
+        let file = JournalFile::prepare(&**disk, self.folder.join(FILES[index]), len, generation)?;
+        JournalFile::install(&**disk, &file.path)?;
         self.folder.ancestors().take(2).try_for_each(|dir| disk.sync_dir(dir))?;
         self.expect_file(index, true)?;
         Ok(file)

@@ -10,13 +10,16 @@ use bytes::Bytes;
 
 use super::Replayed;
 use super::format::{
-    Entry, FIRST_BLOCK, FRAME_LEN, HEADERS, MAGIC, SECTOR, frame_at, generation_at, repaired_frame_at,
+    Entry, FIRST_BLOCK, FORMER_MAGIC, FRAME_LEN, HEADERS, MAGIC, SECTOR, frame_at, generation_at,
+    repaired_frame_at,
 };
 use crate::error::LogError;
 
 /// The parsed content of a journal file.
 #[derive(Default)]
 pub(super) struct Content {
+    /// The file with the higher generation was written later.
+    pub(super) generation: u64,
     pub(super) entries: Vec<Entry>,
     /// The length in bytes of the used part of the file.
     pub(super) len: usize,
@@ -36,11 +39,12 @@ pub(super) fn parse(file: &Bytes, path: &Path, report: &mut Replayed) -> Result<
         report.damage.push(format!("{name} has no valid header"));
         return Ok(Content::default());
     };
-    let Some(len_min) = header.strip_prefix(MAGIC).and_then(<[u8]>::first_chunk) else {
+    let rest = [MAGIC, FORMER_MAGIC].into_iter().find_map(|magic| header.strip_prefix(magic));
+    let Some(len_min) = rest.and_then(<[u8]>::first_chunk) else {
         let reason = "another version of Chronik wrote it: run `chronik log replay` of that version";
         return Err(LogError::corrupt(path, reason));
     };
-    let mut content = Content { entries: Vec::new(), len: FIRST_BLOCK };
+    let mut content = Content { generation, entries: Vec::new(), len: FIRST_BLOCK };
     if headers.iter().any(|(other, _)| *other != generation) {
         // The crash came while the file was being emptied.
         return Ok(content);

@@ -1,31 +1,38 @@
 //! Journal replay. After a crash, before any log is opened, the journal's entries are written to their segments and the
-//! journal is removed.
+//! journal is removed. A node that starts may [resume](super::resume) it instead.
 //!
 //! A replay can be interrupted and repeated. If entries may be missing, the directory is no longer marked lossless
 //! ([`LogBounds::lossless_epoch`]). Entries after a missing one are still replayed and the logs' bounds are raised to
-//! cover them, so that a log with a hole is reported as damaged instead of being silently truncated.
+//! cover them, so that a log with a hole is reported as damaged instead of being silently truncated. Since a
+//! cancellation may be missing too, entries are then skipped if the log's files or later entries contradict them.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_types::TopicId;
 
 use super::format::Entry;
-use super::{FILES, FOLDER, read};
+use super::resume::Succession;
+use super::{FILES, FOLDER, Journal, SINGLY_MAX, read};
+use crate::batch::Entries;
 use crate::bounds::{Bounds, LogBounds};
 use crate::checkpoint::{clean_shutdown, partition_metadata};
 use crate::dir_name::DirName;
 use crate::disk::{Disk, File, Mode, is_full, map_parallel, read_file, sync_all};
 use crate::error::{Context, LogError};
-use crate::segment::Kind;
+use crate::segment::{BatchScan, Kind, ScanError};
 
 /// The report of a journal replay.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Replayed {
     /// How many logs had entries.
     pub logs: usize,
+    /// How many of those logs have their entries in a write buffer again, and in a new journal.
+    pub resumed: usize,
     /// The total size of the replayed batches in bytes.
     pub bytes: u64,
     /// One message, with file and position, for each unreadable part. After a power failure, acknowledged records may
@@ -44,8 +51,21 @@ struct Rewritten {
     new_dir: Option<PathBuf>,
 }
 
-/// Replays and removes the journal of the log directory. Returns `None` if there is no journal.
-pub(crate) fn replay(disk: &dyn Disk, dir: &Path, bounds: &LogBounds) -> Result<Option<Replayed>, LogError> {
+/// What lets a replay leave the entries of bare logs in the journal ([`super::resume`]).
+pub(crate) struct Resumption<'a> {
+    pub(crate) journal: &'a Journal,
+    /// Whether the log with this name is bare, belongs to the topic, and has a segment length within the range.
+    pub(crate) is_bare: &'a (dyn Fn(&Arc<str>, TopicId, RangeInclusive<u64>) -> bool + Sync),
+}
+
+/// Replays the journal of the log directory, and removes it unless it is resumed. Returns `None` if there is no
+/// journal.
+pub(crate) fn replay(
+    disk: &dyn Disk,
+    dir: &Path,
+    bounds: &LogBounds,
+    resumption: Option<Resumption<'_>>,
+) -> Result<Option<Replayed>, LogError> {
     let folder = dir.join(FOLDER);
     let marker = dir.join(clean_shutdown::NAME);
     let has_marker = disk.exists(&marker).context("stat", &marker)?;
@@ -58,23 +78,71 @@ pub(crate) fn replay(disk: &dyn Disk, dir: &Path, bounds: &LogBounds) -> Result<
     if has_marker {
         disk.remove_file(&marker).context("remove", &marker)?;
     }
-    let whole = disk.whole(dir);
     let mut replayed = Replayed::default();
-    let mut logs: BTreeMap<Arc<str>, Vec<Entry>> = BTreeMap::new();
+    let mut files = Vec::new();
     for (index, name) in FILES.into_iter().enumerate() {
-        for entry in
-            read_entries(disk, &folder.join(name), bounds.expects_journal_file(index), &mut replayed)?
-        {
-            replayed.bytes += entry.batches.len() as u64;
-            logs.entry(Arc::clone(&entry.log)).or_default().push(entry);
-        }
+        files.push(read_entries(
+            disk,
+            &folder.join(name),
+            bounds.expects_journal_file(index),
+            &mut replayed,
+        )?);
     }
+    let index = usize::from(files[1].generation < files[0].generation);
+    files.swap(0, index);
+    let after = Succession { index, generation: files[1].generation };
+    let mut logs = by_log(files.into_iter().flat_map(|file| file.entries));
     replayed.logs = logs.len();
+    replayed.bytes = logs.values().flatten().map(|entry| entry.batches.len() as u64).sum();
     let is_complete = replayed.damage.is_empty() && replayed.torn_writes.is_empty();
+    let resumption = resumption.filter(|_| is_complete && !has_marker);
+    let resumed = resumption.as_ref().map_or_else(Vec::new, |Resumption { journal, is_bare }| {
+        let if_bare = |entry: Entry| {
+            let lengths = entry.position.into()..=entry.end_position() as u64;
+            is_bare(&entry.log, entry.topic_id, lengths).then_some(entry)
+        };
+        map_parallel(disk, journal.resumable(logs.values()), if_bare).into_iter().flatten().collect()
+    });
+    for entry in &resumed {
+        logs.remove(&entry.log);
+    }
+    rewrite_all(disk, dir, &mut logs, is_complete)?;
+    logs.values().filter_map(|entries| entries.last()).chain(&resumed).for_each(|last| raise(bounds, last));
+    bounds.write_noted();
+    replayed.resumed = resumed.len();
+    if let Some(resumption) = resumption.filter(|_| !resumed.is_empty()) {
+        resumption.journal.resume_with(resumed, after)?;
+        return Ok(Some(replayed));
+    }
+    if !is_complete {
+        bounds.mark_lossy()?;
+    }
+    (0..FILES.len()).try_for_each(|index| bounds.expect_journal_file(index, false))?;
+    // The older file goes first, because the newer one may cancel its entries.
+    let older = folder.join(FILES[index]);
+    unless_missing(disk.remove_file(&older).and_then(|()| disk.sync_dir(&folder)))
+        .context("remove", &older)?;
+    remove_folder(disk, &folder).context("remove", &folder)?;
+    Ok(Some(replayed))
+}
+
+/// Writes the logs' entries to their segments and syncs those.
+fn rewrite_all(
+    disk: &dyn Disk,
+    dir: &Path,
+    logs: &mut BTreeMap<Arc<str>, Vec<Entry>>,
+    is_complete: bool,
+) -> Result<(), LogError> {
+    if logs.is_empty() {
+        return Ok(());
+    }
+    let whole = disk.whole(dir);
     let rewritten =
         map_parallel(disk, logs.iter_mut().collect(), |(name, entries): (&Arc<str>, &mut Vec<Entry>)| {
-            entries.sort_by_key(|entry| (entry.segment, entry.position));
             let log = dir.join(&**name);
+            if !is_complete {
+                drop_contradicted(disk, &log, entries).context("read", &log)?;
+            }
             if !is_complete && let Some(first) = entries.first_mut() {
                 // The entry that creates the log may be among the missing ones.
                 let segment = log.join(Kind::Log.name(first.segment));
@@ -87,17 +155,70 @@ pub(crate) fn replay(disk: &dyn Disk, dir: &Path, bounds: &LogBounds) -> Result<
         log.files.iter().try_for_each(|path| disk.open(path, Mode::Write)?.sync_data())?;
         log.new_dir.iter().try_for_each(|dir| disk.sync_dir(dir))
     };
-    let synced: io::Result<()> =
-        sync_all(whole.as_deref(), &rewritten, sync, |error| error).into_iter().collect();
-    synced.and_then(|()| disk.sync_dir(dir)).context("sync the logs in", dir)?;
-    logs.values().filter_map(|entries| entries.last()).for_each(|last| raise(bounds, last));
-    bounds.write_noted();
-    if !is_complete {
-        bounds.mark_lossy()?;
+    // A sync of the file system would also wait for what the resumed logs have left in the page cache.
+    let whole = whole.as_deref().filter(|_| rewritten.len() > SINGLY_MAX);
+    let synced: io::Result<()> = sync_all(whole, &rewritten, sync, |error| error).into_iter().collect();
+    synced.and_then(|()| disk.sync_dir(dir)).context("sync the logs in", dir)
+}
+
+/// Groups entries, which are in the order of writing, by log, and leaves out those that are cancelled. A log's entries
+/// are then in the order of their segments and positions.
+fn by_log(entries: impl Iterator<Item = Entry>) -> BTreeMap<Arc<str>, Vec<Entry>> {
+    let mut logs: BTreeMap<Arc<str>, Vec<Entry>> = BTreeMap::new();
+    for entry in entries {
+        let earlier = logs.entry(Arc::clone(&entry.log)).or_insert_with(|| Vec::with_capacity(1));
+        if entry.is_cancellation() {
+            earlier.retain(|earlier| earlier.segment >= entry.segment);
+            continue;
+        }
+        let follows = |last: &Entry| {
+            last.topic_id == entry.topic_id
+                && (last.segment, last.end_position()) <= (entry.segment, entry.position as usize)
+        };
+        if !earlier.last().is_none_or(follows) {
+            // The log was truncated or replaced, and damage has cost the cancellation.
+            earlier.clear();
+        }
+        earlier.push(entry);
     }
-    (0..FILES.len()).try_for_each(|index| bounds.expect_journal_file(index, false))?;
-    remove_folder(disk, &folder).context("remove", &folder)?;
-    Ok(Some(replayed))
+    logs.retain(|_, entries| !entries.is_empty());
+    logs
+}
+
+/// Removes the entries of another topic than the folder's, and those in whose place the segment has an intact batch
+/// that differs, together with the entries that continue them.
+fn drop_contradicted(disk: &dyn Disk, dir: &Path, entries: &mut Vec<Entry>) -> io::Result<()> {
+    let metadata = unless_missing(read_file(disk, &dir.join(partition_metadata::NAME)))?.unwrap_or_default();
+    let topic_id = partition_metadata::parse(&String::from_utf8_lossy(&metadata)).ok();
+    let mut kept = Vec::new();
+    for run in entries.chunk_by(|a, b| a.segment == b.segment && a.end_position() == b.position as usize) {
+        let file = unless_missing(disk.open(&dir.join(Kind::Log.name(run[0].segment)), Mode::Read))?;
+        let is_replaced = file.map_or(Ok(false), |file| has_other_batch(&*file, run))?;
+        if !is_replaced && topic_id.is_none_or(|id| id == run[0].topic_id) {
+            kept.extend_from_slice(run);
+        }
+    }
+    *entries = kept;
+    Ok(())
+}
+
+fn has_other_batch(file: &dyn File, run: &[Entry]) -> io::Result<bool> {
+    let mut scan = BatchScan::new(file, run[0].position, file.len()?.min(i32::MAX as u64) as u32);
+    for own in run.iter().flat_map(|entry| Entries::new(&entry.batches).flatten()) {
+        match scan.next() {
+            Ok(Some((_, found))) if found.as_bytes() == own.as_bytes() => {}
+            Ok(Some((_, found))) => return Ok(found.verify_crc().is_ok()),
+            Ok(None) | Err(ScanError::Bad { .. }) => break,
+            Err(ScanError::Io(error)) => return Err(error),
+        }
+    }
+    Ok(false)
+}
+
+fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    result
+        .map(Some)
+        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(None) } else { Err(error) })
 }
 
 pub(super) fn remove_folder(disk: &dyn Disk, folder: &Path) -> io::Result<()> {
@@ -111,11 +232,11 @@ fn read_entries(
     path: &Path,
     is_expected: bool,
     report: &mut Replayed,
-) -> Result<Vec<Entry>, LogError> {
+) -> Result<read::Content, LogError> {
     let file = match read_file(disk, path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             report.damage.extend(is_expected.then(|| format!("{} is missing", path.display())));
-            return Ok(Vec::new());
+            return Ok(read::Content::default());
         }
         other => Bytes::from(other.context("read", path)?),
     };
@@ -126,7 +247,7 @@ fn read_entries(
     disk.open(path, Mode::Write)
         .and_then(|open| open.set_len(content.len.min(file.len()) as u64))
         .context("truncate", path)?;
-    Ok(content.entries)
+    Ok(content)
 }
 
 fn is_log_name(name: &str) -> bool {
@@ -153,7 +274,7 @@ fn rewrite(disk: &dyn Disk, dir: &Path, entries: &[Entry]) -> io::Result<Rewritt
             Err(error) if error.kind() == io::ErrorKind::NotFound && !first.is_first => continue,
             file => file?,
         };
-        for run in of_segment.chunk_by(|a, b| a.position as usize + a.batches.len() == b.position as usize) {
+        for run in of_segment.chunk_by(|a, b| a.end_position() == b.position as usize) {
             let parts: Vec<_> = run.iter().map(|entry| &entry.batches[..]).collect();
             write_again(&*file, &parts, u64::from(run[0].position))?;
         }

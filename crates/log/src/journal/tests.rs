@@ -1,6 +1,7 @@
 //! Several logs with one journal. Power failures and errors at every step of one log are in `tests/it/model.rs`.
 
 mod buffers;
+mod resume;
 
 use std::io::ErrorKind;
 
@@ -11,7 +12,7 @@ use super::*;
 use crate::batch::{BatchBuilder, Compression, NewRecord, Origin};
 use crate::disk::memory::{Failure, Fault, MemoryDisk, Operation};
 use crate::disk::{Disk, Mode};
-use crate::{Found, Log, LogDir, OnDamage, Open};
+use crate::{Folder, Found, Log, LogDir, OnDamage, Open};
 
 const TOPIC: TopicId = TopicId(Uuid::from_u128(7));
 const BYTES_MAX: usize = 1 << 20;
@@ -31,6 +32,10 @@ fn journal(dir: &LogDir) -> &Journal {
 }
 
 fn open(dir: &LogDir, index: i32) -> Result<Log, LogError> {
+    open_in(dir, index, &Folder::Unknown)
+}
+
+fn open_in(dir: &LogDir, index: i32, folder: &Folder) -> Result<Log, LogError> {
     let open = Open {
         dir: dir.log_path(&TopicPartition::new("t", index)),
         topic_id: TOPIC,
@@ -45,7 +50,7 @@ fn open(dir: &LogDir, index: i32) -> Result<Log, LogError> {
         journal: dir.journal().cloned(),
         now: Millis(0),
     };
-    Ok(Log::open(dir.files(), open)?.0)
+    Ok(Log::open_in(dir.files(), &open, folder)?.0)
 }
 
 fn append(log: &mut Log, bytes: usize) {
@@ -295,4 +300,49 @@ fn a_journal_without_its_end_marker_proves_nothing() {
         assert_eq!((replayed.torn_writes.len(), is_lossless), (1, false), "{replayed:?}");
     }
     assert!(after_damage(|_, _| ()).2, "a whole journal is evidence");
+}
+
+#[test]
+fn a_truncation_leaves_the_other_logs_in_the_journal() {
+    survives(2, |disk, dir, mut log| {
+        let mut others: Vec<Log> = (1..40).map(|index| open(dir, index).unwrap()).collect();
+        others.iter_mut().for_each(|other| assert!(write(other, 10)));
+        let before = disk.counts().syncs;
+        log.truncate_to(Offset(1), Millis(0)).unwrap();
+        let syncs = disk.counts().syncs - before;
+        assert!(syncs < 10, "{syncs} syncs");
+        // It takes the place of a cancelled entry, and has the same length.
+        append(&mut log, 10);
+        log.sync().unwrap();
+    });
+}
+
+#[test]
+fn a_cancellation_spares_later_entries_and_later_segments() {
+    survives(6, |_, dir, mut log| {
+        log.roll(Millis(0)).unwrap();
+        assert!(!write(&mut log, 10) && write(&mut log, 10));
+        journal(dir).release("t-0", Offset(3)).unwrap();
+        assert!(write(&mut log, 10));
+    });
+    survives(4, |_, dir, mut log| {
+        journal(dir).release("t-0", Offset(i64::MAX)).unwrap();
+        assert!(write(&mut log, 10));
+    });
+}
+
+#[test]
+fn a_lost_cancellation_does_not_bring_stale_batches_back() {
+    let disk = MemoryDisk::new(1);
+    let (_, mut log) = three_records(&disk);
+    log.truncate_to(Offset(1), Millis(0)).unwrap();
+    assert!(!write(&mut log, 11));
+    let segment = disk.content(Path::new(SEGMENT)).unwrap();
+    drop(log);
+    disk.kill();
+    write_zeros(&*disk.open(Path::new(FIRST_FILE), Mode::Write).unwrap(), FIRST_BLOCK + 3 * SECTOR, 100);
+    let (dir, found) = start(&disk);
+    assert_eq!(found.replayed.unwrap().torn_writes.len(), 1);
+    assert_eq!(open(&dir, 0).unwrap().end_offset(), Offset(2));
+    assert_eq!(disk.content(Path::new(SEGMENT)).unwrap(), segment);
 }

@@ -7,21 +7,20 @@
 //!
 //! A log that has ever written a derived file is never bare again: that file would be trusted and must be kept current.
 
+use std::sync::Arc;
+
 use bytes::{Buf, BufMut};
 use chronik_types::{LeaderEpoch, Millis, Offset, TopicId};
 
 use super::open::Open;
 use super::{Context, Log, Recovery};
 use crate::checkpoint::partition_metadata;
-use crate::disk::Mode;
+use crate::disk::{File, Mode};
 use crate::epochs::Epochs;
 use crate::error::LogError;
 use crate::producers::Producers;
-use crate::segment::{Kind, MemoryIndex, Newest, Segment};
+use crate::segment::{BARE_BYTES_MAX, Kind, MemoryIndex, Newest, Segment};
 use crate::summaries::{Stamps, Summary};
-
-/// The largest size of a bare log, in bytes.
-const BARE_BYTES_MAX: u32 = 32 << 10;
 
 /// Whether a folder with these names holds no derived files, and nothing that opening would have to tidy.
 pub(crate) fn is_bare_folder<'a>(names: impl Iterator<Item = &'a str>) -> bool {
@@ -50,15 +49,13 @@ impl Log {
     /// Reads a bare folder into a log that has no segments yet. Returns false unless the segment is small, intact and
     /// known to be durable; this log must then be dropped, and the folder recovered like any other.
     pub(super) fn read_bare(&mut self, open: &Open, recovery: &mut Recovery) -> Result<bool, LogError> {
-        let mut segment = Segment::new(&self.dir, Offset::ZERO, 0, open.now);
-        segment.gauge = Some(Box::default());
-        let path = segment.files.path(Kind::Log);
+        let path = self.dir.join(Kind::Log.name(Offset::ZERO));
         let Ok(file) = self.files.disk().open(&path, Mode::Read) else { return Ok(false) };
         let len = file.len().context("get the size of", &path)?;
         if len == 0 || len > u64::from(BARE_BYTES_MAX) || open.recovery_point > Offset::ZERO {
             return Ok(false);
         }
-        (self.segments, self.end) = (vec![segment], Offset::ZERO);
+        self.begin_bare(open);
         let is_intact = self.scan_batches(0, (&*file, len), recovery)?.is_none();
         if !open.clean {
             self.sync.defer();
@@ -66,8 +63,41 @@ impl Log {
         Ok(is_intact && self.finish_bare(open))
     }
 
+    /// Like [`Log::read_bare`], for a log whose last batches are in a write buffer of the resumed journal. With a
+    /// summary, only the batches after it are read.
+    pub(super) fn resume(
+        &mut self,
+        summary: Option<&Summary>,
+        open: &Open,
+        recovery: &mut Recovery,
+    ) -> Result<bool, LogError> {
+        let buffers = self.journal.as_ref().map(|journal| journal.buffers());
+        let buffer = buffers.zip(self.name()).and_then(|(buffers, name)| buffers.of(name, Offset(i64::MAX)));
+        let Some(buffer) = buffer.filter(|_| open.recovery_point == Offset::ZERO) else { return Ok(false) };
+        match summary {
+            Some(summary) if self.restore(summary, open).is_none() => return Ok(false),
+            Some(_) => {}
+            None => self.begin_bare(open),
+        }
+        // The flush outdates the summary, even if it adds no batch.
+        self.checkpoint.summarized_end = 0;
+        self.active().files = Arc::clone(buffer.segment());
+        let len = buffer.len().context("get the size of", &self.dir)?;
+        let is_intact = self.scan_batches(0, (&*buffer, len), recovery)?.is_none();
+        // Reading may have opened the file, which is not needed again until the buffer is flushed.
+        buffer.segment().close();
+        Ok(is_intact && self.finish_bare(open))
+    }
+
+    /// Gives a log without segments an empty one, to be scanned.
+    fn begin_bare(&mut self, open: &Open) {
+        let mut segment = Segment::new(&self.dir, Offset::ZERO, 0, open.now);
+        segment.gauge = Some(Box::default());
+        (self.segments, self.end) = (vec![segment], Offset::ZERO);
+    }
+
     /// Completes the state of a bare log that has its segment. Returns whether its end is the expected one.
-    fn finish_bare(&mut self, open: &Open) -> bool {
+    pub(super) fn finish_bare(&mut self, open: &Open) -> bool {
         self.epochs.truncate_from_start(self.start);
         (self.checkpoint.changed, self.epochs_unwritten) = (true, true);
         let is_durable = self.end == open.known_durable || open.clean && self.end > open.known_durable;
@@ -109,7 +139,8 @@ impl Log {
         })
     }
 
-    /// Like [`Log::read_bare`], from a summary and without I/O. Reads verify the batches, as in any other log.
+    /// Gives a log without segments the state in a summary, without I/O. Reads verify the batches, as in any other log.
+    /// If this returns `None`, the log must be dropped.
     pub(super) fn restore(&mut self, summary: &Summary, open: &Open) -> Option<()> {
         let size = u32::try_from(summary.stamps().segment.len).ok()?;
         let mut segment = Segment::new(&self.dir, Offset::ZERO, size, open.now);
@@ -126,6 +157,6 @@ impl Log {
         (self.segments, self.end) = (vec![segment], summary.end());
         self.checkpoint.summarized_end = self.end.0.try_into().ok()?;
         let is_same_log = summary.topic_id() == self.topic_id && open.recovery_point == Offset::ZERO;
-        (is_same_log && self.finish_bare(open)).then_some(())
+        is_same_log.then_some(())
     }
 }

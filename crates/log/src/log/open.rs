@@ -91,11 +91,14 @@ impl Log {
     pub(super) fn begin_open(files: &Arc<Files>, open: &Open, folder: &Folder) -> Result<Opening, LogError> {
         let (mut log, mut recovery) = (Log::empty(files, open), Recovery::default());
         let mut unfinished = Unfinished::default();
-        // The journal may still have entries and a write buffer from an earlier open.
-        log.leave_journal()?;
+        if !matches!(folder, Folder::Resumed(_)) {
+            // The journal may still have entries and a write buffer from an earlier open.
+            log.leave_journal()?;
+        }
         let is_usable = match folder {
             Folder::Bare => log.read_bare(open, &mut recovery)?,
-            Folder::Summarized(summary) => log.restore(summary, open).is_some(),
+            Folder::Summarized(summary) => log.restore(summary, open).is_some() && log.finish_bare(open),
+            Folder::Resumed(summary) => log.resume(summary.as_ref(), open, &mut recovery)?,
             Folder::Unknown | Folder::Missing => true,
         };
         if !is_usable {

@@ -22,6 +22,9 @@ pub enum Folder {
     Bare,
     /// Like [`Folder::Bare`], and unchanged since this summary was made.
     Summarized(Summary),
+    /// Like [`Folder::Bare`], or with a summary like [`Folder::Summarized`]. The log's last batches are in a write
+    /// buffer of the resumed journal.
+    Resumed(Option<Summary>),
 }
 
 /// What opening a log has left to be done before the log is used.

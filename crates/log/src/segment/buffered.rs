@@ -74,7 +74,7 @@ pub(crate) struct BufferedFile {
 
 #[derive(Debug)]
 struct Buffer {
-    /// The position of `bytes`. The file has everything before it.
+    /// The position of `bytes`. The file has everything before it, and after a crash perhaps some of them.
     position: u32,
     bytes: Vec<u8>,
     /// The topic id for `partition.metadata`, until the log's folder and files exist.
@@ -127,8 +127,13 @@ impl WriteBuffers {
 
     /// Whether `len` more bytes may be buffered.
     pub(crate) fn has_room(&self, len: usize) -> bool {
-        self.bytes.load(Ordering::Relaxed) + OVERHEAD + len <= self.bytes_max
-            && self.count() < self.count_max.load(Ordering::Relaxed)
+        self.has_room_for(1, len)
+    }
+
+    /// Whether `count` more buffers with `len` bytes together may be made.
+    pub(crate) fn has_room_for(&self, count: usize, len: usize) -> bool {
+        self.bytes.load(Ordering::Relaxed) + count * OVERHEAD + len <= self.bytes_max
+            && self.count() + count <= self.count_max.load(Ordering::Relaxed)
     }
 
     /// The number of logs with a buffer.
@@ -186,10 +191,9 @@ impl WriteBuffers {
         self.bytes.fetch_add(len, Ordering::Relaxed);
     }
 
-    /// Flushes the buffer of one log, if it has one for a segment that starts below `below`. Blocks.
-    pub(crate) fn flush(&self, log: &str, below: Offset) -> io::Result<()> {
-        let file = self.registry.lock().by_log.get(log).cloned();
-        file.filter(|file| file.segment.base() < below).map_or(Ok(()), |file| file.flush())
+    /// Returns the buffer of one log, if it has one for a segment that starts below `below`.
+    pub(crate) fn of(&self, log: &str, below: Offset) -> Option<Arc<BufferedFile>> {
+        self.registry.lock().by_log.get(log).filter(|file| file.segment.base() < below).cloned()
     }
 
     /// Returns all buffers.
@@ -229,6 +233,11 @@ impl WriteBuffers {
 }
 
 impl BufferedFile {
+    /// The segment that the buffer belongs to.
+    pub(crate) fn segment(&self) -> &Arc<SegmentFiles> {
+        &self.segment
+    }
+
     /// Whether the log's folder and files do not exist yet.
     pub(crate) fn is_missing(&self) -> bool {
         self.buffer.lock().missing.is_some()

@@ -29,6 +29,9 @@ pub(crate) use gauge::{MemoryIndex, Recent};
 pub(crate) use readers::{Hint, Loan, Readers};
 pub(crate) use scan::{BatchScan, HEADERS_CHUNK, HeaderScan, ScanError};
 
+/// The largest size of the only segment of a [bare log](crate::Log::is_bare), in bytes.
+pub(crate) const BARE_BYTES_MAX: u32 = 32 << 10;
+
 /// The kinds of files that are named after a segment's base offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {

@@ -84,7 +84,6 @@ impl Partition {
         if range.from >= range.end {
             return Ok(Saved::Nothing);
         }
-        self.leave_journal(range.end);
         match self.keep(pending, &range, now) {
             Err(error) if error.is_disk_full() => Ok(Saved::NoRoom),
             saved => saved,

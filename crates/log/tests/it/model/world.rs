@@ -123,6 +123,7 @@ impl World {
         let found = dir.scan()?;
         assert!(found.damaged.is_empty(), "{found:?}");
         let log = found.logs.into_iter().next();
+        let folder = log.as_ref().map(|log| log.folder.clone()).unwrap_or_default();
         let open = Open {
             dir: dir.log_path(&name()),
             topic_id: TopicId(uuid::Uuid::from_u128(7)),
@@ -137,9 +138,11 @@ impl World {
             journal: dir.journal().cloned(),
             now: Millis(self.clock),
         };
-        dir.journal().expect("it has one").make_room()?;
+        if found.replayed.is_none_or(|replayed| replayed.resumed == 0) {
+            dir.journal().expect("it has one").make_room()?;
+        }
         self.dir = Some(dir);
-        let (log, recovery) = Log::open(&files, open)?;
+        let (log, recovery) = Log::open_in(&files, &open, &folder)?;
         if found.clean {
             assert!(recovery.cuts.is_empty(), "{recovery:?}");
         }

@@ -79,6 +79,9 @@ pub fn run(world: &World, count: u64) -> Result<(String, Vec<String>)> {
     let cost = rig.measure(Rig::bring_back)?;
     check("a start after a crash", cost, Cost { locks: each(30), opens: each(2), ..shared });
 
+    let cost = rig.measure(|rig| rig.pass(ROUNDS))?;
+    check("emptying the resumed journal", cost, Cost { locks: each(10), opens: each(1), ..shared });
+
     let cost = rig.measure(|rig| rig.stop(SECOND))?;
     check("a clean stop", cost, Cost { locks: each(15), ..shared });
 

@@ -1,0 +1,95 @@
+//! Resumes the journal after a crash, so that a start does not have to write and sync each small log that it covers.
+//!
+//! The entries of a [bare log](crate::Log::is_bare) go into a write buffer, where they were before the crash, and into
+//! a new journal file. The next rotation writes them to the log as usual. All other entries are
+//! [replayed](super::replay) first.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use chronik_types::Offset;
+
+use super::file::JournalFile;
+use super::format::{Entry, FIRST_BLOCK, SECTOR};
+use super::generation::Generation;
+use super::{FILES, Journal, first_len};
+use crate::disk::File;
+use crate::error::{Context, LogError};
+use crate::segment::{BARE_BYTES_MAX, SegmentFiles};
+
+/// The file that a resumed journal takes the place of.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Succession {
+    /// The index of the older file. Its entries may be cancelled by the other's, so it must go first.
+    pub(super) index: usize,
+    /// The generation of the newer file.
+    pub(super) generation: u64,
+}
+
+/// Joins a log's entries into one, if they continue each other in the first segment of a log that may be bare.
+fn joined(entries: &[Entry]) -> Option<Entry> {
+    let (first, last) = entries.first().zip(entries.last())?;
+    let is_run = entries.array_windows().all(|[a, b]| a.end_position() == b.position as usize);
+    let is_bare = last.segment == Offset::ZERO && last.end_position() <= BARE_BYTES_MAX as usize;
+    (is_run && is_bare).then(|| {
+        let batches = match entries {
+            [only] => only.batches.clone(),
+            _ => entries.iter().flat_map(|entry| &entry.batches).copied().collect(),
+        };
+        Entry { is_first: first.is_first, position: first.position, batches, ..last.clone() }
+    })
+}
+
+impl Journal {
+    /// Returns one entry for each log that may be resumed if it is bare, as far as a file and the buffers have room.
+    pub(super) fn resumable<'a>(&self, logs: impl Iterator<Item = &'a Vec<Entry>>) -> Vec<Entry> {
+        let rotation = self.rotation.lock();
+        // The block has a frame, is padded to a sector, and is followed by the end marker.
+        let (mut count, mut bytes, mut file_len) = (0, 0, FIRST_BLOCK + 3 * SECTOR);
+        let fits = |entry: &Entry| {
+            (count, bytes, file_len) = (count + 1, bytes + entry.batches.len(), file_len + entry.len_max());
+            !rotation.is_closed && file_len <= rotation.len_max && self.buffers.has_room_for(count, bytes)
+        };
+        logs.filter_map(|entries| joined(entries)).take_while(fits).collect()
+    }
+
+    /// Replaces the files that a crash has left by one with `entries`, which are [resumable](Journal::resumable), and
+    /// buffers those.
+    pub(super) fn resume_with(&self, entries: Vec<Entry>, after: Succession) -> Result<(), LogError> {
+        let (disk, dir) = (&**self.files.disk(), self.folder.parent().unwrap_or(&self.folder));
+        let rotation = &mut *self.rotation.lock();
+        rotation.generation = rotation.generation.max(after.generation) + 1;
+        let path = self.folder.join(FILES[after.index]);
+        let file = JournalFile::prepare(disk, path.clone(), first_len(rotation.len_max), rotation.generation)
+            .context("create", &path)?;
+        let generation = Generation::new(file, rotation.len_max);
+        let mut end = 0;
+        for entry in entries {
+            let segment = SegmentFiles::new(&Arc::<Path>::from(dir.join(&*entry.log)), entry.segment);
+            let batches = [io::IoSlice::new(&entry.batches)];
+            // The files of a new log may not be durable, so the flush makes them again.
+            let missing = entry.is_first.then_some(entry.topic_id);
+            let buffer: Arc<dyn File> =
+                self.buffers.begin(&entry.log, (&segment, entry.position), missing, &batches);
+            end = generation.add(&entry, &[buffer]).expect("only entries that fit are resumed");
+        }
+        generation.commit(end, &self.syncer).map_err(|error| error.at("write", &path))?;
+        JournalFile::install(disk, &path)
+            .and_then(|()| disk.sync_dir(&self.folder))
+            .context("replace", &path)?;
+        self.bounds.expect_journal_file(after.index, true)?;
+        self.bounds.expect_journal_file(1 - after.index, false)?;
+        let other = self.folder.join(FILES[1 - after.index]);
+        match disk.remove_file(&other) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+        .and_then(|()| disk.sync_dir(&self.folder))
+        .context("remove", &other)?;
+        let mut state = self.state.lock();
+        assert!(state.current.is_none(), "a journal is resumed before its first use");
+        (state.current, state.is_resumed) = (Some(generation), true);
+        Ok(())
+    }
+}

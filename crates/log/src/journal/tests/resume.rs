@@ -1,0 +1,115 @@
+//! A start that leaves the entries of bare logs in the journal.
+
+use super::*;
+use crate::{Bounds, Stamps};
+
+const LOGS: i32 = 6;
+
+/// Leaves logs with three records, of which the last two are in the journal. Every other log has a summary of the
+/// first.
+fn crashed(seed: u64) -> MemoryDisk {
+    let disk = MemoryDisk::new(seed);
+    let (dir, _) = start(&disk);
+    let mut logs: Vec<Log> = (0..LOGS).map(|index| open(&dir, index).unwrap()).collect();
+    logs.iter_mut().for_each(|log| assert!(write(log, 10)));
+    journal(&dir).flush().unwrap();
+    for log in logs.iter_mut().step_by(2) {
+        dir.summaries().add(&[log.summarize(Stamps::take(&disk, log.dir())).unwrap()]);
+    }
+    disk.open(Path::new("/d/log-summaries"), Mode::Write).unwrap().sync_data().unwrap();
+    disk.sync_dir(dir.path()).unwrap();
+    logs.iter_mut().for_each(|log| assert!(write(log, 20) && write(log, 30)));
+    disk.crash();
+    disk
+}
+
+fn try_resume(disk: &MemoryDisk) -> Result<(LogDir, Found), LogError> {
+    let dir =
+        LogDir::open(&Files::new(Arc::new(disk.clone()), 100), Path::new("/d"))?.with_journal(BYTES_MAX, 1);
+    let found = dir.scan()?;
+    Ok((dir, found))
+}
+
+fn resume(disk: &MemoryDisk) -> (LogDir, Vec<Log>) {
+    let (dir, found) = try_resume(disk).unwrap();
+    let logs =
+        (0..).zip(&found.logs).map(|(index, log)| open_in(&dir, index, &log.folder).unwrap()).collect();
+    (dir, logs)
+}
+
+fn ends(logs: &[Log]) -> Vec<i64> {
+    logs.iter().map(|log| log.end_offset().0).collect()
+}
+
+#[test]
+fn a_start_writes_no_bare_log() {
+    for seed in 0..32 {
+        let disk = crashed(seed);
+        let before = disk.content(Path::new(SEGMENT)).unwrap();
+        let (dir, mut logs) = resume(&disk);
+        assert_eq!(disk.content(Path::new(SEGMENT)).unwrap(), before);
+        assert!(logs.iter().all(|log| log.is_buffered() && log.durable_offset() == Offset(3)), "seed {seed}");
+        let read = logs[0].read(Offset::ZERO, usize::MAX, Offset(3), true).unwrap().load().unwrap();
+        assert!(!journal(&dir).tick().unwrap(), "a start is no pause of the appends");
+        dir.bounds().lower(TOPIC, PartitionIndex(1), Bounds { start: Offset::ZERO, end: Offset(2) }).unwrap();
+        logs[1].truncate_to(Offset(2), Millis(0)).unwrap();
+        assert!(write(&mut logs[2], 10));
+        disk.crash();
+        let (dir, mut logs) = resume(&disk);
+        assert_eq!(ends(&logs)[..3], [3, 2, 4], "seed {seed}");
+        journal(&dir).flush().unwrap();
+        assert_eq!(disk.content(Path::new(SEGMENT)).unwrap(), read);
+        assert!(write(&mut logs[0], 10), "the journal has a file after its first rotation");
+    }
+}
+
+#[test]
+fn a_new_log_stays_in_the_journal_until_its_files_are_durable() {
+    for seed in 0..32 {
+        let disk = MemoryDisk::new(seed);
+        drop(three_records(&disk));
+        disk.kill();
+        let (dir, logs) = resume(&disk);
+        assert!(logs[0].is_buffered());
+        if seed % 2 == 0 {
+            journal(&dir).flush().unwrap();
+        }
+        disk.crash();
+        assert_eq!(try_resume(&disk).unwrap().1.logs[0].topic_id, Some(TOPIC), "seed {seed}");
+        disk.kill();
+        assert_eq!(ends(&resume(&disk).1), [3], "seed {seed}");
+    }
+}
+
+#[test]
+fn power_may_fail_anywhere_while_the_journal_is_resumed() {
+    for at in 0.. {
+        let disk = crashed(at);
+        disk.power_off_after(at);
+        let is_done = try_resume(&disk).is_ok_and(|(dir, _)| journal(&dir).close().is_ok());
+        disk.crash();
+        assert_eq!(ends(&resume(&disk).1), [3; LOGS as usize], "power failure after {at}");
+        if is_done {
+            return;
+        }
+    }
+}
+
+#[test]
+fn a_log_that_is_opened_in_another_way_gets_its_entries_first() {
+    let disk = crashed(1);
+    let (dir, found) = try_resume(&disk).unwrap();
+    assert_eq!(found.replayed.unwrap().resumed, LOGS as usize);
+    let log = open(&dir, 0).unwrap();
+    assert_eq!((log.end_offset(), log.is_buffered()), (Offset(3), false));
+}
+
+#[test]
+fn a_replay_by_hand_leaves_no_journal() {
+    let disk = crashed(1);
+    drop(try_resume(&disk).unwrap());
+    let dir = LogDir::open(&Files::new(Arc::new(disk.clone()), 100), Path::new("/d")).unwrap();
+    assert_eq!(dir.replay_journal().unwrap().unwrap().resumed, 0);
+    assert!(!disk.exists(Path::new("/d/chronik-journal")).unwrap());
+    assert_eq!(open(&dir, 0).unwrap().end_offset(), Offset(3));
+}
