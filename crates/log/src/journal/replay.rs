@@ -54,9 +54,11 @@ struct Rewritten {
 /// What lets a replay leave the entries of bare logs in the journal ([`super::resume`]).
 pub(crate) struct Resumption<'a> {
     pub(crate) journal: &'a Journal,
-    /// Whether the log with this name is bare, belongs to the topic, and has a segment length within the range.
-    pub(crate) is_bare: &'a (dyn Fn(&Arc<str>, TopicId, RangeInclusive<u64>) -> bool + Sync),
+    pub(crate) is_bare: &'a IsBare<'a>,
 }
+
+/// Whether the log with this name is bare, belongs to the topic, and has a segment length within the range.
+type IsBare<'a> = dyn Fn(&Arc<str>, TopicId, RangeInclusive<u64>) -> bool + Sync + 'a;
 
 /// Replays the journal of the log directory, and removes it unless it is resumed. Returns `None` if there is no
 /// journal.

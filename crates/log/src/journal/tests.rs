@@ -306,7 +306,9 @@ fn a_journal_without_its_end_marker_proves_nothing() {
 fn a_truncation_leaves_the_other_logs_in_the_journal() {
     survives(2, |disk, dir, mut log| {
         let mut others: Vec<Log> = (1..40).map(|index| open(dir, index).unwrap()).collect();
-        others.iter_mut().for_each(|other| assert!(write(other, 10)));
+        for other in &mut others {
+            assert!(write(other, 10));
+        }
         let before = disk.counts().syncs;
         log.truncate_to(Offset(1), Millis(0)).unwrap();
         let syncs = disk.counts().syncs - before;

@@ -11,14 +11,18 @@ fn crashed(seed: u64) -> MemoryDisk {
     let disk = MemoryDisk::new(seed);
     let (dir, _) = start(&disk);
     let mut logs: Vec<Log> = (0..LOGS).map(|index| open(&dir, index).unwrap()).collect();
-    logs.iter_mut().for_each(|log| assert!(write(log, 10)));
+    for log in &mut logs {
+        assert!(write(log, 10));
+    }
     journal(&dir).flush().unwrap();
     for log in logs.iter_mut().step_by(2) {
         dir.summaries().add(&[log.summarize(Stamps::take(&disk, log.dir())).unwrap()]);
     }
     disk.open(Path::new("/d/log-summaries"), Mode::Write).unwrap().sync_data().unwrap();
     disk.sync_dir(dir.path()).unwrap();
-    logs.iter_mut().for_each(|log| assert!(write(log, 20) && write(log, 30)));
+    for log in &mut logs {
+        assert!(write(log, 20) && write(log, 30));
+    }
     disk.crash();
     disk
 }
