@@ -3,13 +3,12 @@
 //! All files but the bounds, the summaries and the journal are Kafka's own. A checkpoint is replaced as a whole and durably, or not at
 //! all.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_types::{BrokerEpoch, Offset, TopicId, TopicPartition};
+use chronik_types::{BrokerEpoch, Offset, PartitionMap, TopicId, TopicPartition};
 use foldhash::fast::FixedState;
 use indexmap::IndexMap;
 use parking_lot::Mutex;
@@ -31,7 +30,7 @@ use crate::summaries::{ByName, Stamps, Summaries, Summary};
 
 const LOCK: &str = ".lock";
 
-type Offsets = BTreeMap<TopicPartition, Offset>;
+type Offsets = PartitionMap<TopicPartition, Offset>;
 type Resumed = IndexMap<Arc<str>, Content, FixedState>;
 
 /// What a log's folder holds.
@@ -241,8 +240,8 @@ impl LogDir {
             map_parallel(&**self.files.disk(), folders, look).into_iter().collect();
         found.logs = logs?;
         found.listed = [recovery_points, start_offsets, high_watermarks, cleaned]
-            .into_iter()
-            .flat_map(Offsets::into_keys)
+            .iter()
+            .flat_map(Offsets::keys)
             .collect();
         Ok(found)
     }
@@ -478,10 +477,10 @@ impl LogDir {
     /// Reads a checkpoint file. A missing or damaged file counts as empty; damage is reported in `found`.
     fn read_offsets(&self, file: CheckpointFile, found: &mut Found) -> Result<Offsets, LogError> {
         let name = file.name();
-        let Some(text) = self.read_text(name)? else { return Ok(Offsets::new()) };
+        let Some(text) = self.read_text(name)? else { return Ok(Offsets::default()) };
         Ok(offsets::parse(&text).unwrap_or_else(|reason| {
             found.damaged.push(format!("{}: {reason}", self.path.join(name).display()));
-            Offsets::new()
+            Offsets::default()
         }))
     }
 }

@@ -139,7 +139,9 @@ impl Checkpoints {
         }
         let mut by_dir = vec![Vec::new(); self.dirs.len()];
         self.partitions.visit(Work::Summary, Millis(i64::MIN), |partition| {
-            if self.is_closing.load(Ordering::Acquire) || partition.dir().is_hanging() {
+            let is_postponed =
+                || partition.dir().journal.as_ref().is_some_and(|journal| journal.is_postponed());
+            if self.is_closing.load(Ordering::Acquire) || partition.dir().is_hanging() || is_postponed() {
                 return Next::Again;
             }
             let at = partition.dir_index(&self.dirs);

@@ -5,9 +5,9 @@
 //! what a missing entry means. Only the start of a tiered log is always listed, as in Kafka.
 
 use chronik_log::{CheckpointFile, CheckpointText};
-use chronik_types::{Offset, TopicPartition};
+use chronik_types::{Offset, PartitionMap, TopicPartition};
 use foldhash::fast::FixedState;
-use indexmap::{IndexMap, IndexSet};
+use indexmap::IndexSet;
 
 use crate::partition::LogCheckpoint;
 
@@ -25,7 +25,7 @@ const ABSENT: Entry = [Offset::NONE; FILES.len()];
 
 /// The checkpoint entries of a log directory.
 pub struct Entries {
-    by_name: IndexMap<TopicPartition, Entry, FixedState>,
+    by_name: PartitionMap<TopicPartition, Entry>,
     is_sorted: bool,
     /// Whether each file may differ from the entries.
     is_unwritten: [bool; FILES.len()],
@@ -54,7 +54,7 @@ impl Entries {
         listed: Vec<TopicPartition>,
     ) -> Entries {
         let mut entries = Entries {
-            by_name: IndexMap::default(),
+            by_name: PartitionMap::default(),
             is_sorted: true,
             is_unwritten: [true; FILES.len()],
             removed: IndexSet::default(),
@@ -98,7 +98,7 @@ impl Entries {
     /// Returns the content of the files that have changed. One write at a time.
     pub(crate) fn begin_write(&mut self) -> Unwritten {
         if !std::mem::replace(&mut self.is_sorted, true) {
-            self.by_name.sort_keys();
+            self.by_name.sort();
         }
         self.removing.extend(std::mem::take(&mut self.removed));
         let files = std::mem::take(&mut self.is_unwritten);
@@ -120,14 +120,14 @@ impl Entries {
 
     fn replace(&mut self, name: &TopicPartition, entry: Entry) {
         let former = if entry == ABSENT {
-            let Some(former) = self.by_name.swap_remove(name) else { return };
+            let Some(former) = self.by_name.remove(name) else { return };
             self.removed.insert(name.clone());
             self.is_sorted = false;
             former
         } else if let Some(known) = self.by_name.get_mut(name) {
             std::mem::replace(known, entry)
         } else {
-            self.by_name.insert(name.clone(), entry);
+            self.by_name.insert(name, entry);
             self.is_sorted = false;
             ABSENT
         };
@@ -175,7 +175,10 @@ mod tests {
         let mut entries = Entries::new([(name.clone(), committed(0))], Vec::new());
         write(&mut entries, true);
         entries.set(&name, &LogCheckpoint { is_tiered: true, ..committed(0) });
-        assert_eq!(entries.by_name[&name], [Offset::NONE, Offset::ZERO, Offset::NONE, Offset::NONE]);
+        assert_eq!(
+            entries.by_name.get(&name),
+            Some(&[Offset::NONE, Offset::ZERO, Offset::NONE, Offset::NONE])
+        );
         assert_eq!(write(&mut entries, true), 1);
     }
 

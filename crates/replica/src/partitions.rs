@@ -6,8 +6,7 @@
 
 use std::sync::Arc;
 
-use chronik_types::{Millis, PartitionIndex, TopicId};
-use foldhash::fast::FixedState;
+use chronik_types::{Millis, PartitionIndex, PartitionMap, TopicId};
 use parking_lot::{Mutex, RwLock};
 use slab::Slab;
 
@@ -27,8 +26,7 @@ pub struct Partitions {
 #[derive(Default)]
 struct Open {
     by_slot: Slab<Arc<Partition>>,
-    #[expect(clippy::disallowed_types, reason = "nothing iterates over it")]
-    slots: std::collections::HashMap<(TopicId, PartitionIndex), u32, FixedState>,
+    slots: PartitionMap<(TopicId, PartitionIndex), u32>,
 }
 
 impl Partitions {
@@ -42,7 +40,7 @@ impl Partitions {
     pub fn insert(&self, index: PartitionIndex, partition: Arc<Partition>) {
         let mut open = self.open.write();
         let slot = u32::try_from(open.by_slot.vacant_key()).expect("memory ends long before the slots do");
-        let former = open.slots.insert((partition.topic_id, index), slot);
+        let former = open.slots.insert(&(partition.topic_id, index), slot);
         assert!(former.is_none(), "a partition is open at most once");
         partition.register(&self.shared, slot);
         open.by_slot.insert(partition);

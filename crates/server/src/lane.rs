@@ -116,7 +116,7 @@ impl Shared {
                 }
                 if !has_worked {
                     self.has_work.wait(&mut queue);
-                } else if self.has_work.wait_for(&mut queue, memory::INTERVAL).timed_out() {
+                } else if self.has_work.wait_for(&mut queue, memory::IDLE).timed_out() {
                     has_worked = false;
                     MutexGuard::unlocked(&mut queue, memory::give_back_if_due);
                 }

@@ -151,6 +151,8 @@ fn runtime() -> anyhow::Result<Runtime> {
     let builder = builder
         .worker_threads(workers)
         .thread_name("chronik")
+        // A thread that `block_in_place` has replaced returns its memory only when it ends.
+        .thread_keep_alive(memory::IDLE)
         .on_thread_park(memory::give_back_if_due)
         .enable_all();
     builder.build().context("start the runtime")

@@ -5,33 +5,31 @@
 //! thread can release.
 
 use std::cell::Cell;
-use std::ffi::{c_int, c_long};
+use std::ffi::c_long;
 use std::time::{Duration, Instant};
 
-// Links the functions that are declared below.
-use mimalloc as _;
+use mimalloc::sys::{
+    mi_option_arena_purge_min_size, mi_option_page_full_retain, mi_option_page_reclaim_on_free,
+    mi_option_purge_delay, mi_option_t,
+};
 
-/// The time between collections. It is longer than the allocator's purge delay.
-pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
+/// The time between a thread's collections.
+const INTERVAL: Duration = Duration::from_millis(200);
+/// A thread that has had no work for this long gives back its memory.
+pub(crate) const IDLE: Duration = Duration::from_secs(1);
 
-/// Options of mimalloc as number (`mi_option_t`), its default, and our value. With the defaults, the short-lived
-/// allocations of a burst leave pages behind that a few long-lived ones keep resident.
-const OPTIONS: [(c_int, c_long, c_long); 3] = [
-    // `purge_delay`, in ms.
-    (15, 1000, 100),
-    // `page_reclaim_on_free`: freeing a block never makes its page a thread's own again.
-    (35, 0, -1),
-    // `page_full_retain`: a thread keeps no full pages.
-    (36, 2, 0),
+/// Options of mimalloc, each with its default and our value. With the defaults, the short-lived allocations of a burst
+/// leave pages behind that a few long-lived ones keep resident.
+const OPTIONS: [(mi_option_t, c_long, c_long); 4] = [
+    // In ms, and multiplied by 4 for whole pages. No delay at all would cost a third of the replication throughput.
+    (mi_option_purge_delay, 1000, 50),
+    // In KiB. By default only whole huge pages are returned, and this process uses none.
+    (mi_option_arena_purge_min_size, 0, 64),
+    // Freeing a block never makes its page a thread's own again.
+    (mi_option_page_reclaim_on_free, 0, -1),
+    // A thread keeps no full pages.
+    (mi_option_page_full_retain, 2, 0),
 ];
-
-#[expect(unsafe_code, reason = "the allocator's own functions, which no crate wraps")]
-// SAFETY: they take no pointers. `mi_collect` touches only freed memory, and an unknown option is ignored.
-unsafe extern "C" {
-    safe fn mi_collect(force: bool);
-    safe fn mi_option_get(option: c_int) -> c_long;
-    safe fn mi_option_set(option: c_int, value: c_long);
-}
 
 thread_local! {
     static COLLECTED: Cell<Option<Instant>> = const { Cell::new(None) };
@@ -40,25 +38,25 @@ thread_local! {
 /// Sets the allocator's options, unless the environment has. A thread that exists already keeps its full pages.
 pub(crate) fn configure() {
     for (option, default, value) in OPTIONS {
-        if mi_option_get(option) == default {
-            mi_option_set(option, value);
+        if mimalloc::option_get(option) == default {
+            mimalloc::option_set(option, value);
         }
     }
 }
 
 /// Releases this thread's empty pages and all memory that has been free for longer than the purge delay, at most once
-/// in an [`INTERVAL`]. Call this before the thread sleeps. A node's timers wake a thread at least that often.
+/// in an [`INTERVAL`]. Call this before the thread sleeps. A node's timers wake a thread at least once a second.
 pub(crate) fn give_back_if_due() {
     let now = Instant::now();
     if COLLECTED.get().is_none_or(|last| now >= last + INTERVAL) {
         COLLECTED.set(Some(now));
-        mi_collect(false);
+        mimalloc::collect(false);
     }
 }
 
 /// Immediately releases the memory that this thread has freed. No other thread does that while this one sleeps.
 pub(crate) fn give_back_now() {
-    mi_collect(true);
+    mimalloc::collect(true);
 }
 
 #[cfg(test)]
@@ -66,13 +64,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_options_are_those_of_this_version_of_the_allocator() {
+    fn the_defaults_are_those_of_this_version_of_the_allocator() {
         for (option, default, value) in OPTIONS {
-            let found = mi_option_get(option);
-            assert!(
-                found == default || found == value,
-                "option {option} is {found}: compare with mimalloc.h"
-            );
+            let found = mimalloc::option_get(option);
+            assert!(found == default || found == value, "option {option} has a new default, {found}");
         }
     }
 }

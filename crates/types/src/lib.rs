@@ -8,6 +8,7 @@ mod error_code;
 mod ids;
 pub mod java;
 mod network;
+mod partition_map;
 pub mod properties;
 pub mod share;
 mod sparse;
@@ -20,5 +21,6 @@ pub use ids::{
     ProducerId, TopicId, TopicPartition, uuid_from_text, uuid_to_text,
 };
 pub use network::{InvalidNetwork, Network};
+pub use partition_map::{PartitionMap, PartitionOf};
 pub use sparse::{Emptiable, Sparse};
 pub use topic_name::check_topic_name;

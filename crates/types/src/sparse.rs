@@ -1,5 +1,7 @@
 //! A box for state that most partitions do not have most of the time.
 
+use std::collections::BTreeMap;
+use std::fmt::{self, Debug};
 use std::ops::{Deref, DerefMut};
 
 /// State that has an empty value.
@@ -11,8 +13,16 @@ pub trait Emptiable: Default + 'static {
     fn is_empty(&self) -> bool;
 }
 
+impl<K: 'static, V: 'static> Emptiable for BTreeMap<K, V> {
+    const EMPTY: &'static Self = &BTreeMap::new();
+
+    fn is_empty(&self) -> bool {
+        BTreeMap::is_empty(self)
+    }
+}
+
 /// A `T` that takes one pointer while it is empty. Mutable access allocates it, and [`Sparse::shrink`] frees it again.
-#[derive(Debug, Default)]
+#[derive(Clone, Default)]
 pub struct Sparse<T>(Option<Box<T>>);
 
 impl<T: Emptiable> Sparse<T> {
@@ -38,6 +48,26 @@ impl<T: Emptiable> Deref for Sparse<T> {
 impl<T: Emptiable> DerefMut for Sparse<T> {
     fn deref_mut(&mut self) -> &mut T {
         self.0.get_or_insert_default()
+    }
+}
+
+impl<T: Emptiable> From<T> for Sparse<T> {
+    fn from(value: T) -> Self {
+        Sparse((!value.is_empty()).then(|| Box::new(value)))
+    }
+}
+
+impl<T: Emptiable + PartialEq> PartialEq for Sparse<T> {
+    fn eq(&self, other: &Self) -> bool {
+        **self == **other
+    }
+}
+
+impl<T: Emptiable + Eq> Eq for Sparse<T> {}
+
+impl<T: Emptiable + Debug> Debug for Sparse<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        (**self).fmt(f)
     }
 }
 

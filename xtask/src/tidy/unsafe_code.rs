@@ -10,7 +10,6 @@ use crate::repo::Repo;
 /// Each file that may use `unsafe`, and why it needs to.
 const ALLOWED: &[(&str, &str)] = &[
     ("crates/log/src/disk/page_cache.rs", "a system call that no crate wraps"),
-    ("crates/server/src/memory.rs", "the allocator's own functions, which no crate wraps"),
     ("crates/server/src/low_water.rs", "a socket option that no crate wraps"),
     (
         "crates/tier/src/bucket/oaep.rs",

@@ -138,8 +138,8 @@ fn partition(
         leader_epoch: partition.leader_epoch,
         replica_nodes: partition.replicas.to_vec(),
         isr_nodes: partition.isr.to_vec(),
-        eligible_leader_replicas: Some(partition.elr.to_vec()),
-        last_known_elr: Some(partition.last_known_elr.to_vec()),
+        eligible_leader_replicas: Some(partition.rare.elr.to_vec()),
+        last_known_elr: Some(partition.rare.last_known_elr.to_vec()),
         offline_replicas: view.offline(partition).collect(),
     }
 }

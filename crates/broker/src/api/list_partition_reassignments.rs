@@ -73,7 +73,7 @@ fn moving(index: PartitionIndex, partition: &Partition) -> OngoingPartitionReass
     OngoingPartitionReassignment {
         partition_index: index,
         replicas: partition.replicas.to_vec(),
-        adding_replicas: partition.adding_replicas.to_vec(),
-        removing_replicas: partition.removing_replicas.to_vec(),
+        adding_replicas: partition.rare.adding_replicas.to_vec(),
+        removing_replicas: partition.rare.removing_replicas.to_vec(),
     }
 }

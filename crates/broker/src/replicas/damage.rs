@@ -126,7 +126,7 @@ impl Reconcile {
 
 /// Decides how to open this node's damaged replica; `None` means wait.
 fn next_step(registered: &Registered, node: NodeId, has_directories: bool) -> Option<OnDamage> {
-    let counts = |id: &NodeId| registered.isr.contains(id) || registered.elr.contains(id);
+    let counts = |id: &NodeId| registered.isr.contains(id) || registered.rare.elr.contains(id);
     let others = registered.replicas.iter().any(|id| *id != node && counts(id));
     let is_reported = match registered.directory(node) {
         Some(directory) if has_directories => directory == LOST_DIRECTORY,
@@ -143,7 +143,7 @@ fn next_step(registered: &Registered, node: NodeId, has_directories: bool) -> Op
 
 #[cfg(test)]
 mod tests {
-    use chronik_state::cluster::Nodes;
+    use chronik_state::cluster::{Nodes, RareLists};
     use uuid::Uuid;
 
     use super::*;
@@ -156,10 +156,8 @@ mod tests {
             replicas: nodes(&[1, 2, 3]),
             directories: vec![directory, HERE, HERE].into_iter().collect(),
             isr: nodes(isr),
-            elr: elr.iter().map(|id| NodeId(*id)).collect(),
-            last_known_elr: Nodes::new(),
-            removing_replicas: Nodes::new(),
-            adding_replicas: Nodes::new(),
+            rare: RareLists { elr: elr.iter().map(|id| NodeId(*id)).collect(), ..RareLists::default() }
+                .into(),
             leader: NodeId(leader),
             recovering: false,
             leader_epoch: chronik_types::LeaderEpoch(3),

@@ -80,9 +80,9 @@ impl Reconcile {
         if self.is_led_elsewhere(registered) {
             // A replica in the eligible leader replicas must first be reported as lost, or it could be elected while it
             // is still empty.
-            return !registered.elr.contains(&self.node);
+            return !registered.rare.elr.contains(&self.node);
         }
-        let has_other_copy = registered.isr.iter().chain(&registered.elr).any(|id| *id != self.node);
+        let has_other_copy = registered.isr.iter().chain(&registered.rare.elr).any(|id| *id != self.node);
         if !has_other_copy && self.reported.insert(missing) {
             let directory_id = uuid_to_text(missing);
             tracing::error!(

@@ -44,6 +44,9 @@ use super::replication::Replication;
 use super::unserved::UnservedReplicas;
 use crate::recently_fenced::{RecentlyFenced, serves_at};
 
+/// An image that changes more partitions than this, as in a failover, goes before the journals' background work.
+const MANY_CHANGES: usize = 256;
+
 /// The state needed to reconcile partitions with the image.
 pub(crate) struct Reconcile {
     pub(crate) env: Arc<dyn Env>,
@@ -126,6 +129,12 @@ impl Reconcile {
                     self.place(image, topic, index);
                 }
             }
+        }
+        if delta.partitions.iter().nth(MANY_CHANGES).is_some() {
+            self.dirs
+                .iter()
+                .filter_map(|dir| dir.data.journal.as_ref())
+                .for_each(|journal| journal.postpone());
         }
         let mut topic: Option<&Arc<Topic>> = None;
         for (id, index) in delta.partitions.iter() {

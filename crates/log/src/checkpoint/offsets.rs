@@ -2,10 +2,9 @@
 //! `replication-offset-checkpoint`; Kafka's `OffsetCheckpointFile`. Lines are `topic partition offset`.
 
 use std::borrow::Borrow;
-use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use chronik_types::{Offset, TopicPartition};
+use chronik_types::{Name, Offset, PartitionIndex, PartitionMap, TopicPartition};
 
 /// One of the files in which a log directory lists an offset for each log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,13 +45,17 @@ impl CheckpointFile {
     }
 }
 
-pub(crate) fn parse(text: &str) -> Result<BTreeMap<TopicPartition, Offset>, String> {
-    let mut offsets = BTreeMap::new();
+pub(crate) fn parse(text: &str) -> Result<PartitionMap<TopicPartition, Offset>, String> {
+    let mut offsets = PartitionMap::default();
+    let mut name = TopicPartition { topic: Name::default(), partition: PartitionIndex(0) };
     for line in super::lines(text)? {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let [topic, partition, offset] = fields[..] else { return Err(format!("malformed line {line:?}")) };
-        let partition = TopicPartition::new(topic, super::number(partition)?);
-        offsets.insert(partition, Offset(super::number(offset)?));
+        if *name.topic != *topic {
+            name.topic = topic.into();
+        }
+        name.partition = PartitionIndex(super::number(partition)?);
+        offsets.insert(&name, Offset(super::number(offset)?));
     }
     Ok(offsets)
 }
@@ -76,10 +79,9 @@ mod tests {
     fn the_text_is_kafkas() {
         let text = "0\n2\n__transaction_state 0 42\na.b-c 3 7\n";
         let offsets = parse(text).unwrap();
-        assert_eq!(offsets[&TopicPartition::new("a.b-c", 3)], Offset(7));
-        assert_eq!(format(offsets), text);
-        assert_eq!(parse("").unwrap(), BTreeMap::new());
-        assert_eq!(parse("0\n0\n").unwrap(), BTreeMap::new());
+        assert_eq!(offsets.get(&TopicPartition::new("a.b-c", 3)), Some(&Offset(7)));
+        assert_eq!(format(offsets.iter().map(|(name, offset)| (name, *offset))), text);
+        assert!(parse("").unwrap().is_empty() && parse("0\n0\n").unwrap().is_empty());
         for bad in
             ["1\n0\n", "0\n", "0\nx\n", "0\n2\na 0 1\n", "0\n1\na 0\n", "0\n1\na x 1\n", "0\n1\na 0 x\n"]
         {

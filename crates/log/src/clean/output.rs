@@ -127,8 +127,8 @@ impl Output {
         segment.txn_index.shrink();
         segment.unload_aborted(false);
         [
-            (Kind::OffsetIndex, index::encode(&gauge.offsets)),
-            (Kind::TimeIndex, index::encode(&gauge.times)),
+            (Kind::OffsetIndex, index::encode(&gauge.entries.offsets)),
+            (Kind::TimeIndex, index::encode(&gauge.entries.times)),
             (Kind::TxnIndex, aborted),
         ]
     }

@@ -3,13 +3,16 @@
 //! Entries are buffered in memory for group commit. The first caller of [`Generation::commit`] writes and syncs all
 //! buffered entries. Callers that waited meanwhile either find their entries durable or write the next group.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::ptr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use chronik_types::Offset;
+use foldhash::fast::FixedState;
+use indexmap::IndexMap;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
@@ -17,7 +20,7 @@ use super::file::JournalFile;
 use super::format::{Entry, FIRST_BLOCK, FRAME_LEN, SECTOR, seal};
 use crate::disk::{Disk, File, FileSystem, ONE_BY_ONE_MAX, is_full, map_parallel, sync_all};
 use crate::error::SyncError;
-use crate::segment::{BufferedFile, WriteBuffers};
+use crate::segment::WriteBuffers;
 
 /// How many write buffers are flushed in parallel at a time. Fewer are left to one thread.
 const FLUSHED_TOGETHER: usize = 1024;
@@ -29,6 +32,21 @@ pub(super) struct Pace {
     pub(super) is_urgent: bool,
     /// Whether write buffers are flushed on several threads, which takes the processors from appends.
     pub(super) is_parallel: bool,
+    /// Whether to stop flushing write buffers, and leave the rest to a later call.
+    pub(super) yields: bool,
+}
+
+impl Pace {
+    /// For work that a client waits for.
+    const FULL: Pace = Pace { is_urgent: true, is_parallel: true, yields: false };
+}
+
+/// How far the sync of a generation's logs has got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    Done,
+    /// It has stopped because of [`Pace::yields`].
+    Yielded,
 }
 
 /// Syncs the logs of a directory.
@@ -72,9 +90,11 @@ struct Gathered {
     block: Vec<u8>,
     at: usize,
     /// Shared only with the sync that follows closing.
-    logs: Arc<BTreeMap<Arc<str>, UnsyncedLog>>,
+    logs: Arc<UnsyncedLogs>,
     is_closed: bool,
 }
+
+type UnsyncedLogs = IndexMap<Arc<str>, UnsyncedLog, FixedState>;
 
 /// A log with entries in this generation.
 #[derive(Debug)]
@@ -86,7 +106,7 @@ struct UnsyncedLog {
     /// The bytes journaled since the log last synced its own file.
     bytes: u32,
     /// The log's unsynced files and write buffers. Closing a file could lose the error that its sync would report.
-    files: SmallVec<[Arc<dyn File>; 1]>,
+    files: Mutex<SmallVec<[Arc<dyn File>; 1]>>,
 }
 
 impl UnsyncedLog {
@@ -129,7 +149,7 @@ impl Covered {
                 let new = || Covered { name: Arc::clone(name), is_new: false, files: Vec::new(), last: None };
                 let covered = found.get_or_insert_with(new);
                 covered.is_new |= log.is_new;
-                covered.files.extend(log.files.iter().cloned());
+                covered.files.extend(log.files.lock().iter().cloned());
             }
         }
         found.map(|covered| Covered { last, ..covered })
@@ -214,14 +234,15 @@ impl Generation {
             last,
             is_new: false,
             bytes: 0,
-            files: SmallVec::new(),
+            files: Mutex::default(),
         });
         log.first_segment.fetch_min(entry.segment.0, Ordering::Relaxed);
         (log.last, log.is_new) = (last, log.is_new || entry.is_first);
         log.bytes += entry.batches.len() as u32;
+        let held = log.files.get_mut();
         for file in files {
-            if log.files.last().is_none_or(|last| !Arc::ptr_eq(last, file)) {
-                log.files.push(Arc::clone(file));
+            if held.last().is_none_or(|last| !Arc::ptr_eq(last, file)) {
+                held.push(Arc::clone(file));
             }
         }
         Some(end)
@@ -286,9 +307,9 @@ impl Generation {
         self.write(written, end)?;
         if written.durable.clone()? < end {
             // The journal cannot grow, so sync the segments instead. Most of their space is already allocated.
-            match self.sync_logs(syncer, &|| Pace { is_urgent: true, is_parallel: true }) {
+            match self.sync_logs(syncer, &|| Pace::FULL) {
                 Err(error @ SyncError::Unflushed(_)) => return Err(error),
-                synced => written.durable = synced.map(|()| usize::MAX),
+                synced => written.durable = synced.map(|_| usize::MAX),
             }
         }
         written.durable.clone().map(drop)
@@ -317,64 +338,82 @@ impl Generation {
         (block, at)
     }
 
-    /// Syncs the covered segments and returns the journal file, which can then be reused. Blocks.
+    /// Syncs the covered segments and returns the journal file, which can then be reused. Returns `None` if it has
+    /// yielded. Blocks.
     pub(super) fn finish(
         &self,
         syncer: &Mutex<SegmentSyncer>,
         pace: &dyn Fn() -> Pace,
-    ) -> Result<JournalFile, SyncError> {
-        self.sync_logs(syncer, pace)?;
+    ) -> Result<Option<JournalFile>, SyncError> {
+        if self.sync_logs(syncer, pace)? == Progress::Yielded {
+            return Ok(None);
+        }
         let Written { file, durable, .. } = &mut *self.written.lock();
         durable.clone()?;
         *durable = Ok(usize::MAX);
-        Ok(file.clone())
+        Ok(Some(file.clone()))
     }
 
-    fn sync_logs(&self, syncer: &Mutex<SegmentSyncer>, pace: &dyn Fn() -> Pace) -> Result<(), SyncError> {
+    fn sync_logs(
+        &self,
+        syncer: &Mutex<SegmentSyncer>,
+        pace: &dyn Fn() -> Pace,
+    ) -> Result<Progress, SyncError> {
         let logs = {
             let mut gathered = self.gathered.lock();
             gathered.is_closed = true;
             Arc::clone(&gathered.logs)
         };
-        syncer.lock().sync(&logs.iter().collect::<Vec<_>>(), pace)
+        syncer.lock().sync(&logs, pace)
     }
 }
 
 impl SegmentSyncer {
-    /// Flushes what the write buffers hold now. Many files are synced in several parts.
-    fn flush_buffers(&self, pace: &dyn Fn() -> Pace) -> Result<(), SyncError> {
-        let mut all = VecDeque::from(self.buffers.all());
+    /// Flushes what the write buffers hold now. Many files are synced in several parts, after each of which `logs` let
+    /// go of their buffers.
+    fn flush_buffers(&self, logs: &UnsyncedLogs, pace: &dyn Fn() -> Pace) -> Result<Progress, SyncError> {
+        let (mut all, mut unsynced) = (VecDeque::from(self.buffers.all()), Vec::new());
         while !all.is_empty() {
+            let pace = pace();
+            if pace.yields {
+                return Ok(Progress::Yielded);
+            }
             // Appending to a page that is not cached waits for the disk to read it, so many files need several threads.
             let part: Vec<_> = all.drain(..all.len().min(FLUSHED_TOGETHER)).collect();
-            let flush = |file: Arc<BufferedFile>| file.flush();
-            let flushed: io::Result<()> = if part.len() == FLUSHED_TOGETHER && pace().is_parallel {
-                map_parallel(&*self.disk, part, flush).into_iter().collect()
+            let flushed: io::Result<()> = if part.len() == FLUSHED_TOGETHER && pace.is_parallel {
+                map_parallel(&*self.disk, part.iter().collect(), |file| file.flush()).into_iter().collect()
             } else {
-                part.into_iter().try_for_each(flush)
+                part.iter().try_for_each(|file| file.flush())
             };
             flushed.map_err(SyncError::of_flush)?;
+            unsynced.extend(part);
             if let Some(whole) = &self.whole
                 && self.buffers.is_sync_due()
             {
                 self.buffers.take_closed_unsynced();
                 whole.sync(usize::MAX, &mut || ())?;
+                for synced in unsynced.drain(..) {
+                    let Some(log) = logs.get(synced.log()) else { continue };
+                    log.files.lock().retain(|file| !ptr::addr_eq(Arc::as_ptr(file), Arc::as_ptr(&synced)));
+                }
             }
         }
-        Ok(())
+        Ok(Progress::Done)
     }
 
     /// Flushes the write buffers and syncs the logs one by one, which leaves the disk free for syncs that clients wait
     /// for. Syncs the rest together once that is urgent, or if there are more than `ONE_BY_ONE_MAX`.
-    fn sync(&mut self, logs: &[(&Arc<str>, &UnsyncedLog)], pace: &dyn Fn() -> Pace) -> Result<(), SyncError> {
+    fn sync(&mut self, logs: &UnsyncedLogs, pace: &dyn Fn() -> Pace) -> Result<Progress, SyncError> {
         self.synced.clone()?;
-        match self.flush_buffers(pace) {
-            Err(error @ SyncError::Unflushed(_)) => return Err(error),
-            flushed => self.synced = flushed,
+        match self.flush_buffers(logs, pace) {
+            stopped @ (Err(SyncError::Unflushed(_)) | Ok(Progress::Yielded)) => return stopped,
+            flushed => self.synced = flushed.map(drop),
         }
         self.synced.clone()?;
+        let logs = &logs.iter().collect::<Vec<_>>()[..];
         let sync = |&(name, log): &(&Arc<str>, &UnsyncedLog)| {
-            sync_log(&*self.disk, &log.files, log.is_new.then(|| self.path.join(&**name)))
+            let files = log.files.lock().clone();
+            sync_log(&*self.disk, &files, log.is_new.then(|| self.path.join(&**name)))
         };
         let (mut files, mut rest) = (Ok(()), logs);
         let has_closed = self.buffers.take_closed_unsynced();
@@ -390,6 +429,6 @@ impl SegmentSyncer {
         let has_new = logs.iter().any(|(_, log)| log.is_new);
         let names = files.and_then(|()| if has_new { self.disk.sync_dir(&self.path) } else { Ok(()) });
         self.synced = names.map_err(SyncError::failed);
-        self.synced.clone()
+        self.synced.clone().map(|()| Progress::Done)
     }
 }

@@ -36,7 +36,7 @@ use crate::files::Files;
 use crate::segment::WriteBuffers;
 use file::JournalFile;
 use format::{FIRST_BLOCK, SECTOR};
-use generation::{Generation, Pace, SegmentSyncer};
+use generation::{Generation, Pace, Progress, SegmentSyncer};
 
 pub(crate) use format::Entry;
 pub use replay::Replayed;
@@ -61,11 +61,18 @@ const INITIAL_LEN_DIVISOR: usize = 64;
 const ROOM_FACTOR: u64 = 8;
 /// The journal is emptied at least this often.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a call of [`Journal::postpone`] holds, and how long such calls can delay one flush.
+const POSTPONEMENT: Duration = Duration::from_secs(1);
+const POSTPONED_MAX: Duration = Duration::from_secs(20);
 /// The interval of [`Journal::tick`], and the shorter one while there are write buffers.
 const TICK: Duration = Duration::from_secs(1);
 const TICK_WITH_BUFFERS: Duration = Duration::from_millis(200);
 /// The appends count as paused if there are more write buffers than this for each entry of the last tick.
 const PAUSED_BUFFERS_PER_ENTRY: usize = 1000;
+
+/// Tells a rotation whether to stop for now.
+type Yields<'a> = &'a dyn Fn() -> bool;
+const NEVER: Yields<'static> = &|| false;
 
 /// The redo log that makes the small appends of one log directory durable together.
 #[derive(Debug)]
@@ -103,11 +110,22 @@ struct State {
     is_resumed: bool,
     /// The time since the last rotation as [`Journal::tick`] counts it.
     age: Duration,
+    /// How much longer a periodic flush is postponed.
+    postponement: Duration,
+    /// How long the flush that is due has been postponed so far, or `None` if none is due.
+    overdue: Option<Duration>,
     /// How many entries were added since the last tick, and in the tick before.
     added: usize,
     added_before: usize,
     /// The first failed sync of a covered log, after which no entry is dropped or cancelled.
     failure: Option<SyncError>,
+}
+
+impl State {
+    /// Whether a caller, or soon an append, waits for a rotation.
+    fn is_rotation_needed(&self) -> bool {
+        self.waiting > 0 || self.current.as_deref().is_none_or(Generation::is_mostly_full)
+    }
 }
 
 #[derive(Debug)]
@@ -252,7 +270,7 @@ impl Journal {
     /// be flushed; a disk that has no room for the journal itself is not an error.
     pub fn make_room(&self) -> Result<(), LogError> {
         self.rotating(|rotation| {
-            self.complete_rotation(rotation)?;
+            self.complete_rotation(rotation, NEVER)?;
             self.prepare_spare(rotation)?;
             self.rotate(rotation)?;
             self.prepare_spare(rotation)?;
@@ -267,30 +285,58 @@ impl Journal {
         if self.buffers.count() > 0 { TICK_WITH_BUFFERS } else { TICK }
     }
 
-    /// Call this after each [`Journal::tick_interval`]. Notes the free disk space, and calls [`Journal::flush`] every
-    /// ten seconds, or sooner: if thousands of files have been created, or if there are write buffers and the appends
-    /// have nearly paused or space runs short. Returns whether it did. Blocks.
+    /// Keeps [`Journal::tick`] from flushing write buffers for the next second, unless their memory or the journal's
+    /// room is needed. Call this while work that clients wait for needs the disk and the processors.
+    pub fn postpone(&self) {
+        self.state.lock().postponement = POSTPONEMENT;
+    }
+
+    /// Whether background work on many logs should wait ([`Journal::postpone`]).
+    pub fn is_postponed(&self) -> bool {
+        let state = self.state.lock();
+        !state.postponement.is_zero() && state.overdue.is_none_or(|overdue| overdue < POSTPONED_MAX)
+    }
+
+    /// Call this after each [`Journal::tick_interval`]. Notes the free disk space, and empties the journal like
+    /// [`Journal::flush`] every ten seconds, or sooner: if thousands of files have been created, or if there are write
+    /// buffers and the appends have nearly paused or space runs short. Returns whether it did. Blocks.
     ///
     /// Errors: as [`Journal::make_room`].
     pub fn tick(&self) -> Result<bool, LogError> {
         self.buffers.set_space(self.space());
-        let interval = self.tick_interval();
-        let (is_due, added, is_resumed) = {
+        let (interval, count) = (self.tick_interval(), self.buffers.count());
+        let is_short = count > 0 && !self.buffers.has_room(0) || self.buffers.is_sync_due();
+        {
             let mut state = self.state.lock();
             state.age += interval;
-            let is_due = state.age >= FLUSH_INTERVAL;
+            state.postponement = state.postponement.saturating_sub(interval);
+            state.added_before = std::mem::take(&mut state.added);
+            let has_paused = count > state.added_before * PAUSED_BUFFERS_PER_ENTRY && !state.is_resumed;
+            let is_due = state.age >= FLUSH_INTERVAL || has_paused || is_short;
             if is_due {
                 state.age = Duration::ZERO;
             }
-            state.added_before = std::mem::take(&mut state.added);
-            (is_due, state.added_before, state.is_resumed)
+            state.overdue =
+                state.overdue.map(|overdue| overdue + interval).or(is_due.then_some(Duration::ZERO));
+            if state.overdue.is_none() {
+                return Ok(false);
+            }
+        }
+        let yields = || {
+            self.is_postponed()
+                && self.buffers.count() > 0
+                && self.buffers.has_room(0)
+                && !self.state.lock().is_rotation_needed()
         };
-        let count = self.buffers.count();
-        let has_paused = count > added * PAUSED_BUFFERS_PER_ENTRY && !is_resumed;
-        let frees_buffers = has_paused || count > 0 && !self.buffers.has_room(0);
-        let flushes = is_due || frees_buffers || self.buffers.is_sync_due();
         // Another thread may be rotating, which can take seconds.
-        if flushes && !self.rotation.is_locked() { self.flush().map(|()| true) } else { Ok(false) }
+        if self.rotation.is_locked() || yields() {
+            return Ok(false);
+        }
+        let flushed = self.rotating(|rotation| self.empty(rotation, &yields));
+        if !matches!(flushed, Ok(Progress::Yielded)) {
+            self.state.lock().overdue = None;
+        }
+        Ok(flushed? == Progress::Done)
     }
 
     /// Syncs all covered segments and empties the journal. Idle logs can then close their files, and the journal frees
@@ -298,21 +344,27 @@ impl Journal {
     ///
     /// Errors: as [`Journal::make_room`].
     pub fn flush(&self) -> Result<(), LogError> {
-        self.rotating(|rotation| {
-            self.complete_rotation(rotation)?;
-            let current = self.state.lock().current.clone();
-            if self.room() < rotation.len {
-                FILES.iter().try_for_each(|_| self.rotate(rotation))?;
-                rotation.len = first_len(rotation.len_max);
-            } else if current.is_some_and(|current| !current.is_empty()) {
-                // A resumed journal has one file.
-                self.prepare_spare(rotation)?;
-                self.rotate(rotation)?;
-            }
-            let mut state = self.state.lock();
-            state.is_room_claimed &= state.current.is_some();
-            Ok(())
-        })
+        self.rotating(|rotation| self.empty(rotation, NEVER).map(drop))
+    }
+
+    fn empty(&self, rotation: &mut Rotation, yields: Yields<'_>) -> Result<Progress, SyncError> {
+        let mut progress = self.complete_rotation(rotation, yields)?;
+        if progress == Progress::Yielded {
+            return Ok(progress);
+        }
+        let current = self.state.lock().current.clone();
+        if self.room() < rotation.len {
+            FILES.iter().try_for_each(|_| self.rotate(rotation))?;
+            rotation.len = first_len(rotation.len_max);
+        } else if current.is_some_and(|current| !current.is_empty()) {
+            // A resumed journal has one file.
+            self.prepare_spare(rotation)?;
+            self.switch(rotation);
+            progress = self.empty_previous(rotation, yields)?;
+        }
+        let mut state = self.state.lock();
+        state.is_room_claimed &= state.current.is_some();
+        Ok(progress)
     }
 
     /// Syncs all covered segments, removes the journal's folder, and stops taking entries. Blocks.
@@ -334,7 +386,7 @@ impl Journal {
         done
     }
 
-    fn rotating(&self, work: impl FnOnce(&mut Rotation) -> Result<(), SyncError>) -> Result<(), LogError> {
+    fn rotating<T>(&self, work: impl FnOnce(&mut Rotation) -> Result<T, SyncError>) -> Result<T, LogError> {
         let mut rotation = self.rotation.lock();
         self.refuse_if_failed().and_then(|()| work(&mut rotation)).map_err(|error| self.failed(error))
     }
@@ -354,41 +406,48 @@ impl Journal {
 
     /// Switches to the spare file, or to none if there is no spare, and empties the old one.
     fn rotate(&self, rotation: &mut Rotation) -> Result<(), SyncError> {
+        self.complete_rotation(rotation, NEVER)?;
+        self.switch(rotation);
+        self.empty_previous(rotation, NEVER).map(drop)
+    }
+
+    fn switch(&self, rotation: &mut Rotation) {
         assert!(!rotation.is_closed || rotation.spare.is_none(), "a closed journal takes no more entries");
-        self.complete_rotation(rotation)?;
         // Allow only half of the available room, so that growth does not bring the file near the threshold at which it
         // is removed.
         let len_max = rotation.len_max.min(self.room() / 2 / SECTOR * SECTOR);
         let next = rotation.spare.take().map(|file| Generation::new(file, len_max));
-        {
-            let mut state = self.state.lock();
-            (state.wants_room, state.is_resumed, state.age) = (false, false, Duration::ZERO);
-            assert!(state.previous.is_none(), "only one journal file is emptied at a time");
-            state.previous = std::mem::replace(&mut state.current, next);
-        }
-        self.empty_previous(rotation)
+        let mut state = self.state.lock();
+        (state.wants_room, state.is_resumed, state.age) = (false, false, Duration::ZERO);
+        assert!(state.previous.is_none(), "only one journal file is emptied at a time");
+        state.previous = std::mem::replace(&mut state.current, next);
     }
 
-    /// Completes a rotation that a full disk has interrupted, if there is one.
-    fn complete_rotation(&self, rotation: &mut Rotation) -> Result<(), SyncError> {
-        if self.state.lock().previous.is_some() {
-            self.empty_previous(rotation)?;
-            self.state.lock().is_room_claimed = false;
+    /// Continues a rotation that has yielded or found the disk full, if there is one.
+    fn complete_rotation(&self, rotation: &mut Rotation, yields: Yields<'_>) -> Result<Progress, SyncError> {
+        if self.state.lock().previous.is_none() {
+            return Ok(Progress::Done);
         }
-        Ok(())
+        let progress = self.empty_previous(rotation, yields)?;
+        self.state.lock().is_room_claimed &= progress == Progress::Yielded;
+        Ok(progress)
     }
 
     /// Syncs the segments that the previous file covers, if there is one, and recycles or removes it.
-    fn empty_previous(&self, rotation: &mut Rotation) -> Result<(), SyncError> {
-        let Some(previous) = self.state.lock().previous.clone() else { return Ok(()) };
+    fn empty_previous(&self, rotation: &mut Rotation, yields: Yields<'_>) -> Result<Progress, SyncError> {
+        let Some(previous) = self.state.lock().previous.clone() else { return Ok(Progress::Done) };
         assert!(rotation.spare.is_none(), "the file that is emptied becomes the spare");
-        let mut file = previous.finish(&self.syncer, &|| {
-            let (buffers, state) = (self.buffers.count(), self.state.lock());
-            let is_needed =
-                state.waiting > 0 || state.current.as_deref().is_none_or(Generation::is_mostly_full);
+        let pace = || {
+            let (yields, buffers, state) = (yields(), self.buffers.count(), self.state.lock());
+            let is_needed = state.is_rotation_needed();
             let has_paused = buffers > state.added.max(state.added_before) * PAUSED_BUFFERS_PER_ENTRY;
-            Pace { is_urgent: is_needed || self.files.is_crowded(), is_parallel: is_needed || has_paused }
-        })?;
+            Pace {
+                is_urgent: is_needed || self.files.is_crowded(),
+                is_parallel: is_needed || has_paused,
+                yields,
+            }
+        };
+        let Some(mut file) = previous.finish(&self.syncer, &pace)? else { return Ok(Progress::Yielded) };
         // A release may have taken the error of a sync meanwhile.
         drop(self.releasing.write());
         self.refuse_if_failed()?;
@@ -404,7 +463,7 @@ impl Journal {
             self.files.disk().sync_dir(&self.folder)?;
         }
         self.state.lock().previous = None;
-        Ok(())
+        Ok(Progress::Done)
     }
 
     /// Creates the spare file, if it is missing and there is room.

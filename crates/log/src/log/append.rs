@@ -81,7 +81,7 @@ impl Log {
         let rolled = self.make_room(extent, now)?;
         let [head, body] = batch.parts();
         self.write(&mut [IoSlice::new(head), IoSlice::new(body)])?;
-        self.active().last_append = Some(now);
+        self.active().last_append = now;
         self.note(header, marker);
         let log_append_time = match header.timestamp_type() {
             TimestampType::LogAppendTime => header.max_timestamp(),
@@ -127,7 +127,7 @@ impl Log {
         let mut parts: Vec<IoSlice<'_>> =
             group.iter().map(|(_, entry)| IoSlice::new(entry.as_bytes())).collect();
         self.write(&mut parts)?;
-        self.active().last_append = Some(now);
+        self.active().last_append = now;
         for &(header, entry) in group {
             self.note(header, marker_of(entry));
         }
@@ -237,7 +237,7 @@ impl Log {
         if self.topic_id_unwritten {
             self.write_topic_id()?;
         }
-        self.load_active_index().context("read the index of", &self.dir.clone())?;
+        self.load_active_index().context("read the index of", &self.dir)?;
         let rolled = self.must_roll(extent, now)?;
         if rolled {
             // A follower may be given batches far beyond its end; relative offsets have 31 bits.

@@ -46,8 +46,6 @@ pub(super) struct CheckpointState {
     /// The end offset at which a bare log was last summarized, or 0 if it has been truncated or moved since.
     pub(super) summarized_end: u32,
     pub(super) recovery_point: Offset,
-    /// The offset of a pending truncation. The reported recovery point must not exceed it.
-    pub(super) held_at: Option<Offset>,
     /// Whether the log has changed since the last checkpoint.
     pub(super) changed: bool,
     /// Whether a job has begun and not finished.
@@ -319,6 +317,6 @@ impl Log {
     /// The offset up to which data and indexes are durable: recovery may start here. Never above the durable offset.
     pub fn recovery_point(&self) -> Offset {
         let point = self.checkpoint.recovery_point;
-        self.checkpoint.held_at.map_or(point, |end| point.min(end))
+        self.rare.held_at.map_or(point, |end| point.min(end))
     }
 }

@@ -54,7 +54,7 @@ impl Log {
     /// Returns the offset below which the log is compacted (`cleaner-offset-checkpoint`), or `None` if it has never
     /// been compacted.
     pub fn cleaned_to(&self) -> Option<Offset> {
-        self.cleaned_to.map(|to| self.checkpoint.held_at.map_or(to, |held| to.min(held)))
+        self.rare.cleaned_to.map(|to| self.rare.held_at.map_or(to, |held| to.min(held)))
     }
 
     /// Returns the log's cleanable range and its size. The range stops before the last stable offset, the durable
@@ -62,7 +62,8 @@ impl Log {
     ///
     /// Errors: `Io` if a time index cannot be read.
     pub fn log_to_clean(&mut self, high_watermark: Offset, now: Millis) -> Result<LogToClean, LogError> {
-        let from = self.cleaned_to.filter(|to| (self.start..=self.end).contains(to)).unwrap_or(self.start);
+        let from =
+            self.rare.cleaned_to.filter(|to| (self.start..=self.end).contains(to)).unwrap_or(self.start);
         // Stop at the durable offset: if a crash lost a transaction marker, the transaction's records below it would be
         // open again.
         let stable = self.last_stable_offset(high_watermark.min(self.sync.durable));
@@ -219,7 +220,7 @@ impl Log {
     /// truncated since the job began.
     pub fn finish_cleaning(&mut self, cleaning: &Cleaning, to: Offset) {
         if cleaning.generation == self.generation {
-            self.cleaned_to = Some(to.min(self.end));
+            self.set_cleaned_to(Some(to.min(self.end)));
         }
     }
 
@@ -227,7 +228,7 @@ impl Log {
     pub(super) fn on_truncated(&mut self, end: Offset) {
         self.generation += 1;
         self.checkpoint.summarized_end = 0;
-        self.cleaned_to = self.cleaned_to.map(|to| to.min(end));
+        self.set_cleaned_to(self.rare.cleaned_to.map(|to| to.min(end)));
     }
 
     /// Returns the index of the group's first original segment, if all originals are unchanged and none is active.

@@ -271,8 +271,8 @@ impl SegmentExport {
         gauge.push_time(built.newest.map(|newest| built.time_entry(newest)));
         let aborted = self.aborted.as_ref().map(AbortedSearch::run).transpose()?;
         Ok(SegmentIndexes {
-            offset: index::encode(&gauge.offsets).into(),
-            timestamp: index::encode(&gauge.times).into(),
+            offset: index::encode(&gauge.entries.offsets).into(),
+            timestamp: index::encode(&gauge.entries.times).into(),
             producer_snapshot: read_snapshot(&self.files, &self.source, end)?.unwrap_or_default().into(),
             leader_epoch: self.leader_epoch.clone(),
             transaction: aborted.map(|entries| index::txn::encode(&entries).into()),

@@ -40,7 +40,7 @@ mod txn_indexes;
 use std::path::Path;
 use std::sync::Arc;
 
-use chronik_types::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicId};
+use chronik_types::{Emptiable, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, Sparse, TopicId};
 
 use crate::epochs::{EpochEnd, Epochs};
 use crate::error::{Context, LogError};
@@ -104,13 +104,33 @@ pub struct Log {
     producers: Producers,
     sync: SyncState,
     checkpoint: CheckpointState,
-    /// The offset below which the log has been compacted.
-    cleaned_to: Option<Offset>,
+    rare: Sparse<RareOffsets>,
     /// Incremented by every truncation and move, so that background jobs can detect stale results.
     generation: u64,
 }
 
+/// The offsets that most logs do not have.
+#[derive(Clone, Copy, Debug, Default)]
+struct RareOffsets {
+    /// The offset below which the log has been compacted.
+    cleaned_to: Option<Offset>,
+    /// The offset of a pending truncation. The reported recovery point must not exceed it.
+    held_at: Option<Offset>,
+}
+
+impl Emptiable for RareOffsets {
+    const EMPTY: &'static Self = &RareOffsets { cleaned_to: None, held_at: None };
+
+    fn is_empty(&self) -> bool {
+        self.cleaned_to.is_none() && self.held_at.is_none()
+    }
+}
+
 impl Log {
+    fn set_cleaned_to(&mut self, cleaned_to: Option<Offset>) {
+        self.rare = RareOffsets { cleaned_to, ..*self.rare }.into();
+    }
+
     /// Returns the log's directory (`<topic>-<partition>`), which the first append creates.
     pub fn dir(&self) -> &Path {
         &self.dir
@@ -234,6 +254,11 @@ impl Log {
         assert!(stable <= high_watermark, "the last stable offset is never above the high watermark");
         // An open transaction may have started below the log start offset.
         stable.max(self.start)
+    }
+
+    /// Whether a transaction may hold back the last stable offset.
+    pub fn has_unstable_records(&self) -> bool {
+        self.producers.has_unstable()
     }
 
     /// Whether the log remembers the producer, and so checks its sequence numbers.

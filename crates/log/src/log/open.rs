@@ -117,7 +117,7 @@ impl Log {
         }
         log.sync.durable = log.end;
         log.unload_aborted();
-        log.cleaned_to = log.cleaned_to.map(|to| to.min(log.end));
+        log.set_cleaned_to(log.rare.cleaned_to.map(|to| to.min(log.end)));
         if log.segments.is_empty() {
             log.checkpoint.recovery_point = log.end;
         }
@@ -151,7 +151,7 @@ impl Log {
             producers: Producers::default(),
             sync: SyncState::default(),
             checkpoint: CheckpointState::default(),
-            cleaned_to: open.cleaned_to,
+            rare: super::RareOffsets { cleaned_to: open.cleaned_to, held_at: None }.into(),
             generation: 0,
         }
     }

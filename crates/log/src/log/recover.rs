@@ -168,7 +168,7 @@ impl Log {
         }
         gauge.truncate(size);
         let mut start = base;
-        if let Some(last) = gauge.offsets.last().copied() {
+        if let Some(last) = gauge.entries.offsets.last().copied() {
             // Trust the index entry only if it points at the expected batch.
             let log = segment.files.log(&files).context("open", &path)?;
             let found = HeaderScan::new(&*log, last.position, size).next().and_then(Result::ok);
@@ -243,7 +243,7 @@ impl Log {
         recovery: &mut Recovery,
     ) -> Result<Option<String>, LogError> {
         let interval = self.options.index_interval_bytes;
-        let is_dense = !self.options.compact && self.cleaned_to.is_none();
+        let is_dense = !self.options.compact && self.rare.cleaned_to.is_none();
         let segment = &mut self.segments[at];
         let path = segment.files.path(Kind::Log);
         let file_end = len.min(i32::MAX as u64) as u32;
@@ -316,14 +316,14 @@ impl Log {
             recovery.cuts.last().is_some_and(|cut| cut.path == self.segments[at].files.path(Kind::Log));
         if let Some(next) = self.segments.get(at + 1)
             && next.base() > self.end
-            && !(self.options.compact || self.cleaned_to.is_some_and(|to| next.base() <= to))
+            && !(self.options.compact || self.rare.cleaned_to.is_some_and(|to| next.base() <= to))
             && self.end < open.known_durable
             && self.repair_damage(at, open, "a part of the log is missing here", recovery)?
         {
             self.scan_segment(at, open, recovery)?;
         }
         let Some(next) = self.segments.get(at + 1) else { return Ok(()) };
-        let was_cleaned = self.cleaned_to.is_some_and(|to| next.base() <= to);
+        let was_cleaned = self.rare.cleaned_to.is_some_and(|to| next.base() <= to);
         let fits =
             next.base() == self.end || ((self.options.compact || was_cleaned) && next.base() > self.end);
         if fits && !was_truncated {

@@ -73,8 +73,8 @@ pub enum RetentionBlock {
 }
 
 pub(super) fn last_change(segment: &Segment, disk: &dyn Disk) -> Result<Millis, LogError> {
-    if let Some(last_append) = segment.last_append {
-        return Ok(last_append);
+    if segment.last_append != Millis::NONE {
+        return Ok(segment.last_append);
     }
     let path = segment.files.path(Kind::Log);
     Ok(disk.modified(&path).context("stat", &path)?.unwrap_or(segment.begun))

@@ -23,14 +23,13 @@ impl Log {
         if self.segments.last().is_none_or(|segment| segment.size == 0) {
             return Ok(());
         }
-        self.load_active_index().context("read the index of", &self.dir.clone())?;
+        self.load_active_index().context("read the index of", &self.dir)?;
         self.roll_at(self.end, now)
     }
 
     pub(super) fn must_roll(&mut self, extent: Extent, now: Millis) -> Result<bool, LogError> {
-        let options = self.options.clone();
-        let (files, dir) = (self.files.clone(), self.dir.clone());
-        let segment = self.active();
+        let Log { options, files, dir, segments, .. } = self;
+        let segment = segments.last_mut().expect("a log has a segment before it is appended to");
         let offsets_fit = extent.last.0 - segment.base().0 <= i64::from(i32::MAX);
         if segment.size == 0 {
             return Ok(!offsets_fit);
@@ -40,7 +39,8 @@ impl Log {
         if full || !offsets_fit {
             return Ok(true);
         }
-        let first = segment.first_timestamp(&files).context("read", &segment.files.path(Kind::Log))?;
+        let first = segment.first_timestamp(files);
+        let first = first.map_err(|error| LogError::io("read", &segment.files.path(Kind::Log), error))?;
         let waited = match first.filter(|first| first.0 >= 0) {
             Some(first) => extent.timestamp.0.saturating_sub(first.0),
             None => now.0.saturating_sub(segment.begun.0),
@@ -49,23 +49,22 @@ impl Log {
         let lag = if options.compact { options.max_compaction_lag_ms.max(1) } else { i64::MAX };
         let segment_ms = options.segment_ms.min(lag);
         let jitter_max = options.segment_jitter_ms.min(segment_ms);
-        let jitter = if jitter_max > 0 { jitter_of(&dir, segment.base()) % jitter_max } else { 0 };
+        let jitter = if jitter_max > 0 { jitter_of(dir, segment.base()) % jitter_max } else { 0 };
         Ok(waited > segment_ms - jitter)
     }
 
     /// Brings the end of the active segment's index into memory.
     pub(super) fn load_active_index(&mut self) -> io::Result<()> {
-        let files = self.files.clone();
         let Some(segment) = self.segments.last_mut() else { return Ok(()) };
         if segment.gauge.is_some() {
             return Ok(());
         }
         let mut gauge = MemoryIndex::default();
         if segment.size > 0 {
-            gauge = MemoryIndex::load_tail(&files, &segment.files)?;
-            let last = gauge.offsets.last().map_or(0, |entry| entry.position);
+            gauge = MemoryIndex::load_tail(&self.files, &segment.files)?;
+            let last = gauge.entries.offsets.last().map_or(0, |entry| entry.position);
             gauge.set_since_entry(segment.size.saturating_sub(last));
-            segment.newest(&files)?;
+            segment.newest(&self.files)?;
         }
         segment.gauge = Some(Box::new(gauge));
         Ok(())

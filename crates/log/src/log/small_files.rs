@@ -97,7 +97,7 @@ impl Log {
             // An old message has no epoch, and neither has the batch that Kafka's cleaner makes of it.
             let is_same = found == epoch || found == LeaderEpoch::NONE;
             fits &= !is_inside
-                && (is_same || (self.options.compact || self.cleaned_to.is_some()) && found > epoch);
+                && (is_same || (self.options.compact || self.rare.cleaned_to.is_some()) && found > epoch);
         }
         if fits {
             return Ok(());

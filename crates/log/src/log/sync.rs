@@ -44,7 +44,6 @@ pub(super) struct SyncState {
     pub(super) avoids_journal: bool,
     /// Set during [`Log::write_through`].
     pub(super) writes_through: bool,
-    next_id: u64,
 }
 
 /// The part of [`SyncState`] that is empty once everything is synced.
@@ -304,8 +303,7 @@ impl Log {
         let entry = self.add_to_journal();
         let new_log = self.buffered().filter(|file| file.is_missing());
         let sync = &mut self.sync;
-        let id = sync.next_id;
-        sync.next_id += 1;
+        let id = sync.pending.under_way.back().map_or(0, |last| last.id + 1);
         sync.pending.under_way.push_back(UnderWay { id, end: self.end, done: false });
         sync.holds_descriptors = false;
         let (files, mut dirs) = (std::mem::take(&mut sync.pending.dirty), SmallVec::new());
@@ -331,7 +329,7 @@ impl Log {
         let (journal, active) = (self.journal.as_ref()?, self.segments.last()?);
         assert!(batches.len() <= active.size as usize, "a journal entry never spans segments");
         let entry = Entry {
-            log: self.name()?.into(),
+            log: self.buffered().map(|file| Arc::clone(file.log())).or_else(|| self.name().map(Arc::from))?,
             topic_id: self.topic_id,
             is_first: self.sync.dir_is_new,
             segment: active.base(),

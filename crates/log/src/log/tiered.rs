@@ -210,7 +210,8 @@ impl Log {
             self.segments[0] = Segment::new(&self.dir, base, 0, now);
         }
         (self.end, self.sync.durable, self.checkpoint.recovery_point) = (base, base, base);
-        (self.cleaned_to, self.checkpoint.changed) = (None, true);
+        self.set_cleaned_to(None);
+        self.checkpoint.changed = true;
         self.sync.defer();
         Ok(())
     }

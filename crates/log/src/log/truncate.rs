@@ -115,7 +115,7 @@ impl Log {
     /// Caps the recovery point at `end` until the log is truncated there; `None` lifts the cap. Call this before
     /// writing the recovery points for a truncation, so that a concurrent checkpoint cannot raise it again.
     pub fn hold_recovery_point(&mut self, end: Option<Offset>) {
-        self.checkpoint.held_at = end;
+        self.rare = super::RareOffsets { held_at: end, ..*self.rare }.into();
     }
 
     /// Whether the cap lowers the recovery point, so that the checkpointed one may be too high.
@@ -176,7 +176,7 @@ impl Log {
         self.sync.truncated(end);
         self.sync.defer();
         self.checkpoint.recovery_point = self.checkpoint.recovery_point.min(end);
-        self.checkpoint.held_at = None;
+        self.hold_recovery_point(None);
         self.reindex_active(position)?;
         self.start = self.start.min(end);
         let has_lost_epochs = self.epochs.truncate_from_end(end);
@@ -276,7 +276,7 @@ impl Log {
 
     pub(super) fn start_over(&mut self, start: Offset, now: Millis) -> Result<(), LogError> {
         self.on_truncated(start);
-        self.cleaned_to = None;
+        self.set_cleaned_to(None);
         self.remove_segments_from(0)?;
         // Only a checkpointed start offset that is too high must be invalidated. A lower one is harmless, and may be
         // the only record of where the log starts.
@@ -286,7 +286,7 @@ impl Log {
         self.sync.truncated(start);
         self.sync.durable = start;
         self.checkpoint.recovery_point = start;
-        self.checkpoint.held_at = None;
+        self.hold_recovery_point(None);
         self.producers = Producers::default();
         self.epochs.clear();
         self.epochs_unwritten = true;

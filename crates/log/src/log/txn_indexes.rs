@@ -61,7 +61,7 @@ impl Log {
         recovery: &mut Recovery,
     ) {
         // Compaction drops entries that a rebuild may find again.
-        if self.options.compact || self.cleaned_to.is_some() {
+        if self.options.compact || self.rare.cleaned_to.is_some() {
             return;
         }
         for index in suspect {

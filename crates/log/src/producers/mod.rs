@@ -12,7 +12,7 @@ mod transactions;
 
 use std::collections::BTreeMap;
 
-use chronik_types::{Millis, Offset, ProducerEpoch, ProducerId};
+use chronik_types::{Millis, Offset, ProducerEpoch, ProducerId, Sparse};
 
 use crate::batch::{EndTxnMarker, Entry, Header};
 use crate::index::AbortedTxn;
@@ -58,7 +58,7 @@ pub(crate) struct Duplicate {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Producers {
     /// Boxed, since a tree allocates room for eleven entries and most logs have one.
-    entries: BTreeMap<ProducerId, Box<Producer>>,
+    entries: Sparse<BTreeMap<ProducerId, Box<Producer>>>,
     transactions: Transactions,
 }
 
@@ -136,7 +136,8 @@ impl Producers {
     /// newest batch first.
     pub(crate) fn remember_older(&mut self, header: Header<'_>) {
         if !header.is_control()
-            && let Some(entry) = self.entries.get_mut(&header.producer_id())
+            && let Some(entry) =
+                self.entries.get_mut().and_then(|entries| entries.get_mut(&header.producer_id()))
         {
             entry.remember_older(header);
         }
@@ -167,10 +168,7 @@ impl Producers {
     pub(crate) fn expire(&mut self, now: Millis, expiration_ms: i64) -> usize {
         let before = self.entries.len();
         self.entries.retain(|_, entry| !entry.is_expired(now, expiration_ms));
-        if self.entries.is_empty() {
-            // An emptied tree keeps its root.
-            self.entries = BTreeMap::new();
-        }
+        self.entries.shrink();
         before - self.entries.len()
     }
 
@@ -205,7 +203,7 @@ impl Producers {
                 transactions.begin(id, first_offset);
             }
         }
-        Some(Producers { entries, transactions })
+        Some(Producers { entries: entries.into(), transactions })
     }
 }
 

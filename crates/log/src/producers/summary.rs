@@ -15,7 +15,7 @@ use super::entry::{AppendedBatch, Producer};
 impl Producers {
     pub(crate) fn write_summary(&self, out: &mut Vec<u8>) {
         assert!(!self.has_unstable(), "a log with an unfinished transaction has no summary");
-        for (id, producer) in &self.entries {
+        for (id, producer) in self.entries.iter() {
             out.put_i64(id.0);
             out.put_i16(producer.epoch.0);
             out.put_i64(producer.last_timestamp.0);

@@ -9,13 +9,15 @@
 //! - A flush that finds the disk full loses nothing, and can be repeated.
 //! - Appends and reads never wait for a flush.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use chronik_types::{Offset, TopicId};
+use foldhash::fast::FixedState;
+use indexmap::IndexMap;
 use parking_lot::Mutex;
 
 use super::{Kind, SegmentFiles};
@@ -35,6 +37,8 @@ const NEW_LOG: (u64, u64) = (3 * 4096, 3);
 const OVERHEAD: usize = 256;
 /// The most files that one sync of the file system should have to write. Other syncs on the disk wait behind it.
 const CLOSED_UNSYNCED_MAX: usize = 8192;
+/// The registry keeps room for this many buffers however few there are.
+const KEPT_CAPACITY: usize = 1024;
 
 /// The write buffers of a log directory.
 #[derive(Debug)]
@@ -54,9 +58,18 @@ pub(crate) struct WriteBuffers {
 
 #[derive(Debug, Default)]
 struct Registry {
-    by_log: BTreeMap<Arc<str>, Arc<BufferedFile>>,
+    by_log: IndexMap<Arc<str>, Arc<BufferedFile>, FixedState>,
     /// The logs that had no folder when their buffer was made, oldest first.
     new: VecDeque<Weak<BufferedFile>>,
+}
+
+impl Registry {
+    fn remove(&mut self, log: &str) {
+        self.by_log.swap_remove(log);
+        if self.by_log.len() < self.by_log.capacity() / 4 && self.by_log.capacity() > KEPT_CAPACITY {
+            self.by_log.shrink_to_fit();
+        }
+    }
 }
 
 /// A segment's `.log` file whose last bytes are in memory.
@@ -233,6 +246,11 @@ impl WriteBuffers {
 }
 
 impl BufferedFile {
+    /// The name of the log's folder.
+    pub(crate) fn log(&self) -> &Arc<str> {
+        &self.log
+    }
+
     /// The segment that the buffer belongs to.
     pub(crate) fn segment(&self) -> &Arc<SegmentFiles> {
         &self.segment
@@ -298,7 +316,7 @@ impl BufferedFile {
         owner.bytes.fetch_sub(bytes.len() + usize::from(buffer.is_closed) * OVERHEAD, Ordering::Relaxed);
         if buffer.is_closed {
             // In this order, because the log makes a new buffer as soon as its segment has none.
-            owner.registry.lock().by_log.remove(&self.log);
+            owner.registry.lock().remove(&self.log);
             *self.segment.buffered.lock() = Weak::new();
         }
         Ok(())

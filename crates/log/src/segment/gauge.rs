@@ -7,6 +7,8 @@
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 
+use chronik_types::{Emptiable, Sparse};
+
 use super::{Kind, SegmentFiles};
 use crate::disk::Mode;
 use crate::files::Files;
@@ -26,9 +28,18 @@ pub(crate) struct Recent {
     pub(crate) size: u32,
 }
 
-/// Index entries in memory.
+/// The indexes of a segment in memory.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryIndex {
+    /// A segment has none before it exceeds `index.interval.bytes`.
+    pub(crate) entries: Sparse<IndexEntries>,
+    since_entry: u32,
+    recent: VecDeque<Recent>,
+}
+
+/// The last entries of the offset index and the time index.
+#[derive(Debug, Default)]
+pub(crate) struct IndexEntries {
     pub(crate) offsets: Vec<OffsetEntry>,
     pub(crate) times: Vec<TimeEntry>,
     /// How many of those are in the files.
@@ -37,8 +48,21 @@ pub(crate) struct MemoryIndex {
     /// How many entries precede those, and are only in the files.
     offsets_unloaded: u32,
     times_unloaded: u32,
-    since_entry: u32,
-    recent: VecDeque<Recent>,
+}
+
+impl Emptiable for IndexEntries {
+    const EMPTY: &'static Self = &IndexEntries {
+        offsets: Vec::new(),
+        times: Vec::new(),
+        offsets_written: 0,
+        times_written: 0,
+        offsets_unloaded: 0,
+        times_unloaded: 0,
+    };
+
+    fn is_empty(&self) -> bool {
+        self.offsets.is_empty() && self.times.is_empty() && self.offsets_unloaded + self.times_unloaded == 0
+    }
 }
 
 impl MemoryIndex {
@@ -53,47 +77,56 @@ impl MemoryIndex {
         offsets.truncate(offsets.partition_point(|entry| entry.offset <= last));
         let mut times: Vec<TimeEntry> = read(files, segment, Kind::TimeIndex)?;
         times.truncate(times.partition_point(|entry| entry.offset <= last));
-        Ok(MemoryIndex {
-            offsets_written: offsets.len() as u32,
-            times_written: times.len() as u32,
-            offsets,
-            times,
-            ..MemoryIndex::default()
-        })
+        Ok(MemoryIndex::of_files((0, offsets), (0, times)))
     }
 
     /// Loads the last entries of the index files, or all that are in order if the last ones are not.
     pub(crate) fn load_tail(files: &Files, segment: &SegmentFiles) -> io::Result<MemoryIndex> {
-        let (offsets_unloaded, offsets) = read_tail(files, segment, Kind::OffsetIndex)?;
-        let (times_unloaded, times) = read_tail(files, segment, Kind::TimeIndex)?;
-        Ok(MemoryIndex {
+        let offsets = read_tail(files, segment, Kind::OffsetIndex)?;
+        Ok(MemoryIndex::of_files(offsets, read_tail(files, segment, Kind::TimeIndex)?))
+    }
+
+    /// Takes the last entries of each file, with the number of entries before them.
+    fn of_files(
+        (offsets_unloaded, offsets): (u32, Vec<OffsetEntry>),
+        (times_unloaded, times): (u32, Vec<TimeEntry>),
+    ) -> MemoryIndex {
+        let entries = IndexEntries {
             offsets_written: offsets.len() as u32,
             times_written: times.len() as u32,
             offsets_unloaded,
             times_unloaded,
             offsets,
             times,
-            ..MemoryIndex::default()
-        })
+        };
+        MemoryIndex { entries: entries.into(), ..MemoryIndex::default() }
     }
 
     /// Brings all entries back into memory, for a truncation. If a file has lost some, the index starts over.
     pub(crate) fn load_all(&mut self, files: &Files, segment: &SegmentFiles) -> io::Result<()> {
-        let offsets = prepended(files, segment, Kind::OffsetIndex, self.offsets_unloaded, &self.offsets)?;
-        let times = prepended(files, segment, Kind::TimeIndex, self.times_unloaded, &self.times)?;
+        let offsets = prepended(
+            files,
+            segment,
+            Kind::OffsetIndex,
+            self.entries.offsets_unloaded,
+            &self.entries.offsets,
+        )?;
+        let times =
+            prepended(files, segment, Kind::TimeIndex, self.entries.times_unloaded, &self.entries.times)?;
         let Some(all) = offsets.zip(times) else {
             *self = MemoryIndex::default();
             return Ok(());
         };
-        (self.offsets, self.times) = all;
-        self.offsets_written += std::mem::take(&mut self.offsets_unloaded);
-        self.times_written += std::mem::take(&mut self.times_unloaded);
+        let Some(entries) = self.entries.get_mut() else { return Ok(()) };
+        (entries.offsets, entries.times) = all;
+        entries.offsets_written += std::mem::take(&mut entries.offsets_unloaded);
+        entries.times_written += std::mem::take(&mut entries.times_unloaded);
         Ok(())
     }
 
     pub(super) fn note(&mut self, batch: Recent, newest: Option<TimeEntry>, interval: u32) {
         if self.since_entry > interval {
-            self.offsets.push(OffsetEntry { offset: batch.last, position: batch.position });
+            self.entries.offsets.push(OffsetEntry { offset: batch.last, position: batch.position });
             self.push_time(newest);
             self.since_entry = 0;
         }
@@ -109,8 +142,8 @@ impl MemoryIndex {
 
     /// Adds a time index entry if the timestamp has grown.
     pub(crate) fn push_time(&mut self, newest: Option<TimeEntry>) {
-        let last = self.times.last().map_or(-1, |entry| entry.timestamp);
-        self.times.extend(newest.filter(|newest| newest.timestamp > last));
+        let last = self.entries.times.last().map_or(-1, |entry| entry.timestamp);
+        self.entries.times.extend(newest.filter(|newest| newest.timestamp > last));
     }
 
     /// Sets the number of bytes appended since the last index entry, after the segment is reopened.
@@ -121,8 +154,8 @@ impl MemoryIndex {
     /// Whether one more entry would exceed `segment.index.bytes`; the time index keeps room for the one at sealing.
     pub(crate) fn is_full(&self, index_bytes: u32) -> bool {
         let entries = |len: usize| index_bytes as usize / len;
-        self.offsets_unloaded as usize + self.offsets.len() >= entries(OffsetEntry::LEN)
-            || self.times_unloaded as usize + self.times.len() + 1 >= entries(TimeEntry::LEN)
+        self.entries.offsets_unloaded as usize + self.entries.offsets.len() >= entries(OffsetEntry::LEN)
+            || self.entries.times_unloaded as usize + self.entries.times.len() + 1 >= entries(TimeEntry::LEN)
     }
 
     /// The position of an indexed batch at or before the one that holds `offset`; `None` if only the file has it.
@@ -137,15 +170,15 @@ impl MemoryIndex {
 
     /// The position from which to scan for `timestamp`; `None` if only the files have it.
     pub(crate) fn floor_by_time(&self, timestamp: i64) -> Option<u32> {
-        match index::search(&self.times, |entry| entry.timestamp < timestamp) {
+        match index::search(&self.entries.times, |entry| entry.timestamp < timestamp) {
             Some(entry) => self.floor(entry.offset),
-            None => (self.times_unloaded == 0).then_some(0),
+            None => (self.entries.times_unloaded == 0).then_some(0),
         }
     }
 
     fn last_position(&self, is_before: impl Fn(&OffsetEntry) -> bool) -> Option<u32> {
-        let found = index::search(&self.offsets, is_before).map(|entry| entry.position);
-        found.or((self.offsets_unloaded == 0).then_some(0))
+        let found = index::search(&self.entries.offsets, is_before).map(|entry| entry.position);
+        found.or((self.entries.offsets_unloaded == 0).then_some(0))
     }
 
     /// The batches from the one that holds `offset` on, if it is among the recent ones.
@@ -158,36 +191,50 @@ impl MemoryIndex {
 
     /// Drops the offset index entries at byte position `size` and beyond.
     pub(crate) fn truncate(&mut self, size: u32) {
-        assert!(self.offsets_unloaded + self.times_unloaded == 0, "only a whole index is truncated");
-        self.offsets.truncate(self.offsets.partition_point(|entry| entry.position < size));
-        self.offsets_written = self.offsets_written.min(self.offsets.len() as u32);
+        assert!(
+            self.entries.offsets_unloaded + self.entries.times_unloaded == 0,
+            "only a whole index is truncated"
+        );
+        let Some(entries) = self.entries.get_mut() else { return };
+        entries.offsets.truncate(entries.offsets.partition_point(|entry| entry.position < size));
+        entries.offsets_written = entries.offsets_written.min(entries.offsets.len() as u32);
     }
 
     /// Prepares to re-index the batches from the last offset index entry on. `last` is that entry's offset, or `None`
     /// to start from the first batch.
     pub(crate) fn restart(&mut self, last: Option<u32>) {
         let kept = |entry: &TimeEntry| last.is_some_and(|last| entry.offset <= last);
-        self.times.truncate(self.times.partition_point(kept));
-        self.times_written = self.times_written.min(self.times.len() as u32);
+        if let Some(entries) = self.entries.get_mut() {
+            entries.times.truncate(entries.times.partition_point(kept));
+            entries.times_written = entries.times_written.min(entries.times.len() as u32);
+        }
         self.recent.clear();
         self.since_entry = 0;
     }
 
     /// Appends the unwritten entries to the index files and trims the files to their exact length.
     pub(crate) fn write(&mut self, files: &Files, segment: &SegmentFiles) -> io::Result<()> {
+        let entries = &mut *self.entries;
         write(
             files,
             segment,
             Kind::OffsetIndex,
-            &self.offsets,
-            (self.offsets_unloaded, self.offsets_written),
+            &entries.offsets,
+            (entries.offsets_unloaded, entries.offsets_written),
         )?;
-        write(files, segment, Kind::TimeIndex, &self.times, (self.times_unloaded, self.times_written))?;
+        write(
+            files,
+            segment,
+            Kind::TimeIndex,
+            &entries.times,
+            (entries.times_unloaded, entries.times_written),
+        )?;
         // Only now, because a lookup by time that leaves memory uses both files.
-        self.offsets_unloaded += unload(&mut self.offsets);
-        self.offsets_written = self.offsets.len() as u32;
-        self.times_unloaded += unload(&mut self.times);
-        self.times_written = self.times.len() as u32;
+        entries.offsets_unloaded += unload(&mut entries.offsets);
+        entries.offsets_written = entries.offsets.len() as u32;
+        entries.times_unloaded += unload(&mut entries.times);
+        entries.times_written = entries.times.len() as u32;
+        self.entries.shrink();
         Ok(())
     }
 }
@@ -276,9 +323,9 @@ mod tests {
             gauge.note(batch(n), Some(newest), 250);
         }
         // An entry comes every 300 bytes, since 200 does not exceed the interval of 250.
-        let positions: Vec<u32> = gauge.offsets.iter().map(|entry| entry.position).collect();
+        let positions: Vec<u32> = gauge.entries.offsets.iter().map(|entry| entry.position).collect();
         assert_eq!(positions, [300, 600, 900]);
-        let times: Vec<i64> = gauge.times.iter().map(|entry| entry.timestamp).collect();
+        let times: Vec<i64> = gauge.entries.times.iter().map(|entry| entry.timestamp).collect();
         assert_eq!(times, [1000, 1001, 1002]);
         assert_eq!(gauge.floor(38), Some(0));
         assert_eq!(gauge.floor(39), Some(300));

@@ -263,8 +263,8 @@ pub(crate) struct Segment {
     pub(crate) size: u32,
     /// When it was created or opened: used for rolling if its records have no timestamps.
     pub(crate) begun: Millis,
-    /// The time of the last append, if there was one since the segment was opened.
-    pub(crate) last_append: Option<Millis>,
+    /// The time of the last append, or [`Millis::NONE`] if there was none since the segment was opened.
+    pub(crate) last_append: Millis,
     /// The largest timestamp; `None` if it has not been read from the time index yet.
     pub(crate) newest: Option<Newest>,
     /// The first batch's max timestamp; `None` if the segment is empty or the batch has not been read yet.
@@ -291,7 +291,7 @@ impl Segment {
             base,
             size,
             begun,
-            last_append: None,
+            last_append: Millis::NONE,
             newest: None,
             first_timestamp: None,
             gauge: None,
@@ -429,10 +429,10 @@ impl Segment {
         let (mut from, mut newest) = (0, None);
         if let Some(gauge) = &mut self.gauge {
             gauge.truncate(size);
-            let last = gauge.offsets.last().copied();
+            let last = gauge.entries.offsets.last().copied();
             from = last.map_or(0, |entry| entry.position);
             gauge.restart(last.map(|entry| entry.offset));
-            newest = gauge.times.last().map(|entry| Newest {
+            newest = gauge.entries.times.last().map(|entry| Newest {
                 timestamp: Millis(entry.timestamp),
                 offset: base.plus(i64::from(entry.offset)),
             });

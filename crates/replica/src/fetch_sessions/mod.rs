@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use chronik_types::{BrokerEpoch, ErrorCode, NodeId, Offset, PartitionIndex, TopicId};
+use chronik_types::{BrokerEpoch, ErrorCode, NodeId, Offset, PartitionIndex, PartitionOf, TopicId};
 use indexmap::IndexMap;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -48,6 +48,18 @@ pub enum SessionTopic {
 pub struct PartitionKey {
     pub topic: SessionTopic,
     pub partition: PartitionIndex,
+}
+
+impl PartitionOf for PartitionKey {
+    type Topic = SessionTopic;
+
+    fn join(topic: SessionTopic, partition: PartitionIndex) -> Self {
+        PartitionKey { topic, partition }
+    }
+
+    fn split(&self) -> (&SessionTopic, PartitionIndex) {
+        (&self.topic, self.partition)
+    }
 }
 
 /// The offsets reported for a partition. When they change, an incremental response includes the partition even without

@@ -11,9 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use chronik_types::ErrorCode;
-use foldhash::fast::FixedState;
-use indexmap::IndexMap;
+use chronik_types::{ErrorCode, PartitionMap};
 
 use super::pending::Pending;
 use super::{
@@ -32,7 +30,7 @@ pub struct Session {
     /// The epoch expected in the next request.
     pub(super) epoch: i32,
     uses_topic_ids: bool,
-    by_key: IndexMap<PartitionKey, u32, FixedState>,
+    by_key: PartitionMap<PartitionKey, u32>,
     slots: Vec<Option<Slot>>,
     free: Vec<u32>,
     pending: Pending,
@@ -105,7 +103,7 @@ impl Session {
         let mut session = Session {
             epoch: next_epoch(super::INITIAL_EPOCH),
             uses_topic_ids: request.uses_topic_ids == Some(true),
-            by_key: IndexMap::with_capacity_and_hasher(request.wanted.len(), FixedState::default()),
+            by_key: PartitionMap::default(),
             slots: Vec::with_capacity(request.wanted.len()),
             free: Vec::new(),
             pending: Pending::default(),
@@ -119,7 +117,7 @@ impl Session {
             // If a partition is listed twice, the last entry wins, as in Kafka.
             match session.by_key.get(key).and_then(|at| session.slots[*at as usize].as_mut()) {
                 Some(slot) => slot.wanted = *wanted,
-                None => drop(session.add(key.clone(), *wanted)),
+                None => drop(session.add(key, *wanted)),
             }
         }
         session
@@ -128,7 +126,7 @@ impl Session {
     /// Counts the session's memory in `cache`, if it has a readable partition and fits. Returns whether it may be kept.
     pub(super) fn enter_cache(&mut self, cache: &Arc<AtomicUsize>, is_readable: IsReadable<'_>) -> bool {
         let mut memory = Memory { cache: Arc::clone(cache), own: 0, unreadable: 0 };
-        self.by_key.keys().for_each(|key| memory.add(key, true, is_readable));
+        self.by_key.keys().for_each(|key| memory.add(&key, true, is_readable));
         self.memory = (memory.unreadable < memory.own).then_some(memory);
         if !self.fits_cache() {
             self.memory = None;
@@ -143,7 +141,7 @@ impl Session {
         })
     }
 
-    fn add(&mut self, key: PartitionKey, wanted: PartitionFetch) -> u32 {
+    fn add(&mut self, key: &PartitionKey, wanted: PartitionFetch) -> u32 {
         let slot = Slot { key: key.clone(), wanted, reported: None, watched: None };
         let at = if let Some(at) = self.free.pop() {
             self.slots[at as usize] = Some(slot);
@@ -192,7 +190,7 @@ impl Session {
                 }
                 None => {
                     let is_new_slot = self.free.is_empty();
-                    let at = self.add(key.clone(), *wanted);
+                    let at = self.add(key, *wanted);
                     self.pending.list(at);
                     if let Some(memory) = &mut self.memory {
                         memory.add(key, is_new_slot, is_readable);
@@ -201,7 +199,7 @@ impl Session {
             }
         }
         for key in &request.forgotten {
-            if let Some(at) = self.by_key.swap_remove(key)
+            if let Some(at) = self.by_key.remove(key)
                 && let Some(slot) = self.slots[at as usize].take()
             {
                 slot.unwatch(&self.watch);

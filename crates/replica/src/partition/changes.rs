@@ -4,7 +4,7 @@
 //! partition can forget to mark it. A partition that is already marked takes no other lock for that.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use chronik_log::Log;
@@ -17,11 +17,9 @@ use super::{LogCheckpoint, Partition, Role, State};
 use crate::schedule::{Kinds, Schedule, Work};
 
 /// The work that depends on the log's content, its committed part, the settings or the role.
-const UPKEEP: Kinds = Work::Flush.bit()
-    | Work::Retention.bit()
+const UPKEEP: Kinds = Work::Retention.bit()
     | Work::SavedStart.bit()
     | Work::Producers.bit()
-    | Work::Transactions.bit()
     | Work::Compaction.bit()
     | Work::Metrics.bit();
 
@@ -40,8 +38,10 @@ pub(super) struct Tracked {
     state: Critical<State>,
     /// The work for which the partition is in the schedule, or about to be visited.
     marked: AtomicU16,
-    /// The schedule and the slot in it, once the partition is registered.
-    registered: OnceLock<(Arc<Shared>, u32)>,
+    /// Set once the partition is registered.
+    registered: OnceLock<Arc<Shared>>,
+    /// The partition's slot in the schedule, which is set before `registered`.
+    slot: AtomicU32,
 }
 
 /// The guard of a partition's lock.
@@ -104,6 +104,14 @@ fn only_if(condition: bool, work: Work) -> Kinds {
 }
 
 impl State {
+    /// Returns what a change calls for of the work that has a round every second. Most changes call for none.
+    fn frequent_work(&self) -> Kinds {
+        let Some(log) = &self.log else { return 0 };
+        let is_unsynced = self.dirty_bytes > 0 || log.needs_sync() || log.durable_offset() < log.end_offset();
+        only_if(is_unsynced, Work::Flush)
+            | only_if(log.has_unstable_records() || self.rare.unstable.is_some(), Work::Transactions)
+    }
+
     /// Returns the work that the state calls for for as long as it lasts.
     fn unfinished_work(&self) -> Kinds {
         let Some(log) = &self.log else { return 0 };
@@ -129,12 +137,17 @@ impl Leading {
 
 impl Tracked {
     pub(super) fn new(state: State) -> Tracked {
-        Tracked { state: Critical::new(state), marked: AtomicU16::new(0), registered: OnceLock::new() }
+        Tracked {
+            state: Critical::new(state),
+            marked: AtomicU16::new(0),
+            registered: OnceLock::new(),
+            slot: AtomicU32::new(0),
+        }
     }
 
     pub(super) fn lock(&self) -> Locked<'_> {
         #[cfg(debug_assertions)]
-        if let Some((shared, _)) = self.registered.get() {
+        if let Some(shared) = self.registered.get() {
             shared.locks.fetch_add(1, Ordering::Relaxed);
         }
         Locked { tracked: self, state: self.state.lock(), before: None }
@@ -144,11 +157,11 @@ impl Tracked {
         if self.marked.load(Ordering::Acquire) & kinds == kinds {
             return;
         }
-        let Some((shared, slot)) = self.registered.get() else { return };
+        let Some(shared) = self.registered.get() else { return };
         // Set the flags under the schedule's lock, so that a round that begins after anyone saw them finds the marks.
         let mut schedule = shared.schedule.lock();
         let before = self.marked.fetch_or(kinds, Ordering::AcqRel);
-        schedule.mark(kinds & !before, *slot);
+        schedule.mark(kinds & !before, self.slot.load(Ordering::Relaxed));
     }
 }
 
@@ -170,7 +183,8 @@ impl Partition {
 
     /// Gives the partition its slot in the schedule, and marks it for all work.
     pub(crate) fn register(&self, shared: &Arc<Shared>, slot: u32) {
-        let is_new = self.state.registered.set((Arc::clone(shared), slot)).is_ok();
+        self.state.slot.store(slot, Ordering::Relaxed);
+        let is_new = self.state.registered.set(Arc::clone(shared)).is_ok();
         assert!(is_new, "a partition is registered once");
         self.state.mark(Work::ALL);
     }
@@ -198,7 +212,9 @@ impl Drop for Locked<'_> {
         if let Some(before) = &self.before {
             self.state.waits.shrink();
             self.state.rare.shrink();
-            self.tracked.mark(before.work_for(&Stamp::of(&self.state)) | self.state.unfinished_work());
+            let changed = before.work_for(&Stamp::of(&self.state));
+            let frequent = if changed & UPKEEP == UPKEEP { self.state.frequent_work() } else { 0 };
+            self.tracked.mark(changed | frequent | self.state.unfinished_work());
         }
     }
 }

@@ -99,7 +99,7 @@ struct State {
     dirty_bytes: u64,
     last_sync: Millis,
     /// The fetches to notify of changes, each with this partition's slot in its watch.
-    watches: Vec<(Arc<Watch>, u32)>,
+    watches: Box<[(Arc<Watch>, u32)]>,
     counted: gauges::Counted,
     waits: Sparse<Waits>,
     rare: Sparse<Rare>,
@@ -183,7 +183,7 @@ impl Partition {
             is_moving: false,
             dirty_bytes: 0,
             last_sync: Millis(0),
-            watches: Vec::new(),
+            watches: Box::default(),
             counted: gauges::Counted::default(),
             waits: Sparse::default(),
             rare: Sparse::default(),

@@ -158,10 +158,7 @@ impl Partition {
     /// Notifies `watch`, in this partition's slot there, of all changes from now on.
     pub fn watch(&self, watch: &Arc<Watch>, slot: u32) {
         let watches = &mut self.state.lock().watches;
-        if watches.len() < 4 {
-            watches.reserve_exact(1);
-        }
-        watches.push((Arc::clone(watch), slot));
+        *watches = std::mem::take(watches).into_iter().chain([(Arc::clone(watch), slot)]).collect();
     }
 
     /// Loads a slice that was planned in `epoch`. Blocks.
@@ -217,7 +214,9 @@ impl Partition {
 
     /// Removes a watch.
     pub fn unwatch(&self, watch: &Arc<Watch>) {
-        self.state.lock().watches.retain(|(other, _)| !Arc::ptr_eq(other, watch));
+        let watches = &mut self.state.lock().watches;
+        *watches =
+            std::mem::take(watches).into_iter().filter(|(other, _)| !Arc::ptr_eq(other, watch)).collect();
     }
 }
 

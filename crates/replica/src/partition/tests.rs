@@ -168,7 +168,7 @@ fn append(partition: &Partition, values: &[&str], all: bool) -> Result<AppendOut
 fn the_bytes_of_a_partition_stay_few() {
     // With the two counts of its `Arc`, it must fit this size class of the allocator.
     let bytes = size_of::<Partition>() + 2 * size_of::<usize>();
-    assert!(bytes <= 512, "a partition has {bytes} bytes: box what is rare (docs/design/scale.md)");
+    assert!(bytes <= 448, "a partition has {bytes} bytes: box what is rare (docs/design/scale.md)");
 }
 
 #[test]

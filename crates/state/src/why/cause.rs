@@ -130,7 +130,7 @@ fn concerns(event: BrokerEvent, before: &Partition, after: &Partition) -> bool {
         _ => {
             let loses = |was: &[NodeId], is: &[NodeId]| was.contains(&broker) && !is.contains(&broker);
             loses(&before.isr, &after.isr)
-                || loses(&before.elr, &after.elr)
+                || loses(&before.rare.elr, &after.rare.elr)
                 || (before.leader == broker && after.leader != broker)
         }
     }
@@ -139,7 +139,7 @@ fn concerns(event: BrokerEvent, before: &Partition, after: &Partition) -> bool {
 /// Infers which request caused a change that no broker event explains, from the change itself.
 fn requested_cause(before: &Partition, after: &Partition) -> Cause {
     let original = || {
-        let stays = |node: &&NodeId| !before.adding_replicas.contains(node);
+        let stays = |node: &&NodeId| !before.rare.adding_replicas.contains(node);
         before.replicas.iter().filter(stays).eq(after.replicas.iter())
     };
     if before.is_reassigning() && !after.is_reassigning() {

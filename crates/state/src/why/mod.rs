@@ -181,10 +181,10 @@ impl Why {
     }
 
     fn clear_elr(&mut self, place: Place) {
-        let has_elr = |now: &&Partition| !now.elr.is_empty() || !now.last_known_elr.is_empty();
+        let has_elr = |now: &&Partition| !now.rare.elr.is_empty() || !now.rare.last_known_elr.is_empty();
         let Some(mut after) = self.now.as_ref().filter(has_elr).cloned() else { return };
-        after.elr.clear();
-        after.last_known_elr.clear();
+        after.rare.elr.clear();
+        after.rare.last_known_elr.clear();
         after.partition_epoch.0 += 1;
         self.note(place, Cause::EligibilityCleared, Some(after));
     }

@@ -13,7 +13,7 @@ fn only_an_unconfigured_topic_of_coordinators_grows_and_only_to_three() {
     let before = cluster.partition("__consumer_offsets", 0);
     assert_eq!(cluster.ask(GrowInternalTopics), 4);
     let after = cluster.partition("__consumer_offsets", 0);
-    assert_eq!((after.replicas.len(), after.adding_replicas.len()), (3, 2));
+    assert_eq!((after.replicas.len(), after.rare.adding_replicas.len()), (3, 2));
     assert_eq!((after.leader, after.replicas[0], after.isr), (before.leader, before.leader, before.isr));
     assert!(!GrowInternalTopics::is_due(cluster.state(), &options()));
 }

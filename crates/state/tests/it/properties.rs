@@ -185,9 +185,9 @@ fn check(state: &ClusterState) {
         for (at, (index, p)) in topic.partitions.iter().enumerate() {
             assert_eq!(index.0 as usize, at, "partitions are numbered from 0");
             let within = |nodes: &[NodeId]| nodes.iter().all(|node| p.replicas.contains(node));
-            assert!(within(&p.isr) && within(&p.elr), "{p:?}");
+            assert!(within(&p.isr) && within(&p.rare.elr), "{p:?}");
             assert!(!p.has_leader() || p.isr.contains(&p.leader), "{p:?}");
-            assert!(!p.isr.iter().any(|node| p.elr.contains(node)), "{p:?}");
+            assert!(!p.isr.iter().any(|node| p.rare.elr.contains(node)), "{p:?}");
             assert_eq!(p.directories.len(), p.replicas.len());
             let leads = state.broker(p.leader);
             assert!(

@@ -19,7 +19,7 @@ use chronik_config::ReplicationConfig;
 use chronik_replica::partition::{Partition, make_durable_together};
 use chronik_runtime::env::Task;
 use chronik_runtime::peers::{CallError, Channel, Purpose};
-use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset};
+use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionMap};
 use chronik_wire::messages::fetch_request::ReplicaState;
 use chronik_wire::messages::{FetchRequest, FetchResponse};
 
@@ -27,7 +27,7 @@ use super::additions::Additions;
 use super::cut::{TruncationOutcome, Truncations};
 use super::session::{SentState, Session, SessionRequest};
 use super::skip::{SkipOutcome, Skips};
-use super::{ByKey, Inbox, Key, Keys, is_listed, limit};
+use super::{Inbox, Key, Keys, is_listed, limit};
 use crate::replicas::Replicas;
 
 /// The initial backoff after an error. It doubles up to `replica.fetch.backoff.ms`.
@@ -56,7 +56,7 @@ struct InFlight {
 pub(super) struct Fetcher {
     pub(super) replicas: Arc<Replicas>,
     pub(super) inbox: Arc<Inbox>,
-    pub(super) followed: ByKey<Followed>,
+    pub(super) followed: PartitionMap<Key, Followed>,
     /// Partitions of the session whose position may have changed since the last request.
     pub(super) due: Keys,
     /// Partitions to add to the session, unless they are paused or no longer followed by then.
@@ -95,7 +95,7 @@ pub(super) async fn run(replicas: Arc<Replicas>, inbox: Arc<Inbox>) {
     let mut fetcher = Fetcher {
         replicas,
         inbox,
-        followed: ByKey::default(),
+        followed: PartitionMap::default(),
         due: Keys::default(),
         to_add: Additions::default(),
         paused: BTreeSet::new(),
@@ -150,7 +150,7 @@ impl Fetcher {
         for (key, change) in self.inbox.take() {
             self.due.swap_remove(&key);
             self.session.forget(key);
-            let before = self.followed.swap_remove(&key);
+            let before = self.followed.remove(&key);
             if let Some(until) = before.and_then(|one| one.paused_until) {
                 self.paused.remove(&(until, key));
             }
@@ -168,7 +168,7 @@ impl Fetcher {
                 is_in_sync: false,
             };
             self.to_add.push(key, Some(one.partition.last_sync()));
-            self.followed.insert(key, one);
+            self.followed.insert(&key, one);
             has_added = true;
         }
         if !unsynced.is_empty() {
@@ -340,7 +340,7 @@ impl Fetcher {
     /// while it is truncated.
     pub(super) fn back_off_all(&mut self, code: ErrorCode) {
         let unpaused = self.followed.iter().filter(|(_, one)| one.paused_until.is_none());
-        for key in unpaused.map(|(key, _)| *key).collect::<Vec<_>>() {
+        for key in unpaused.map(|(key, _)| key).collect::<Vec<_>>() {
             self.back_off(key, code);
         }
     }

@@ -25,7 +25,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use chronik_config::ReplicationConfig;
-use chronik_types::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
+use chronik_types::{LeaderEpoch, NodeId, PartitionIndex, PartitionMap, TopicId};
 use futures_util::task::AtomicWaker;
 use indexmap::{IndexMap, IndexSet};
 use parking_lot::Mutex;
@@ -41,6 +41,7 @@ use chronik_replica::schedule::Work;
 /// A partition, identified by topic id and index.
 pub(crate) type Key = (TopicId, PartitionIndex);
 
+/// A map that keeps the order of insertion.
 type ByKey<T> = IndexMap<Key, T, foldhash::fast::FixedState>;
 type Keys = IndexSet<Key, foldhash::fast::FixedState>;
 
@@ -64,12 +65,12 @@ pub(crate) struct Replication {
 struct Fetchers {
     inboxes: BTreeMap<(NodeId, u32), Arc<Inbox>>,
     /// The fetcher that each partition is assigned to.
-    followed: ByKey<(NodeId, u32)>,
+    followed: PartitionMap<Key, (NodeId, u32)>,
 }
 
 impl Fetchers {
     fn release(&mut self, key: Key) {
-        let inbox = self.followed.swap_remove(&key).and_then(|fetcher| self.inboxes.get(&fetcher));
+        let inbox = self.followed.remove(&key).and_then(|fetcher| self.inboxes.get(&fetcher));
         if let Some(inbox) = inbox {
             inbox.put(key, None);
         }
@@ -126,7 +127,7 @@ impl Replication {
             fetchers.followed.get(&key).is_none_or(|known| *known == (leader, number)),
             "a partition has one fetcher at a time"
         );
-        fetchers.followed.insert(key, (leader, number));
+        fetchers.followed.insert(&key, (leader, number));
         let inbox = fetchers.inboxes.entry((leader, number)).or_insert_with(|| {
             let inbox =
                 Arc::new(Inbox { leader, number, changes: Mutex::default(), woken: AtomicWaker::new() });

@@ -4,10 +4,10 @@
 //! Requests of an established session may be pipelined; a full request must be answered before the next is sent.
 
 use chronik_replica::partition::Position;
-use chronik_types::{ErrorCode, LeaderEpoch};
+use chronik_types::{ErrorCode, LeaderEpoch, PartitionMap};
 use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 
-use super::{ByKey, Key, Keys};
+use super::{Key, Keys};
 
 /// The fetch state last sent for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub(super) struct Session {
     /// The session epoch of the next request; 0 means a full fetch.
     epoch: i32,
     /// Each partition's state, with the session epoch of the request that first carried it.
-    sent: ByKey<(SentState, i32)>,
+    sent: PartitionMap<Key, (SentState, i32)>,
     /// Partitions to include in the next request.
     changed: Keys,
     /// Removed partitions that the leader has not been told about yet.
@@ -53,7 +53,7 @@ impl Session {
 
     /// The partitions of the session.
     pub(super) fn keys(&self) -> impl Iterator<Item = Key> {
-        self.sent.keys().copied()
+        self.sent.keys()
     }
 
     /// Whether a partition is in the session.
@@ -72,14 +72,14 @@ impl Session {
         if last.is_some_and(|(last, _)| *last == sent) && !self.forgotten.contains(&key) {
             return;
         }
-        self.sent.insert(key, (sent, self.epoch));
+        self.sent.insert(&key, (sent, self.epoch));
         self.forgotten.swap_remove(&key);
         self.changed.insert(key);
     }
 
     /// Removes a partition from the session.
     pub(super) fn forget(&mut self, key: Key) {
-        if self.sent.swap_remove(&key).is_some() {
+        if self.sent.remove(&key).is_some() {
             self.changed.swap_remove(&key);
             self.forgotten.insert(key);
         }
@@ -113,8 +113,8 @@ impl Session {
             }
         };
         if is_full {
-            for (key, (sent, since)) in &mut self.sent {
-                name(key, sent);
+            for (key, (sent, since)) in self.sent.iter_mut() {
+                name(&key, sent);
                 *since = 0;
             }
         } else {

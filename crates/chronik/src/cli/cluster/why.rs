@@ -105,8 +105,8 @@ fn partition(partition: &Partition) -> Value {
         "partitionEpoch": partition.partition_epoch.0,
         "replicas": ids(&partition.replicas),
         "isr": ids(&partition.isr),
-        "addingReplicas": ids(&partition.adding_replicas),
-        "removingReplicas": ids(&partition.removing_replicas),
-        "eligibleLeaderReplicas": ids(&partition.elr),
+        "addingReplicas": ids(&partition.rare.adding_replicas),
+        "removingReplicas": ids(&partition.rare.removing_replicas),
+        "eligibleLeaderReplicas": ids(&partition.rare.elr),
     })
 }

@@ -172,6 +172,61 @@ fn buffers_are_flushed_when_the_appends_pause() {
     assert_eq!(counts, [1, 0]);
 }
 
+/// Ticks until the journal has been emptied, and returns how often. Calls `before` first each time.
+fn ticks_until_flushed(dir: &LogDir, before: impl Fn()) -> usize {
+    let is_flushed = |_: &usize| {
+        before();
+        journal(dir).tick().unwrap()
+    };
+    (1..1000).find(is_flushed).unwrap()
+}
+
+#[test]
+fn a_flush_is_postponed_for_a_bounded_time() {
+    let disk = MemoryDisk::new(1);
+    let (dir, mut logs) = crowd(&disk);
+    buffering(&disk, &mut logs).sync().unwrap();
+    journal(&dir).postpone();
+    assert_eq!(ticks_until_flushed(&dir, || {}), 5, "one second");
+    buffering(&disk, &mut logs).sync().unwrap();
+    assert_eq!(ticks_until_flushed(&dir, || journal(&dir).postpone()), 102, "20 s after it was due");
+    assert_eq!(journal(&dir).buffers().count(), 0);
+}
+
+#[test]
+fn nothing_is_lost_after_a_flush_has_yielded() {
+    type Then = fn(&LogDir);
+    let continuations: [Then; 5] = [
+        |_| {},
+        |dir| _ = ticks_until_flushed(dir, || {}),
+        |dir| journal(dir).make_room().unwrap(),
+        |dir| journal(dir).release("t-1100", Offset(i64::MAX)).unwrap(),
+        |dir| journal(dir).close().unwrap(),
+    ];
+    for (seed, then) in (0..).zip(continuations) {
+        let disk = MemoryDisk::new(seed);
+        let dir = LogDir::open(&Files::new(Arc::new(disk.clone()), 4), Path::new("/d")).unwrap();
+        let dir = dir.with_journal(4 << 20, 1);
+        journal(&dir).make_room().unwrap();
+        let mut logs: Vec<Log> = (0..1200).map(|index| open(&dir, index).unwrap()).collect();
+        let mut write_all = || {
+            for log in &mut logs {
+                append(log, 10);
+                sync_without_creation(log).unwrap();
+            }
+        };
+        write_all();
+        let yields = || journal(&dir).buffers().count() < 1200;
+        let progress = journal(&dir).rotating(|rotation| journal(&dir).empty(rotation, &yields));
+        assert_eq!((progress.unwrap(), journal(&dir).buffers().count()), (Progress::Yielded, 1200 - 1024));
+        write_all();
+        then(&dir);
+        disk.crash();
+        let (dir, _) = start(&disk);
+        (0..1200).for_each(|index| assert_eq!(open(&dir, index).unwrap().end_offset(), Offset(2), "{seed}"));
+    }
+}
+
 #[test]
 fn a_late_sync_does_not_bring_a_deleted_log_back() {
     let disk = MemoryDisk::new(1);

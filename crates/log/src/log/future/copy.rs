@@ -83,7 +83,7 @@ impl Log {
             dir: Arc::clone(&self.dir),
             segments: segments.collect(),
             end: self.end,
-            is_dense: !self.options.compact && self.cleaned_to.is_none(),
+            is_dense: !self.options.compact && self.rare.cleaned_to.is_none(),
         }
     }
 }

@@ -4,8 +4,7 @@ use super::*;
 use crate::partitions::Partitions;
 use crate::schedule::{Next, Work};
 
-const UPKEEP: [Work; 6] =
-    [Work::Flush, Work::Retention, Work::Producers, Work::Transactions, Work::Compaction, Work::Metrics];
+const UPKEEP: [Work; 4] = [Work::Retention, Work::Producers, Work::Compaction, Work::Metrics];
 
 fn registered() -> (Partitions, Arc<Partition>) {
     let (partitions, partition) = (Partitions::default(), fresh());
@@ -33,10 +32,24 @@ fn every_change_marks_and_reading_does_not() {
     ];
     for (what, change) in changes {
         change();
-        assert_eq!(UPKEEP.map(|work| is_marked(&partitions, work)), [true; 6], "{what}");
+        assert_eq!(UPKEEP.map(|work| is_marked(&partitions, work)), [true; 4], "{what}");
         let _ = (partition.offsets(), partition.with_log(|_, _| ()), partition.measure());
-        assert_eq!(UPKEEP.map(|work| is_marked(&partitions, work)), [false; 6], "after {what}");
+        assert_eq!(UPKEEP.map(|work| is_marked(&partitions, work)), [false; 4], "after {what}");
     }
+}
+
+#[test]
+fn only_a_log_that_is_not_synced_needs_the_rounds_of_every_second() {
+    let (partitions, partition) = registered();
+    let marks = || [Work::Flush, Work::Transactions].map(|work| is_marked(&partitions, work));
+    assert_eq!(marks(), [true; 2], "a log that was just opened may have an open transaction");
+    lead(&partition, 1, 1, &[1]);
+    assert_eq!(marks(), [false; 2]);
+    append(&partition, &["a"], false).unwrap();
+    assert_eq!(marks(), [true, false]);
+    partition.sync(&at_once());
+    follow(&partition, 2);
+    assert_eq!(marks(), [false; 2]);
 }
 
 #[test]

@@ -82,7 +82,7 @@ fn find<'a>(
 /// Checks that `wanted` equals the replication factor that the partition has once any reassignment in progress
 /// completes.
 fn check_factor_unchanged(partition: &Partition, wanted: usize) -> Result<(), CommandError> {
-    let stays = |node: &&NodeId| !partition.removing_replicas.contains(node);
+    let stays = |node: &&NodeId| !partition.rare.removing_replicas.contains(node);
     let present = partition.replicas.iter().filter(stays).count();
     if present == wanted {
         return Ok(());
@@ -106,7 +106,7 @@ pub(super) fn reassign(
     };
     let removing: Vec<NodeId> =
         sorted(present.iter().copied().filter(|node| !wanted.contains(node)).collect());
-    let is_added = |node: &NodeId| !present.contains(node) || partition.adding_replicas.contains(node);
+    let is_added = |node: &NodeId| !present.contains(node) || partition.rare.adding_replicas.contains(node);
     let adding = sorted(wanted.iter().copied().filter(is_added).collect());
     let replicas = wanted.iter().chain(&removing).copied().collect();
     let mut target = Target::of(partition);
@@ -131,7 +131,7 @@ fn cancel(
         return Err(CommandError::new(ErrorCode::NoReassignmentInProgress, message));
     }
     let refused = |message| Err(CommandError::new(ErrorCode::InvalidReplicaAssignment, message));
-    let is_original = |node: &NodeId| !partition.adding_replicas.contains(node);
+    let is_original = |node: &NodeId| !partition.rare.adding_replicas.contains(node);
     let replicas: Vec<NodeId> = partition.replicas.iter().copied().filter(is_original).collect();
     let mut isr: Vec<NodeId> = partition.isr.iter().copied().filter(is_original).collect();
     let rules = topic_rules.of(topic);

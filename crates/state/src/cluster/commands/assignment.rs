@@ -1,6 +1,6 @@
 //! Replica assignment for new partitions, automatic or manual, and the initial state of such a partition.
 
-use chronik_types::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex};
+use chronik_types::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, Sparse};
 use uuid::Uuid;
 
 use super::{CommandError, Context};
@@ -119,10 +119,7 @@ impl<'a> Assigner<'a> {
             leader: isr.first().copied().unwrap_or(NodeId::NONE),
             isr,
             replicas,
-            removing_replicas: Nodes::new(),
-            adding_replicas: Nodes::new(),
-            elr: Nodes::new(),
-            last_known_elr: Nodes::new(),
+            rare: Sparse::default(),
             recovering: false,
             leader_epoch: LeaderEpoch(0),
             partition_epoch: PartitionEpoch(0),

@@ -123,9 +123,7 @@ fn additional(name: &str, existing: i32, wanted: i32) -> Result<i32, CommandErro
 
 /// Returns the replication factor for new partitions: that of the first partition, not counting replicas being added.
 fn replication_factor(topic: &Topic) -> usize {
-    topic
-        .partitions
-        .values()
-        .next()
-        .map_or(1, |first| first.replicas.len() - first.adding_replicas.len().min(first.replicas.len() - 1))
+    topic.partitions.values().next().map_or(1, |first| {
+        first.replicas.len() - first.rare.adding_replicas.len().min(first.replicas.len() - 1)
+    })
 }

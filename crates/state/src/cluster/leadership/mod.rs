@@ -110,10 +110,10 @@ fn has_replica_online(context: &Context<'_>, partition: &Partition, node: NodeId
 fn is_awaited(partition: &Partition, node: NodeId) -> bool {
     if !partition.isr.is_empty() {
         partition.isr.contains(&node)
-    } else if !partition.elr.is_empty() {
-        partition.elr.contains(&node)
+    } else if !partition.rare.elr.is_empty() {
+        partition.rare.elr.contains(&node)
     } else {
-        partition.last_known_elr[..] == [node]
+        partition.rare.last_known_elr[..] == [node]
     }
 }
 

@@ -104,7 +104,7 @@ fn concerned<'a>(
     let partitions = context.state.partitions_of_any(event.leaving(), first);
     Box::new(partitions.filter(move |(_, _, partition)| match event {
         Event::Crashed(id) | Event::Unregistered(id) => {
-            partition.isr.contains(id) || partition.elr.contains(id)
+            partition.isr.contains(id) || partition.rare.elr.contains(id)
         }
         Event::DirectoriesFailed(id, failed) => {
             partition.directory(*id).is_some_and(|at| failed.contains(&at))

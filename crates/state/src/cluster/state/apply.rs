@@ -158,8 +158,9 @@ impl ClusterState {
     }
 
     fn clear_elr_of(&mut self, id: TopicId) {
-        let has_elr =
-            |partition: &Partition| !partition.elr.is_empty() || !partition.last_known_elr.is_empty();
+        let has_elr = |partition: &Partition| {
+            !partition.rare.elr.is_empty() || !partition.rare.last_known_elr.is_empty()
+        };
         let topic = self.topics.get(&id).expect("the caller found it");
         let touched: Vec<_> =
             topic.partitions.iter().filter(|(_, p)| has_elr(p)).map(|(index, _)| *index).collect();

@@ -42,8 +42,8 @@ pub use partition_set::{PartitionKey, PartitionSet};
 pub use partitions::Partitions;
 pub use snapshot::restore;
 pub use topics::{
-    LOST_DIRECTORY, MIGRATING_DIRECTORY, Partition, RESERVED_DIRECTORIES, Topic, UNASSIGNED_DIRECTORY,
-    UNAVAILABLE_DIRECTORY,
+    LOST_DIRECTORY, MIGRATING_DIRECTORY, Partition, RESERVED_DIRECTORIES, RareLists, Topic,
+    UNASSIGNED_DIRECTORY, UNAVAILABLE_DIRECTORY,
 };
 
 /// A quota's entity: each type with its name, or `None` for the type's default; sorted.

@@ -1,5 +1,5 @@
 //! A list of node ids that takes 16 bytes, and no heap memory up to the usual replication factor. Every partition has
-//! six of them.
+//! several of them.
 
 use std::fmt;
 use std::ops::Deref;

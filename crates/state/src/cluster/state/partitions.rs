@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_partition_takes_few_bytes() {
-        assert!(size_of::<(PartitionIndex, Partition)>() <= 136);
+        assert!(size_of::<(PartitionIndex, Partition)>() <= 80);
         let mut partitions = Partitions::default();
         let first = Arc::clone(&partitions.insert(PartitionIndex(0), led_by(1)).1.directories);
         assert!(Arc::ptr_eq(&first, &partitions.insert(PartitionIndex(1), led_by(2)).1.directories));

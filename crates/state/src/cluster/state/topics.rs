@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronik_types::{LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId};
+use chronik_types::{Emptiable, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, Sparse, TopicId};
 use uuid::Uuid;
 
 use super::features::MetadataVersion;
@@ -53,6 +53,21 @@ pub struct Partition {
     pub directories: Arc<[Uuid]>,
     /// The in-sync replicas.
     pub isr: Nodes,
+    /// The lists that are empty while the partition is neither reassigned nor short of in-sync replicas.
+    pub rare: Sparse<RareLists>,
+    /// The leader; [`NodeId::NONE`] if there is none.
+    pub leader: NodeId,
+    /// Whether the leader was elected uncleanly and is still recovering.
+    pub recovering: bool,
+    /// Raised when the leader changes or a replica is removed and, at old metadata versions, when the ISR shrinks.
+    pub leader_epoch: LeaderEpoch,
+    /// Raised with every change of the partition.
+    pub partition_epoch: PartitionEpoch,
+}
+
+/// A partition's lists of replicas that are usually empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RareLists {
     /// The replicas being removed.
     pub removing_replicas: Nodes,
     /// The replicas being added.
@@ -62,14 +77,19 @@ pub struct Partition {
     pub elr: Nodes,
     /// Kafka's last known ELR. While the partition is leaderless, it holds the last leader.
     pub last_known_elr: Nodes,
-    /// The leader; [`NodeId::NONE`] if there is none.
-    pub leader: NodeId,
-    /// Whether the leader was elected uncleanly and is still recovering.
-    pub recovering: bool,
-    /// Raised when the leader changes or a replica is removed and, at old metadata versions, when the ISR shrinks.
-    pub leader_epoch: LeaderEpoch,
-    /// Raised with every change of the partition.
-    pub partition_epoch: PartitionEpoch,
+}
+
+impl Emptiable for RareLists {
+    const EMPTY: &'static Self = &RareLists {
+        removing_replicas: Nodes::new(),
+        adding_replicas: Nodes::new(),
+        elr: Nodes::new(),
+        last_known_elr: Nodes::new(),
+    };
+
+    fn is_empty(&self) -> bool {
+        self == Self::EMPTY
+    }
 }
 
 impl Partition {
@@ -88,7 +108,7 @@ impl Partition {
     /// count as unclean: it returns from a crash with whatever its disk kept, as the replica of any unreplicated
     /// partition does.
     pub fn is_unclean_election(&self, after: &Partition) -> bool {
-        let may_lead = [&self.isr[..], &self.elr, &self.last_known_elr]
+        let may_lead = [&self.isr[..], &self.rare.elr, &self.rare.last_known_elr]
             .iter()
             .any(|nodes| nodes.contains(&after.leader));
         after.has_leader() && after.leader != self.leader && after.recovering && !may_lead
@@ -111,7 +131,8 @@ impl Partition {
         if self.has_leader() {
             return None;
         }
-        let mut having = [&self.isr[..], &self.elr, &self.last_known_elr].into_iter().flatten().copied();
+        let mut having =
+            [&self.isr[..], &self.rare.elr, &self.rare.last_known_elr].into_iter().flatten().copied();
         let last = having.next().filter(|last| having.all(|other| other == *last))?;
         let mut after = self.clone();
         after.merge(change);
@@ -123,7 +144,7 @@ impl Partition {
 
     /// Whether replicas are being moved.
     pub fn is_reassigning(&self) -> bool {
-        !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
+        !self.rare.adding_replicas.is_empty() || !self.rare.removing_replicas.is_empty()
     }
 
     /// The log directory of a node's replica.
@@ -137,10 +158,12 @@ impl Partition {
             replicas: Nodes::from_slice(&record.replicas),
             directories: padded(&record.directories, record.replicas.len(), MIGRATING_DIRECTORY),
             isr: Nodes::from_slice(&record.isr),
-            removing_replicas: Nodes::from_slice(&record.removing_replicas),
-            adding_replicas: Nodes::from_slice(&record.adding_replicas),
-            elr: Nodes::from_slice(record.eligible_leader_replicas.as_deref().unwrap_or_default()),
-            last_known_elr: Nodes::from_slice(record.last_known_elr.as_deref().unwrap_or_default()),
+            rare: Sparse::from(RareLists {
+                removing_replicas: Nodes::from_slice(&record.removing_replicas),
+                adding_replicas: Nodes::from_slice(&record.adding_replicas),
+                elr: Nodes::from_slice(record.eligible_leader_replicas.as_deref().unwrap_or_default()),
+                last_known_elr: Nodes::from_slice(record.last_known_elr.as_deref().unwrap_or_default()),
+            }),
             leader: record.leader,
             recovering: record.leader_recovery_state == 1,
             leader_epoch: record.leader_epoch,
@@ -160,15 +183,15 @@ impl Partition {
             topic_id: topic,
             replicas: self.replicas.to_vec(),
             isr: self.isr.to_vec(),
-            removing_replicas: self.removing_replicas.to_vec(),
-            adding_replicas: self.adding_replicas.to_vec(),
+            removing_replicas: self.rare.removing_replicas.to_vec(),
+            adding_replicas: self.rare.adding_replicas.to_vec(),
             leader: self.leader,
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
             directories: if version.has_directories() { self.directories.to_vec() } else { Vec::new() },
             leader_recovery_state: i8::from(self.recovering),
-            eligible_leader_replicas: some(&self.elr),
-            last_known_elr: some(&self.last_known_elr),
+            eligible_leader_replicas: some(&self.rare.elr),
+            last_known_elr: some(&self.rare.last_known_elr),
             ..Default::default()
         };
         Change::versioned(record, version.partition_record())
@@ -185,18 +208,16 @@ impl Partition {
         if let Some(directories) = &change.directories {
             self.directories = padded(directories, self.replicas.len(), UNASSIGNED_DIRECTORY);
         }
-        let lists = [
-            (&mut self.isr, &change.isr),
-            (&mut self.removing_replicas, &change.removing_replicas),
-            (&mut self.adding_replicas, &change.adding_replicas),
-            (&mut self.elr, &change.eligible_leader_replicas),
-            (&mut self.last_known_elr, &change.last_known_elr),
-        ];
-        for (list, changed) in lists {
-            if let Some(nodes) = changed {
-                *list = Nodes::from_slice(nodes);
-            }
-        }
+        let merged = |list: &Nodes, changed: &Option<Vec<NodeId>>| {
+            changed.as_deref().map_or_else(|| list.clone(), Nodes::from_slice)
+        };
+        self.isr = merged(&self.isr, &change.isr);
+        self.rare = Sparse::from(RareLists {
+            removing_replicas: merged(&self.rare.removing_replicas, &change.removing_replicas),
+            adding_replicas: merged(&self.rare.adding_replicas, &change.adding_replicas),
+            elr: merged(&self.rare.elr, &change.eligible_leader_replicas),
+            last_known_elr: merged(&self.rare.last_known_elr, &change.last_known_elr),
+        });
         if change.leader != NO_LEADER_CHANGE {
             self.leader = change.leader;
             self.leader_epoch = LeaderEpoch(self.leader_epoch.0.wrapping_add(1));
