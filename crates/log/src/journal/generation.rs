@@ -24,9 +24,12 @@ use crate::segment::WriteBuffers;
 
 /// How many write buffers are flushed in parallel at a time. Fewer are left to one thread.
 const FLUSHED_TOGETHER: usize = 1024;
+/// After so many files a flush syncs the file system, because other syncs on the disk wait behind all that it writes.
+const SYNCED_TOGETHER: usize = 2048;
 
 /// How the sync of a generation's logs shares the machine with clients.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Pace {
     /// Whether the logs are synced together, which delays other syncs.
     pub(super) is_urgent: bool,
@@ -34,11 +37,13 @@ pub(super) struct Pace {
     pub(super) is_parallel: bool,
     /// Whether to stop flushing write buffers, and leave the rest to a later call.
     pub(super) yields: bool,
+    /// Whether the journal is being closed, so that no client waits for the disk and one sync may cover all files.
+    pub(super) is_last: bool,
 }
 
 impl Pace {
     /// For work that a client waits for.
-    const FULL: Pace = Pace { is_urgent: true, is_parallel: true, yields: false };
+    const FULL: Pace = Pace { is_urgent: true, is_parallel: true, yields: false, is_last: false };
 }
 
 /// How far the sync of a generation's logs has got.
@@ -388,7 +393,8 @@ impl SegmentSyncer {
             flushed.map_err(SyncError::of_flush)?;
             unsynced.extend(part);
             if let Some(whole) = &self.whole
-                && self.buffers.is_sync_due()
+                && !pace.is_last
+                && self.buffers.closed_unsynced() >= SYNCED_TOGETHER
             {
                 self.buffers.take_closed_unsynced();
                 whole.sync(usize::MAX, &mut || ())?;

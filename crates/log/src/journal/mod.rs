@@ -61,6 +61,8 @@ const INITIAL_LEN_DIVISOR: usize = 64;
 const ROOM_FACTOR: u64 = 8;
 /// The journal is emptied at least this often.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(10);
+/// It is also emptied when this many files of new logs are not synced.
+const CREATED_UNSYNCED_MAX: usize = 8192;
 /// How long a call of [`Journal::postpone`] holds, and how long such calls can delay one flush.
 const POSTPONEMENT: Duration = Duration::from_secs(1);
 const POSTPONED_MAX: Duration = Duration::from_secs(20);
@@ -101,6 +103,8 @@ struct State {
     previous: Option<Arc<Generation>>,
     /// The number of callers waiting for a rotation.
     waiting: usize,
+    /// [`Journal::close`] has been called, and may be waiting for a rotation that is running.
+    is_closing: bool,
     wants_room: bool,
     /// [`Journal::make_room`] is about to run, or has found the disk too full since the last flush.
     is_room_claimed: bool,
@@ -305,7 +309,8 @@ impl Journal {
     pub fn tick(&self) -> Result<bool, LogError> {
         self.buffers.set_space(self.space());
         let (interval, count) = (self.tick_interval(), self.buffers.count());
-        let is_short = count > 0 && !self.buffers.has_room(0) || self.buffers.is_sync_due();
+        let is_short =
+            count > 0 && !self.buffers.has_room(0) || self.buffers.closed_unsynced() >= CREATED_UNSYNCED_MAX;
         {
             let mut state = self.state.lock();
             state.age += interval;
@@ -371,6 +376,7 @@ impl Journal {
     ///
     /// Errors: `Io`.
     pub fn close(&self) -> Result<(), LogError> {
+        self.state.lock().is_closing = true;
         self.urgently(|rotation| {
             (rotation.is_closed, rotation.spare) = (true, None);
             self.rotate(rotation)?;
@@ -445,6 +451,7 @@ impl Journal {
                 is_urgent: is_needed || self.files.is_crowded(),
                 is_parallel: is_needed || has_paused,
                 yields,
+                is_last: state.is_closing,
             }
         };
         let Some(mut file) = previous.finish(&self.syncer, &pace)? else { return Ok(Progress::Yielded) };

@@ -35,8 +35,6 @@ const MARGIN: Space = Space { available_bytes: 1 << 30, total_bytes: 0, availabl
 const NEW_LOG: (u64, u64) = (3 * 4096, 3);
 /// The memory that a buffer takes beside its batches, in bytes.
 const OVERHEAD: usize = 256;
-/// The most files that one sync of the file system should have to write. Other syncs on the disk wait behind it.
-const CLOSED_UNSYNCED_MAX: usize = 8192;
 /// The registry keeps room for this many buffers however few there are.
 const KEPT_CAPACITY: usize = 1024;
 
@@ -239,9 +237,9 @@ impl WriteBuffers {
         self.closed_unsynced.swap(0, Ordering::AcqRel) > 0
     }
 
-    /// Whether so many files were closed without a sync that they should be synced before more are written.
-    pub(crate) fn is_sync_due(&self) -> bool {
-        self.closed_unsynced.load(Ordering::Acquire) >= CLOSED_UNSYNCED_MAX
+    /// How many files have been closed without a sync since [`WriteBuffers::take_closed_unsynced`].
+    pub(crate) fn closed_unsynced(&self) -> usize {
+        self.closed_unsynced.load(Ordering::Acquire)
     }
 }
 
