@@ -12,8 +12,8 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::repo::Repo;
 use crate::step::Step;
 
-/// C flags that avoid glibc-only functions: the fortified ones, and C23's number parsers.
-const HEADERS_OF_GLIBC: &str = "-U_FORTIFY_SOURCE -std=gnu11";
+/// C flags that avoid glibc-only functions: the fortified ones, C23's number parsers, and mimalloc's `backtrace`.
+const HEADERS_OF_GLIBC: &str = "-U_FORTIFY_SOURCE -std=gnu11 -DMI_HAS_EXECINFOH=0";
 
 /// Returns cargo's target directory.
 pub fn target_dir(repo: &Repo) -> Result<PathBuf> {

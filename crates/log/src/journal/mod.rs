@@ -59,7 +59,7 @@ const SINGLY_MAX: usize = 64;
 const INITIAL_LEN_DIVISOR: usize = 64;
 /// A file is only made, grown or kept while the disk has this many times its size free.
 const ROOM_FACTOR: u64 = 8;
-/// The journal is emptied at least this often.
+/// The journal is emptied this often, unless that is postponed.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(10);
 /// It is also emptied when this many files of new logs are not synced.
 const CREATED_UNSYNCED_MAX: usize = 8192;
