@@ -31,8 +31,6 @@ pub struct Options {
 }
 
 const READ_BYTES: usize = 4 << 20;
-/// More files than this are synced by one `syncfs`, which is faster.
-const SYNCED_SINGLY_MAX: usize = 3;
 /// The API key and its oldest and newest version. FindCoordinator (10) is listed only because librdkafka otherwise
 /// assumes that the broker is too old for lz4.
 const VERSIONS: [(i16, i16, i16); 8] =
@@ -120,12 +118,10 @@ fn serve(broker: &Broker, mut stream: TcpStream) -> io::Result<()> {
 }
 
 fn settle(broker: &Broker, dirty: &[Arc<Partition>]) -> io::Result<()> {
-    match dirty {
-        _ if !broker.sync => {}
-        [first, ..] if dirty.len() > SYNCED_SINGLY_MAX => rustix::fs::syncfs(&first.file)?,
-        _ => dirty.iter().try_for_each(|partition| partition.file.sync_data())?,
-    }
     for partition in dirty {
+        if broker.sync {
+            partition.file.sync_data()?;
+        }
         partition.grown.notify_all();
     }
     Ok(())
