@@ -191,19 +191,17 @@ fn apply(state: &mut State) -> Result<(), LogError> {
             let header = batch.header();
             let (epoch, next) = (header.leader_epoch(), header.next_offset());
             snapshots.last_timestamp = header.max_timestamp();
-            for_each_record(batch, |offset, value| {
+            for_each_run(batch, from, log.dir(), |run| {
                 // The caller halts the node once it is refused.
-                if offset >= from && features::lasting_refusal(builder.state()).is_none() {
-                    snapshots.bytes_since += value.len() as u64;
-                    let change = Change::decode(&value).map_err(|error| corrupt(log.dir(), &error))?;
-                    if controlling.is_some() {
-                        warnings.note(builder.state(), &change);
-                    }
-                    builder.apply(offset, epoch, &change);
+                if features::lasting_refusal(builder.state()).is_some() {
+                    return;
                 }
-                Ok(())
-            })
-            .map_err(|fault| fault.at(log.dir()))?;
+                snapshots.bytes_since += run.bytes;
+                if controlling.is_some() {
+                    run.changes.iter().for_each(|change| warnings.note(builder.state(), change));
+                }
+                builder.apply_all(run.offset, epoch, &run.changes);
+            })?;
             builder.skip_to(next, epoch);
         }
     }
@@ -226,6 +224,49 @@ impl Fault {
     }
 }
 
+/// Changes at consecutive offsets, each of which [continues](Change::is_continued_by) the one before.
+#[derive(Default)]
+pub(super) struct Run {
+    offset: Offset,
+    pub(super) changes: Vec<Change>,
+    /// The size of their records.
+    bytes: u64,
+}
+
+/// Decodes the changes of a batch from offset `from` on, and calls `each` with one run after the other.
+///
+/// Errors: `Corrupt`, with `path`.
+pub(super) fn for_each_run(
+    batch: Batch<'_>,
+    from: Offset,
+    path: &Path,
+    mut each: impl FnMut(&Run),
+) -> Result<(), LogError> {
+    let mut run = Run::default();
+    for_each_record(batch, |offset, value| {
+        if offset < from {
+            return Ok(());
+        }
+        let change = Change::decode(&value).map_err(|error| corrupt(path, &error))?;
+        let is_next = offset == run.offset.plus(run.changes.len() as i64);
+        if run.changes.last().is_some_and(|last| !(is_next && last.is_continued_by(&change))) {
+            each(&run);
+            run.changes.clear();
+        }
+        if run.changes.is_empty() {
+            (run.offset, run.bytes) = (offset, 0);
+        }
+        run.changes.push(change);
+        run.bytes += value.len() as u64;
+        Ok(())
+    })
+    .map_err(|fault| fault.at(path))?;
+    if !run.changes.is_empty() {
+        each(&run);
+    }
+    Ok(())
+}
+
 /// Calls `each` with the offset and value of every record of a data batch. Skips control batches.
 pub(super) fn for_each_record(
     batch: Batch<'_>,
@@ -234,10 +275,10 @@ pub(super) fn for_each_record(
     if batch.header().is_control() {
         return Ok(());
     }
-    let body = decompress(batch, DECOMPRESSED_BYTES_MAX).map_err(Fault::Batch)?;
+    let body = Bytes::copy_from_slice(&decompress(batch, DECOMPRESSED_BYTES_MAX).map_err(Fault::Batch)?);
     for record in Records::new(batch.header(), &body) {
         let record = record.map_err(Fault::Batch)?;
-        each(record.offset, Bytes::copy_from_slice(record.value.unwrap_or_default())).map_err(Fault::Log)?;
+        each(record.offset, body.slice_ref(record.value.unwrap_or_default())).map_err(Fault::Log)?;
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use chronik_state::cluster::ClusterState;
 use chronik_state::records::Change;
 use chronik_types::Offset;
 
-use super::committed::{control_records, for_each_record};
+use super::committed::{control_records, for_each_run};
 use super::store::corrupt;
 
 /// The decoded contents of a snapshot.
@@ -103,16 +103,13 @@ impl SnapshotReader {
             });
             return read.map_err(|error| corrupt(path, &error));
         }
-        let read = for_each_record(batch, |_, value| {
-            let change = Change::decode(&value).map_err(|error| corrupt(path, &error))?;
+        for_each_run(batch, Offset::ZERO, path, |run| {
             if id.offset == Offset::ZERO {
-                content.bootstrap.push(change);
+                content.bootstrap.extend_from_slice(&run.changes);
             } else {
-                content.state.apply(&change);
+                content.state.apply_all(&run.changes);
             }
-            Ok(())
-        });
-        read.map_err(|fault| fault.at(path))
+        })
     }
 }
 

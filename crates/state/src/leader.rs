@@ -83,9 +83,7 @@ impl<M: Machine, T> Leader<M, T> {
         assert!(!self.is_busy(), "no command is decided between the steps of another");
         let Decision { changes, reply } =
             self.machine.decide(DecisionContext { now, end: self.end }, command);
-        for change in &changes {
-            self.machine.apply(change);
-        }
+        self.machine.apply_all(&changes);
         let base_offset = self.end;
         self.end = self.end.plus(changes.len() as i64);
         match M::next_step(reply) {

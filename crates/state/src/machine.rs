@@ -50,6 +50,13 @@ pub trait Machine {
     /// panics.
     fn apply(&mut self, change: &Self::Change);
 
+    /// Like [`Machine::apply`] for each change, which a machine may do faster.
+    fn apply_all(&mut self, changes: &[Self::Change]) {
+        for change in changes {
+            self.apply(change);
+        }
+    }
+
     /// Tells a final reply from one that names the next step of its command. That step must be decided before any
     /// other command changes the state.
     fn next_step(reply: Self::Reply) -> ControlFlow<Self::Reply, Self::Command> {

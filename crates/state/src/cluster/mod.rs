@@ -72,6 +72,10 @@ impl Machine for ClusterMachine {
         self.state.apply(change);
     }
 
+    fn apply_all(&mut self, changes: &[Change]) {
+        self.state.apply_all(changes);
+    }
+
     fn next_step(reply: CommandReply) -> ControlFlow<CommandReply, Command> {
         match reply {
             CommandReply::Unfinished(next) => ControlFlow::Continue(*next),

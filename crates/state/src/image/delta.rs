@@ -97,8 +97,15 @@ impl ImageDelta {
         self.unknown |= next.unknown;
     }
 
-    /// Records the effect that `change` will have on `before`.
-    pub(super) fn note(&mut self, before: &ClusterState, change: &Change) {
+    /// Records the effect that a [run](Change::is_continued_by) of changes will have on `before`.
+    pub(super) fn note_run(&mut self, before: &ClusterState, run: &[Change]) {
+        self.partitions.extend(run.iter().filter_map(Change::partition_key));
+        for change in run {
+            self.note(before, change);
+        }
+    }
+
+    fn note(&mut self, before: &ClusterState, change: &Change) {
         match &change.record {
             Record::Topic(record) => {
                 self.topics_created.insert(record.topic_id);
@@ -107,13 +114,11 @@ impl ImageDelta {
             Record::RemoveTopic(record) => self.note_removal(before, record.topic_id),
             Record::Partition(record) => {
                 self.layouts.insert(record.topic_id);
-                self.partitions.insert((record.topic_id, record.partition_id));
             }
             Record::PartitionChange(record) => {
                 if record.replicas.is_some() {
                     self.layouts.insert(record.topic_id);
                 }
-                self.partitions.insert((record.topic_id, record.partition_id));
             }
             Record::ClearElr(record) => self.note_cleared_elrs(before, &record.topic_name),
             Record::RegisterBroker(record) => {

@@ -101,19 +101,28 @@ impl ImageBuilder {
     /// # Panics
     /// If `offset` is below [`ImageBuilder::end`], or the change contradicts the state.
     pub fn apply(&mut self, offset: Offset, epoch: LeaderEpoch, change: &Change) {
+        self.apply_all(offset, epoch, std::slice::from_ref(change));
+    }
+
+    /// Like [`ImageBuilder::apply`], for changes at consecutive offsets from `offset` on.
+    pub fn apply_all(&mut self, offset: Offset, epoch: LeaderEpoch, changes: &[Change]) {
         assert!(
             offset >= self.end,
             "the change at {offset} was applied already: the image ends at {}",
             self.end
         );
-        match change.record {
-            Record::BeginTransaction(_) => self.before_transaction = Some(self.delta.clone()),
-            Record::EndTransaction(_) => self.before_transaction = None,
-            Record::AbortTransaction(_) => self.delta = self.before_transaction.take().unwrap_or_default(),
-            _ => self.delta.note(&self.state, change),
+        for run in changes.chunk_by(Change::is_continued_by) {
+            match run[0].record {
+                Record::BeginTransaction(_) => self.before_transaction = Some(self.delta.clone()),
+                Record::EndTransaction(_) => self.before_transaction = None,
+                Record::AbortTransaction(_) => {
+                    self.delta = self.before_transaction.take().unwrap_or_default()
+                }
+                _ => self.delta.note_run(&self.state, run),
+            }
+            self.state.apply_all(run);
         }
-        self.state.apply(change);
-        self.end = offset.next();
+        self.end = offset.plus(changes.len() as i64);
         self.epoch = epoch;
     }
 

@@ -85,7 +85,7 @@ macro_rules! records {
                         let record = $struct::read_at(&mut from, version)?;
                         from.end().map(|()| Record::$variant(record))
                     })*
-                    _ => Ok(Record::Unknown { key, body: from.rest() }),
+                    _ => Ok(Record::Unknown { key, body: Bytes::copy_from_slice(&from.rest()) }),
                 }
             }
 

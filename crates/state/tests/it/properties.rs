@@ -238,6 +238,27 @@ proptest! {
     }
 }
 
+#[test]
+fn changes_that_are_applied_together_have_the_effect_of_each_in_turn() {
+    let mut cluster = Cluster::of(3);
+    let (state, end) = (cluster.state().clone(), cluster.leader.end());
+    let [mut singly, mut together] = [(); 2].map(|()| ImageBuilder::new(state.clone(), end, LeaderEpoch(1)));
+    let fence = Heartbeat { want_fence: true, ..heartbeat(2, cluster.epoch(2)) };
+    let commands: [Command; 2] = [create(vec![topic("a", 150, 3), topic("b", 70, 1)]).into(), fence.into()];
+    for command in commands {
+        let changes: Vec<_> = cluster.decide(command).into_iter().flat_map(|batch| batch.changes).collect();
+        assert!(changes.len() > 150);
+        together.apply_all(together.end(), LeaderEpoch(1), &changes);
+        for change in &changes {
+            singly.apply(singly.end(), LeaderEpoch(1), change);
+        }
+        let [singly, together] = [&mut singly, &mut together].map(|builder| builder.publish().unwrap());
+        assert_eq!((&together.image.state, &together.delta), (&singly.image.state, &singly.delta));
+        check(&together.image.state);
+        check_delta(&together);
+    }
+}
+
 /// Whatever differs between two images is in the delta.
 fn check_delta(published: &chronik_state::image::Published) {
     let (before, now, delta) = (&published.before.state, &published.image.state, &published.delta);

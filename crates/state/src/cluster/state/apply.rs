@@ -10,15 +10,41 @@ use chronik_types::TopicId;
 use imbl::OrdMap;
 
 use super::config::{ConfigResource, ResourceKind};
+use super::index::IndexUpdate;
 use super::nodes::{Broker, Controller};
+use super::partition_set::word_and_bit;
 use super::topics::{Partition, Topic};
-use super::{ClusterState, quota_entity};
+use super::{ClusterState, PartitionKey, quota_entity};
 use crate::records::{
     BrokerRegistrationChangeRecord, Change, ClientQuotaRecord, ConfigRecord, FeatureLevelRecord, Name,
-    PartitionChangeRecord, PartitionRecord, Record, TopicRecord,
+    PartitionChangeRecord, Record, TopicRecord,
 };
 
+impl Change {
+    /// The partition that this record creates or changes.
+    pub(crate) fn partition_key(&self) -> Option<PartitionKey> {
+        match &self.record {
+            Record::Partition(record) => Some((record.topic_id, record.partition_id)),
+            _ => self.partition(),
+        }
+    }
+
+    /// Whether `next` concerns a later, neighbouring partition of the same topic. A *run* of such records is cheaper to
+    /// apply together, and none of them depends on another.
+    pub fn is_continued_by(&self, next: &Change) -> bool {
+        let keys = self.partition_key().zip(next.partition_key());
+        keys.is_some_and(|(own, next)| own < next && word_and_bit(own).0 == word_and_bit(next).0)
+    }
+}
+
 impl ClusterState {
+    /// Like [`ClusterState::apply`] for each change.
+    pub fn apply_all(&mut self, changes: &[Change]) {
+        for run in changes.chunk_by(Change::is_continued_by) {
+            if let [only] = run { self.apply(only) } else { self.apply_run(run) }
+        }
+    }
+
     /// Applies one committed (or speculative) change.
     ///
     /// # Panics
@@ -27,8 +53,7 @@ impl ClusterState {
         match &change.record {
             Record::Topic(record) => self.add_topic(record),
             Record::RemoveTopic(record) => self.remove_topic(record.topic_id),
-            Record::Partition(record) => self.set_partition(record),
-            Record::PartitionChange(record) => self.change_partition(record),
+            Record::Partition(_) | Record::PartitionChange(_) => self.apply_run(std::slice::from_ref(change)),
             Record::ClearElr(record) => self.clear_elr(&record.topic_name),
             Record::RegisterBroker(record) => {
                 self.brokers.insert(record.broker_id, Arc::new(Broker::from_record(record)));
@@ -126,21 +151,30 @@ impl ClusterState {
         }
     }
 
-    fn set_partition(&mut self, record: &PartitionRecord) {
-        let partitions = &mut topic_mut(&mut self.topics, record.topic_id).partitions;
-        let (before, after) = partitions.insert(record.partition_id, Partition::from_record(record));
-        self.index.note((record.topic_id, record.partition_id), before.as_ref(), Some(after));
-    }
-
-    fn change_partition(&mut self, record: &PartitionChangeRecord) {
-        let topic = topic_mut(&mut self.topics, record.topic_id);
-        let index = record.partition_id;
-        let Some(partition) = topic.partitions.get_mut(index) else {
-            panic!("partition {}-{index} changes, but there is none", topic.name)
-        };
-        let before = partition.clone();
-        partition.merge(record);
-        self.index.note((record.topic_id, index), Some(&before), Some(partition));
+    /// Applies a [run](Change::is_continued_by) of partition records.
+    fn apply_run(&mut self, run: &[Change]) {
+        let (id, _) = run[0].partition_key().expect("a run consists of partition records");
+        let (topic, mut update) = (topic_mut(&mut self.topics, id), IndexUpdate::default());
+        for change in run {
+            match &change.record {
+                Record::Partition(record) => {
+                    let index = record.partition_id;
+                    let (before, after) = topic.partitions.insert(index, Partition::from_record(record));
+                    update.note((id, index), before.as_ref(), Some(after));
+                }
+                Record::PartitionChange(record) => {
+                    let index = record.partition_id;
+                    let Some(partition) = topic.partitions.get_mut(index) else {
+                        panic!("partition {}-{index} changes, but there is none", topic.name)
+                    };
+                    let before = partition.clone();
+                    partition.merge(record);
+                    update.note((id, index), Some(&before), Some(partition));
+                }
+                _ => unreachable!("a run consists of partition records"),
+            }
+        }
+        self.index.apply(&update);
     }
 
     fn clear_elr(&mut self, name: &Name) {
@@ -165,13 +199,13 @@ impl ClusterState {
         let touched: Vec<_> =
             topic.partitions.iter().filter(|(_, p)| has_elr(p)).map(|(index, _)| *index).collect();
         for index in touched {
-            self.change_partition(&PartitionChangeRecord {
+            self.apply(&Change::new(PartitionChangeRecord {
                 partition_id: index,
                 topic_id: id,
                 eligible_leader_replicas: Some(Vec::new()),
                 last_known_elr: Some(Vec::new()),
                 ..Default::default()
-            });
+            }));
         }
     }
 

@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use chronik_types::{NodeId, PartitionIndex};
 use imbl::OrdMap;
+use smallvec::SmallVec;
 
+use super::partition_set::{Word, word_and_bit};
 use super::{ClusterState, FIRST_KEY, Partition, PartitionKey, PartitionSet, Topic};
 
 /// A partition, with its topic and index.
@@ -44,57 +46,102 @@ struct OfBroker {
     under_replicated: usize,
 }
 
-impl Index {
-    /// Updates the indexes for a partition that was created, changed or removed.
+/// The partitions of one word that enter a set, and those that leave it.
+#[derive(Clone, Copy, Default)]
+struct Moves {
+    added: u64,
+    removed: u64,
+}
+
+impl Moves {
+    fn note(&mut self, bit: u64, was_member: bool, is_member: bool) {
+        self.added |= if is_member && !was_member { bit } else { 0 };
+        self.removed |= if was_member && !is_member { bit } else { 0 };
+    }
+}
+
+/// A change of [`OfBroker`].
+#[derive(Default)]
+struct BrokerUpdate {
+    replicas: Moves,
+    led: isize,
+    under_replicated: isize,
+}
+
+/// The effect on the indexes of changes to neighbouring partitions, which then share their lookups.
+#[derive(Default)]
+pub(super) struct IndexUpdate {
+    word: Option<Word>,
+    /// The partitions that have been noted.
+    noted: u64,
+    count: isize,
+    by_broker: SmallVec<[(NodeId, BrokerUpdate); 4]>,
+    leaderless: Moves,
+    imbalanced: Moves,
+    reassigning: Moves,
+}
+
+impl IndexUpdate {
+    /// Notes that a partition was created, changed or removed. Each partition is noted at most once.
     pub(super) fn note(&mut self, key: PartitionKey, before: Option<&Partition>, after: Option<&Partition>) {
-        self.count = self.count + usize::from(after.is_some()) - usize::from(before.is_some());
+        let (word, bit) = word_and_bit(key);
+        assert!(*self.word.get_or_insert(word) == word && self.noted & bit == 0, "distinct neighbours");
+        self.noted |= bit;
+        self.count += isize::from(after.is_some()) - isize::from(before.is_some());
         let [old, new] = [before, after].map(|partition| partition.map_or(&[][..], |it| &it.replicas));
         if old != new {
-            for gone in old.iter().filter(|node| !new.contains(node)) {
-                self.update(*gone, |broker| broker.replicas.remove(key));
-            }
-            for come in new.iter().filter(|node| !old.contains(node)) {
-                self.update(*come, |broker| broker.replicas.insert(key));
+            for node in old.iter().chain(new) {
+                self.broker(*node).replicas.note(bit, old.contains(node), new.contains(node));
             }
         }
-        let [old, new] = [before, after].map(|partition| {
-            let led = partition.filter(|partition| partition.has_leader())?;
-            Some((led.leader, usize::from(led.isr.len() < led.replicas.len())))
-        });
-        if let Some((leader, under_replicated)) = old.filter(|_| old != new) {
-            self.update(leader, |broker| {
-                broker.led -= 1;
-                broker.under_replicated -= under_replicated;
-            });
+        for (partition, sign) in [(before, -1), (after, 1)] {
+            if let Some(led) = partition.filter(|partition| partition.has_leader()) {
+                let broker = self.broker(led.leader);
+                broker.led += sign;
+                broker.under_replicated += sign * isize::from(led.isr.len() < led.replicas.len());
+            }
         }
-        if let Some((leader, under_replicated)) = new.filter(|_| old != new) {
-            self.update(leader, |broker| {
-                broker.led += 1;
-                broker.under_replicated += under_replicated;
-            });
-        }
-        let put = |set: &mut PartitionSet, belongs: fn(&Partition) -> bool| match (
-            before.is_some_and(belongs),
-            after.is_some_and(belongs),
-        ) {
-            (false, true) => set.insert(key),
-            (true, false) => set.remove(key),
-            _ => {}
+        let note = |moves: &mut Moves, belongs: fn(&Partition) -> bool| {
+            moves.note(bit, before.is_some_and(belongs), after.is_some_and(belongs));
         };
-        put(&mut self.leaderless, |partition| !partition.has_leader());
-        put(&mut self.imbalanced, |partition| !partition.is_led_by_preferred());
-        put(&mut self.reassigning, Partition::is_reassigning);
+        note(&mut self.leaderless, |partition| !partition.has_leader());
+        note(&mut self.imbalanced, |partition| !partition.is_led_by_preferred());
+        note(&mut self.reassigning, Partition::is_reassigning);
     }
 
-    fn update(&mut self, id: NodeId, change: impl FnOnce(&mut OfBroker)) {
-        let broker = match self.by_broker.get_mut(&id) {
-            Some(broker) => broker,
-            None => self.by_broker.entry(id).or_default(),
-        };
-        change(broker);
-        if broker.replicas.is_empty() && broker.led == 0 {
-            self.by_broker.remove(&id);
+    fn broker(&mut self, id: NodeId) -> &mut BrokerUpdate {
+        let at = self.by_broker.iter().position(|(known, _)| *known == id).unwrap_or_else(|| {
+            self.by_broker.push((id, BrokerUpdate::default()));
+            self.by_broker.len() - 1
+        });
+        &mut self.by_broker[at].1
+    }
+}
+
+impl Index {
+    /// Updates the indexes for one partition that was created or removed.
+    pub(super) fn note(&mut self, key: PartitionKey, before: Option<&Partition>, after: Option<&Partition>) {
+        let mut update = IndexUpdate::default();
+        update.note(key, before, after);
+        self.apply(&update);
+    }
+
+    pub(super) fn apply(&mut self, update: &IndexUpdate) {
+        let Some(word) = update.word else { return };
+        let apply = |set: &mut PartitionSet, moves: Moves| set.update(word, moves.added, moves.removed);
+        self.count = self.count.strict_add_signed(update.count);
+        for (id, change) in &update.by_broker {
+            let broker = self.by_broker.entry(*id).or_default();
+            apply(&mut broker.replicas, change.replicas);
+            broker.led = broker.led.strict_add_signed(change.led);
+            broker.under_replicated = broker.under_replicated.strict_add_signed(change.under_replicated);
+            if broker.replicas.is_empty() && broker.led == 0 {
+                self.by_broker.remove(id);
+            }
         }
+        apply(&mut self.leaderless, update.leaderless);
+        apply(&mut self.imbalanced, update.imbalanced);
+        apply(&mut self.reassigning, update.reassigning);
     }
 }
 

@@ -13,15 +13,18 @@ pub(crate) const FIRST_KEY: PartitionKey = (TopicId::ZERO, PartitionIndex(i32::M
 
 const BITS: i32 = u64::BITS as i32;
 
+/// Up to [`BITS`] neighbouring partitions: their topic, and their indexes divided by that number.
+pub(super) type Word = (TopicId, i32);
+
 /// A set of partitions, sorted by topic id and index. Cheap to clone.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct PartitionSet {
-    /// The members' bits by topic and index divided by [`BITS`]; never zero.
-    words: OrdMap<(TopicId, i32), u64>,
+    /// The members' bits; never zero.
+    words: OrdMap<Word, u64>,
     len: usize,
 }
 
-fn word_and_bit((topic, index): PartitionKey) -> ((TopicId, i32), u64) {
+pub(super) fn word_and_bit((topic, index): PartitionKey) -> (Word, u64) {
     ((topic, index.0.div_euclid(BITS)), 1 << index.0.rem_euclid(BITS))
 }
 
@@ -62,34 +65,40 @@ impl PartitionSet {
 
     pub(crate) fn insert(&mut self, key: PartitionKey) {
         let (word, bit) = word_and_bit(key);
-        self.insert_bits(word, bit);
+        self.update(word, bit, 0);
+    }
+
+    /// Adds partitions. That is cheapest if neighbours follow each other.
+    pub(crate) fn extend(&mut self, keys: impl Iterator<Item = PartitionKey>) {
+        let mut keys = keys.map(word_and_bit).peekable();
+        while let Some((word, mut bits)) = keys.next() {
+            while let Some((_, bit)) = keys.next_if(|(next, _)| *next == word) {
+                bits |= bit;
+            }
+            self.update(word, bits, 0);
+        }
     }
 
     /// Adds all partitions of another set.
     pub(crate) fn insert_all(&mut self, other: &PartitionSet) {
         for (word, bits) in &other.words {
-            self.insert_bits(*word, *bits);
+            self.update(*word, *bits, 0);
         }
     }
 
-    fn insert_bits(&mut self, word: (TopicId, i32), mut added: u64) {
-        if let Some(bits) = self.words.get_mut(&word) {
-            added &= !*bits;
-            *bits |= added;
-        } else {
-            self.words.insert(word, added);
+    /// Adds and then removes partitions of one word.
+    pub(super) fn update(&mut self, word: Word, added: u64, removed: u64) {
+        if added | removed == 0 {
+            return;
         }
-        self.len += added.count_ones() as usize;
-    }
-
-    pub(crate) fn remove(&mut self, key: PartitionKey) {
-        let (word, bit) = word_and_bit(key);
-        let Some(bits) = self.words.get_mut(&word).filter(|bits| **bits & bit != 0) else { return };
-        *bits &= !bit;
-        self.len -= 1;
-        if *bits == 0 {
+        let before = self.words.get(&word).copied().unwrap_or(0);
+        let after = (before | added) & !removed;
+        if after == 0 && before != 0 {
             self.words.remove(&word);
+        } else if after != before {
+            self.words.insert(word, after);
         }
+        self.len = self.len + after.count_ones() as usize - before.count_ones() as usize;
     }
 
     /// Removes all partitions of a topic.
@@ -133,10 +142,16 @@ mod tests {
                     }
                     1 => {
                         let key = model.range(key..).next().copied().unwrap_or(key);
-                        set.remove(key);
+                        let (word, bit) = word_and_bit(key);
+                        set.update(word, 0, bit);
                         model.remove(&key);
                     }
                     2 => set.insert_all(&set.clone()),
+                    3 => {
+                        let keys = (60..70).map(|index| (key.0, PartitionIndex(index)));
+                        set.extend(keys.clone());
+                        model.extend(keys);
+                    }
                     _ => {
                         set.insert(key);
                         model.insert(key);

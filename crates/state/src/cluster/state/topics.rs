@@ -208,16 +208,22 @@ impl Partition {
         if let Some(directories) = &change.directories {
             self.directories = padded(directories, self.replicas.len(), UNASSIGNED_DIRECTORY);
         }
-        let merged = |list: &Nodes, changed: &Option<Vec<NodeId>>| {
-            changed.as_deref().map_or_else(|| list.clone(), Nodes::from_slice)
-        };
-        self.isr = merged(&self.isr, &change.isr);
-        self.rare = Sparse::from(RareLists {
-            removing_replicas: merged(&self.rare.removing_replicas, &change.removing_replicas),
-            adding_replicas: merged(&self.rare.adding_replicas, &change.adding_replicas),
-            elr: merged(&self.rare.elr, &change.eligible_leader_replicas),
-            last_known_elr: merged(&self.rare.last_known_elr, &change.last_known_elr),
-        });
+        if let Some(isr) = &change.isr {
+            self.isr = Nodes::from_slice(isr);
+        }
+        if let Some(removing) = &change.removing_replicas {
+            self.rare.removing_replicas = Nodes::from_slice(removing);
+        }
+        if let Some(adding) = &change.adding_replicas {
+            self.rare.adding_replicas = Nodes::from_slice(adding);
+        }
+        if let Some(elr) = &change.eligible_leader_replicas {
+            self.rare.elr = Nodes::from_slice(elr);
+        }
+        if let Some(last_known) = &change.last_known_elr {
+            self.rare.last_known_elr = Nodes::from_slice(last_known);
+        }
+        self.rare.shrink();
         if change.leader != NO_LEADER_CHANGE {
             self.leader = change.leader;
             self.leader_epoch = LeaderEpoch(self.leader_epoch.0.wrapping_add(1));
