@@ -254,7 +254,7 @@ impl LogDir {
             let path = self.path.join(&**name);
             // The replay reports an error.
             let Ok(mut content) = self.look_into(&path, summaries.get(name.as_bytes())) else { return false };
-            let open = || disk.open(&path.join(Kind::Log.name(Offset::ZERO)), Mode::Read)?.len();
+            let open = || disk.open(&Kind::Log.path(&path, Offset::ZERO), Mode::Read)?.len();
             let is_bare = content.folder != Folder::Unknown
                 && content.topic_id == Some(topic_id)
                 && content.segment_len.or_else(|| open().ok()).is_some_and(|len| lengths.contains(&len));

@@ -60,7 +60,7 @@ impl Stamps {
     }
 
     pub(crate) fn of(disk: &dyn Disk, folder: &Path) -> Option<Stamps> {
-        let segment = disk.stamp(&folder.join(Kind::Log.name(Offset::ZERO))).ok()?;
+        let segment = disk.stamp(&Kind::Log.path(folder, Offset::ZERO)).ok()?;
         Some(Stamps { folder: disk.stamp(folder).ok()?.version, segment })
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use chronik_log::disk::ONE_BY_ONE_MAX;
-use chronik_log::{CheckpointJob, LogError, Stamps};
+use chronik_log::{CheckpointJob, Journal, LogError, Stamps};
 use chronik_types::{Millis, Offset, PartitionIndex, TopicId, TopicPartition};
 use foldhash::fast::FixedState;
 use indexmap::IndexMap;
@@ -134,20 +134,20 @@ impl Checkpoints {
     /// Writes the summaries of the bare logs that have changed, if the node keeps logs bare. Call this after a journal
     /// was emptied, because a replay changes the logs that it covers. Blocks.
     pub fn summarize(&self) {
-        if self.partitions.count() <= FEW_BARE_LOGS {
+        let is_postponed = |dir: &DataDir| dir.journal.as_deref().is_some_and(Journal::is_postponed);
+        if self.partitions.count() <= FEW_BARE_LOGS || self.dirs.iter().all(|dir| is_postponed(&dir.data)) {
             return;
         }
         let mut by_dir = vec![Vec::new(); self.dirs.len()];
         self.partitions.visit(Work::Summary, Millis(i64::MIN), |partition| {
-            let is_postponed =
-                || partition.dir().journal.as_ref().is_some_and(|journal| journal.is_postponed());
-            if self.is_closing.load(Ordering::Acquire) || partition.dir().is_hanging() || is_postponed() {
+            let dir = partition.dir();
+            if self.is_closing.load(Ordering::Acquire) || dir.is_hanging() || is_postponed(&dir) {
                 return Next::Again;
             }
             let at = partition.dir_index(&self.dirs);
             let (log_dir, summaries) = (&self.dirs[at].log_dir, &mut by_dir[at]);
             // Releasing the lock marks a log again if it still needs a summary.
-            let is_due = !partition.dir().is_offline()
+            let is_due = !dir.is_offline()
                 && partition.with_log(|log, _| log.needs_summary() && !log.is_buffered()) == Some(true);
             let stamps =
                 is_due.then(|| Stamps::take(&**log_dir.files().disk(), &log_dir.log_path(&partition.name)));

@@ -18,12 +18,11 @@ use chronik_runtime::env::Env;
 use chronik_state::cluster::{ClusterOptions, STEP_PARTITIONS};
 use chronik_tier::Remote;
 use chronik_tier::bucket::{self, Bucket, Workers};
-use chronik_types::{BrokerEpoch, Offset, TopicPartition};
-use indexmap::IndexMap;
+use chronik_types::{BrokerEpoch, Offset};
 use uuid::Uuid;
 
 use super::NodeOptions;
-use crate::replicas::found::FoundLog;
+use crate::replicas::found::{FoundLog, Unclaimed};
 use crate::replicas::moves::found::{FoundFuture, FoundFutures};
 use crate::start_error::StartError;
 use crate::storage::{self, Storage};
@@ -31,7 +30,6 @@ use crate::storage::{self, Storage};
 /// With less free space than this, a start first removes the logs that are marked as deleted.
 const ROOM_BYTES_MIN: u64 = 1 << 30;
 
-type Unclaimed = IndexMap<TopicPartition, FoundLog, foldhash::fast::FixedState>;
 type Scanned = (Vec<Dir>, (Unclaimed, FoundFutures), FoundMetadata);
 
 /// What the checkpoints say about the metadata log.
@@ -61,7 +59,7 @@ impl FoundMetadata {
 /// Errors: a directory cannot be read.
 pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> Result<Scanned, StartError> {
     let mut dirs = Vec::new();
-    let (mut unclaimed, mut futures) = (IndexMap::default(), FoundFutures::default());
+    let (mut unclaimed, mut futures) = (Unclaimed::default(), FoundFutures::default());
     let mut metadata =
         FoundMetadata { clean: false, recovery_point: Offset::ZERO, broker_epoch: BrokerEpoch(-1) };
     let mut epochs = Vec::new();
@@ -92,7 +90,7 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
                 unrecovered += 1;
                 if log.kind == DirKind::Current {
                     entries.push((log.topic_partition.clone(), found.checkpoint()));
-                    unclaimed.insert(log.topic_partition, found);
+                    unclaimed.insert(&log.topic_partition, Box::new(found));
                 } else {
                     futures.push(FoundFuture { name: log.topic_partition, path: log.path, log: found });
                 }

@@ -119,8 +119,8 @@ impl Reconcile {
         self.dirs[found.dir]
             .awaits_room
             .fetch_or(opened.as_ref().err() == Some(&OpenFailure::NoRoom), Ordering::AcqRel);
-        self.opened.insert(key, opened);
-        self.unclaimed.insert(name, found);
+        self.opened.insert(&key, opened.map(Box::new));
+        self.unclaimed.insert(&name, Box::new(found));
     }
 }
 

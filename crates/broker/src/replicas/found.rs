@@ -5,9 +5,7 @@ use std::path::PathBuf;
 use chronik_log::{Folder, Log, LogError, Open, Recovery};
 use chronik_replica::dirs::{Dir, SINGLY_MAX};
 use chronik_replica::partition::LogCheckpoint;
-use chronik_types::{Offset, PartitionIndex, TopicId, TopicPartition};
-use foldhash::fast::FixedState;
-use indexmap::IndexMap;
+use chronik_types::{Offset, PartitionIndex, PartitionMap, TopicId, TopicPartition};
 
 use super::damage;
 
@@ -86,7 +84,13 @@ pub(crate) enum OpenFailure {
 }
 
 /// Logs opened ahead of their partitions, so that recovery does not hold the reconcile lock.
-pub(crate) type Opened = IndexMap<(TopicId, PartitionIndex), Result<Log, OpenFailure>, FixedState>;
+pub(crate) type Opened = PartitionMap<(TopicId, PartitionIndex), OpenResult>;
+
+/// Boxed, because a start moves it through several lists.
+type OpenResult = Result<Box<Log>, OpenFailure>;
+
+/// The logs that were found at start and that no partition has claimed yet.
+pub(crate) type Unclaimed = PartitionMap<TopicPartition, Box<FoundLog>>;
 
 /// A log to be opened outside the reconcile lock.
 pub(crate) struct ToOpen {
@@ -97,7 +101,10 @@ pub(crate) struct ToOpen {
 
 /// Opens logs of one directory. Also returns the files that they no longer need. Blocks for the duration of their
 /// recovery.
-pub(crate) fn open_logs(dir: &Dir, logs: Vec<ToOpen>) -> (Opened, Vec<PathBuf>) {
+pub(crate) fn open_logs(
+    dir: &Dir,
+    logs: Vec<ToOpen>,
+) -> (Vec<((TopicId, PartitionIndex), OpenResult)>, Vec<PathBuf>) {
     let key = |log: &ToOpen| (log.open.topic_id, log.name.partition);
     if dir.data.is_offline() {
         return (logs.iter().map(|log| (key(log), Err(OpenFailure::Offline))).collect(), Vec::new());
@@ -110,7 +117,7 @@ pub(crate) fn open_logs(dir: &Dir, logs: Vec<ToOpen>) -> (Opened, Vec<PathBuf>) 
         if let Ok((_, recovery)) = &mut result {
             leftovers.append(&mut recovery.leftovers);
         }
-        (key(&log), finish_open(&log.name, dir, log.open, result))
+        (key(&log), finish_open(&log.name, dir, log.open, result).map(Box::new))
     };
     (logs.into_iter().zip(results).map(finish).collect(), leftovers)
 }

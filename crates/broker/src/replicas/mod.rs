@@ -95,10 +95,8 @@ impl Replicas {
         let mut opened = Opened::default();
         for (at, logs) in opening {
             let (logs, leftovers) = logs.await;
-            if opened.is_empty() {
-                opened = logs;
-            } else {
-                opened.extend(logs);
+            for (key, log) in logs {
+                opened.insert(&key, log);
             }
             self.dirs[at].deleted.lock().extend(leftovers);
         }

@@ -30,7 +30,9 @@ impl Reconcile {
         }
         let unopened = self.unopened.swap_remove(&key);
         if !is_tiered {
-            self.unclaimed.extend(unopened.map(|unopened| (unopened.name, unopened.found)));
+            if let Some(Unopened { name, found, .. }) = unopened {
+                self.unclaimed.insert(&name, Box::new(found));
+            }
             self.reported.remove(&topic.id.0);
             return;
         }
@@ -41,7 +43,7 @@ impl Reconcile {
                  here stay offline and unchanged. Give it the other brokers' chronik.tier.url or rsm.config.* lines"
             );
         }
-        self.opened.swap_remove(&key);
+        self.opened.remove(&key);
         let name = TopicPartition { topic: topic.name.clone(), partition: index };
         let found = unopened.map(|unopened| unopened.found).or_else(|| self.sync_and_close(topic, index));
         let found = found.or_else(|| self.claim(&name, topic.id)).unwrap_or(FoundLog::nothing(0));

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use arc_swap::ArcSwap;
 use chronik_config::{BrokerConfig, Validator};
 use chronik_coordinator::engine::Engine;
-use chronik_log::{Folder, OnDamage, Open};
+use chronik_log::{Folder, Journal, OnDamage, Open};
 use chronik_replica::dirs::Dir;
 use chronik_replica::partition::{LeaderAssignment, Partition};
 use chronik_replica::partitions::Partitions;
@@ -36,7 +36,7 @@ use uuid::Uuid;
 use super::damage::on_damage;
 #[cfg(debug_assertions)]
 use super::damage::trusts_damage;
-use super::found::{FoundLog, OpenFailure, Opened, ToOpen, Unopened, open_log};
+use super::found::{FoundLog, OpenFailure, Opened, ToOpen, Unclaimed, Unopened, open_log};
 use super::moves::Moves;
 use super::moves::found::FoundFutures;
 use super::outdated::OutdatedSettings;
@@ -64,7 +64,7 @@ pub(crate) struct Reconcile {
     pub(crate) health: Arc<Health>,
     pub(crate) recently_fenced: Arc<RecentlyFenced>,
     pub(crate) dirs: Arc<Vec<Dir>>,
-    pub(crate) unclaimed: IndexMap<TopicPartition, FoundLog, FixedState>,
+    pub(crate) unclaimed: Unclaimed,
     pub(crate) futures: FoundFutures,
     pub(crate) opened: Opened,
     /// Logs that could not be opened or are kept closed, each with the reason. Their partitions stay offline until the
@@ -130,11 +130,8 @@ impl Reconcile {
                 }
             }
         }
-        if delta.partitions.iter().nth(MANY_CHANGES).is_some() {
-            self.dirs
-                .iter()
-                .filter_map(|dir| dir.data.journal.as_ref())
-                .for_each(|journal| journal.postpone());
+        if delta.partitions.len() > MANY_CHANGES {
+            self.dirs.iter().filter_map(|dir| dir.data.journal.as_deref()).for_each(Journal::postpone);
         }
         let mut topic: Option<&Arc<Topic>> = None;
         for (id, index) in delta.partitions.iter() {
@@ -158,7 +155,8 @@ impl Reconcile {
     pub(crate) fn found_logs(&mut self) -> Vec<Vec<ToOpen>> {
         let Some(image) = self.image.clone() else { return Vec::new() };
         let mut wanted: Vec<_> = self.dirs.iter().map(|_| Vec::new()).collect();
-        for (name, found) in self.unclaimed.clone() {
+        let unclaimed = std::mem::take(&mut self.unclaimed);
+        for (name, found) in unclaimed.iter() {
             // Skip logs without a topic id: they are matched by name, and that match may change before `begin`.
             let topic = found.topic_id.and_then(|id| image.state.topic(id));
             let Some(topic) = topic.filter(|topic| self.is_replica(topic, name.partition)) else { continue };
@@ -167,9 +165,10 @@ impl Reconcile {
                 continue;
             }
             let on_damage = on_damage(topic, name.partition);
-            let open = self.open_options((&name, topic.id), found.dir, Some(&found), &settings, on_damage);
-            wanted[found.dir].push(ToOpen { name, open, folder: found.folder });
+            let open = self.open_options((&name, topic.id), found.dir, Some(found), &settings, on_damage);
+            wanted[found.dir].push(ToOpen { name, open, folder: found.folder.clone() });
         }
+        self.unclaimed = unclaimed;
         wanted
     }
 
@@ -184,11 +183,11 @@ impl Reconcile {
         self.settings.clear();
         self.opened = opened;
         // Close the logs of partitions that were reassigned meanwhile, before their files are deleted.
-        let node = self.node;
-        self.opened.retain(|(id, index), _| {
-            let partition = image.state.topic(*id).and_then(|topic| topic.partition(*index));
-            partition.is_some_and(|partition| partition.replicas.contains(&node))
-        });
+        let is_gone =
+            |(id, index): &_| image.state.topic(*id).is_none_or(|topic| !self.is_replica(topic, *index));
+        for key in self.opened.keys().filter(is_gone).collect::<Vec<_>>() {
+            self.opened.remove(&key);
+        }
         self.sort_out_futures(&image);
         self.is_beginning = true;
         for topic in image.state.topics() {
@@ -197,8 +196,10 @@ impl Reconcile {
             }
         }
         self.is_beginning = false;
-        self.opened.shrink_to_fit();
-        for (name, found) in std::mem::take(&mut self.unclaimed) {
+        if self.opened.is_empty() {
+            self.opened = Opened::default();
+        }
+        for (name, found) in std::mem::take(&mut self.unclaimed).iter() {
             self.dirs[found.dir].has_unknown_folders.fetch_or(found.topic_id.is_none(), Ordering::Relaxed);
             match found.topic_id {
                 Some(id) => self.discard_log(&name, id, found.dir),
@@ -229,7 +230,7 @@ impl Reconcile {
         let Some(image) = self.image.clone() else { return };
         let Some(topic) = image.state.topic(id) else { return };
         if let Some(Unopened { name, found, .. }) = self.unopened.swap_remove(&(id, index)) {
-            self.unclaimed.insert(name, found);
+            self.unclaimed.insert(&name, Box::new(found));
             self.place(&image, topic, index);
             self.metrics.partitions.set(self.partitions.count() as i64);
         }
@@ -326,7 +327,7 @@ impl Reconcile {
         let assigned = topic.partition(index).and_then(|partition| partition.directory(self.node));
         let at =
             claimed.as_ref().map_or_else(|| self.directory_for(&name, assigned), |found| Some(found.dir))?;
-        let opened = self.opened.swap_remove(&(topic.id, index));
+        let opened = self.opened.remove(&(topic.id, index)).map(|opened| opened.map(|log| *log));
         let dir = &self.dirs[at];
         let opened = opened.unwrap_or_else(|| {
             if self.awaits_deletion(at, &name) {
@@ -424,7 +425,7 @@ impl Reconcile {
 
     /// Takes the on-disk log of this partition. A log left by an earlier topic of the same name is discarded.
     pub(super) fn claim(&mut self, name: &TopicPartition, id: TopicId) -> Option<FoundLog> {
-        let found = self.unclaimed.swap_remove(name)?;
+        let found = *self.unclaimed.remove(name)?;
         if let Some(other) = found.topic_id.filter(|other| *other != id) {
             self.discard_log(name, other, found.dir);
             // Rename it now, because the new log needs the directory name.

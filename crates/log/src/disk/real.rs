@@ -241,13 +241,13 @@ impl Disk for RealDisk {
     }
 
     fn open(&self, path: &Path, mode: Mode) -> io::Result<Arc<dyn File>> {
-        let mut options = fs::OpenOptions::new();
+        let (mut options, creates) = (fs::OpenOptions::new(), matches!(mode, Mode::Create | Mode::Truncate));
         options
             .read(true)
             .write(mode != Mode::Read)
-            .create(matches!(mode, Mode::Create | Mode::Truncate))
+            .create(creates)
             .truncate(mode == Mode::Truncate)
-            .mode(if holds_secrets(path) { 0o600 } else { 0o666 });
+            .mode(if creates && holds_secrets(path) { 0o600 } else { 0o666 });
         let file =
             without_atime(|flags| options.clone().custom_flags(flags.bits().cast_signed()).open(path))?;
         Ok(Arc::new(RealFile(file)))

@@ -64,7 +64,7 @@ const FLUSH_INTERVAL: Duration = Duration::from_secs(10);
 /// It is also emptied when this many files of new logs are not synced.
 const CREATED_UNSYNCED_MAX: usize = 8192;
 /// How long a call of [`Journal::postpone`] holds, and how long such calls can delay one flush.
-const POSTPONEMENT: Duration = Duration::from_secs(1);
+const POSTPONEMENT: Duration = Duration::from_secs(3);
 const POSTPONED_MAX: Duration = Duration::from_secs(20);
 /// The interval of [`Journal::tick`], and the shorter one while there are write buffers.
 const TICK: Duration = Duration::from_secs(1);
@@ -289,7 +289,7 @@ impl Journal {
         if self.buffers.count() > 0 { TICK_WITH_BUFFERS } else { TICK }
     }
 
-    /// Keeps [`Journal::tick`] from flushing write buffers for the next second, unless their memory or the journal's
+    /// Keeps [`Journal::tick`] from flushing write buffers for the next 3 s, unless their memory or the journal's
     /// room is needed. Call this while work that clients wait for needs the disk and the processors.
     pub fn postpone(&self) {
         self.state.lock().postponement = POSTPONEMENT;

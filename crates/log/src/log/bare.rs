@@ -49,7 +49,7 @@ impl Log {
     /// Reads a bare folder into a log that has no segments yet. Returns false unless the segment is small, intact and
     /// known to be durable; this log must then be dropped, and the folder recovered like any other.
     pub(super) fn read_bare(&mut self, open: &Open, recovery: &mut Recovery) -> Result<bool, LogError> {
-        let path = self.dir.join(Kind::Log.name(Offset::ZERO));
+        let path = Kind::Log.path(&self.dir, Offset::ZERO);
         let Ok(file) = self.files.disk().open(&path, Mode::Read) else { return Ok(false) };
         let len = file.len().context("get the size of", &path)?;
         if len == 0 || len > u64::from(BARE_BYTES_MAX) || open.recovery_point > Offset::ZERO {

@@ -58,14 +58,15 @@ impl Log {
     }
 
     /// Opens logs of one log directory like [`Log::open_in`], but leaves [`Recovery::leftovers`] to the caller. `whole`
-    /// is the directory's file system. Blocks.
+    /// is the directory's file system. Blocks until all are open.
     pub fn open_together(
         files: &Arc<Files>,
         logs: Vec<(&Open, &Folder)>,
         whole: Option<&dyn FileSystem>,
-    ) -> Vec<Result<(Log, Recovery), LogError>> {
-        let opening =
-            map_parallel(&**files.disk(), logs, |(open, folder)| Log::begin_open(files, open, folder));
+    ) -> impl Iterator<Item = Result<(Log, Recovery), LogError>> + use<> {
+        // Boxed, because each list of so many logs would take megabytes of fresh pages.
+        let begin = |(open, folder)| Log::begin_open(files, open, folder).map(Box::new);
+        let opening = map_parallel(&**files.disk(), logs, begin);
         let flushes: Vec<&Flush> = opening.iter().flatten().filter_map(|one| one.flush.as_deref()).collect();
         // A sync of the file system also covers what recovery has deferred, so that those logs can use the journal.
         let deferred = opening.iter().flatten().filter(|one| one.log.sync.needs_files).count();
@@ -80,8 +81,8 @@ impl Log {
         };
         let is_all_synced = singly.is_none() && together.is_ok();
         let mut singly = singly.map(Vec::into_iter);
-        let finish = |opening: Result<Opening, LogError>| {
-            let Opening { mut log, recovery, flush } = opening?;
+        let finish = move |opening: Result<Box<Opening>, LogError>| {
+            let Opening { mut log, recovery, flush } = *opening?;
             if let Err(error) = &together {
                 let error = std::io::Error::new(error.kind(), error.to_string());
                 return Err(LogError::io("sync the file system of", &log.dir, error));
@@ -92,6 +93,6 @@ impl Log {
             }
             Ok((log, recovery))
         };
-        opening.into_iter().map(finish).collect()
+        opening.into_iter().map(finish)
     }
 }

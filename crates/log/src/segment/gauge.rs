@@ -4,10 +4,10 @@
 //! offset and position go to the offset index, and the largest timestamp so far, if it has grown, to the time index.
 //! Entries that have been written leave memory, except the last few, and are then searched in the files.
 
-use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 
 use chronik_types::{Emptiable, Sparse};
+use smallvec::SmallVec;
 
 use super::{Kind, SegmentFiles};
 use crate::disk::Mode;
@@ -34,7 +34,7 @@ pub(crate) struct MemoryIndex {
     /// A segment has none before it exceeds `index.interval.bytes`.
     pub(crate) entries: Sparse<IndexEntries>,
     since_entry: u32,
-    recent: VecDeque<Recent>,
+    recent: SmallVec<[Recent; 2]>,
 }
 
 /// The last entries of the offset index and the time index.
@@ -132,12 +132,9 @@ impl MemoryIndex {
         }
         self.since_entry = self.since_entry.saturating_add(batch.size);
         if self.recent.len() == RECENT_MAX {
-            self.recent.pop_front();
+            self.recent.remove(0);
         }
-        if self.recent.len() < 2 {
-            self.recent.reserve_exact(1);
-        }
-        self.recent.push_back(batch);
+        self.recent.push(batch);
     }
 
     /// Adds a time index entry if the timestamp has grown.
@@ -184,9 +181,9 @@ impl MemoryIndex {
     /// The batches from the one that holds `offset` on, if it is among the recent ones.
     pub(crate) fn recent_from(&self, offset: u32) -> Option<impl Iterator<Item = &Recent>> {
         let at = self.recent.partition_point(|batch| batch.last < offset);
-        let oldest = self.recent.front()?;
+        let oldest = self.recent.first()?;
         let known = at > 0 || oldest.first <= offset || oldest.position == 0;
-        (known && at < self.recent.len()).then(|| self.recent.range(at..))
+        (known && at < self.recent.len()).then(|| self.recent[at..].iter())
     }
 
     /// Drops the offset index entries at byte position `size` and beyond.

@@ -58,7 +58,17 @@ impl Kind {
 
     /// The file's name: 20 digits and the suffix.
     pub(crate) fn name(self, base: Offset) -> String {
-        format!("{:020}{}", base.0, self.suffix())
+        // Padding by `format!` writes the zeros one by one, which shows in work on 100,000 logs.
+        let digits = base.0.to_string();
+        ["00000000000000000000".get(digits.len()..).unwrap_or_default(), &digits, self.suffix()].concat()
+    }
+
+    /// The file's path in a log's folder.
+    pub(crate) fn path(self, dir: &Path, base: Offset) -> PathBuf {
+        let name = self.name(base);
+        let mut path = PathBuf::with_capacity(dir.as_os_str().len() + 1 + name.len());
+        path.extend([dir, Path::new(&name)]);
+        path
     }
 
     /// Parses a file name into its kind and base offset.
@@ -126,7 +136,7 @@ impl SegmentFiles {
     }
 
     pub(crate) fn path(&self, kind: Kind) -> PathBuf {
-        self.dir.read().join(kind.name(self.base))
+        kind.path(&self.dir.read(), self.base)
     }
 
     /// Switches to the files in `dir`, which have the same content. Once this returns, no reader opens the former ones.

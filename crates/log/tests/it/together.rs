@@ -66,7 +66,7 @@ impl Node {
             .collect();
         let wanted = opens.iter().map(|(open, folder)| (open, folder)).collect();
         let opened = Log::open_together(&files, wanted, dir.whole().as_deref());
-        let logs = opened.into_iter().map(|log| Ok(log?.0)).collect::<Result<_, LogError>>()?;
+        let logs = opened.map(|log| Ok(log?.0)).collect::<Result<_, LogError>>()?;
         Ok(Node { dir, logs })
     }
 

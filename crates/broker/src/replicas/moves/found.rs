@@ -79,7 +79,7 @@ impl Reconcile {
             partition = %found.name, dir = %dir.data.path.display(),
             "finished a move that Kafka began: the original is gone, and the controller has the new directory"
         );
-        self.unclaimed.insert(found.name.clone(), found.log.clone());
+        self.unclaimed.insert(&found.name, Box::new(found.log.clone()));
         true
     }
 

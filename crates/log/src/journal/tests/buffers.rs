@@ -187,7 +187,7 @@ fn a_flush_is_postponed_for_a_bounded_time() {
     let (dir, mut logs) = crowd(&disk);
     buffering(&disk, &mut logs).sync().unwrap();
     journal(&dir).postpone();
-    assert_eq!(ticks_until_flushed(&dir, || {}), 5, "one second");
+    assert_eq!(ticks_until_flushed(&dir, || {}), 15, "three seconds");
     buffering(&disk, &mut logs).sync().unwrap();
     assert_eq!(ticks_until_flushed(&dir, || journal(&dir).postpone()), 102, "20 s after it was due");
     assert_eq!(journal(&dir).buffers().count(), 0);
