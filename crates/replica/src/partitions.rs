@@ -36,7 +36,7 @@ impl Partitions {
         open.slots.get(&(topic, index)).map(|slot| Arc::clone(&open.by_slot[*slot as usize]))
     }
 
-    /// Adds a partition, and marks it for all periodic work.
+    /// Adds a partition, and marks it for the periodic work that it needs.
     pub fn insert(&self, index: PartitionIndex, partition: Arc<Partition>) {
         let mut open = self.open.write();
         let slot = u32::try_from(open.by_slot.vacant_key()).expect("memory ends long before the slots do");

@@ -45,8 +45,6 @@ const KINDS: usize = Work::Metrics as usize + 1;
 pub(crate) type Kinds = u16;
 
 impl Work {
-    pub(crate) const ALL: Kinds = (1 << KINDS) - 1;
-
     pub(crate) const fn bit(self) -> Kinds {
         1 << self as u16
     }

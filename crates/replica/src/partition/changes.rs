@@ -23,6 +23,9 @@ const UPKEEP: Kinds = Work::Retention.bit()
     | Work::Compaction.bit()
     | Work::Metrics.bit();
 
+/// The work that writes the checkpoint files.
+const ENTRIES: Kinds = Work::HighWatermark.bit() | Work::CheckpointEntry.bit();
+
 /// What the partitions of a node share.
 #[derive(Default)]
 pub(crate) struct Shared {
@@ -79,8 +82,9 @@ impl Stamp {
         }
     }
 
-    /// Returns the work that a change from this stamp to `after` calls for.
-    fn work_for(&self, after: &Stamp) -> Kinds {
+    /// Returns the work that a change from this stamp to `state` calls for.
+    fn work_for(&self, state: &State) -> Kinds {
+        let after = &Stamp::of(state);
         if (Stamp { partition_epoch: after.partition_epoch, ..*self }) == *after {
             return only_if(self.partition_epoch != after.partition_epoch, Work::Metrics);
         }
@@ -93,6 +97,7 @@ impl Stamp {
         };
         let is_tiered = |stamp: &Stamp| stamp.entry.is_some_and(|entry| entry.is_tiered);
         UPKEEP
+            | state.frequent_work()
             | only_if(is_tiered(self) || is_tiered(after), Work::Tiering)
             | only_if(committed(self) != committed(after), Work::HighWatermark)
             | only_if(rest(self) != rest(after), Work::CheckpointEntry)
@@ -181,12 +186,14 @@ impl Partition {
         self.state.marked.fetch_and(!work.bit(), Ordering::AcqRel);
     }
 
-    /// Gives the partition its slot in the schedule, and marks it for all work.
+    /// Gives the partition its slot in the schedule, and marks it like a partition in which everything has changed.
     pub(crate) fn register(&self, shared: &Arc<Shared>, slot: u32) {
         self.state.slot.store(slot, Ordering::Relaxed);
         let is_new = self.state.registered.set(Arc::clone(shared)).is_ok();
         assert!(is_new, "a partition is registered once");
-        self.state.mark(Work::ALL);
+        let state = self.state.lock();
+        self.state
+            .mark(UPKEEP | ENTRIES | Work::Tiering.bit() | state.frequent_work() | state.unfinished_work());
     }
 }
 
@@ -212,9 +219,7 @@ impl Drop for Locked<'_> {
         if let Some(before) = &self.before {
             self.state.waits.shrink();
             self.state.rare.shrink();
-            let changed = before.work_for(&Stamp::of(&self.state));
-            let frequent = if changed & UPKEEP == UPKEEP { self.state.frequent_work() } else { 0 };
-            self.tracked.mark(changed | frequent | self.state.unfinished_work());
+            self.tracked.mark(before.work_for(&self.state) | self.state.unfinished_work());
         }
     }
 }

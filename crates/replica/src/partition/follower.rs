@@ -114,7 +114,8 @@ impl Partition {
         let state = self.state.lock();
         state.following(epoch)?;
         let log = state.log.as_ref()?;
-        let is_held_up = state.is_truncating || self.dir().is_offline() || self.dir().is_given_up();
+        let dir = self.dir();
+        let is_held_up = state.is_truncating || dir.is_offline() || dir.is_given_up();
         if state.own_end()? < log.end_offset() || is_held_up {
             return None;
         }

@@ -358,8 +358,11 @@ impl State {
                 })
                 .collect();
         }
-        // Replicas that are out of sync are checked at their next fetch. Nothing changes for those that stay in sync.
-        let stays = |id: NodeId| before.contains(&id) && leading.isr.contains(&id);
+        // Replicas that are out of sync are checked at their next fetch. Nothing changes for those that stay in sync, or
+        // join with all records.
+        let end = self.log.as_ref().map(Log::end_offset);
+        let has_all = |id| leading.others.iter().any(|replica| replica.id == id && Some(replica.end) == end);
+        let stays = |id: NodeId| leading.isr.contains(&id) && (before.contains(&id) || has_all(id));
         for (watch, slot) in self.watches.iter().filter(|(watch, _)| !watch.follower.is_some_and(stays)) {
             watch.note(*slot, PartitionEvent::Changed);
         }

@@ -74,6 +74,20 @@ fn a_change_of_the_isr_does_not_concern_a_follower_that_stays_in_it() {
 }
 
 #[test]
+fn a_follower_that_joins_the_isr_is_read_again_only_if_it_lacks_records() {
+    for (offset, changes) in [(1, 0), (0, 1)] {
+        let leader = fresh();
+        lead(&leader, 0, 0, &[1, 2]);
+        append(&leader, &["a"], false).unwrap();
+        read(&leader, third(30, true), offset);
+        let watch = Watch::new(Some(NodeId(3)));
+        leader.watch(&watch, 0);
+        lead(&leader, 0, 1, &[1, 2, 3]);
+        assert_eq!(watch.take().len(), changes, "at offset {offset}");
+    }
+}
+
+#[test]
 fn commits_do_not_wait_for_the_backlog_of_a_restarted_follower() {
     let leader = fresh();
     lead(&leader, 0, 0, &[1, 2, 3]);

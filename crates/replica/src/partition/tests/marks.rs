@@ -1,5 +1,7 @@
 //! Which changes mark a partition for which periodic work.
 
+use chronik_types::{ProducerEpoch, ProducerId};
+
 use super::*;
 use crate::partitions::Partitions;
 use crate::schedule::{Next, Work};
@@ -42,7 +44,7 @@ fn every_change_marks_and_reading_does_not() {
 fn only_a_log_that_is_not_synced_needs_the_rounds_of_every_second() {
     let (partitions, partition) = registered();
     let marks = || [Work::Flush, Work::Transactions].map(|work| is_marked(&partitions, work));
-    assert_eq!(marks(), [true; 2], "a log that was just opened may have an open transaction");
+    assert_eq!(marks(), [false; 2], "an empty log");
     lead(&partition, 1, 1, &[1]);
     assert_eq!(marks(), [false; 2]);
     append(&partition, &["a"], false).unwrap();
@@ -50,6 +52,25 @@ fn only_a_log_that_is_not_synced_needs_the_rounds_of_every_second() {
     partition.sync(&at_once());
     follow(&partition, 2);
     assert_eq!(marks(), [false; 2]);
+}
+
+#[test]
+fn an_open_transaction_is_marked_whether_it_began_before_the_registration_or_after() {
+    let (partitions, partition) = (Partitions::default(), fresh());
+    let begin = |id: i64| {
+        let batch = records(&["a"]).producer(ProducerId(id), ProducerEpoch(0), 0).transactional();
+        let options = ValidateOptions::new(Origin::Client, Millis(1_000));
+        let mut batch = validate(batch.build(), &options).unwrap();
+        let options = AppendOptions { verified: Some(Verified::Disabled), ..AppendOptions::of_client(false) };
+        partition.append(&mut batch, options, Millis(1_000)).unwrap();
+    };
+    lead(&partition, 1, 1, &[1]);
+    begin(7);
+    partitions.insert(partition.name.partition, Arc::clone(&partition));
+    assert!(is_marked(&partitions, Work::Transactions) && is_marked(&partitions, Work::Flush));
+    assert!(!is_marked(&partitions, Work::Transactions));
+    begin(8);
+    assert!(is_marked(&partitions, Work::Transactions));
 }
 
 #[test]
