@@ -27,6 +27,10 @@ use crate::replicas::Replicas;
 
 /// How long to wait after a change, so that nearby changes share a batch, and between the pieces of a burst.
 const LINGER: Duration = Duration::from_millis(50);
+/// The pause after a piece of a burst is this many times as long as the piece took, up to [`PAUSE_MAX`].
+const PAUSE_FACTOR: u32 = 15;
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
 /// The backoff after a failed write to the feed.
 const RETRY: Duration = Duration::from_secs(1);
 /// The most JSON bytes per batch. A larger record gets a batch of its own.
@@ -61,6 +65,7 @@ pub(crate) fn start(replicas: &Arc<Replicas>) {
         let mut position: Option<Position> = None;
         loop {
             let changed = replicas.cluster.quorum.image_changed();
+            let (began, before, mut pause) = (replicas.cluster.env.elapsed(), position, LINGER);
             let written = match led(&replicas, &replicas.cluster.image()) {
                 None => Ok(None),
                 Some(_) => {
@@ -73,6 +78,11 @@ pub(crate) fn start(replicas: &Arc<Replicas>) {
             };
             match written {
                 Ok(reached) => {
+                    let written = before.zip(reached).map_or(0, |(from, to)| to.next.0 - from.next.0);
+                    if written >= COMPRESSED_RECORDS_MIN as i64 {
+                        let took = replicas.cluster.env.elapsed().saturating_sub(began);
+                        pause = (took * PAUSE_FACTOR).clamp(LINGER, PAUSE_MAX);
+                    }
                     position = reached;
                     if position.is_none_or(|at| at.next >= replicas.cluster.image().end) {
                         std::future::poll_fn(|cx| changed.poll(cx)).await;
@@ -84,7 +94,7 @@ pub(crate) fn start(replicas: &Arc<Replicas>) {
                     WaitOrDeadline { wait: &changed, deadline: &mut deadline }.await;
                 }
             }
-            replicas.cluster.env.sleep(LINGER).await;
+            replicas.cluster.env.sleep(pause).await;
         }
     });
 }
