@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_client::{Changes, Client, Error, Owner, Setting, Source};
 use chronik_types::NodeId;
+use chronik_types::codec::STRING_BYTES_MAX;
 
 use super::observe::Observed;
 use super::plan::{Move, Placed};
@@ -35,10 +36,27 @@ pub fn limit(client: &mut Client, observed: &Observed, moves: &[Move], rate: u64
     let rates = changes(RATES, || Some(rate.to_string()));
     let at_brokers = observed.known.iter().map(|id| (Owner::Broker(NodeId(*id)), rates.clone()));
     let at_topics = topics.iter().map(|(name, lists)| {
-        let mut lists = lists.iter().map(|list| list.join(","));
+        let mut lists = values(lists).into_iter();
         (Owner::Topic((*name).to_owned()), changes(REPLICAS, || lists.next()))
     });
     client.alter_settings(&at_brokers.chain(at_topics).collect::<Vec<_>>())
+}
+
+/// Returns the values of a topic's two settings. A value holds about 4,000 replicas. Beyond that, the leaders throttle
+/// the whole topic. The followers' list is only cut, because [`lift`] must still find a list.
+fn values([from, to]: &[Vec<String>; 2]) -> [String; 2] {
+    let (from, mut to) = (from.join(","), to.join(","));
+    if from.len().max(to.len()) <= STRING_BYTES_MAX {
+        return [from, to];
+    }
+    let cut =
+        |list: &str| list.get(..=STRING_BYTES_MAX).and_then(|fits| fits.rfind(',')).unwrap_or(list.len());
+    if to.is_empty() {
+        // Nothing is copied.
+        return [from[..cut(&from)].to_owned(), to];
+    }
+    to.truncate(cut(&to));
+    ["*".to_owned(), to]
 }
 
 /// Removes reassignment throttles, including those set by other tools. A topic whose throttled replicas are only given
@@ -63,4 +81,19 @@ pub fn lift(client: &mut Client, observed: &Observed) -> Result<(), Error> {
 
 fn changes(keys: [&str; 2], mut value: impl FnMut() -> Option<String>) -> Changes {
     keys.iter().map(|key| ((*key).to_owned(), value())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lists_of_a_large_topic_fit_into_a_request() {
+        let list = |count: usize| (0..count).map(|index| format!("{index}:1")).collect::<Vec<_>>();
+        assert_eq!(values(&[list(2), list(1)]), ["0:1,1:1", "0:1"]);
+        assert_eq!(values(&[list(9000), list(1)]), ["*", "0:1"]);
+        let [from, to] = values(&[list(9000), list(9000)]);
+        assert!(from == "*" && to.len() <= STRING_BYTES_MAX && to.ends_with(",4838:1"));
+        assert_eq!(values(&[list(9000), list(0)]), [to, String::new()]);
+    }
 }
