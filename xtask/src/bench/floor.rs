@@ -1,20 +1,26 @@
 //! A minimal broker that does only what this load requires: parse the request, verify each batch's checksum, assign
 //! offsets, write to one file per partition (optionally syncing it), and respond.
 //!
-//! It shows the limit of the machine, as a baseline for real brokers. It has one thread per connection, no recovery, no
-//! configuration, and no error handling beyond closing the connection. It supports only the request versions that
-//! librdkafka picks when a broker offers no newer ones.
+//! It shows the limit of the machine, as a baseline for real brokers. It has no recovery, no configuration, and no error
+//! handling beyond closing the connection. It supports only the request versions that librdkafka picks when a broker
+//! offers no newer ones.
+//!
+//! Each of the first connections has a thread. The others share one, which answers all that are ready after one sync.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::Result;
+use rustix::buffer::spare_capacity;
+use rustix::event::epoll::{self, EventData, EventFlags};
 
 use super::client::put_string;
 
@@ -25,12 +31,17 @@ pub struct Options {
     port: u16,
     #[arg(long)]
     directory: PathBuf,
-    /// Sync each partition's file before a produce request is answered
+    /// Sync the partitions' files before a produce request is answered
     #[arg(long)]
     sync: bool,
 }
 
 const READ_BYTES: usize = 4 << 20;
+/// The most connections that have a thread of their own, and the read buffer of each of the others.
+const THREADS_MAX: usize = 32;
+const SHARED_READ_BYTES: usize = 4 << 10;
+/// Up to this many files are synced one by one. One `syncfs` is cheaper for more.
+const SINGLY_MAX: usize = 3;
 /// The API key and its oldest and newest version. FindCoordinator (10) is listed only because librdkafka otherwise
 /// assumes that the broker is too old for lz4.
 const VERSIONS: [(i16, i16, i16); 8] =
@@ -57,6 +68,8 @@ struct Log {
     end: u64,
     /// Base offset, position and length of every batch.
     batches: Vec<(i64, u64, u32)>,
+    /// Whether a fetch has ever waited here. A notification is a system call even if nobody waits.
+    is_awaited: bool,
 }
 
 /// A part of a response: bytes, or a range of a partition's file.
@@ -74,54 +87,128 @@ pub fn run(options: Options) -> Result<()> {
         sync: options.sync,
         topics: Mutex::default(),
     });
+    let (shared, threads) = (Arc::new(Shared::new()?), Arc::new(AtomicUsize::new(0)));
+    let (serving, of) = (Arc::clone(&shared), Arc::clone(&broker));
+    std::thread::spawn(move || serving.serve(&of));
     for stream in listener.incoming() {
-        let broker = Arc::clone(&broker);
         let stream = stream?;
-        std::thread::spawn(move || serve(&broker, stream));
+        if threads.load(Ordering::Relaxed) >= THREADS_MAX {
+            shared.add(Connection::new(stream, SHARED_READ_BYTES)?)?;
+            continue;
+        }
+        let (broker, threads) = (Arc::clone(&broker), Arc::clone(&threads));
+        threads.fetch_add(1, Ordering::Relaxed);
+        std::thread::spawn(move || {
+            let _ = Connection::new(stream, READ_BYTES).and_then(|connection| connection.serve(&broker));
+            threads.fetch_sub(1, Ordering::Relaxed);
+        });
     }
     Ok(())
 }
 
-/// Serves a connection: processes all complete requests that have arrived, syncs once for all of them, and then
-/// responds.
-fn serve(broker: &Broker, mut stream: TcpStream) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    let mut buffer = vec![0; READ_BYTES];
-    let (mut low, mut high) = (0, 0);
-    loop {
-        let count = stream.read(&mut buffer[high..])?;
-        if count == 0 {
-            return Ok(());
+struct Connection {
+    stream: TcpStream,
+    /// The bytes from `low` to `high` have been read and not processed.
+    buffer: Vec<u8>,
+    low: usize,
+    high: usize,
+    out: Vec<Piece>,
+}
+
+impl Connection {
+    fn new(stream: TcpStream, read_bytes: usize) -> io::Result<Connection> {
+        stream.set_nodelay(true)?;
+        Ok(Connection { stream, buffer: vec![0; read_bytes], low: 0, high: 0, out: Vec::new() })
+    }
+
+    /// Processes all complete requests that have arrived, syncs once for all of them, and then responds.
+    fn serve(mut self, broker: &Broker) -> io::Result<()> {
+        loop {
+            let mut dirty = Vec::new();
+            self.read(broker, &mut dirty)?;
+            settle(broker, &dirty)?;
+            self.respond()?;
         }
-        high += count;
-        let (mut out, mut dirty) = (Vec::new(), Vec::new());
-        while high - low >= 4 {
-            let size = u32::from_be_bytes(array(&buffer[low..])) as usize;
-            if high - low < 4 + size {
+    }
+
+    /// Reads once, and processes the complete requests. The end of the stream is an error.
+    fn read(&mut self, broker: &Broker, dirty: &mut Vec<Arc<Partition>>) -> io::Result<()> {
+        let Connection { stream, buffer, low, high, out } = self;
+        match stream.read(&mut buffer[*high..])? {
+            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+            count => *high += count,
+        }
+        while *high - *low >= 4 {
+            let size = u32::from_be_bytes(array(&buffer[*low..])) as usize;
+            if *high - *low < 4 + size {
                 if buffer.len() < 4 + size {
                     buffer.resize(4 + size + READ_BYTES, 0);
                 }
                 break;
             }
-            answer(broker, &mut buffer[low + 4..low + 4 + size], &mut out, &mut dirty)?;
-            low += 4 + size;
+            answer(broker, &mut buffer[*low + 4..*low + 4 + size], out, dirty)?;
+            *low += 4 + size;
         }
         if low == high {
-            (low, high) = (0, 0);
-        } else if buffer.len() - high < (1 << 20) {
-            buffer.copy_within(low..high, 0);
-            (low, high) = (0, high - low);
+            (*low, *high) = (0, 0);
+        } else if buffer.len() - *high < (1 << 20) {
+            buffer.copy_within(*low..*high, 0);
+            (*low, *high) = (0, *high - *low);
         }
-        settle(broker, &dirty)?;
-        send(&mut stream, out)?;
+        Ok(())
+    }
+
+    fn respond(&mut self) -> io::Result<()> {
+        send(&mut self.stream, std::mem::take(&mut self.out))
+    }
+}
+
+/// The connections that share a thread, by file descriptor.
+struct Shared {
+    epoll: OwnedFd,
+    connections: Mutex<BTreeMap<u64, Connection>>,
+}
+
+impl Shared {
+    fn new() -> io::Result<Shared> {
+        Ok(Shared { epoll: epoll::create(epoll::CreateFlags::CLOEXEC)?, connections: Mutex::default() })
+    }
+
+    fn add(&self, connection: Connection) -> io::Result<()> {
+        let (key, mut connections) = (connection.stream.as_raw_fd() as u64, lock(&self.connections));
+        epoll::add(&self.epoll, &connection.stream, EventData::new_u64(key), EventFlags::IN)?;
+        connections.insert(key, connection);
+        Ok(())
+    }
+
+    fn serve(&self, broker: &Broker) -> io::Result<()> {
+        let mut ready = Vec::with_capacity(1024);
+        loop {
+            ready.clear();
+            rustix::io::retry_on_intr(|| epoll::wait(&self.epoll, spare_capacity(&mut ready), None))?;
+            let mut connections = lock(&self.connections);
+            let mut each = |work: &mut dyn FnMut(&mut Connection) -> io::Result<()>| {
+                for key in ready.iter().map(|event| event.data.u64()) {
+                    if connections.get_mut(&key).is_some_and(|connection| work(connection).is_err()) {
+                        connections.remove(&key);
+                    }
+                }
+            };
+            let mut dirty = Vec::new();
+            each(&mut |connection| connection.read(broker, &mut dirty));
+            settle(broker, &dirty)?;
+            each(&mut Connection::respond);
+        }
     }
 }
 
 fn settle(broker: &Broker, dirty: &[Arc<Partition>]) -> io::Result<()> {
-    for partition in dirty {
-        if broker.sync {
-            partition.file.sync_data()?;
-        }
+    if broker.sync && dirty.len() > SINGLY_MAX {
+        rustix::fs::syncfs(&dirty[0].file)?;
+    } else if broker.sync {
+        dirty.iter().try_for_each(|partition| partition.file.sync_data())?;
+    }
+    for partition in dirty.iter().filter(|partition| lock(&partition.log).is_awaited) {
         partition.grown.notify_all();
     }
     Ok(())
@@ -375,6 +462,7 @@ fn fetch(broker: &Broker, reader: &mut Reader, head: &[u8], out: &mut Vec<Piece>
 fn find(partition: &Partition, from: i64, most: u32, wait: Duration) -> (i64, u64, u32) {
     let mut log = lock(&partition.log);
     if from >= log.next_offset && !wait.is_zero() {
+        log.is_awaited = true;
         log = partition.grown.wait_timeout(log, wait).unwrap_or_else(PoisonError::into_inner).0;
     }
     if from >= log.next_offset {
@@ -409,7 +497,12 @@ impl Broker {
     }
 
     fn partition(&self, name: &str, number: i32) -> io::Result<Arc<Partition>> {
-        self.topic(name, 1)?.get(number as usize).cloned().ok_or_else(|| bad("a partition that is not there"))
+        let known = lock(&self.topics).get(name).map(|all| all.get(number as usize).cloned());
+        let found = match known {
+            Some(found) => found,
+            None => self.topic(name, 1)?.get(number as usize).cloned(),
+        };
+        found.ok_or_else(|| bad("a partition that is not there"))
     }
 }
 
