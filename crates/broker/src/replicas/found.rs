@@ -84,7 +84,9 @@ pub(crate) enum OpenFailure {
 }
 
 /// Logs opened ahead of their partitions, so that recovery does not hold the reconcile lock.
-pub(crate) type Opened = PartitionMap<(TopicId, PartitionIndex), OpenResult>;
+pub(crate) type Opened = PartitionMap<LogKey, OpenResult>;
+
+type LogKey = (TopicId, PartitionIndex);
 
 /// Boxed, because a start moves it through several lists.
 type OpenResult = Result<Box<Log>, OpenFailure>;
@@ -101,10 +103,7 @@ pub(crate) struct ToOpen {
 
 /// Opens logs of one directory. Also returns the files that they no longer need. Blocks for the duration of their
 /// recovery.
-pub(crate) fn open_logs(
-    dir: &Dir,
-    logs: Vec<ToOpen>,
-) -> (Vec<((TopicId, PartitionIndex), OpenResult)>, Vec<PathBuf>) {
+pub(crate) fn open_logs(dir: &Dir, logs: Vec<ToOpen>) -> (Vec<(LogKey, OpenResult)>, Vec<PathBuf>) {
     let key = |log: &ToOpen| (log.open.topic_id, log.name.partition);
     if dir.data.is_offline() {
         return (logs.iter().map(|log| (key(log), Err(OpenFailure::Offline))).collect(), Vec::new());

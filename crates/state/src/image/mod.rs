@@ -116,7 +116,7 @@ impl ImageBuilder {
                 Record::BeginTransaction(_) => self.before_transaction = Some(self.delta.clone()),
                 Record::EndTransaction(_) => self.before_transaction = None,
                 Record::AbortTransaction(_) => {
-                    self.delta = self.before_transaction.take().unwrap_or_default()
+                    self.delta = self.before_transaction.take().unwrap_or_default();
                 }
                 _ => self.delta.note_run(&self.state, run),
             }
