@@ -8,13 +8,13 @@
 
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use arc_swap::ArcSwap;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use chronik_client::connect::kerberos::OwnTickets;
 use chronik_client::connect::login::{self, Login, Next};
 use chronik_client::connect::names;
@@ -30,6 +30,7 @@ use tokio::time::Instant;
 
 use super::material::Material;
 use super::outbox::Outbox;
+use super::spare_buffers::{Incoming, SpareBuffers};
 use super::tickets::Tickets;
 use super::transport::{Tls, Transport};
 
@@ -185,10 +186,13 @@ fn unusable(reason: &impl ToString) -> ConnectionError {
     ConnectionError { gone: false, reason: reason.to_string() }
 }
 
+/// The read buffers of all links.
+static SPARES: LazyLock<Arc<SpareBuffers>> = LazyLock::new(Arc::default);
+
 struct Socket<T> {
     transport: T,
     splitter: Splitter,
-    incoming: BytesMut,
+    incoming: Incoming,
     outgoing: Outbox,
     session: Option<Box<Session>>,
 }
@@ -256,7 +260,7 @@ impl<T: Transport> Socket<T> {
         Socket {
             transport,
             splitter: Splitter::new(FRAME_BYTES_MAX),
-            incoming: BytesMut::new(),
+            incoming: Incoming::new(Arc::clone(&SPARES)),
             outgoing: Outbox::default(),
             session: None,
         }
@@ -272,13 +276,21 @@ impl<T: Transport> Socket<T> {
             if let Err(error) = self.transport.write(&mut self.outgoing, cx) {
                 return Poll::Ready(Err(broken(&error, "write")));
             }
-            match self.splitter.next(&mut self.incoming) {
-                Ok(Some(frame)) => return Poll::Ready(Ok(frame)),
+            match self.splitter.next(&mut self.incoming.bytes) {
+                Ok(Some(frame)) => {
+                    self.incoming.cut(frame.len());
+                    return Poll::Ready(Ok(frame));
+                }
                 Ok(None) => {}
                 Err(error) => return Poll::Ready(Err(unusable(&error))),
             }
-            self.splitter.reserve(&mut self.incoming);
-            match ready!(self.transport.poll_read(&mut self.incoming, cx)) {
+            self.incoming.take_spare();
+            self.splitter.reserve(&mut self.incoming.bytes);
+            let Poll::Ready(read) = self.transport.poll_read(&mut self.incoming.bytes, cx) else {
+                self.incoming.give_back();
+                return Poll::Pending;
+            };
+            match read {
                 Ok(0) => {
                     let reason = "closed by the peer".to_owned();
                     return Poll::Ready(Err(ConnectionError { gone: true, reason }));

@@ -2,25 +2,39 @@
 //!
 //! A connection takes a buffer when it reads, and returns it once it is empty, before the thread moves on to another
 //! connection. So there are about as many buffers as threads, not as connections, and an idle connection has none. A
-//! buffer that holds a partial request stays with its connection.
+//! buffer that holds a partial frame stays with its connection.
+//!
+//! A buffer that has grown for a large frame is kept only while such frames keep coming.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
+use chronik_wire::frame::READ_AHEAD;
 use parking_lot::Mutex;
 
 /// The most buffers kept in the pool; more than the number of threads that read at once.
 const KEPT_MAX: usize = 8;
 /// A buffer that has held a larger frame is not kept.
 const FRAME_BYTES_MAX: usize = 2 << 20;
+/// How long a buffer that has grown is kept after its last large frame.
+const GROWN_KEPT: Duration = Duration::from_secs(1);
 
-/// The pool of unused read buffers, shared by the connections of a group of listeners.
+/// The pool of unused read buffers, shared by the connections of a group of listeners, or by those to other nodes.
 #[derive(Default)]
-pub(crate) struct SpareBuffers(Mutex<Vec<BytesMut>>);
+pub(crate) struct SpareBuffers(Mutex<Vec<Spare>>);
+
+struct Spare {
+    bytes: BytesMut,
+    /// When the buffer is dropped, if it has grown.
+    expires: Option<Instant>,
+}
 
 /// The read buffer of one connection.
 pub(crate) struct Incoming {
     pub bytes: BytesMut,
+    /// See [`Spare::expires`].
+    expires: Option<Instant>,
     /// The largest frame split off this buffer since it was taken.
     frame_bytes_max: usize,
     spares: Arc<SpareBuffers>,
@@ -29,7 +43,7 @@ pub(crate) struct Incoming {
 impl Incoming {
     /// Creates an `Incoming` that holds no buffer yet.
     pub(crate) fn new(spares: Arc<SpareBuffers>) -> Incoming {
-        Incoming { bytes: BytesMut::new(), frame_bytes_max: 0, spares }
+        Incoming { bytes: BytesMut::new(), expires: None, frame_bytes_max: 0, spares }
     }
 
     /// Takes a buffer from the pool, unless this connection already has one.
@@ -37,7 +51,7 @@ impl Incoming {
         if self.bytes.capacity() == 0
             && let Some(spare) = self.spares.0.lock().pop()
         {
-            self.bytes = spare;
+            (self.bytes, self.expires) = (spare.bytes, spare.expires);
         }
     }
 
@@ -46,18 +60,28 @@ impl Incoming {
         self.frame_bytes_max = self.frame_bytes_max.max(frame_bytes);
     }
 
-    /// Returns the buffer to the pool if it is empty.
+    /// Returns the buffer to the pool if it is empty, and drops the pool's expired buffers.
     pub(crate) fn give_back(&mut self) {
+        self.give_back_at(Instant::now);
+    }
+
+    fn give_back_at(&mut self, now: impl Fn() -> Instant) {
         if !self.bytes.is_empty() {
             return;
         }
-        let spare = std::mem::take(&mut self.bytes);
-        if std::mem::take(&mut self.frame_bytes_max) > FRAME_BYTES_MAX {
+        let (bytes, expires) = (std::mem::take(&mut self.bytes), self.expires.take());
+        let frame_bytes = std::mem::take(&mut self.frame_bytes_max);
+        if frame_bytes > FRAME_BYTES_MAX || bytes.capacity() == 0 {
             return;
         }
+        let expires = if frame_bytes > READ_AHEAD { Some(now() + GROWN_KEPT) } else { expires };
         let mut spares = self.spares.0.lock();
-        if spares.len() < KEPT_MAX && spare.capacity() > 0 {
-            spares.push(spare);
+        if spares.len() < KEPT_MAX {
+            spares.push(Spare { bytes, expires });
+        }
+        if spares.iter().any(|spare| spare.expires.is_some()) {
+            let now = now();
+            spares.retain(|spare| spare.expires.is_none_or(|expires| now < expires));
         }
     }
 }
@@ -82,6 +106,25 @@ mod tests {
         assert_eq!(first.bytes.capacity(), 0);
         second.take_spare();
         assert_eq!(second.bytes.as_ptr(), place);
+    }
+
+    #[test]
+    fn a_buffer_that_has_grown_is_kept_only_while_large_frames_come() {
+        let (spares, began) = (Arc::new(SpareBuffers::default()), Instant::now());
+        let mut incoming = Incoming::new(Arc::clone(&spares));
+        let mut kept_after = |frame_bytes, time| {
+            incoming.take_spare();
+            incoming.bytes.reserve(frame_bytes);
+            incoming.cut(frame_bytes);
+            incoming.give_back_at(|| began + time);
+            spares.0.lock().len()
+        };
+        assert_eq!(kept_after(2 * READ_AHEAD, Duration::ZERO), 1);
+        assert_eq!(kept_after(2 * READ_AHEAD, GROWN_KEPT), 1);
+        assert_eq!(kept_after(100, GROWN_KEPT * 3 / 2), 1);
+        assert_eq!(kept_after(100, GROWN_KEPT * 2), 0);
+        assert_eq!(kept_after(100, GROWN_KEPT * 3), 1);
+        assert_eq!(kept_after(100, GROWN_KEPT * 9), 1, "a small one stays");
     }
 
     #[test]
