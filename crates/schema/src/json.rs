@@ -1,0 +1,401 @@
+//! A JSON value that keeps the order of members and the spelling of numbers.
+//!
+//! A schema's stored text depends on both. `serde_json` keeps them only with features that would change
+//! every other use of it in the binary. Strings are escaped as Jackson does it, which Confluent uses.
+
+use std::fmt::{self, Write};
+
+use indexmap::IndexMap;
+
+/// The deepest nesting of arrays and objects that is parsed. It bounds the stack of code that walks a value.
+pub const DEPTH_MAX: usize = 200;
+
+/// The members of an object, in the order of their first appearance. Equality ignores that order.
+pub type Members = IndexMap<String, Json>;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Json {
+    #[default]
+    Null,
+    Bool(bool),
+    /// A number as it was spelled.
+    Number(String),
+    String(String),
+    Array(Vec<Json>),
+    Object(Members),
+}
+
+/// Why a text is not JSON. Lines and columns count from 1.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{problem} at line {line}, column {column}")]
+pub struct SyntaxError {
+    pub problem: &'static str,
+    pub line: usize,
+    pub column: usize,
+}
+
+/// What a parser accepts beyond RFC 8259.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Leniency {
+    /// Comments as in Java count as white space.
+    pub comments: bool,
+    /// Whatever follows the first value is ignored.
+    pub trailing_text: bool,
+}
+
+impl Json {
+    /// Parses one value as RFC 8259 defines it. Of members with the same name, the last value counts.
+    pub fn parse(text: &str) -> Result<Json, SyntaxError> {
+        Json::parse_with(text, Leniency::default())
+    }
+
+    pub fn parse_with(text: &str, leniency: Leniency) -> Result<Json, SyntaxError> {
+        let mut parser = Parser { text, at: 0, leniency };
+        let value = parser.value(0)?;
+        if !leniency.trailing_text && parser.peek()?.is_some() {
+            return Err(parser.error("unexpected text after the value"));
+        }
+        Ok(value)
+    }
+
+    /// Returns an object with these members.
+    pub fn object<'a>(members: impl IntoIterator<Item = (&'a str, Json)>) -> Json {
+        Json::Object(members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
+    }
+
+    /// Returns an array of these items.
+    pub fn array<T: Into<Json>>(items: impl IntoIterator<Item = T>) -> Json {
+        Json::Array(items.into_iter().map(Into::into).collect())
+    }
+
+    /// Returns a member, if this is an object that has it.
+    pub fn get(&self, name: &str) -> Option<&Json> {
+        self.as_object()?.get(name)
+    }
+
+    pub fn as_object(&self) -> Option<&Members> {
+        if let Json::Object(members) = self { Some(members) } else { None }
+    }
+
+    pub fn as_array(&self) -> Option<&[Json]> {
+        if let Json::Array(items) = self { Some(items) } else { None }
+    }
+
+    pub fn as_str(&self) -> Option<&str> {
+        if let Json::String(text) = self { Some(text) } else { None }
+    }
+
+    pub fn as_bool(&self) -> Option<bool> {
+        if let Json::Bool(value) = self { Some(*value) } else { None }
+    }
+
+    /// Returns a number that is spelled as an integer, and fits.
+    pub fn as_i64(&self) -> Option<i64> {
+        if let Json::Number(text) = self { text.parse().ok() } else { None }
+    }
+
+    pub fn as_f64(&self) -> Option<f64> {
+        if let Json::Number(text) = self { text.parse().ok() } else { None }
+    }
+
+    pub fn is_null(&self) -> bool {
+        matches!(self, Json::Null)
+    }
+
+    fn write(&self, out: &mut fmt::Formatter<'_>, depth: usize) -> fmt::Result {
+        let separate = |out: &mut fmt::Formatter<'_>, comma: bool, depth: usize| {
+            if comma {
+                out.write_char(',')?;
+            }
+            if out.alternate() { write!(out, "\n{:1$}", "", 2 * depth) } else { Ok(()) }
+        };
+        match self {
+            Json::Null => out.write_str("null"),
+            Json::Bool(value) => write!(out, "{value}"),
+            Json::Number(text) => out.write_str(text),
+            Json::String(text) => write!(out, "{}", Quoted(text)),
+            Json::Array(items) if items.is_empty() => out.write_str("[]"),
+            Json::Object(members) if members.is_empty() => out.write_str("{}"),
+            Json::Array(items) => {
+                out.write_char('[')?;
+                for (index, item) in items.iter().enumerate() {
+                    separate(out, index > 0, depth + 1)?;
+                    item.write(out, depth + 1)?;
+                }
+                separate(out, false, depth)?;
+                out.write_char(']')
+            }
+            Json::Object(members) => {
+                out.write_char('{')?;
+                for (index, (name, value)) in members.iter().enumerate() {
+                    separate(out, index > 0, depth + 1)?;
+                    write!(out, "{}{}", Quoted(name), if out.alternate() { ": " } else { ":" })?;
+                    value.write(out, depth + 1)?;
+                }
+                separate(out, false, depth)?;
+                out.write_char('}')
+            }
+        }
+    }
+}
+
+/// Prints without white space, or with `{:#}` one member a line.
+impl fmt::Display for Json {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write(out, 0)
+    }
+}
+
+impl From<&str> for Json {
+    fn from(text: &str) -> Json {
+        Json::String(text.to_owned())
+    }
+}
+
+impl From<String> for Json {
+    fn from(text: String) -> Json {
+        Json::String(text)
+    }
+}
+
+impl From<bool> for Json {
+    fn from(value: bool) -> Json {
+        Json::Bool(value)
+    }
+}
+
+impl From<i32> for Json {
+    fn from(value: i32) -> Json {
+        Json::Number(value.to_string())
+    }
+}
+
+impl From<i64> for Json {
+    fn from(value: i64) -> Json {
+        Json::Number(value.to_string())
+    }
+}
+
+impl<T: Into<Json>> From<Option<T>> for Json {
+    fn from(value: Option<T>) -> Json {
+        value.map_or(Json::Null, Into::into)
+    }
+}
+
+/// Prints a text as a JSON string.
+pub struct Quoted<'a>(pub &'a str);
+
+impl fmt::Display for Quoted<'_> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_char('"')?;
+        let mut rest = self.0;
+        while let Some(at) = rest.bytes().position(needs_escape) {
+            out.write_str(&rest[..at])?;
+            match rest.as_bytes()[at] {
+                b'"' => out.write_str("\\\""),
+                b'\\' => out.write_str("\\\\"),
+                b'\n' => out.write_str("\\n"),
+                b'\r' => out.write_str("\\r"),
+                b'\t' => out.write_str("\\t"),
+                0x08 => out.write_str("\\b"),
+                0x0c => out.write_str("\\f"),
+                other => write!(out, "\\u{other:04X}"),
+            }?;
+            rest = &rest[at + 1..];
+        }
+        out.write_str(rest)?;
+        out.write_char('"')
+    }
+}
+
+fn needs_escape(byte: u8) -> bool {
+    byte < 0x20 || byte == b'"' || byte == b'\\'
+}
+
+struct Parser<'a> {
+    text: &'a str,
+    /// The next byte. Always at a character boundary.
+    at: usize,
+    leniency: Leniency,
+}
+
+impl<'a> Parser<'a> {
+    fn rest(&self) -> &'a str {
+        &self.text[self.at..]
+    }
+
+    fn error(&self, problem: &'static str) -> SyntaxError {
+        let before = &self.text[..self.at];
+        let line = before.rsplit('\n').next().unwrap_or_default();
+        SyntaxError { problem, line: 1 + before.matches('\n').count(), column: 1 + line.chars().count() }
+    }
+
+    fn take(&mut self, prefix: &str) -> bool {
+        let found = self.rest().starts_with(prefix);
+        self.at += if found { prefix.len() } else { 0 };
+        found
+    }
+
+    /// Skips white space, and returns the byte that follows it.
+    fn peek(&mut self) -> Result<Option<u8>, SyntaxError> {
+        loop {
+            match self.text.as_bytes().get(self.at) {
+                Some(b' ' | b'\t' | b'\n' | b'\r') => self.at += 1,
+                Some(b'/') if self.leniency.comments && self.take("//") => {
+                    self.at += self.rest().find(['\n', '\r']).unwrap_or(self.rest().len());
+                }
+                Some(b'/') if self.leniency.comments && self.take("/*") => {
+                    self.at += 2 + self.rest().find("*/").ok_or_else(|| self.error("unclosed comment"))?;
+                }
+                next => return Ok(next.copied()),
+            }
+        }
+    }
+
+    /// Takes `byte` if it is the next one after white space.
+    fn next_is(&mut self, byte: u8) -> Result<bool, SyntaxError> {
+        let found = self.peek()? == Some(byte);
+        self.at += usize::from(found);
+        Ok(found)
+    }
+
+    fn value(&mut self, depth: usize) -> Result<Json, SyntaxError> {
+        match self.peek()? {
+            Some(b'[' | b'{') if depth == DEPTH_MAX => Err(self.error("nested more than 200 levels deep")),
+            Some(b'[') => self.array(depth + 1),
+            Some(b'{') => self.object(depth + 1),
+            Some(b'"') => self.string().map(Json::String),
+            Some(b'-' | b'0'..=b'9') => self.number(),
+            _ if self.take("null") => Ok(Json::Null),
+            _ if self.take("true") => Ok(Json::Bool(true)),
+            _ if self.take("false") => Ok(Json::Bool(false)),
+            _ => Err(self.error("expected a JSON value")),
+        }
+    }
+
+    fn array(&mut self, depth: usize) -> Result<Json, SyntaxError> {
+        self.at += 1;
+        let mut items = Vec::new();
+        while !self.next_is(b']')? {
+            if !items.is_empty() && !self.next_is(b',')? {
+                return Err(self.error("expected ',' or ']'"));
+            }
+            items.push(self.value(depth)?);
+        }
+        Ok(Json::Array(items))
+    }
+
+    fn object(&mut self, depth: usize) -> Result<Json, SyntaxError> {
+        self.at += 1;
+        let mut members = Members::new();
+        while !self.next_is(b'}')? {
+            if !members.is_empty() && !self.next_is(b',')? {
+                return Err(self.error("expected ',' or '}'"));
+            }
+            if self.peek()? != Some(b'"') {
+                return Err(self.error("expected a name in double quotes"));
+            }
+            let name = self.string()?;
+            if !self.next_is(b':')? {
+                return Err(self.error("expected ':'"));
+            }
+            members.insert(name, self.value(depth)?);
+        }
+        Ok(Json::Object(members))
+    }
+
+    fn number(&mut self) -> Result<Json, SyntaxError> {
+        let start = self.at;
+        self.take("-");
+        if !self.take("0") {
+            self.digits()?;
+        }
+        if self.take(".") {
+            self.digits()?;
+        }
+        if self.take("e") || self.take("E") {
+            let _ = self.take("+") || self.take("-");
+            self.digits()?;
+        }
+        Ok(Json::Number(self.text[start..self.at].to_owned()))
+    }
+
+    fn digits(&mut self) -> Result<(), SyntaxError> {
+        let count = self.rest().bytes().take_while(u8::is_ascii_digit).count();
+        self.at += count;
+        if count == 0 { Err(self.error("expected a digit")) } else { Ok(()) }
+    }
+
+    fn string(&mut self) -> Result<String, SyntaxError> {
+        self.at += 1;
+        let mut text = String::new();
+        loop {
+            let plain = self.rest().bytes().position(needs_escape);
+            let plain = plain.ok_or_else(|| self.error("unclosed string"))?;
+            text.push_str(&self.rest()[..plain]);
+            self.at += plain;
+            if self.take("\"") {
+                return Ok(text);
+            }
+            if !self.take("\\") {
+                return Err(self.error("a control character in a string must be escaped"));
+            }
+            text.push(self.escape()?);
+        }
+    }
+
+    fn escape(&mut self) -> Result<char, SyntaxError> {
+        let escaped = match self.rest().bytes().next() {
+            Some(b'u') => return self.unicode_escape(),
+            Some(byte @ (b'"' | b'\\' | b'/')) => char::from(byte),
+            Some(b'n') => '\n',
+            Some(b'r') => '\r',
+            Some(b't') => '\t',
+            Some(b'b') => '\u{8}',
+            Some(b'f') => '\u{c}',
+            _ => return Err(self.error("unknown escape sequence")),
+        };
+        self.at += 1;
+        Ok(escaped)
+    }
+
+    /// Reads `uXXXX`, and the second half of a surrogate pair. Half a pair becomes `?`, as in Java's UTF-8.
+    fn unicode_escape(&mut self) -> Result<char, SyntaxError> {
+        let unit = |text: &str| {
+            let digits = text.get(..4).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
+            u32::from_str_radix(digits, 16).ok()
+        };
+        let first = unit(&self.rest()[1..]).ok_or_else(|| self.error("expected four hexadecimal digits"))?;
+        self.at += 5;
+        let code = match (first, self.rest().strip_prefix("\\u").and_then(unit)) {
+            (0xd800..=0xdbff, Some(second @ 0xdc00..=0xdfff)) => {
+                self.at += 6;
+                0x1_0000 + ((first - 0xd800) << 10) + (second - 0xdc00)
+            }
+            _ => first,
+        };
+        Ok(char::from_u32(code).unwrap_or('?'))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keeps_order_and_spelling() {
+        let value = Json::parse(r#" {"z": [2.50, 1e10, -0], "a": "\u00e4\n\u001f\/", "z": {}} "#).unwrap();
+        assert_eq!(value.to_string(), r#"{"z":{},"a":"ä\n\u001F/"}"#);
+        assert_eq!(Json::parse("[2.50, 1e10]").unwrap().to_string(), "[2.50,1e10]");
+        assert_eq!(format!("{:#}", Json::parse(r#"{"a":[1]}"#).unwrap()), "{\n  \"a\": [\n    1\n  ]\n}");
+    }
+
+    #[test]
+    fn says_where_the_mistake_is() {
+        let error = |text: &str| Json::parse(text).unwrap_err().to_string();
+        assert_eq!(error("{\n  \"a\": 1,\n}"), "expected a name in double quotes at line 3, column 1");
+        assert_eq!(error("[1,]"), "expected a JSON value at line 1, column 4");
+        assert_eq!(error("01"), "unexpected text after the value at line 1, column 2");
+        assert_eq!(error(&"[".repeat(100_000)), "nested more than 200 levels deep at line 1, column 201");
+    }
+}

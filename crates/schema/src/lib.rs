@@ -1,0 +1,22 @@
+//! Avro, Protobuf and JSON Schema: parse, print, compare, decode and encode.
+//!
+//! The registry, the validation of produced records, the console and the commands share this crate. It does
+//! no I/O: the schemas that a schema refers to are passed in, and nothing is fetched from a file or a URL.
+//! Texts and verdicts are those of Confluent Schema Registry, because the stored text is a schema's identity.
+//!
+//! Schemas and payloads come from clients. No input causes a panic, and the time, stack and memory that it
+//! takes are bounded.
+
+mod avro;
+pub mod json;
+mod json_schema;
+mod protobuf;
+mod schema;
+mod verdict;
+
+pub use json::Json;
+pub use schema::{
+    Checks, Dependency, Entity, EntityKind, Format, InvalidPayload, InvalidSchema, Policy, Rendering, Schema,
+    Tagged,
+};
+pub use verdict::{Hazard, Incompatibility};

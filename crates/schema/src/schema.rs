@@ -1,0 +1,254 @@
+//! A parsed schema of any format, and what can be done with it.
+
+use std::fmt;
+
+use crate::{Hazard, Incompatibility, Json, avro, json_schema, protobuf};
+
+/// The language of a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Format {
+    Avro,
+    Json,
+    Protobuf,
+}
+
+impl Format {
+    pub const ALL: [Format; 3] = [Format::Avro, Format::Json, Format::Protobuf];
+
+    /// Returns the `schemaType` of the registry's API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Format::Avro => "AVRO",
+            Format::Json => "JSON",
+            Format::Protobuf => "PROTOBUF",
+        }
+    }
+
+    /// Returns the format with this `schemaType`. Case matters.
+    pub fn from_name(name: &str) -> Option<Format> {
+        Format::ALL.into_iter().find(|format| format.name() == name)
+    }
+}
+
+impl fmt::Display for Format {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(self.name())
+    }
+}
+
+/// A schema that another one refers to, directly or through others.
+#[derive(Clone, Copy, Debug)]
+pub struct Dependency<'a> {
+    /// The name of the reference: an Avro full name, an import path, or the URL in a `$ref`.
+    pub name: &'a str,
+    /// The stored text.
+    pub text: &'a str,
+}
+
+/// How strictly a text is parsed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Checks {
+    /// As a schema that is being registered.
+    New,
+    /// As a stored schema, or a new one with `validateNewSchemas=false`.
+    Stored,
+}
+
+/// The registry's `compatibilityPolicy`. It affects only JSON Schema.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Policy {
+    #[default]
+    Strict,
+    /// An optional property may be added to an open object, and removed from a closed one.
+    Lenient,
+}
+
+/// A form of a schema's text other than the stored one: the `format` parameter of the registry's API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rendering {
+    /// Avro with the referenced types inlined.
+    Resolved,
+    /// A Protobuf `FileDescriptorProto` in base64.
+    Serialized,
+    /// Protobuf without extensions and custom options.
+    IgnoreExtensions,
+}
+
+/// A record or a field that can carry tags.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entity {
+    pub kind: EntityKind,
+    /// Names separated by dots, such as `Order.price`.
+    pub path: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EntityKind {
+    Record,
+    Field,
+}
+
+/// The tags of one entity.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tagged {
+    pub entity: Entity,
+    pub tags: Vec<String>,
+}
+
+/// Why a text is no schema: what is wrong, and where.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidSchema(pub String);
+
+/// Why bytes or a JSON value do not match a schema.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub struct InvalidPayload {
+    /// The field, such as `lines[2].price`. Empty for the payload as a whole.
+    pub path: String,
+    pub problem: String,
+}
+
+impl fmt::Display for InvalidPayload {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.path.as_str() {
+            "" => out.write_str(&self.problem),
+            path => write!(out, "field {path}: {}", self.problem),
+        }
+    }
+}
+
+/// A parsed schema, together with the schemas that it refers to.
+#[derive(Debug)]
+pub struct Schema(Parsed);
+
+#[derive(Debug)]
+enum Parsed {
+    Avro(avro::Schema),
+    Json(json_schema::Schema),
+    Protobuf(protobuf::Schema),
+}
+
+/// Evaluates an expression with the schema of whichever format this is.
+macro_rules! each {
+    ($this:expr, $schema:ident => $body:expr) => {
+        match &$this.0 {
+            Parsed::Avro($schema) => $body,
+            Parsed::Json($schema) => $body,
+            Parsed::Protobuf($schema) => $body,
+        }
+    };
+}
+
+/// Evaluates an expression with two schemas of the same format, or another one if their formats differ.
+macro_rules! both {
+    ($this:expr, $other:expr, ($a:ident, $b:ident) => $body:expr, else $differ:expr) => {
+        match (&$this.0, &$other.0) {
+            (Parsed::Avro($a), Parsed::Avro($b)) => $body,
+            (Parsed::Json($a), Parsed::Json($b)) => $body,
+            (Parsed::Protobuf($a), Parsed::Protobuf($b)) => $body,
+            _ => $differ,
+        }
+    };
+}
+
+impl Schema {
+    /// Parses a schema. `dependencies` has every schema that it refers to, directly or not, each once and
+    /// after those that it depends on itself. Protobuf may be text, or a descriptor in base64.
+    pub fn parse(
+        format: Format,
+        text: &str,
+        dependencies: &[Dependency<'_>],
+        checks: Checks,
+    ) -> Result<Schema, InvalidSchema> {
+        Ok(Schema(match format {
+            Format::Avro => Parsed::Avro(avro::Schema::parse(text, dependencies, checks)?),
+            Format::Json => Parsed::Json(json_schema::Schema::parse(text, dependencies, checks)?),
+            Format::Protobuf => Parsed::Protobuf(protobuf::Schema::parse(text, dependencies, checks)?),
+        }))
+    }
+
+    pub fn format(&self) -> Format {
+        match self.0 {
+            Parsed::Avro(_) => Format::Avro,
+            Parsed::Json(_) => Format::Json,
+            Parsed::Protobuf(_) => Format::Protobuf,
+        }
+    }
+
+    /// Returns the text that the registry stores for this schema.
+    pub fn text(&self) -> String {
+        each!(self, schema => schema.text())
+    }
+
+    /// Returns the text that the registry stores with `normalize=true`.
+    pub fn normalized(&self) -> Result<String, InvalidSchema> {
+        each!(self, schema => schema.normalized())
+    }
+
+    /// Returns another form of the text, or `None` if this format has no such form.
+    pub fn render(&self, rendering: Rendering) -> Result<Option<String>, InvalidSchema> {
+        each!(self, schema => schema.render(rendering))
+    }
+
+    /// Returns whether both count as the same version within a subject, even if their texts differ.
+    pub fn is_equivalent(&self, other: &Schema) -> bool {
+        both!(self, other, (a, b) => a.is_equivalent(b), else false)
+    }
+
+    /// Returns the reasons why this schema cannot read all that `writer` allows. Empty if it can.
+    pub fn incompatibilities(&self, writer: &Schema, policy: Policy) -> Vec<Incompatibility> {
+        both!(self, writer, (a, b) => a.incompatibilities(b, policy), else vec![Incompatibility {
+            kind: "SCHEMA_TYPE_CHANGED",
+            path: String::new(),
+            problem: format!("the reader's schema is {}, the writer's is {}", self.format(), writer.format()),
+            example: None,
+            remedy: "use a new subject and topic for another format".to_owned(),
+        }])
+    }
+
+    /// Returns the changes from `previous` to this schema that are compatible, and yet change values.
+    pub fn hazards(&self, previous: &Schema) -> Vec<Hazard> {
+        both!(self, previous, (a, b) => a.hazards(b), else Vec::new())
+    }
+
+    /// Returns whether the top-level record, message or object has a field of this name.
+    pub fn has_field(&self, name: &str) -> bool {
+        each!(self, schema => schema.has_field(name))
+    }
+
+    /// Returns the entities that have tags in the text.
+    pub fn tags(&self) -> Vec<Tagged> {
+        each!(self, schema => schema.tags())
+    }
+
+    /// Returns the text with tags added and removed. Fails if an entity does not exist.
+    pub fn with_tags(&self, add: &[Tagged], remove: &[Tagged]) -> Result<String, InvalidSchema> {
+        each!(self, schema => schema.with_tags(add, remove))
+    }
+
+    /// Returns the position of a Protobuf message in its file, by its full or simple name, as the indexes
+    /// that precede a payload. `None` for other formats and unknown names.
+    pub fn message_indexes(&self, name: &str) -> Option<Vec<u32>> {
+        match &self.0 {
+            Parsed::Protobuf(schema) => schema.message_indexes(name),
+            _ => None,
+        }
+    }
+
+    /// Checks that `payload` is exactly one value of this schema, without building the value.
+    ///
+    /// `message` is the position of a Protobuf message in its file. Other formats ignore it.
+    pub fn validate(&self, message: &[u32], payload: &[u8]) -> Result<(), InvalidPayload> {
+        each!(self, schema => schema.validate(message, payload))
+    }
+
+    /// Decodes a payload into its format's JSON encoding.
+    pub fn decode(&self, message: &[u32], payload: &[u8]) -> Result<Json, InvalidPayload> {
+        each!(self, schema => schema.decode(message, payload))
+    }
+
+    /// Appends the payload for a value in its format's JSON encoding to `out`.
+    pub fn encode(&self, message: &[u32], value: &Json, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
+        each!(self, schema => schema.encode(message, value, out))
+    }
+}
