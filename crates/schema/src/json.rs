@@ -37,7 +37,7 @@ pub struct SyntaxError {
 /// What a parser accepts beyond RFC 8259.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Leniency {
-    /// Comments as in Java count as white space.
+    /// Comments as in Java count as white space, up to the end of the value.
     pub comments: bool,
     /// Whatever follows the first value is ignored.
     pub trailing_text: bool,
@@ -52,6 +52,7 @@ impl Json {
     pub fn parse_with(text: &str, leniency: Leniency) -> Result<Json, SyntaxError> {
         let mut parser = Parser { text, at: 0, leniency };
         let value = parser.value(0)?;
+        parser.leniency.comments = false;
         if !leniency.trailing_text && parser.peek()?.is_some() {
             return Err(parser.error("unexpected text after the value"));
         }

@@ -1,21 +1,120 @@
-//! PLACEHOLDER avro
-#![allow(unused_variables, clippy::all, clippy::pedantic)]
-use crate::*;
-#[derive(Debug)]
-pub(crate) struct Schema;
-impl Schema {
-    pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>], checks: Checks) -> Result<Schema, InvalidSchema> { Err(InvalidSchema("not built yet".into())) }
-    pub(crate) fn text(&self) -> String { unreachable!() }
-    pub(crate) fn normalized(&self) -> Result<String, InvalidSchema> { unreachable!() }
-    pub(crate) fn render(&self, rendering: Rendering) -> Result<Option<String>, InvalidSchema> { unreachable!() }
-    pub(crate) fn is_equivalent(&self, other: &Schema) -> bool { unreachable!() }
-    pub(crate) fn incompatibilities(&self, writer: &Schema, policy: Policy) -> Vec<Incompatibility> { unreachable!() }
-    pub(crate) fn hazards(&self, previous: &Schema) -> Vec<Hazard> { unreachable!() }
-    pub(crate) fn has_field(&self, name: &str) -> bool { unreachable!() }
-    pub(crate) fn tags(&self) -> Vec<Tagged> { unreachable!() }
-    pub(crate) fn with_tags(&self, add: &[Tagged], remove: &[Tagged]) -> Result<String, InvalidSchema> { unreachable!() }
+//! Avro, as Apache Avro's Java library 1.12 parses, prints and compares it.
+//!
+//! A schema is a table of types that refer to each other by index, so recursive types need no cycles of
+//! pointers. Named types can be used many times, which makes a small schema describe an exponentially large
+//! tree: every walk either visits a type once, or has a budget.
 
-    pub(crate) fn validate(&self, message: &[u32], payload: &[u8]) -> Result<(), InvalidPayload> { unreachable!() }
-    pub(crate) fn decode(&self, message: &[u32], payload: &[u8]) -> Result<Json, InvalidPayload> { unreachable!() }
-    pub(crate) fn encode(&self, message: &[u32], value: &Json, out: &mut Vec<u8>) -> Result<(), InvalidPayload> { unreachable!() }
+mod binary;
+mod compatibility;
+mod decode;
+mod defaults;
+mod encode;
+mod example;
+mod explain;
+mod hazards;
+mod name;
+mod number;
+mod parse;
+mod print;
+mod tags;
+mod types;
+mod validate;
+
+use self::print::Style;
+use self::types::{Kind, TypeId, Types};
+use crate::{
+    Checks, Dependency, Hazard, Incompatibility, InvalidPayload, InvalidSchema, Json, Policy, Rendering,
+    Tagged,
+};
+
+#[derive(Debug)]
+pub(crate) struct Schema {
+    types: Types,
+    root: TypeId,
+    /// Printed while parsing, because a schema that is too deep to print must be refused.
+    text: String,
+    layout: validate::Layout,
+}
+
+impl Schema {
+    pub(crate) fn parse(
+        text: &str,
+        dependencies: &[Dependency<'_>],
+        checks: Checks,
+    ) -> Result<Schema, InvalidSchema> {
+        let mut parser = parse::Parser::new();
+        for dependency in dependencies {
+            parser.parse(dependency.text, Checks::Stored).map_err(|problem| {
+                InvalidSchema(format!("referenced schema {}: {problem}", name::clip(dependency.name)))
+            })?;
+        }
+        Schema::parse_after(parser, text, checks)
+    }
+
+    /// Parses a text that may use the types which `parser` already has.
+    fn parse_after(mut parser: parse::Parser, text: &str, checks: Checks) -> Result<Schema, InvalidSchema> {
+        let root = parser.parse(text, checks)?;
+        let types = parser.finish();
+        if checks == Checks::New {
+            defaults::check(&types)?;
+        }
+        let text = print::print(&types, root, Style::Stored)?;
+        Ok(Schema { layout: validate::Layout::of(&types), types, root, text })
+    }
+
+    pub(crate) fn text(&self) -> String {
+        self.text.clone()
+    }
+
+    pub(crate) fn normalized(&self) -> Result<String, InvalidSchema> {
+        // Confluent's normalized text is parsed again, which moves types without a namespace into the enclosing one.
+        let sorted = print::print(&self.types, self.root, Style::Normalized)?;
+        let parser = parse::Parser::with_dependencies_of(&self.types);
+        Ok(Schema::parse_after(parser, &sorted, Checks::Stored)?.text)
+    }
+
+    pub(crate) fn render(&self, rendering: Rendering) -> Result<Option<String>, InvalidSchema> {
+        match rendering {
+            Rendering::Resolved => print::print(&self.types, self.root, Style::Resolved).map(Some),
+            Rendering::Serialized | Rendering::IgnoreExtensions => Ok(None),
+        }
+    }
+
+    /// The texts of dependencies are not compared: the registry compares the references.
+    pub(crate) fn is_equivalent(&self, other: &Schema) -> bool {
+        let key = |schema: &Schema| print::print(&schema.types, schema.root, Style::Comparable);
+        self.text == other.text || matches!((key(self), key(other)), (Ok(a), Ok(b)) if a == b)
+    }
+
+    pub(crate) fn incompatibilities(&self, writer: &Schema, _: Policy) -> Vec<Incompatibility> {
+        explain::incompatibilities(self, writer)
+    }
+
+    pub(crate) fn hazards(&self, previous: &Schema) -> Vec<Hazard> {
+        hazards::find(self, previous)
+    }
+
+    pub(crate) fn has_field(&self, name: &str) -> bool {
+        matches!(self.types.kind(self.root), Kind::Record(record) if record.fields.contains_key(name))
+    }
+
+    pub(crate) fn tags(&self) -> Vec<Tagged> {
+        tags::list(&self.types)
+    }
+
+    pub(crate) fn with_tags(&self, add: &[Tagged], remove: &[Tagged]) -> Result<String, InvalidSchema> {
+        print::print(&tags::edit(&self.types, add, remove)?, self.root, Style::Stored)
+    }
+
+    pub(crate) fn validate(&self, _: &[u32], payload: &[u8]) -> Result<(), InvalidPayload> {
+        validate::validate(self, payload)
+    }
+
+    pub(crate) fn decode(&self, _: &[u32], payload: &[u8]) -> Result<Json, InvalidPayload> {
+        decode::decode(self, payload)
+    }
+
+    pub(crate) fn encode(&self, _: &[u32], value: &Json, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
+        encode::encode(self, value, out)
+    }
 }

@@ -1,0 +1,190 @@
+//! Whether a reader's type can read a writer's type: the rules of Java's `SchemaCompatibility`.
+//!
+//! Each pair of types is compared once. A pair that is still being compared counts as compatible, which ends
+//! the recursion of recursive types. The result is a graph of causes, which `explain` puts into words.
+
+use std::collections::BTreeMap;
+
+use super::types::{Budget, Field, Kind, Record, TypeId, Types};
+
+/// The most work for one comparison. Two schemas can have as many pairs as the product of their types.
+const STEPS_MAX: usize = 1_000_000;
+/// What remembering a pair costs, as the bytes that take as long to hash.
+const PAIR_BYTES: usize = 128;
+const DEPTH_MAX: usize = 400;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Pair {
+    pub(super) reader: TypeId,
+    pub(super) writer: TypeId,
+}
+
+/// The way from a pair of types to a pair inside it.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Step<'a> {
+    Field { reader: &'a str, writer: &'a str },
+    Item,
+    Value,
+    WriterBranch,
+    ReaderBranch,
+}
+
+/// Why the types of a pair are incompatible.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Cause<'a> {
+    Type,
+    Name,
+    Size { reader: usize, writer: usize },
+    /// The first symbol that the reader lacks, and the number of others.
+    Symbols(&'a str, usize),
+    /// A reader's field that has neither a counterpart nor a default.
+    NoDefault(&'a str, &'a Field),
+    /// A reader's field whose name and aliases match several of the writer's fields.
+    Ambiguous(&'a str),
+    /// No branch of the reader's union resembles the writer's type.
+    Branch,
+    Inside(Step<'a>, Pair),
+}
+
+/// The comparison was given up.
+pub(super) struct TooComplex;
+
+/// The causes of each compared pair. A compatible pair has none.
+pub(super) type Causes<'a> = BTreeMap<Pair, Vec<Cause<'a>>>;
+
+pub(super) fn compare<'a>(reader: &'a Types, writer: &'a Types, root: Pair) -> Result<Causes<'a>, TooComplex> {
+    let mut comparison = Comparison { reader, writer, causes: Causes::new(), budget: Budget::new(STEPS_MAX) };
+    comparison.is_compatible(root, 0)?;
+    Ok(comparison.causes)
+}
+
+/// Returns the writer's fields that a reader's field matches by its name or an alias.
+pub(super) fn counterparts<'a>(
+    name: &'a String,
+    field: &'a Field,
+    writer: &'a Record,
+) -> impl Iterator<Item = (&'a String, &'a Field)> {
+    std::iter::once(name).chain(&field.aliases).filter_map(|name| writer.fields.get_key_value(name))
+}
+
+/// Returns the bytes that `counterparts` hashes.
+pub(super) fn lookup_bytes(name: &str, field: &Field) -> usize {
+    32 + name.len() + field.aliases.iter().map(|alias| 32 + alias.len()).sum::<usize>()
+}
+
+struct Comparison<'a> {
+    reader: &'a Types,
+    writer: &'a Types,
+    causes: Causes<'a>,
+    budget: Budget,
+}
+
+impl<'a> Comparison<'a> {
+    fn spend(&mut self, bytes: usize) -> Result<(), TooComplex> {
+        if self.budget.spend(bytes) { Ok(()) } else { Err(TooComplex) }
+    }
+
+    fn is_compatible(&mut self, pair: Pair, depth: usize) -> Result<bool, TooComplex> {
+        self.spend(PAIR_BYTES)?;
+        if let Some(causes) = self.causes.get(&pair) {
+            return Ok(causes.is_empty());
+        }
+        if depth == DEPTH_MAX {
+            return Err(TooComplex);
+        }
+        self.causes.insert(pair, Vec::new());
+        let causes = self.causes_of(pair, depth + 1)?;
+        let is_compatible = causes.is_empty();
+        if !is_compatible {
+            self.causes.insert(pair, causes);
+        }
+        Ok(is_compatible)
+    }
+
+    fn inside(&mut self, step: Step<'a>, pair: Pair, depth: usize) -> Result<Option<Cause<'a>>, TooComplex> {
+        Ok((!self.is_compatible(pair, depth)?).then_some(Cause::Inside(step, pair)))
+    }
+
+    fn causes_of(&mut self, pair: Pair, depth: usize) -> Result<Vec<Cause<'a>>, TooComplex> {
+        let (reader, writer) = (&self.reader[pair.reader], &self.writer[pair.writer]);
+        self.spend(writer.label().len())?;
+        let mut causes = Vec::new();
+        if reader.kind.is_same_as(&writer.kind) && !reader.accepts_name_of(writer) {
+            causes.push(Cause::Name);
+        }
+        match (&reader.kind, &writer.kind) {
+            (_, Kind::Union(branches)) => {
+                for &writer in branches {
+                    causes.extend(self.inside(Step::WriterBranch, Pair { writer, ..pair }, depth)?);
+                }
+            }
+            (Kind::Union(branches), _) => causes.extend(self.branches(branches, pair.writer, depth)?),
+            (&Kind::Array(reader), &Kind::Array(writer)) => {
+                causes.extend(self.inside(Step::Item, Pair { reader, writer }, depth)?);
+            }
+            (&Kind::Map(reader), &Kind::Map(writer)) => {
+                causes.extend(self.inside(Step::Value, Pair { reader, writer }, depth)?);
+            }
+            (&Kind::Fixed(reader), &Kind::Fixed(writer)) if reader != writer => {
+                causes.push(Cause::Size { reader, writer });
+            }
+            (Kind::Enum(reader), Kind::Enum(writer)) if reader.default.is_none() => {
+                self.spend(writer.symbols.iter().map(|symbol| 32 + symbol.len()).sum())?;
+                let mut missing = writer.symbols.difference(&reader.symbols);
+                causes.extend(missing.next().map(|first| Cause::Symbols(first, missing.count())));
+            }
+            (Kind::Record(reader), Kind::Record(writer)) => self.fields(reader, writer, depth, &mut causes)?,
+            (reader, writer) if reader.is_same_as(writer) || reader.promotes(writer) => {}
+            _ => causes.push(Cause::Type),
+        }
+        Ok(causes)
+    }
+
+    /// Returns why no branch of a reader's union reads a type: the fault of the first one that resembles it.
+    fn branches(
+        &mut self,
+        branches: &[TypeId],
+        writer: TypeId,
+        depth: usize,
+    ) -> Result<Option<Cause<'a>>, TooComplex> {
+        let written = &self.writer[writer];
+        let mut first = None;
+        for &reader in branches {
+            self.spend(written.label().len())?;
+            let branch = &self.reader[reader];
+            if branch.kind.promotes(&written.kind) {
+                return Ok(None);
+            }
+            if branch.kind.is_same_as(&written.kind) && branch.accepts_name_of(written) {
+                match self.inside(Step::ReaderBranch, Pair { reader, writer }, depth)? {
+                    None => return Ok(None),
+                    cause => first = first.or(cause),
+                }
+            }
+        }
+        Ok(first.or(Some(Cause::Branch)))
+    }
+
+    fn fields(
+        &mut self,
+        reader: &'a Record,
+        writer: &'a Record,
+        depth: usize,
+        causes: &mut Vec<Cause<'a>>,
+    ) -> Result<(), TooComplex> {
+        for (name, field) in &reader.fields {
+            self.spend(lookup_bytes(name, field))?;
+            let mut matches = counterparts(name, field, writer);
+            match (matches.next(), matches.next()) {
+                (None, _) if field.default.is_some() => {}
+                (None, _) => causes.push(Cause::NoDefault(name, field)),
+                (Some((written, counterpart)), None) => {
+                    let step = Step::Field { reader: name, writer: written };
+                    causes.extend(self.inside(step, Pair { reader: field.ty, writer: counterpart.ty }, depth)?);
+                }
+                (Some(_), Some(_)) => causes.push(Cause::Ambiguous(name)),
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,196 @@
+//! Prints a schema as Java's `Schema.toString()` does, which is the text that the registry stores.
+//!
+//! A named type is defined where it is first used. That can nest it deeper than the parsed text did, so the
+//! printer refuses what the JSON parser would not read back.
+
+use std::fmt::Write;
+
+use super::types::{Field, Kind, Named, Type, TypeId, Types};
+use super::{defaults, number};
+use crate::json::{DEPTH_MAX, Members, Quoted};
+use crate::{InvalidSchema, Json};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Style {
+    /// Types of dependencies stay names.
+    Stored,
+    /// Types of dependencies are defined in the text.
+    Resolved,
+    /// Properties, aliases and the members of values are sorted.
+    Comparable,
+    /// Sorted as well, with defaults in their field's type, and without `error` and empty namespaces.
+    Normalized,
+}
+
+pub(super) fn print(types: &Types, root: TypeId, style: Style) -> Result<String, InvalidSchema> {
+    let mut is_defined = vec![false; types.all.len()];
+    if style != Style::Resolved {
+        is_defined[..types.dependency_count].fill(true);
+    }
+    let mut printer = Printer { types, style, is_defined, out: String::new(), depth: 0, is_too_deep: false };
+    printer.any(root, "");
+    if printer.is_too_deep {
+        return Err(InvalidSchema(format!(
+            "with each type defined where it is first used, the schema is nested more than {DEPTH_MAX} levels deep"
+        )));
+    }
+    Ok(printer.out)
+}
+
+struct Printer<'a> {
+    types: &'a Types,
+    style: Style,
+    is_defined: Vec<bool>,
+    out: String,
+    depth: usize,
+    is_too_deep: bool,
+}
+
+impl Printer<'_> {
+    fn sorts(&self) -> bool {
+        matches!(self.style, Style::Comparable | Style::Normalized)
+    }
+
+    /// Writes the comma before an item or a member, unless it is the first.
+    fn separate(&mut self) {
+        if !self.out.is_empty() && !self.out.ends_with(['[', '{', ':']) {
+            self.out.push(',');
+        }
+    }
+
+    fn nested(&mut self, [open, close]: [char; 2], content: impl FnOnce(&mut Self)) {
+        self.is_too_deep |= self.depth == DEPTH_MAX;
+        if !self.is_too_deep {
+            self.separate();
+            self.out.push(open);
+            self.depth += 1;
+            content(self);
+            self.depth -= 1;
+            self.out.push(close);
+        }
+    }
+
+    fn object(&mut self, content: impl FnOnce(&mut Self)) {
+        self.nested(['{', '}'], content);
+    }
+
+    fn array<T>(&mut self, items: impl IntoIterator<Item = T>, mut print: impl FnMut(&mut Self, T)) {
+        self.nested(['[', ']'], |this| items.into_iter().for_each(|item| print(this, item)));
+    }
+
+    fn string(&mut self, text: &str) {
+        self.separate();
+        let _ = write!(self.out, "{}", Quoted(text));
+    }
+
+    fn key(&mut self, name: &str) -> &mut Self {
+        self.string(name);
+        self.out.push(':');
+        self
+    }
+
+    fn optional(&mut self, name: &str, text: Option<&str>) {
+        if let Some(text) = text {
+            self.key(name).string(text);
+        }
+    }
+
+    fn value(&mut self, value: &Json) {
+        match value {
+            Json::Array(items) => self.array(items, Self::value),
+            Json::Object(members) => self.object(|this| this.members(members)),
+            Json::Number(text) if !number::is_finite(text) => self.string(text),
+            scalar => {
+                self.separate();
+                let _ = write!(self.out, "{scalar}");
+            }
+        }
+    }
+
+    fn members(&mut self, members: &Members) {
+        for (name, value) in self.ordered(members.iter()) {
+            self.key(name).value(value);
+        }
+    }
+
+    /// Sorts by name, if this style sorts. Java compares strings by their UTF-16 units.
+    fn ordered<'t, T>(&self, entries: impl Iterator<Item = (&'t String, T)>) -> Vec<(&'t String, T)> {
+        // In UTF-16 the characters beyond U+FFFF come before those whose UTF-8 starts with 0xEE or 0xEF.
+        let rank = |byte: u8| if matches!(byte, 0xee | 0xef) { byte + 0x10 } else { byte };
+        let mut entries: Vec<_> = entries.collect();
+        if self.sorts() {
+            entries.sort_by_cached_key(|(name, _)| name.bytes().map(rank).collect::<Vec<_>>());
+        }
+        entries
+    }
+
+    fn any(&mut self, id: TypeId, namespace: &str) {
+        let types = self.types;
+        let ty = &types[id];
+        match (&ty.kind, &ty.named) {
+            (_, Some(named)) if self.is_defined[id.0] => self.string(named.name.relative_to(namespace)),
+            (_, Some(named)) => {
+                self.is_defined[id.0] = true;
+                self.object(|this| this.definition(ty, named, namespace));
+            }
+            (Kind::Union(branches), _) => self.array(branches, |this, &branch| this.any(branch, namespace)),
+            (Kind::Array(inner) | Kind::Map(inner), _) => self.object(|this| {
+                this.key("type").string(ty.kind.keyword());
+                this.key(if matches!(ty.kind, Kind::Map(_)) { "values" } else { "items" }).any(*inner, namespace);
+                this.members(&ty.properties);
+            }),
+            (kind, _) if ty.properties.is_empty() => self.string(kind.keyword()),
+            (kind, _) => self.object(|this| {
+                this.key("type").string(kind.keyword());
+                this.members(&ty.properties);
+            }),
+        }
+    }
+
+    fn definition(&mut self, ty: &Type, named: &Named, enclosing: &str) {
+        let is_normalized = self.style == Style::Normalized;
+        let is_error = matches!(&ty.kind, Kind::Record(record) if record.is_error) && !is_normalized;
+        self.key("type").string(if is_error { "error" } else { ty.kind.keyword() });
+        self.key("name").string(named.name.simple());
+        let namespace = named.name.namespace();
+        if if is_normalized { !namespace.is_empty() } else { namespace != enclosing } {
+            self.key("namespace").string(namespace);
+        }
+        self.optional("doc", named.doc.as_deref());
+        match &ty.kind {
+            Kind::Fixed(size) => self.key("size").value(&Json::from(*size as i64)),
+            Kind::Enum(values) => {
+                self.key("symbols").array(&values.symbols, |this, symbol| this.string(symbol));
+                self.optional("default", values.default.as_deref());
+            }
+            Kind::Record(record) => self.key("fields").array(&record.fields, |this, (name, field)| {
+                this.object(|this| this.field(name, field, namespace));
+            }),
+            _ => {}
+        }
+        self.members(&ty.properties);
+        if !named.aliases.is_empty() {
+            let aliases = self.ordered(named.aliases.iter());
+            self.key("aliases").array(aliases, |this, (_, alias)| this.string(alias.relative_to(namespace)));
+        }
+    }
+
+    fn field(&mut self, name: &str, field: &Field, namespace: &str) {
+        self.key("name").string(name);
+        self.key("type").any(field.ty, namespace);
+        self.optional("doc", field.doc.as_deref());
+        if let Some(default) = &field.default {
+            if self.style != Style::Normalized {
+                self.key("default").value(default);
+            } else if let Some(default) = defaults::normalize(self.types, field.ty, default) {
+                self.key("default").value(&default);
+            }
+        }
+        self.optional("order", field.order);
+        if !field.aliases.is_empty() {
+            let aliases = self.ordered(field.aliases.iter().map(|alias| (alias, ())));
+            self.key("aliases").array(aliases, |this, (alias, ())| this.string(alias));
+        }
+        self.members(&field.properties);
+    }
+}
