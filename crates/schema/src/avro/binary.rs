@@ -172,7 +172,9 @@ impl<'a> Input<'a> {
     #[inline]
     pub(super) fn end_block(&self, block: &Block) -> Result<(), Fault> {
         match block.left_after {
-            Some(left) if left != self.0.len() => Err(Fault::new("the size of a block is not that of its items")),
+            Some(left) if left != self.0.len() => {
+                Err(Fault::new("the size of a block is not that of its items"))
+            }
             _ => Ok(()),
         }
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::types::{Budget, Field, Kind, Record, TypeId, Types};
 
 /// The most work for one comparison. Two schemas can have as many pairs as the product of their types.
-const STEPS_MAX: usize = 1_000_000;
+const STEPS_MAX: usize = 500_000;
 /// What remembering a pair costs, as the bytes that take as long to hash.
 const PAIR_BYTES: usize = 128;
 const DEPTH_MAX: usize = 400;
@@ -34,7 +34,10 @@ pub(super) enum Step<'a> {
 pub(super) enum Cause<'a> {
     Type,
     Name,
-    Size { reader: usize, writer: usize },
+    Size {
+        reader: usize,
+        writer: usize,
+    },
     /// The first symbol that the reader lacks, and the number of others.
     Symbols(&'a str, usize),
     /// A reader's field that has neither a counterpart nor a default.
@@ -52,7 +55,11 @@ pub(super) struct TooComplex;
 /// The causes of each compared pair. A compatible pair has none.
 pub(super) type Causes<'a> = BTreeMap<Pair, Vec<Cause<'a>>>;
 
-pub(super) fn compare<'a>(reader: &'a Types, writer: &'a Types, root: Pair) -> Result<Causes<'a>, TooComplex> {
+pub(super) fn compare<'a>(
+    reader: &'a Types,
+    writer: &'a Types,
+    root: Pair,
+) -> Result<Causes<'a>, TooComplex> {
     let mut comparison = Comparison { reader, writer, causes: Causes::new(), budget: Budget::new(STEPS_MAX) };
     comparison.is_compatible(root, 0)?;
     Ok(comparison.causes)
@@ -133,7 +140,9 @@ impl<'a> Comparison<'a> {
                 let mut missing = writer.symbols.difference(&reader.symbols);
                 causes.extend(missing.next().map(|first| Cause::Symbols(first, missing.count())));
             }
-            (Kind::Record(reader), Kind::Record(writer)) => self.fields(reader, writer, depth, &mut causes)?,
+            (Kind::Record(reader), Kind::Record(writer)) => {
+                self.fields(reader, writer, depth, &mut causes)?;
+            }
             (reader, writer) if reader.is_same_as(writer) || reader.promotes(writer) => {}
             _ => causes.push(Cause::Type),
         }
@@ -180,7 +189,11 @@ impl<'a> Comparison<'a> {
                 (None, _) => causes.push(Cause::NoDefault(name, field)),
                 (Some((written, counterpart)), None) => {
                     let step = Step::Field { reader: name, writer: written };
-                    causes.extend(self.inside(step, Pair { reader: field.ty, writer: counterpart.ty }, depth)?);
+                    causes.extend(self.inside(
+                        step,
+                        Pair { reader: field.ty, writer: counterpart.ty },
+                        depth,
+                    )?);
                 }
                 (Some(_), Some(_)) => causes.push(Cause::Ambiguous(name)),
             }

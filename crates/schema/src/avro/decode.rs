@@ -12,9 +12,9 @@ use crate::json::{DEPTH_MAX, Members};
 use crate::{InvalidPayload, Json};
 
 /// The most values and field names in a result: some for any payload, more for each byte, and a ceiling.
-const STEPS_BASE: usize = 100_000;
+const STEPS_BASE: usize = 50_000;
 const STEPS_PER_BYTE: usize = 16;
-const STEPS_MAX: usize = 500_000;
+const STEPS_MAX: usize = 200_000;
 /// What printing a float or a double costs, as the bytes of a name that cost as much.
 const REAL_BYTES: usize = 64;
 
@@ -34,7 +34,11 @@ struct Decoder<'a> {
 
 impl Decoder<'_> {
     fn spend(&mut self, bytes: usize) -> Result<(), Fault> {
-        if self.budget.spend(bytes) { Ok(()) } else { Err(Fault::new("the value is too large to show as JSON")) }
+        if self.budget.spend(bytes) {
+            Ok(())
+        } else {
+            Err(Fault::new("the value is too large to show as JSON"))
+        }
     }
 
     /// Copies a name from the schema into the result.
@@ -54,7 +58,9 @@ impl Decoder<'_> {
             Kind::Boolean => self.input.boolean()?.into(),
             Kind::Int => self.input.int()?.into(),
             Kind::Long => self.input.long()?.into(),
-            Kind::Float => self.input.array().and_then(|bytes| self.real(f32::from_le_bytes(bytes).into()))?,
+            Kind::Float => {
+                self.input.array().and_then(|bytes| self.real(f32::from_le_bytes(bytes).into()))?
+            }
             Kind::Double => self.input.array().and_then(|bytes| self.real(f64::from_le_bytes(bytes)))?,
             Kind::Bytes => latin1(self.input.bytes()?),
             Kind::Fixed(size) => latin1(self.input.take(*size)?),
@@ -63,7 +69,9 @@ impl Decoder<'_> {
                 let index = self.input.index(values.symbols.len(), "symbol")?;
                 self.name(&values.symbols[index])?.into()
             }
-            _ if depth == DEPTH_MAX => return Err(Fault::new("the value is nested more than 200 levels deep")),
+            _ if depth == DEPTH_MAX => {
+                return Err(Fault::new("the value is nested more than 200 levels deep"));
+            }
             Kind::Array(item) => self.array(*item, depth + 1)?,
             Kind::Map(value) => self.map(*value, depth + 1)?,
             Kind::Union(branches) => self.union(branches, depth + 1)?,
@@ -106,7 +114,8 @@ impl Decoder<'_> {
             for _ in 0..block.count {
                 self.spend(0)?;
                 let key = self.input.string()?;
-                members.insert(key.to_owned(), self.value(value, depth).map_err(|fault| fault.in_entry(key))?);
+                members
+                    .insert(key.to_owned(), self.value(value, depth).map_err(|fault| fault.in_entry(key))?);
             }
             self.input.end_block(&block)?;
         }

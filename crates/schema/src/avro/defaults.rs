@@ -22,7 +22,8 @@ pub(super) fn check(types: &Types) -> Result<(), InvalidSchema> {
 }
 
 pub(super) fn check_field(types: &Types, field: &Field, budget: &mut Budget) -> Result<(), InvalidSchema> {
-    let Some(default) = field.default.as_ref().filter(|default| !fits(types, field.ty, default, 0, budget)) else {
+    let Some(default) = field.default.as_ref().filter(|default| !fits(types, field.ty, default, 0, budget))
+    else {
         return Ok(());
     };
     let problem = if budget.is_spent() {
@@ -62,7 +63,9 @@ fn fits(types: &Types, id: TypeId, value: &Json, depth: usize, budget: &mut Budg
 pub(super) fn normalize(types: &Types, id: TypeId, value: &Json) -> Option<Json> {
     match (types.kind(id), value) {
         (Kind::Union(branches), _) => normalize(types, *branches.first()?, value),
-        (_, Json::Null | Json::Bool(_)) | (Kind::String | Kind::Enum(_), Json::String(_)) => Some(value.clone()),
+        (_, Json::Null | Json::Bool(_)) | (Kind::String | Kind::Enum(_), Json::String(_)) => {
+            Some(value.clone())
+        }
         (_, Json::Number(text)) if number::is_integer(text) && value.as_i64().is_none() => None,
         (Kind::Int | Kind::Long, Json::Number(text)) => number::is_integer(text).then(|| value.clone()),
         (Kind::Float, Json::Number(_)) => Some(Json::Number(number::java_text(value.as_f64()? as f32))),

@@ -13,13 +13,14 @@ use crate::json::{DEPTH_MAX, Members};
 use crate::{InvalidPayload, Json};
 
 /// The most work for one value. Branches are tried one after the other, and defaults contain defaults.
-const STEPS_MAX: usize = 1_000_000;
+const STEPS_MAX: usize = 500_000;
 /// What a branch that does not fit costs, as the bytes that take as long to copy.
 const MISFIT_BYTES: usize = 512;
 
 pub(super) fn encode(schema: &Schema, value: &Json, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
     let start = out.len();
-    let mut encoder = Encoder { types: &schema.types, out, budget: Budget::new(STEPS_MAX), in_default: false };
+    let mut encoder =
+        Encoder { types: &schema.types, out, budget: Budget::new(STEPS_MAX), in_default: false };
     encoder.value(schema.root, value, 0).map_err(|fault| {
         out.truncate(start);
         fault.into()
@@ -62,9 +63,11 @@ impl Encoder<'_> {
         match (self.types.kind(id), value) {
             (Kind::Union(branches), _) => self.union(id, branches, value, depth + 1),
             (Kind::Record(record), Json::Object(members)) => self.record(record, members, depth + 1),
-            (Kind::Array(item), Json::Array(items)) => self.block(items.iter().enumerate(), |this, (index, value)| {
-                this.value(*item, value, depth + 1).map_err(|fault| fault.in_item(index))
-            }),
+            (Kind::Array(item), Json::Array(items)) => {
+                self.block(items.iter().enumerate(), |this, (index, value)| {
+                    this.value(*item, value, depth + 1).map_err(|fault| fault.in_item(index))
+                })
+            }
             (Kind::Map(item), Json::Object(members)) => self.block(members.iter(), |this, (key, value)| {
                 this.spend(key.len())?;
                 this.bytes(key.as_bytes());
@@ -110,7 +113,9 @@ impl Encoder<'_> {
             (Kind::Fixed(size), _) => format!(" (a string of {size} characters up to U+00FF)"),
             (Kind::Bytes, _) => " (a string of characters up to U+00FF)".to_owned(),
             (Kind::Enum(_), Json::String(_)) => ", which is not one of its symbols".to_owned(),
-            (Kind::Int | Kind::Long, Json::Number(text)) if number::is_integer(text) => " (out of range)".to_owned(),
+            (Kind::Int | Kind::Long, Json::Number(text)) if number::is_integer(text) => {
+                " (out of range)".to_owned()
+            }
             _ => String::new(),
         };
         let expected = self.types.describe(id);
@@ -184,7 +189,13 @@ impl Encoder<'_> {
         self.unwrapped(id, branches, value, depth)
     }
 
-    fn unwrapped(&mut self, id: TypeId, branches: &[TypeId], value: &Json, depth: usize) -> Result<(), Fault> {
+    fn unwrapped(
+        &mut self,
+        id: TypeId,
+        branches: &[TypeId],
+        value: &Json,
+        depth: usize,
+    ) -> Result<(), Fault> {
         let types = self.types;
         let (mut fitting, mut faults) = (None, Vec::new());
         for (index, &branch) in branches.iter().enumerate() {
@@ -197,7 +208,8 @@ impl Encoder<'_> {
                 (Ok(()), None) => fitting = Some(branch),
                 (Ok(()), Some(first)) => {
                     let (first, second) = (clip(types[first].label()), clip(types[branch].label()));
-                    let problem = format!("the value fits both {first} and {second}: write {{\"{first}\": ...}}");
+                    let problem =
+                        format!("the value fits both {first} and {second}: write {{\"{first}\": ...}}");
                     return Err(Fault::new(problem));
                 }
                 (Err(fault), _) => faults.push(fault),

@@ -113,15 +113,20 @@ impl<'a> Report<'a> {
 
     /// Returns the problem and the remedy.
     fn words(&self, pair: Pair, cause: Cause<'_>) -> (String, String) {
-        let (read, written) = (self.reader.types.describe(pair.reader), self.writer.types.describe(pair.writer));
+        let (read, written) =
+            (self.reader.types.describe(pair.reader), self.writer.types.describe(pair.writer));
         let label = clip(self.writer.types[pair.writer].label());
         match cause {
             Cause::Type | Cause::Inside(..) => (
                 format!("the writer's schema allows {written}, which the reader's {read} cannot read"),
-                format!("keep the type, use a union that includes {label}, or add a new field with a default"),
+                format!(
+                    "keep the type, use a union that includes {label}, or add a new field with a default"
+                ),
             ),
             Cause::Branch => (
-                format!("the writer's schema allows {written}, and no branch of the reader's {read} reads it"),
+                format!(
+                    "the writer's schema allows {written}, and no branch of the reader's {read} reads it"
+                ),
                 format!("add {label} to the reader's union"),
             ),
             Cause::Name => (
@@ -129,22 +134,32 @@ impl<'a> Report<'a> {
                 format!("keep the name, or add \"aliases\": [\"{label}\"] to the reader's type"),
             ),
             Cause::Size { reader, writer } => (
-                format!("{read} has {writer} bytes in the writer's schema, and {reader} in the reader's"),
+                format!("the writer's {written} has {writer} bytes, and the reader's has {reader}"),
                 "keep the size, or add a new field with a default".to_owned(),
             ),
             Cause::Symbols(first, others) => (
                 match others {
                     0 => format!("the reader's {read} lacks the writer's symbol {}", clip(first)),
-                    _ => format!("the reader's {read} lacks the writer's symbols {} and {others} more", clip(first)),
+                    _ => format!(
+                        "the reader's {read} lacks the writer's symbols {} and {others} more",
+                        clip(first)
+                    ),
                 },
                 "keep the symbols, or give the reader's enum a \"default\" symbol".to_owned(),
             ),
             Cause::NoDefault(name, _) => (
-                format!("the reader's field {} has no default, and the writer's {written} lacks it", clip(name)),
-                "give the field a \"default\"; if it was renamed, list its other name in \"aliases\"".to_owned(),
+                format!(
+                    "the reader's field {} has no default, and the writer's {written} lacks it",
+                    clip(name)
+                ),
+                "give the field a \"default\"; if it was renamed, list its other name in \"aliases\""
+                    .to_owned(),
             ),
             Cause::Ambiguous(name) => (
-                format!("the name and aliases of the reader's field {} match the writer's {written} twice", clip(name)),
+                format!(
+                    "the name and aliases of the reader's field {} match the writer's {written} twice",
+                    clip(name)
+                ),
                 "remove an alias, so that only one of the writer's fields matches".to_owned(),
             ),
         }

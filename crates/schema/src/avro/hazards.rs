@@ -64,15 +64,23 @@ impl Search<'_> {
                     self.pair(Pair { reader, ..pair }, depth + 1);
                 }
             }
-            (&Kind::Array(reader), &Kind::Array(writer)) => self.step(Step::Item, Pair { reader, writer }, depth),
-            (&Kind::Map(reader), &Kind::Map(writer)) => self.step(Step::Value, Pair { reader, writer }, depth),
+            (&Kind::Array(reader), &Kind::Array(writer)) => {
+                self.step(Step::Item, Pair { reader, writer }, depth);
+            }
+            (&Kind::Map(reader), &Kind::Map(writer)) => {
+                self.step(Step::Value, Pair { reader, writer }, depth);
+            }
             (Kind::Record(new), Kind::Record(old)) => self.fields(new, old, depth),
             (Kind::Enum(new), Kind::Enum(old)) => {
-                let mut removed = old.symbols.iter().take_while(|symbol| self.budget.spend(32 + symbol.len()));
+                let mut removed =
+                    old.symbols.iter().take_while(|symbol| self.budget.spend(32 + symbol.len()));
                 let removed = removed.find(|symbol| !new.symbols.contains(*symbol));
                 if let (Some(symbol), Some(default)) = (removed, &new.default) {
                     let (symbol, default) = (clip(symbol), clip(default));
-                    self.add(("ENUM_SYMBOL_REPLACED", format!("symbol {symbol} is gone, and is read as {default}")));
+                    self.add((
+                        "ENUM_SYMBOL_REPLACED",
+                        format!("symbol {symbol} is gone, and is read as {default}"),
+                    ));
                 }
             }
             (reader, writer) if reader.is_same_as(writer) || reader.promotes(writer) => {
@@ -101,7 +109,8 @@ impl Search<'_> {
     fn branch_for(&mut self, branches: &[TypeId], old: &Type) -> Option<TypeId> {
         let new = self.new;
         let mut first = |matches: &dyn Fn(&Type) -> bool| {
-            let mut affordable = branches.iter().copied().take_while(|_| self.budget.spend(old.label().len()));
+            let mut affordable =
+                branches.iter().copied().take_while(|_| self.budget.spend(old.label().len()));
             affordable.find(|&branch| matches(&new[branch]))
         };
         first(&|new| new.label() == old.label())
@@ -124,14 +133,18 @@ impl Search<'_> {
 
 fn lossy_promotion(new: &Kind, old: &Kind) -> Option<Finding> {
     let rounded = |example: &str| {
-        ("PRECISION_LOST", format!("{} becomes {}, which rounds large values: {example}", old.keyword(), new.keyword()))
+        (
+            "PRECISION_LOST",
+            format!("{} becomes {}, which rounds large values: {example}", old.keyword(), new.keyword()),
+        )
     };
     match (old, new) {
         (Kind::Int | Kind::Long, Kind::Float) => Some(rounded("16777217 is read as 16777216")),
         (Kind::Long, Kind::Double) => Some(rounded("9007199254740993 is read as 9007199254740992")),
         (Kind::Bytes, Kind::String) => Some((
             "BYTES_READ_AS_STRING",
-            "bytes become a string: what is not UTF-8, such as 0xFF, is replaced or makes the reader fail".to_owned(),
+            "bytes become a string: what is not UTF-8, such as 0xFF, is replaced or makes the reader fail"
+                .to_owned(),
         )),
         _ => None,
     }
@@ -147,11 +160,15 @@ fn logical_change(new: &Type, old: &Type) -> Option<Finding> {
         (Some(from), Some(to)) if from == "decimal" && to == "decimal" => decimal_change(new, old),
         (from, to) if from == to => None,
         (Some(from), Some(to)) => time_unit_change(&from, &to).or_else(|| {
-            changed(format!("{from} becomes {to}: the stored value is not converted, and means something else"))
+            changed(format!(
+                "{from} becomes {to}: the stored value is not converted, and means something else"
+            ))
         }),
         // A UUID is the same text with and without its logical type.
         (Some(from), None) if from == "uuid" => None,
-        (Some(from), None) => changed(format!("{from} is removed: readers get the bare {}", new.kind.keyword())),
+        (Some(from), None) => {
+            changed(format!("{from} is removed: readers get the bare {}", new.kind.keyword()))
+        }
         (None, Some(to)) => {
             changed(format!("{to} is added: every {} written so far is read as one", old.kind.keyword()))
         }
@@ -160,9 +177,7 @@ fn logical_change(new: &Type, old: &Type) -> Option<Finding> {
 }
 
 fn decimal_change(new: &Type, old: &Type) -> Option<Finding> {
-    let both = |name: &str| {
-        [old, new].map(|ty| ty.properties.get(name).and_then(Json::as_i64).unwrap_or(0))
-    };
+    let both = |name: &str| [old, new].map(|ty| ty.properties.get(name).and_then(Json::as_i64).unwrap_or(0));
     let ([from, to], [digits, new_digits]) = (both("scale"), both("precision"));
     if from != to {
         let (written, read) = (scaled(from), scaled(to));
@@ -170,7 +185,8 @@ fn decimal_change(new: &Type, old: &Type) -> Option<Finding> {
         return Some(("DECIMAL_SCALE_CHANGED", problem));
     }
     (new_digits < digits).then(|| {
-        let problem = format!("the precision shrinks from {digits} to {new_digits} digits: longer values do not fit");
+        let problem =
+            format!("the precision shrinks from {digits} to {new_digits} digits: longer values do not fit");
         ("DECIMAL_PRECISION_REDUCED", problem)
     })
 }
@@ -195,5 +211,8 @@ fn time_unit_change(from: &str, to: &str) -> Option<Finding> {
         (_, true) => "a time in 2023 is read as January 1970",
         (_, false) => "a time in 2023 is read as more than 50,000 years later",
     };
-    Some(("TIME_UNIT_CHANGED", format!("{from} becomes {to}, and the stored number is not converted: {example}")))
+    Some((
+        "TIME_UNIT_CHANGED",
+        format!("{from} becomes {to}, and the stored number is not converted: {example}"),
+    ))
 }

@@ -17,6 +17,8 @@ mod number;
 mod parse;
 mod print;
 mod tags;
+#[cfg(test)]
+mod tests;
 mod types;
 mod validate;
 

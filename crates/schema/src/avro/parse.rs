@@ -13,6 +13,8 @@ use crate::{Checks, InvalidSchema, Json};
 
 /// The most bytes in all full names together. Each name repeats its namespace, which the text has only once.
 const NAME_BYTES_MAX: usize = 8 << 20;
+/// The most JSON values in a text. A megabyte of the shortest fields has fewer.
+const VALUES_MAX: usize = 120_000;
 /// The longest array of bytes that Java allocates.
 const FIXED_BYTES_MAX: i64 = i32::MAX as i64 - 8;
 
@@ -63,6 +65,9 @@ impl Parser {
     pub(super) fn parse(&mut self, text: &str, checks: Checks) -> Parsed<TypeId> {
         let mut json = Json::parse_with(text, Leniency { comments: true, trailing_text: false })
             .map_err(|error| InvalidSchema(format!("the schema is not valid JSON: {error}")))?;
+        if count_values(&json) > VALUES_MAX {
+            return invalid(format!("the schema has more than {VALUES_MAX} JSON values"));
+        }
         number::respell(&mut json);
         self.checks = checks;
         self.types.dependency_count = self.types.all.len();
@@ -90,7 +95,9 @@ impl Parser {
             Json::String(name) => return self.reference(name, namespace),
             Json::Array(branches) => return self.union(branches, namespace),
             Json::Object(members) => members,
-            other => return invalid(format!("{other} is not a type: expected a name, an object or an array")),
+            other => {
+                return invalid(format!("{other} is not a type: expected a name, an object or an array"));
+            }
         };
         let keyword = required_text(members, "type", "a type")?;
         let mut inner = |attribute: &str| match members.get(attribute) {
@@ -124,7 +131,8 @@ impl Parser {
             return Ok(id);
         }
         let key = key.to_owned();
-        let id = self.add(Type { named: Some(Box::new(Named::bare(full))), ..Type::of(Kind::Record(Box::default())) });
+        let id = self
+            .add(Type { named: Some(Box::new(Named::bare(full))), ..Type::of(Kind::Record(Box::default())) });
         self.undefined.insert(key, id);
         Ok(id)
     }
@@ -133,7 +141,9 @@ impl Parser {
         let (mut ids, mut labels) = (Vec::new(), IndexSet::new());
         for branch in branches {
             if matches!(branch, Json::Array(_)) {
-                return invalid("a union cannot be a branch of a union: list its branches directly".to_owned());
+                return invalid(
+                    "a union cannot be a branch of a union: list its branches directly".to_owned(),
+                );
             }
             let id = self.any(branch, namespace)?;
             let label = self.types[id].label();
@@ -228,7 +238,9 @@ impl Parser {
             return invalid("\"symbols\" must be an array".to_owned());
         };
         for symbol in list {
-            let Some(symbol) = symbol.as_str() else { return invalid("a symbol must be a string".to_owned()) };
+            let Some(symbol) = symbol.as_str() else {
+                return invalid("a symbol must be a string".to_owned());
+            };
             if self.checks == Checks::New {
                 name::check("symbol", symbol, self.checks)?;
             }
@@ -250,7 +262,8 @@ impl Parser {
         };
         let mut fields = IndexMap::with_capacity(list.len());
         for json in list {
-            let (Some(members), Some(name)) = (json.as_object(), json.get("name").and_then(Json::as_str)) else {
+            let (Some(members), Some(name)) = (json.as_object(), json.get("name").and_then(Json::as_str))
+            else {
                 return invalid(format!("a field of record {} has no \"name\"", clip(record.full())));
             };
             let within = |error| in_field(record.simple(), name, error);
@@ -299,6 +312,14 @@ impl Parser {
     }
 }
 
+fn count_values(json: &Json) -> usize {
+    1 + match json {
+        Json::Array(items) => items.iter().map(count_values).sum(),
+        Json::Object(members) => members.values().map(count_values).sum(),
+        _ => 0,
+    }
+}
+
 fn fixed(members: &Members) -> Parsed<Kind> {
     match members.get("size").and_then(Json::as_i64) {
         Some(size @ 0..=FIXED_BYTES_MAX) => Ok(Kind::Fixed(size as usize)),
@@ -311,7 +332,8 @@ fn text<'a>(members: &'a Members, attribute: &str) -> Option<&'a str> {
 }
 
 fn required_text<'a>(members: &'a Members, attribute: &str, owner: &str) -> Parsed<&'a str> {
-    text(members, attribute).ok_or_else(|| InvalidSchema(format!("\"{attribute}\" of {owner} must be a string")))
+    text(members, attribute)
+        .ok_or_else(|| InvalidSchema(format!("\"{attribute}\" of {owner} must be a string")))
 }
 
 fn alias_list(members: &Members) -> Parsed<Vec<&str>> {

@@ -136,7 +136,8 @@ impl Printer<'_> {
             (Kind::Union(branches), _) => self.array(branches, |this, &branch| this.any(branch, namespace)),
             (Kind::Array(inner) | Kind::Map(inner), _) => self.object(|this| {
                 this.key("type").string(ty.kind.keyword());
-                this.key(if matches!(ty.kind, Kind::Map(_)) { "values" } else { "items" }).any(*inner, namespace);
+                this.key(if matches!(ty.kind, Kind::Map(_)) { "values" } else { "items" })
+                    .any(*inner, namespace);
                 this.members(&ty.properties);
             }),
             (kind, _) if ty.properties.is_empty() => self.string(kind.keyword()),

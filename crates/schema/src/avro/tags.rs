@@ -80,7 +80,11 @@ fn records_by_name(types: &Types) -> IndexMap<&str, TypeId> {
 }
 
 /// Returns the record of an entity, and the position of the field if it is one.
-fn locate(types: &Types, records: &IndexMap<&str, TypeId>, entity: &Entity) -> Option<(TypeId, Option<usize>)> {
+fn locate(
+    types: &Types,
+    records: &IndexMap<&str, TypeId>,
+    entity: &Entity,
+) -> Option<(TypeId, Option<usize>)> {
     let path = entity.path.strip_prefix('.').unwrap_or(&entity.path);
     if entity.kind == EntityKind::Record {
         return Some((*records.get(path)?, None));

@@ -180,7 +180,9 @@ impl Types {
         a.properties == b.properties
             && match (&a.kind, &b.kind) {
                 (&Kind::Array(a), &Kind::Array(b)) | (&Kind::Map(a), &Kind::Map(b)) => same(a, b),
-                (Kind::Union(a), Kind::Union(b)) => a.len() == b.len() && a.iter().zip(b).all(|(&a, &b)| same(a, b)),
+                (Kind::Union(a), Kind::Union(b)) => {
+                    a.len() == b.len() && a.iter().zip(b).all(|(&a, &b)| same(a, b))
+                }
                 (Kind::Fixed(a), Kind::Fixed(b)) => a == b,
                 (Kind::Enum(a), Kind::Enum(b)) => a.symbols.iter().eq(&b.symbols),
                 (Kind::Record(a), Kind::Record(b)) => {

@@ -11,7 +11,7 @@ use crate::InvalidPayload;
 /// The deepest nesting of records, arrays, maps and unions.
 const DEPTH_MAX: usize = 1000;
 /// The most records for each byte of a payload. Records take no bytes of their own.
-const RECORDS_PER_BYTE_MAX: usize = 4;
+const RECORDS_PER_BYTE_MAX: usize = 2;
 /// The most items that take no bytes in a payload. They cost us nothing, but a consumer has to build them.
 const EMPTY_ITEMS_MAX: usize = 1 << 16;
 
@@ -148,7 +148,8 @@ impl Validator<'_> {
         self.records_left = left.ok_or_else(|| Fault::new("the value has too many records for its size"))?;
         let schema = self.schema;
         for &(shape, position) in &schema.layout.parts[id.0] {
-            self.value(shape, depth).map_err(|fault| fault.in_field(field_name(&schema.types, id, position)))?;
+            self.value(shape, depth)
+                .map_err(|fault| fault.in_field(field_name(&schema.types, id, position)))?;
         }
         Ok(())
     }
@@ -158,7 +159,8 @@ impl Validator<'_> {
         while let Some(block) = self.input.block()? {
             if item == EMPTY {
                 let left = self.empty_items_left.checked_sub(block.count);
-                self.empty_items_left = left.ok_or_else(|| Fault::new("more than 65536 items take no bytes"))?;
+                self.empty_items_left =
+                    left.ok_or_else(|| Fault::new("more than 65536 items take no bytes"))?;
             } else {
                 for _ in 0..block.count {
                     self.value(item, depth).map_err(|fault| fault.in_item(index))?;
