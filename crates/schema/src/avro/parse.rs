@@ -126,8 +126,12 @@ impl Parser {
         }
         let full = self.name(name, namespace)?;
         let key = if name.contains('.') { name } else { full.full() };
-        let defined = self.types.by_name.get(key).or_else(|| self.types.by_name.get(name));
-        if let Some(&id) = defined.or_else(|| self.undefined.get(key)) {
+        let (inside, bare) = (self.types.by_name.get(key), self.types.by_name.get(name));
+        // Java knows a record only after its fields. Until then, only its own namespace finds it.
+        let is_complete = |id: &&TypeId| !matches!(self.types.kind(**id), Kind::Null);
+        let complete = inside.filter(is_complete).or(bare.filter(is_complete));
+        let lenient = bare.filter(|_| self.checks == Checks::Stored);
+        if let Some(&id) = complete.or(inside).or_else(|| self.undefined.get(key)).or(lenient) {
             return Ok(id);
         }
         let key = key.to_owned();
@@ -203,7 +207,8 @@ impl Parser {
             if is_new {
                 name::check("alias", alias.simple(), self.checks)?;
             }
-            aliases.insert(alias.full().to_owned(), alias);
+            let dot = if alias.namespace().is_empty() && !name.namespace().is_empty() { "." } else { "" };
+            aliases.insert([dot, alias.full()].concat(), alias);
         }
         Ok(Named { name, doc: text(members, "doc").map(str::to_owned), aliases })
     }

@@ -37,7 +37,7 @@ pub(super) struct Type {
 pub(super) struct Named {
     pub(super) name: Name,
     pub(super) doc: Option<String>,
-    /// By full name.
+    /// By full name. As in Java, a dot precedes one without a namespace if the type has one, so it matches nothing.
     pub(super) aliases: IndexMap<String, Name>,
 }
 

@@ -49,7 +49,8 @@ fn names_the_field_of_a_wrong_value() {
         field lines[1].ok: it is missing, and has no default
         field lines[0].notes: the schema has no such field
         field sizes["k"]: expected [null, float], found an array
-    "#]].assert_eq(&lines(values.map(|value| {
+    "#]]
+    .assert_eq(&lines(values.map(|value| {
         let mut out = vec![7];
         let error = order().encode(&[], &json(value), &mut out).unwrap_err();
         assert_eq!(out, [7], "a failure appends nothing");
@@ -78,7 +79,8 @@ fn names_the_field_of_a_wrong_payload() {
         field id: an int has more than 32 bits
         field sizes["k"]: the payload ends too early: 1 of 4 bytes are there
         2 bytes are left after the value
-    "#]].assert_eq(&lines(payloads.map(|payload| {
+    "#]]
+    .assert_eq(&lines(payloads.map(|payload| {
         let error = order().validate(&[], payload).unwrap_err();
         assert_eq!(order().decode(&[], payload).unwrap_err(), error);
         error.to_string()

@@ -31,7 +31,8 @@ fn prints_as_java_does() {
 #[test]
 fn spells_numbers_as_java_does() {
     let doubles = [0.0, -0.0, 100.0, 9_999_999.5, 1e7, 0.001, 0.000_99, 5e-324, f64::MAX, f64::NEG_INFINITY];
-    expect!["0.0 -0.0 100.0 9999999.5 1.0E7 0.001 9.9E-4 4.9E-324 1.7976931348623157E308 -Infinity"].assert_eq(&doubles.map(java_text).join(" "));
+    expect!["0.0 -0.0 100.0 9999999.5 1.0E7 0.001 9.9E-4 4.9E-324 1.7976931348623157E308 -Infinity"]
+        .assert_eq(&doubles.map(java_text).join(" "));
     expect!["0.1 1.4E-45 1.6777216E7"].assert_eq(&[0.1_f32, 1e-45, 16_777_216.0].map(java_text).join(" "));
 }
 
