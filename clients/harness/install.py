@@ -127,6 +127,13 @@ def chronik_binary():
     return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / sized("debug", "release") / "chronik"
 
 
+@functools.cache
+def example(package, name):
+    """Builds an example program of a crate in the working profile. `cargo test` has usually built it already."""
+    subprocess.run(["cargo", "build", "--quiet", "--package", package, "--example", name], cwd=ROOT, check=True)
+    return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / "debug/examples" / name
+
+
 def xtask(*args):
     """Runs an xtask command that packages the static binary, which it builds unless CHRONIK_STATIC_BIN names one."""
     program, binary = os.environ.get("CHRONIK_XTASK"), os.environ.get("CHRONIK_STATIC_BIN")
