@@ -9,7 +9,9 @@ mod batch;
 mod frame;
 mod keytab;
 mod login;
+mod payload;
 mod request;
+mod schema;
 mod telemetry;
 #[cfg(test)]
 mod tests;
@@ -20,13 +22,15 @@ use std::sync::LazyLock;
 type Target = fn(&[u8]);
 
 /// The targets, by the name of their folder in `fuzz/corpus`.
-const TARGETS: [(&str, Target); 8] = [
+const TARGETS: [(&str, Target); 10] = [
     ("acls", acls::run),
     ("batch", batch::run),
     ("frame", frame::run),
     ("keytab", keytab::run),
     ("login", login::run),
+    ("payload", payload::run),
     ("request", request::run),
+    ("schema", schema::run),
     ("telemetry", telemetry::run),
     ("ticket", ticket::run),
 ];
