@@ -1,0 +1,182 @@
+//! Converts a valid payload to JSON, with the fields' names as they are declared and in the order of their numbers.
+//!
+//! Only fields that the payload has are printed. A well-known type whose value has no JSON form, such as a
+//! timestamp after the year 9999 or an `Any` of an unknown type, is printed as an ordinary message.
+
+use super::*;
+use crate::json::Members;
+use crate::protobuf::wire::{DEPTH_MAX, Raw, Reader, TOO_DEEP};
+
+/// A field with its position in `MessageType::fields`.
+type Found<'a> = (usize, Raw<'a>);
+
+pub(super) fn decode(codec: &Codec, id: MessageId, payload: &[u8]) -> Result<Json, Fault> {
+    let name_bytes_left = (16 << 20) + 32 * payload.len();
+    Decoder { codec, name_bytes_left }.message(id, &[(0, Raw::Bytes(payload))], 1)
+}
+
+struct Decoder<'a> {
+    codec: &'a Codec,
+    /// Names come from the schema, so two bytes of payload may print a very long one.
+    name_bytes_left: usize,
+}
+
+/// Returns the known fields of a message that may come in several parts, sorted by position.
+fn read<'a>(message: &MessageType, parts: &[Found<'a>]) -> Result<Vec<Found<'a>>, Fault> {
+    let mut found = Vec::new();
+    // For each oneof, the field that is set, and where in `found` its values start.
+    let mut oneofs: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
+    for (_, part) in parts {
+        let mut reader = Reader(part.bytes());
+        while let Some((number, raw)) = reader.field()? {
+            let Some(position) = message.position(number) else { continue };
+            if let Some(oneof) = message.fields[position].oneof
+                && oneofs.get(&oneof).is_none_or(|(set, _)| *set != position)
+            {
+                oneofs.insert(oneof, (position, found.len()));
+            }
+            found.push((position, raw));
+        }
+    }
+    let mut index = 0;
+    found.retain(|(position, _)| {
+        index += 1;
+        message.fields[*position].oneof.is_none_or(|oneof| oneofs[&oneof].1 < index)
+    });
+    found.sort_by_key(|(position, _)| *position);
+    Ok(found)
+}
+
+/// Returns the values of one field.
+fn values<'f, 'a>(message: &MessageType, found: &'f [Found<'a>], number: u32) -> &'f [Found<'a>] {
+    let position = message.position(number);
+    found.chunk_by(|a, b| a.0 == b.0).find(|values| Some(values[0].0) == position).unwrap_or_default()
+}
+
+fn last<'a>(values: &[Found<'a>]) -> Raw<'a> {
+    values.last().map_or(Raw::Bits(0), |(_, raw)| *raw)
+}
+
+impl Decoder<'_> {
+    fn spend(&mut self, name: &str) -> Result<(), Fault> {
+        self.name_bytes_left =
+            self.name_bytes_left.checked_sub(name.len()).ok_or("the JSON would be too large")?;
+        Ok(())
+    }
+
+    fn message(&mut self, id: MessageId, parts: &[Found<'_>], depth: usize) -> Result<Json, Fault> {
+        if depth > DEPTH_MAX {
+            return Err(TOO_DEEP.into());
+        }
+        let message = &self.codec.messages[id];
+        let found = read(message, parts)?;
+        if let Some(value) = self.well_known(message, &found, depth)? {
+            return Ok(value);
+        }
+        let mut members = Members::new();
+        for values in found.chunk_by(|a, b| a.0 == b.0) {
+            let field = &message.fields[values[0].0];
+            self.spend(&field.name)?;
+            let value = self.field(field, values, depth).map_err(|fault| fault.within(&field.name))?;
+            members.insert(field.name.clone(), value);
+        }
+        Ok(Json::Object(members))
+    }
+
+    /// Without values, this returns the field's default.
+    fn field(&mut self, field: &FieldType, values: &[Found<'_>], depth: usize) -> Result<Json, Fault> {
+        if let (Cardinality::Map, Kind::Message(entry)) = (field.cardinality, field.kind) {
+            return self.map(&self.codec.messages[entry], values, depth + 1);
+        }
+        if !field.is_list() {
+            return self.single(field.kind, values, depth);
+        }
+        let mut items = Vec::new();
+        for value in values {
+            match value.1 {
+                Raw::Bytes(packed) if field.is_packable() => {
+                    let mut reader = Reader(packed);
+                    while !reader.is_empty() {
+                        let raw = reader.value(field.number, field.wire_type)?;
+                        items.push(self.single(field.kind, &[(0, raw)], depth)?);
+                    }
+                }
+                _ => {
+                    let item = self.single(field.kind, &[*value], depth);
+                    items.push(item.map_err(|fault| fault.within(&format!("[{}]", items.len())))?);
+                }
+            }
+        }
+        Ok(Json::Array(items))
+    }
+
+    fn map(&mut self, entry: &MessageType, entries: &[Found<'_>], depth: usize) -> Result<Json, Fault> {
+        let mut members = Members::new();
+        for part in entries {
+            let found = read(entry, &[*part])?;
+            let key = match self.single(entry.field(1)?.kind, values(entry, &found, 1), depth)? {
+                Json::String(key) => key,
+                other => other.to_string(),
+            };
+            members.insert(key, self.single(entry.field(2)?.kind, values(entry, &found, 2), depth)?);
+        }
+        Ok(Json::Object(members))
+    }
+
+    /// Of several values, the last scalar counts, and messages are merged.
+    fn single(&mut self, kind: Kind, values: &[Found<'_>], depth: usize) -> Result<Json, Fault> {
+        match kind {
+            Kind::Scalar(scalar) => Ok(scalar::to_json(scalar, last(values))),
+            Kind::Enum(index) => {
+                let value = self.codec.enums[index].to_json(last(values));
+                self.spend(value.as_str().unwrap_or_default())?;
+                Ok(value)
+            }
+            Kind::Message(id) => self.message(id, values, depth + 1),
+        }
+    }
+
+    fn well_known(
+        &mut self,
+        message: &MessageType,
+        found: &[Found<'_>],
+        depth: usize,
+    ) -> Result<Option<Json>, Fault> {
+        let Some(well_known) = message.well_known else { return Ok(None) };
+        let (first, second) = (values(message, found, 1), values(message, found, 2));
+        let time = (last(first).bits() as i64, last(second).bits() as i32);
+        Ok(match well_known {
+            WellKnown::Timestamp => time::print_timestamp(time).map(Json::String),
+            WellKnown::Duration => time::print_duration(time).map(Json::String),
+            WellKnown::Wrapper => Some(self.field(message.field(1)?, first, depth)?),
+            WellKnown::Value => match found.first() {
+                Some((position, _)) => Some(self.single(message.fields[*position].kind, found, depth)?),
+                None => Some(Json::Null),
+            },
+            WellKnown::FieldMask => {
+                let paths =
+                    first.iter().map(|(_, path)| encode::camel_case(&String::from_utf8_lossy(path.bytes())));
+                Some(Json::String(paths.collect::<Vec<_>>().join(",")))
+            }
+            WellKnown::Any => self.any(&String::from_utf8_lossy(last(first).bytes()), last(second), depth)?,
+        })
+    }
+
+    fn any(&mut self, url: &str, value: Raw<'_>, depth: usize) -> Result<Option<Json>, Fault> {
+        let is_valid = |id: &MessageId| self.codec.check(*id, value.bytes(), depth).is_ok();
+        let Some(id) = self.codec.type_of_url(url).filter(is_valid) else { return Ok(None) };
+        let mut members = Members::from([("@type".to_owned(), Json::from(url))]);
+        match self.message(id, &[(0, value)], depth + 1)? {
+            Json::Object(fields) if self.codec.messages[id].well_known.is_none() => members.extend(fields),
+            special => drop(members.insert("value".to_owned(), special)),
+        }
+        Ok(Some(Json::Object(members)))
+    }
+}
+
+impl Codec {
+    /// Returns the message that the `type_url` of an `Any` names, if the schema or a dependency declares it.
+    pub(super) fn type_of_url(&self, url: &str) -> Option<MessageId> {
+        self.by_name.get(url.rsplit('/').next()?).copied()
+    }
+}

@@ -1,0 +1,62 @@
+//! The JSON forms of `google.protobuf.Timestamp` (RFC 3339) and `Duration` (`1.500s`).
+
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
+
+/// Seconds and nanoseconds.
+pub(super) type Time = (i64, i32);
+
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
+const NANOS_MAX: i32 = 999_999_999;
+/// 10,000 years.
+const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
+
+/// Returns `None` outside the years 1 to 9999.
+pub(super) fn print_timestamp((seconds, nanos): Time) -> Option<String> {
+    let time = EPOCH.checked_add(SignedDuration::from_secs(seconds)).ok()?;
+    (time.year() >= 1 && (0..=NANOS_MAX).contains(&nanos))
+        .then(|| format!("{time}{}Z", fraction(nanos as u32)))
+}
+
+pub(super) fn parse_timestamp(text: &str) -> Option<Time> {
+    let (local, offset) = match text.strip_suffix(['Z', 'z']) {
+        Some(local) => (local, 0),
+        None => {
+            let (local, offset) = text.split_at_checked(text.len().checked_sub(6)?)?;
+            let sign = if offset.starts_with('-') { -1 } else { 1 };
+            let (hours, minutes) = offset.strip_prefix(['+', '-'])?.split_once(':')?;
+            (local, sign * (3600 * digits(hours)? + 60 * digits(minutes)?))
+        }
+    };
+    let time: DateTime = local.parse().ok().filter(|_| local.len() >= 19)?;
+    let whole = time.with().subsec_nanosecond(0).build().ok()?;
+    let parsed = (whole.duration_since(EPOCH).as_secs() - offset, time.subsec_nanosecond());
+    print_timestamp(parsed).map(|_| parsed)
+}
+
+/// Returns `None` if the two parts have different signs, or one is too large.
+pub(super) fn print_duration((seconds, nanos): Time) -> Option<String> {
+    let sign = if seconds < 0 || nanos < 0 { "-" } else { "" };
+    let is_valid = seconds.unsigned_abs() <= DURATION_SECONDS_MAX
+        && (-NANOS_MAX..=NANOS_MAX).contains(&nanos)
+        && seconds.signum() * i64::from(nanos) >= 0;
+    is_valid.then(|| format!("{sign}{}{}s", seconds.unsigned_abs(), fraction(nanos.unsigned_abs())))
+}
+
+pub(super) fn parse_duration(text: &str) -> Option<Time> {
+    let text = text.strip_suffix('s')?;
+    let (sign, text) = text.strip_prefix('-').map_or((1, text), |text| (-1, text));
+    let (seconds, fraction) = text.split_once('.').unwrap_or((text, "0"));
+    let nanos = 10_i64.pow(9_usize.checked_sub(fraction.len())? as u32) * digits(fraction)?;
+    let parsed = (sign * digits(seconds)?, (sign * nanos) as i32);
+    print_duration(parsed).map(|_| parsed)
+}
+
+fn digits(text: &str) -> Option<i64> {
+    text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+/// Returns 0, 3, 6 or 9 decimal places.
+fn fraction(nanos: u32) -> String {
+    format!(".{nanos:09}").trim_end_matches("000").trim_end_matches('.').to_owned()
+}
