@@ -59,6 +59,12 @@ impl Json {
         Ok(value)
     }
 
+    /// Parses the value at the start of `text`, and returns it with what follows it.
+    pub fn parse_first(text: &str) -> Result<(Json, &str), SyntaxError> {
+        let mut parser = Parser { text, at: 0, leniency: Leniency::default() };
+        Ok((parser.value(0)?, parser.rest()))
+    }
+
     /// Returns an object with these members.
     pub fn object<'a>(members: impl IntoIterator<Item = (&'a str, Json)>) -> Json {
         Json::Object(members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
@@ -363,7 +369,8 @@ impl<'a> Parser<'a> {
     /// Reads `uXXXX`, and the second half of a surrogate pair. Half a pair becomes `?`, as in Java's UTF-8.
     fn unicode_escape(&mut self) -> Result<char, SyntaxError> {
         let unit = |text: &str| {
-            let digits = text.get(..4).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
+            let digits =
+                text.get(..4).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
             u32::from_str_radix(digits, 16).ok()
         };
         let first = unit(&self.rest()[1..]).ok_or_else(|| self.error("expected four hexadecimal digits"))?;

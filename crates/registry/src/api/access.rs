@@ -1,0 +1,94 @@
+//! Authorization. A subject has the ACLs of its topic ([`name::topic_of`]), and a context those of the cluster.
+//!
+//! Whoever may read a schema may also read the schemas that it refers to, because it is of no use without
+//! them. In return, a new schema may refer only to what its author may read.
+
+use std::collections::BTreeSet;
+
+use super::call::{Call, describe};
+use crate::error::{Code, Error};
+use crate::model::name;
+use crate::state::{State, Version};
+
+/// The most referring versions that are searched for one that the caller may read.
+const REFERRERS_MAX: usize = 10_000;
+
+/// What a caller wants to do. Each has the name of the Kafka operation that it needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Right {
+    /// Read schemas and settings.
+    Describe,
+    /// Register schemas.
+    Write,
+    Delete,
+    /// Change configs, modes and associations.
+    AlterConfigs,
+}
+
+/// The ACLs of the caller. Without a topic, a question is about the cluster.
+pub trait Access {
+    /// Answers without logging a refusal. Used to filter listings.
+    fn may(&self, right: Right, topic: Option<&str>) -> bool;
+
+    /// Answers, and logs and audits as for a Kafka request.
+    fn authorize(&self, right: Right, topic: Option<&str>) -> bool {
+        self.may(right, topic)
+    }
+}
+
+/// Allows everything.
+pub struct Everything;
+
+impl Access for Everything {
+    fn may(&self, _: Right, _: Option<&str>) -> bool {
+        true
+    }
+}
+
+/// Returns whether the caller may describe the version's subject, or that of a version which refers to it.
+pub fn may_read(state: &State, access: &dyn Access, version: &Version) -> bool {
+    let (mut open, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut next = Some(version);
+    while let Some(version) = next {
+        if access.may(Right::Describe, Some(name::topic_of(&version.subject))) {
+            return true;
+        }
+        for referrer in state.referrers(version).take(REFERRERS_MAX - seen.len()) {
+            if seen.insert((&referrer.subject, referrer.number)) {
+                open.push(&**referrer);
+            }
+        }
+        next = open.pop();
+    }
+    false
+}
+
+impl Call<'_> {
+    pub(super) fn may_describe(&self, subject: &str) -> bool {
+        self.caller.access.may(Right::Describe, Some(name::topic_of(subject)))
+    }
+
+    pub(super) fn may_read(&self, version: &Version) -> bool {
+        may_read(&self.state, self.caller.access, version)
+    }
+
+    /// Requires a right on a subject or a context.
+    pub(super) fn require(&self, right: Right, scope: &str) -> Result<(), Error> {
+        let topic = (!name::split(scope).1.is_empty()).then(|| name::topic_of(scope));
+        // Every client may learn the defaults that apply to its subjects.
+        if topic.is_none() && right == Right::Describe {
+            return Ok(());
+        }
+        self.require_on(right, topic, &describe(scope))
+    }
+
+    /// Requires a right on a topic or the cluster, for the thing that `what` names.
+    pub(super) fn require_on(&self, right: Right, topic: Option<&str>, what: &str) -> Result<(), Error> {
+        if self.caller.access.authorize(right, topic) {
+            return Ok(());
+        }
+        let resource = topic.map_or_else(|| "the cluster".to_owned(), |topic| format!("the topic '{topic}'"));
+        Err(Code::Forbidden
+            .with(format!("{what}: this request needs the operation {right:?} on {resource}.")))
+    }
+}

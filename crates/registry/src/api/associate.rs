@@ -1,0 +1,248 @@
+//! Creates, changes and deletes associations.
+//!
+//! The changes to one resource succeed or fail together. A response lists only the associations that changed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use uuid::Builder;
+
+use super::associations::{self, TOPIC};
+use super::call::Call;
+use super::register::{self, Submission};
+use super::{Response, Right, delete};
+use crate::error::{Code, Error};
+use crate::model::fields::{Fields, Object};
+use crate::model::{Association, AssociationKey, Lifecycle, name};
+use crate::record::{Key, Record};
+
+/// The topic that a request is about.
+struct Resource {
+    name: String,
+    namespace: String,
+    id: String,
+}
+
+pub(super) fn invalid(member: &str, problem: &str) -> Error {
+    Code::InvalidAssociation.with(format!("Invalid association: '{member}' {problem}."))
+}
+
+pub(super) fn create(call: &mut Call<'_>) -> Result<Response, Error> {
+    let body = call.body()?;
+    change(call, Fields::of("the body", &body)?, Some("CREATE")).map(Response::ok)
+}
+
+pub(super) fn upsert(call: &mut Call<'_>) -> Result<Response, Error> {
+    let body = call.body()?;
+    change(call, Fields::of("the body", &body)?, Some("UPSERT")).map(Response::ok)
+}
+
+pub(super) fn several(call: &mut Call<'_>) -> Result<Response, Error> {
+    let (body, mut results) = (call.body()?, Vec::new());
+    for part in associations::parts(&body)? {
+        match change(call, part, None) {
+            // The whole request may be forwarded to another registry, which does not know our ACLs.
+            Err(error) if error.code == Code::Forbidden => return Err(error),
+            result => results.push(result),
+        }
+    }
+    Ok(associations::multi_status(results))
+}
+
+pub(super) fn delete(call: &mut Call<'_>) -> Result<Response, Error> {
+    let id = call.argument(0);
+    let found = call
+        .state
+        .associations()
+        .filter(|found| found.resource_id == id && associations::matches(call, found));
+    let found: Vec<_> = found.cloned().collect();
+    if found.is_empty() {
+        return Err(Code::AssociationNotFound.with(format!("The resource '{id}' has no such association.")));
+    }
+    let cascades = call.flag("cascadeLifecycle");
+    call.attempt(!call.flag("dryRun"), |call| {
+        found.iter().try_for_each(|found| remove(call, found, cascades))
+    })?;
+    Ok(Response::no_content())
+}
+
+/// Applies the entries of one resource. Without `operation`, each entry names its own.
+fn change(call: &mut Call<'_>, fields: Fields<'_>, operation: Option<&'static str>) -> Result<Object, Error> {
+    let required =
+        |name| fields.text(name)?.filter(|text| !text.is_empty()).ok_or_else(|| invalid(name, "is missing"));
+    let resource = Resource {
+        name: required("resourceName")?,
+        namespace: required("resourceNamespace")?,
+        id: required("resourceId")?,
+    };
+    call.require_on(Right::AlterConfigs, Some(&resource.name), "An association")?;
+    if fields.text("resourceType")?.is_some_and(|kind| kind != TOPIC) {
+        return Err(invalid("resourceType", "must be 'topic'"));
+    }
+    let entries = fields.objects("associations", Ok)?;
+    if entries.is_empty() {
+        return Err(invalid("associations", "is missing or empty"));
+    }
+    let keeps = !call.flag("dryRun");
+    let changed = call.attempt(keeps, |call| {
+        let (mut changed, mut seen) = (Vec::new(), BTreeSet::new());
+        for entry in entries {
+            let kind = entry.text("associationType")?.unwrap_or_else(|| "value".to_owned());
+            let own = entry.choice("opType", &["CREATE", "UPSERT", "DELETE"])?;
+            let operation = operation.or(own).ok_or_else(|| invalid("opType", "is missing"))?;
+            if kind != "key" && kind != "value" {
+                return Err(invalid("associationType", "must be 'key' or 'value'"));
+            } else if !seen.insert((kind.clone(), operation == "DELETE")) {
+                return Err(invalid("associationType", &format!("is '{kind}' twice")));
+            }
+            let is_same = |found: &&Arc<Association>| {
+                found.resource_id == resource.id && found.key.association_type == kind
+            };
+            let existing = call.state.associations().find(is_same).cloned();
+            if operation != "DELETE" {
+                changed.extend(put(
+                    call,
+                    (&resource, &kind),
+                    entry,
+                    existing.as_deref(),
+                    operation == "UPSERT",
+                )?);
+            } else if let Some(existing) = existing {
+                remove(call, &existing, entry.flag("cascadeLifecycle")? == Some(true))?;
+            }
+        }
+        Ok(changed)
+    })?;
+    Ok(associations::resource(fields)?.with_all("associations", changed.into_iter().filter(|_| keeps)))
+}
+
+/// Returns the association that an entry asks for. What the entry leaves out comes from `changed`.
+fn wanted(
+    call: &Call<'_>,
+    (resource, kind): (&Resource, &str),
+    entry: Fields<'_>,
+    changed: Option<&Association>,
+) -> Result<Association, Error> {
+    let has_schema = entry.object("schema", Ok)?.is_some();
+    let lifecycle = match (Lifecycle::read(entry)?, changed) {
+        (Some(lifecycle), _) => lifecycle,
+        (None, Some(_)) if !has_schema => {
+            return Err(invalid("lifecycle", "or 'schema' is needed for a change"));
+        }
+        (None, Some(changed)) => changed.lifecycle,
+        (None, None) if has_schema => Lifecycle::Strong,
+        (None, None) => Lifecycle::Weak,
+    };
+    let is_frozen = entry.flag("frozen")?.unwrap_or(changed.map_or(has_schema, |changed| changed.is_frozen));
+    let context = call.parameter("context").map_or_else(|| name::DEFAULT_CONTEXT.to_owned(), name::context);
+    let subject = match (entry.text("subject")?.filter(|subject| !subject.is_empty()), changed) {
+        (Some(subject), _) => name::canonical(&name::within(&context, &subject)),
+        (None, Some(changed)) => changed.key.subject.clone(),
+        (None, None) if lifecycle == Lifecycle::Weak => return Err(invalid("subject", "is needed for WEAK")),
+        (None, None) => name::join(&name::context(&resource.namespace), &format!("{}-{kind}", resource.name)),
+    };
+    if lifecycle == Lifecycle::Weak && (has_schema || is_frozen) {
+        return Err(invalid("lifecycle", "must be STRONG for an association that is frozen or has a schema"));
+    } else if changed.is_some_and(|changed| changed.key.subject != subject) {
+        return Err(invalid("subject", "cannot be changed"));
+    } else if changed.is_some_and(|changed| changed.is_frozen != is_frozen) {
+        return Err(invalid("frozen", "cannot be changed"));
+    }
+    let random = call.caller.random.wrapping_add(call.records.len() as u128).to_be_bytes();
+    Ok(Association {
+        key: AssociationKey {
+            resource_name: resource.name.clone(),
+            resource_namespace: resource.namespace.clone(),
+            resource_type: TOPIC.to_owned(),
+            association_type: kind.to_owned(),
+            subject,
+        },
+        guid: changed.map_or_else(
+            || Builder::from_random_bytes(random).into_uuid().to_string(),
+            |old| old.guid.clone(),
+        ),
+        resource_id: resource.id.clone(),
+        lifecycle,
+        is_frozen,
+        created_ms: call.caller.now_ms,
+        updated_ms: call.caller.now_ms,
+    })
+}
+
+/// Creates or changes an association. Returns its entry for the response, unless it stays as it is.
+fn put(
+    call: &mut Call<'_>,
+    target: (&Resource, &str),
+    entry: Fields<'_>,
+    existing: Option<&Association>,
+    may_change: bool,
+) -> Result<Option<Object>, Error> {
+    let new = wanted(call, target, entry, existing.filter(|_| may_change))?;
+    let subject = &new.key.subject;
+    call.require(Right::AlterConfigs, subject)?;
+    let is_unchanged = existing.is_some_and(|old| {
+        (&old.key, old.lifecycle, old.is_frozen) == (&new.key, new.lifecycle, new.is_frozen)
+    });
+    if let Some(old) = existing.filter(|_| !is_unchanged) {
+        call.require_on(Right::AlterConfigs, Some(&old.key.resource_name), "An association")?;
+        if !may_change {
+            let message = format!("The resource '{}' already has a {} association.", target.0.name, target.1);
+            return Err(Code::ResourceHasAssociation.with(message));
+        }
+    }
+    call.check_writable(subject)?;
+    let is_other = |other: &&Arc<Association>| {
+        other.key.subject == *subject && existing.is_none_or(|old| old.key != other.key)
+    };
+    let conflict =
+        call.state.associations().filter(is_other).find_map(|other| match (new.lifecycle, other.lifecycle) {
+            (Lifecycle::Strong, _) => Some((Code::SubjectHasAssociation, "an association")),
+            (_, Lifecycle::Strong) => Some((Code::SubjectHasStrongAssociation, "a STRONG association")),
+            _ => None,
+        });
+    if let Some((code, what)) = conflict {
+        return Err(code.with(format!("Subject '{subject}' already has {what} with another resource.")));
+    }
+    let schema = match entry.object("schema", |schema| Submission::read(call, subject, schema))? {
+        Some(mut submission) => {
+            call.require(Right::Write, subject)?;
+            submission.normalizes |= entry.flag("normalize")? == Some(true);
+            let found = register::submit(call, subject, submission)?;
+            Some(call.view_found(&found, true)?)
+        }
+        None if call.state.has_subject(subject, false) => None,
+        None => {
+            return Err(Code::SubjectHasNoVersion.with(format!("Subject '{subject}' has no live version.")));
+        }
+    };
+    if is_unchanged {
+        return Ok(None);
+    }
+    if let Some(renamed) = existing.filter(|old| old.key != new.key) {
+        call.remove(&Key::Association(renamed.key.clone()))?;
+    }
+    call.write(Record::association(&new))?;
+    Ok(Some(associations::entry(&new, schema)))
+}
+
+/// Deletes an association. With `cascades`, a STRONG one takes its subject with it, permanently.
+fn remove(call: &mut Call<'_>, association: &Association, cascades: bool) -> Result<(), Error> {
+    let subject = &association.key.subject;
+    call.require_on(Right::AlterConfigs, Some(&association.key.resource_name), "An association")?;
+    if association.is_frozen && !cascades {
+        return Err(Code::AssociationFrozen.with(format!(
+            "The association with subject '{subject}' is frozen. Set cascadeLifecycle=true to delete both."
+        )));
+    }
+    call.check_writable(subject)?;
+    call.remove(&Key::Association(association.key.clone()))?;
+    if cascades && association.lifecycle == Lifecycle::Strong {
+        call.require(Right::Delete, subject)?;
+        for is_permanent in [false, true] {
+            if call.state.has_subject(subject, is_permanent) {
+                delete::delete_subject(call, subject, is_permanent)?;
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,170 @@
+//! Compares a new schema with the versions of its subject.
+//!
+//! The verdict is Confluent's: versions are tried from the newest back, and the first that fails is
+//! reported. Each message has Confluent's `errorType`, which tools search for, but says in plain words who
+//! would break, where, and what to do. Hazards, which other registries let pass, are warnings, unless the
+//! config has `chronikStrict`.
+
+use std::collections::BTreeSet;
+use std::fmt::Write;
+use std::sync::Arc;
+
+use chronik_schema::{Checks, Incompatibility, Json};
+
+use super::call::Call;
+use super::lookup::Candidate;
+use super::{Response, Right, register};
+use crate::error::{Code, Error};
+use crate::model::fields::{Fields, Object};
+use crate::model::{Config, Content, Level, Metadata, VersionNumber};
+use crate::state::{State, Version};
+
+#[derive(Default)]
+struct Verdict {
+    /// Empty if the schema is compatible.
+    messages: Vec<String>,
+    warnings: Vec<String>,
+}
+
+fn message(found: &Incompatibility, roles: &str) -> String {
+    let Incompatibility { kind, path, problem, example, remedy } = found;
+    let mut text = format!("{roles}{}{path}: {problem}.", if path.is_empty() { "" } else { " at " });
+    if let Some(example) = example {
+        let _ = write!(text, " Example: {example}.");
+    }
+    format!("{{errorType:'{kind}', description:'{text}', remedy:'{remedy}'}}")
+}
+
+/// Compares with one version. A stored schema that cannot be parsed fails, since nothing is known of it.
+fn compare(state: &State, config: &Config, new: &Candidate, version: &Version, verdict: &mut Verdict) {
+    let (level, policy, number) =
+        (config.level.unwrap_or_default(), config.policy.unwrap_or_default(), version.number);
+    let (format, old_format) = (new.content.format, version.content.format);
+    if format != old_format {
+        return verdict
+            .messages
+            .push(format!("The schema type differs: version {number} is {old_format}, not {format}"));
+    }
+    let old = match state.parse(version) {
+        Ok(old) => old,
+        Err(error) => return verdict.messages.push(format!("Version {number} cannot be compared: {error}")),
+    };
+    if level.is_forward() {
+        let roles = format!(
+            "Consumers with version {number} (reader) would fail on records of the new schema (writer)"
+        );
+        verdict
+            .messages
+            .extend(old.incompatibilities(&new.schema, policy).iter().map(|it| message(it, &roles)));
+    }
+    if level.is_backward() {
+        let roles = format!(
+            "Consumers with the new schema (reader) would fail on records of version {number} (writer)"
+        );
+        verdict
+            .messages
+            .extend(new.schema.incompatibilities(&old, policy).iter().map(|it| message(it, &roles)));
+    }
+    let hazards = new.schema.hazards(&old).into_iter().filter(|_| verdict.messages.is_empty());
+    let hazards: Vec<_> = hazards
+        .map(|it| format!("{} at {} since version {number}: {}", it.kind, it.path, it.problem))
+        .collect();
+    if config.strict == Some(true) { &mut verdict.messages } else { &mut verdict.warnings }.extend(hazards);
+    if !verdict.messages.is_empty() {
+        verdict.messages.push(format!("{{oldSchemaVersion: {number}}}"));
+    }
+}
+
+fn reserved(content: &Content) -> BTreeSet<&str> {
+    let names = content.property(Metadata::RESERVED).unwrap_or_default().split(',');
+    names.map(str::trim).filter(|name| !name.is_empty()).collect()
+}
+
+/// Judges a schema against `versions`, which are in ascending order.
+fn judge(state: &State, config: &Config, new: &Candidate, versions: &[&Arc<Version>]) -> Verdict {
+    let level = config.level.unwrap_or_default();
+    let group = config.group.as_deref().and_then(|name| Some((name, new.content.property(name)?)));
+    let in_group = |version: &&&Arc<Version>| {
+        group.is_none_or(|(name, value)| version.content.property(name) == Some(value))
+    };
+    let newest_first = versions.iter().rev().filter(in_group);
+    let mut verdict = Verdict::default();
+    let count = if level.is_transitive() { usize::MAX } else { usize::from(level != Level::None) };
+    for version in newest_first.clone().take(count) {
+        compare(state, config, new, version, &mut verdict);
+        if !verdict.messages.is_empty() {
+            break;
+        }
+    }
+    let validates_fields = config.validate_fields == Some(true);
+    if validates_fields {
+        let names = reserved(&new.content);
+        let before = newest_first.take(1).flat_map(|latest| reserved(&latest.content));
+        let dropped = before.filter(|name| !names.contains(name));
+        verdict.messages.extend(
+            dropped.map(|name| format!("The field name '{name}' must stay in {}", Metadata::RESERVED)),
+        );
+        let used = names.iter().filter(|name| new.schema.has_field(name));
+        verdict
+            .messages
+            .extend(used.map(|name| format!("The field name '{name}' is listed in {}", Metadata::RESERVED)));
+    }
+    if !verdict.messages.is_empty() {
+        verdict
+            .messages
+            .push(format!("{{validateFields: '{validates_fields}', compatibility: '{}'}}", level.name()));
+    }
+    verdict
+}
+
+/// Refuses a schema that is incompatible with the live versions of its subject.
+pub(super) fn require(call: &mut Call<'_>, subject: &str, new: &Candidate) -> Result<(), Error> {
+    let versions: Vec<_> = call.state.live(subject).collect();
+    let Verdict { messages, warnings } = judge(&call.state, &call.state.config(subject), new, &versions);
+    if messages.is_empty() {
+        call.warnings.extend(warnings);
+        return Ok(());
+    }
+    Err(Code::Incompatible.with(format!(
+        "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{}]",
+        messages.join(", ")
+    )))
+}
+
+pub(super) fn with_subject(call: &mut Call<'_>) -> Result<Response, Error> {
+    let subject = call.subject();
+    call.require(Right::Describe, &subject)?;
+    test(call, &subject, &call.state.live(&subject).collect::<Vec<_>>())
+}
+
+pub(super) fn with_version(call: &mut Call<'_>) -> Result<Response, Error> {
+    let (subject, number) = (call.subject(), call.version_number()?);
+    call.require(Right::Describe, &subject)?;
+    let version = call.state.version(&subject, number).filter(|version| !version.is_deleted);
+    if version.is_none() && number != VersionNumber::LATEST {
+        return Err(Error::no_version(&subject, number));
+    }
+    test(call, &subject, version.as_slice())
+}
+
+fn test(call: &Call<'_>, subject: &str, versions: &[&Arc<Version>]) -> Result<Response, Error> {
+    let (config, is_verbose) = (call.state.config(subject), call.flag("verbose"));
+    let checks = if config.validate_new_schemas == Some(false) { Checks::Stored } else { Checks::New };
+    let candidate = Content::read(Fields::of("the body", &call.body()?)?).and_then(|content| {
+        let candidate = call.candidate(subject, content, call.normalizes(subject), checks)?;
+        register::check_references(call, subject, &candidate.content).map(|()| candidate)
+    });
+    let verdict = match candidate {
+        Ok(candidate) => judge(&call.state, &config, &candidate, versions),
+        Err(error) if is_verbose && error.code == Code::InvalidSchema => {
+            Verdict { messages: vec![error.message], warnings: Vec::new() }
+        }
+        Err(error) => return Err(error),
+    };
+    // A client may take any message for a refusal, so warnings have a member of their own.
+    let body = Object::default()
+        .with("is_compatible", verdict.messages.is_empty())
+        .with("messages", is_verbose.then(|| Json::array(verdict.messages)))
+        .with_all("warnings", verdict.warnings.into_iter().filter(|_| call.flag("warnings")));
+    Ok(Response::ok(body))
+}

@@ -1,0 +1,117 @@
+//! The REST API: a request and a state give a response, and the records that must be committed before it.
+//!
+//! Every node can run [`handle`]. A response without records is final if the state is up to date. One with
+//! records counts only on the leader of `_schemas-0`, and only if they are appended right after that state.
+
+mod access;
+mod associate;
+mod associations;
+mod call;
+mod compatibility;
+mod delete;
+mod lookup;
+mod register;
+mod route;
+mod schemas;
+mod settings;
+mod subjects;
+mod tags;
+mod view;
+
+use chronik_schema::Json;
+
+use crate::error::{Code, Error};
+use crate::model::fields::Object;
+use crate::record::Record;
+use crate::state::State;
+use call::Call;
+
+pub use access::{Access, Everything, Right, may_read};
+pub use route::{CONTENT_TYPE, Request, negotiate, routes};
+
+/// The largest accepted body. A record holds a schema of up to 1 MiB, which escaping can make longer.
+pub const BODY_BYTES_MAX: usize = 4 << 20;
+/// The most that one decision may write: what a topic with Kafka's default `max.message.bytes` takes.
+pub(crate) const RECORD_BYTES_MAX: usize = (1 << 20) - 256;
+
+/// Who asks, and what a decision needs from outside.
+#[derive(Clone, Copy)]
+pub struct Caller<'a> {
+    pub access: &'a dyn Access,
+    /// The Kafka cluster's id, and the group in which Confluent's instances meet.
+    pub cluster: (&'a str, &'a str),
+    pub now_ms: i64,
+    /// The source of the ids of new associations.
+    pub random: u128,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Response {
+    pub status: u16,
+    /// JSON, or the bare text of a schema. Empty with status 204.
+    pub body: String,
+}
+
+impl Response {
+    fn ok(body: impl Into<Json>) -> Response {
+        Response { status: 200, body: body.into().to_string() }
+    }
+
+    fn text(body: String) -> Response {
+        Response { status: 200, body }
+    }
+
+    fn no_content() -> Response {
+        Response { status: 204, body: String::new() }
+    }
+
+    /// Returns whether this is a refusal that records which are not applied yet could turn into a success.
+    pub fn may_be_stale(&self) -> bool {
+        matches!(self.status, 404 | 409 | 422)
+    }
+}
+
+fn error_json(error: &Error) -> Object {
+    Object::default().with("error_code", error.code as i32).with("message", &*error.message)
+}
+
+impl From<Error> for Response {
+    fn from(error: Error) -> Response {
+        Response { status: error.code.status(), ..Response::ok(error_json(&error)) }
+    }
+}
+
+/// The result of a request.
+#[derive(Debug)]
+pub struct Outcome {
+    pub response: Response,
+    /// To be appended as one batch. Empty for reads and refusals.
+    pub records: Vec<Record>,
+    /// Changes that were accepted although they alter values, for the log.
+    pub warnings: Vec<String>,
+}
+
+/// Decides a request.
+pub fn handle(state: &State, request: &Request, caller: Caller<'_>) -> Outcome {
+    let mut call = Call::new(state, request, caller);
+    let response = (request.handler())(&mut call).and_then(|response| {
+        if call.records.iter().any(|record| record.bytes() > RECORD_BYTES_MAX) {
+            return Err(too_large());
+        }
+        Ok(response)
+    });
+    match response {
+        Err(error) => Outcome { response: error.into(), records: Vec::new(), warnings: Vec::new() },
+        Ok(response) if call.records.is_empty() => {
+            Outcome { response, records: Vec::new(), warnings: Vec::new() }
+        }
+        Ok(response) => {
+            call.records.extend(call.state.unkept_ids());
+            Outcome { response, records: call.records, warnings: call.warnings }
+        }
+    }
+}
+
+fn too_large() -> Error {
+    Code::SchemaTooLarge.with("The schema is larger than 1 MiB: move some of its types into references.")
+}

@@ -1,0 +1,196 @@
+//! Registers a schema.
+//!
+//! An equal version is returned if there is one, in any mode. Otherwise the mode must allow the request, the
+//! schema inherits metadata and rules, and it must be compatible. It gets the next version number, and the id
+//! that it already has in the context or else the next one.
+
+use std::sync::Arc;
+
+use chronik_schema::Checks;
+
+use super::call::{Call, describe};
+use super::lookup::{Candidate, Found};
+use super::{Response, Right, compatibility, tags};
+use crate::error::{Code, Error};
+use crate::model::fields::Fields;
+use crate::model::{Config, Content, Metadata, Mode, RuleSet, SchemaId, VersionNumber, name};
+use crate::record::Record;
+use crate::state::Version;
+
+/// What a request asks to be registered.
+pub(super) struct Submission {
+    /// Without a text, it takes the schema of the latest version.
+    pub(super) content: Content,
+    /// Only in IMPORT mode.
+    pub(super) id: Option<SchemaId>,
+    /// The number that the version must get, or [`VersionNumber::LATEST`] for "be the latest".
+    pub(super) version: Option<VersionNumber>,
+    pub(super) normalizes: bool,
+}
+
+impl Submission {
+    pub(super) fn read(call: &Call<'_>, subject: &str, fields: Fields<'_>) -> Result<Submission, Error> {
+        Ok(Submission {
+            id: fields.int("id")?.filter(|id| *id >= 0).map(SchemaId),
+            version: fields
+                .int("version")?
+                .filter(|number| *number != 0)
+                .map(|number| VersionNumber(number.max(-1))),
+            content: Content::read(fields)?,
+            normalizes: call.normalizes(subject),
+        })
+    }
+}
+
+pub(super) fn register(call: &mut Call<'_>) -> Result<Response, Error> {
+    let subject = call.subject();
+    call.require(Right::Write, &subject)?;
+    let body = call.body()?;
+    let fields = Fields::of("the body", &body)?;
+    let mut submission = Submission::read(call, &subject, fields)?;
+    tags::apply_requested(call, &subject, fields, &mut submission)?;
+    let found = submit(call, &subject, submission)?;
+    respond(call, &found)
+}
+
+/// Answers a registration. Only a caller that asks for them gets warnings, as a member of their own.
+pub(super) fn respond(call: &Call<'_>, found: &Found) -> Result<Response, Error> {
+    let warnings = call.warnings.iter().filter(|_| call.flag("warnings")).cloned();
+    Ok(Response::ok(call.view_found(found, false)?.with_all("warnings", warnings)))
+}
+
+/// Returns the version that has this schema, and writes it if there is none.
+pub(super) fn submit(call: &mut Call<'_>, subject: &str, submission: Submission) -> Result<Found, Error> {
+    let Submission { mut content, id, version, normalizes } = submission;
+    name::check_subject(subject)?;
+    content.rule_set.as_deref().map_or(Ok(()), RuleSet::check)?;
+    let (config, mode) = (call.state.config(subject), call.state.mode(subject));
+    let latest = call.state.version(subject, VersionNumber::LATEST).cloned();
+    let has_text = !content.text.trim().is_empty();
+    if let Some(latest) = latest.as_ref().filter(|_| !has_text) {
+        content =
+            Content { metadata: content.metadata, rule_set: content.rule_set, ..(*latest.content).clone() };
+    }
+    // A schema that would be refused as a new one may be in the subject already.
+    let is_lenient = mode == Mode::Import || config.validate_new_schemas == Some(false);
+    let strictly = (!is_lenient).then(|| call.candidate(subject, content.clone(), normalizes, Checks::New));
+    let (mut candidate, flaw) = match strictly.transpose() {
+        Ok(Some(candidate)) => (candidate, None),
+        other => (call.candidate(subject, content, normalizes, Checks::Stored)?, other.err()),
+    };
+    let existing = |call: &Call<'_>, candidate: &Candidate| {
+        let found = match version {
+            None => candidate.find(&call.state, subject, false),
+            Some(VersionNumber::LATEST) => candidate.equivalent(&call.state, latest.iter()),
+            Some(number) => {
+                let numbered = call.state.version(subject, number).filter(|found| !found.is_deleted);
+                let same =
+                    numbered.filter(|found| mode == Mode::Import && *found.content == candidate.content);
+                same.map(|found| Found { version: Arc::clone(found), is_identical: true })
+            }
+        };
+        found.filter(|found| id.is_none_or(|id| id == found.version.id))
+    };
+    if let Some(found) = existing(call, &candidate).filter(|_| has_text) {
+        return Ok(found);
+    }
+    check_mode(call, subject, id.is_some())?;
+    flaw.map_or(Ok(()), Err)?;
+    let highest = call.state.versions(subject).last().map_or(0, |highest| highest.number.0);
+    let next = highest.checked_add(1).map(VersionNumber).ok_or_else(|| exhausted("version numbers"))?;
+    let number = version.filter(|number| *number != VersionNumber::LATEST).unwrap_or(next);
+    if mode != Mode::Import {
+        if number != next {
+            return Err(
+                Code::InvalidSchema.with(format!("The next version of '{subject}' is {next}, not {number}."))
+            );
+        }
+        let is_numbered = inherit(&mut candidate.content, &config, latest.as_deref()) || version.is_some();
+        if let Some(found) = existing(call, &candidate).filter(|_| !is_numbered) {
+            return Ok(found);
+        }
+        if is_numbered {
+            let metadata = candidate.content.metadata.get_or_insert_default();
+            metadata.properties.insert(Metadata::VERSION.to_owned(), number.to_string());
+        }
+        check_references(call, subject, &candidate.content)?;
+        compatibility::require(call, subject, &candidate)?;
+    }
+    write(call, (subject, number), id, &candidate)
+}
+
+fn exhausted(what: &str) -> Error {
+    Code::NotPermitted.with(format!("All {what} up to 2147483647 are used up: use another context."))
+}
+
+fn check_mode(call: &Call<'_>, subject: &str, has_id: bool) -> Result<(), Error> {
+    call.check_writable(subject)?;
+    let problem = match (call.state.mode(subject) == Mode::Import, has_id) {
+        (true, false) => "is in IMPORT mode, where every schema needs an id",
+        (false, true) => "is not in IMPORT mode, which a schema with an id needs",
+        _ => return Ok(()),
+    };
+    Err(Code::NotPermitted.with(format!("{} {problem}. PUT /mode changes that.", describe(subject))))
+}
+
+/// Completes metadata and rules from the latest version and the config. Returns whether the result has a
+/// version number in its metadata.
+fn inherit(content: &mut Content, config: &Config, latest: Option<&Version>) -> bool {
+    let metadata = content.metadata.take().or_else(|| latest?.content.metadata.clone());
+    let layers =
+        [config.default_metadata.clone(), metadata.map(|own| *own), config.override_metadata.clone()];
+    content.metadata = layers.into_iter().flatten().reduce(Metadata::merged).map(Box::new);
+    let rule_set = content.rule_set.take().or_else(|| latest?.content.rule_set.clone());
+    let layers =
+        [config.default_rule_set.clone(), rule_set.map(|own| *own), config.override_rule_set.clone()];
+    content.rule_set = layers.into_iter().flatten().reduce(RuleSet::merged).map(Box::new);
+    content.property(Metadata::VERSION).is_some()
+}
+
+/// Refuses a new reference to a soft-deleted version.
+pub(super) fn check_references(call: &Call<'_>, subject: &str, content: &Content) -> Result<(), Error> {
+    for reference in &content.references {
+        let target = call.state.referenced(name::split(subject).0, reference)?;
+        if target.is_deleted {
+            return Err(Code::InvalidSchema.with(format!(
+                "The reference '{}' names version {} of subject '{}', which is deleted.",
+                reference.name, target.number, target.subject
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn write(
+    call: &mut Call<'_>,
+    (subject, number): (&str, VersionNumber),
+    requested: Option<SchemaId>,
+    candidate: &Candidate,
+) -> Result<Found, Error> {
+    let (context, guid) = (name::split(subject).0, candidate.content.guid());
+    let fits = |id: &SchemaId| {
+        call.state
+            .with_id(context, *id)
+            .first()
+            .is_none_or(|owner| owner.guid == guid && candidate.has_text_of(owner))
+    };
+    let id = match requested.or_else(|| call.state.id_of(context, guid).filter(fits)) {
+        Some(id) if fits(&id) => id,
+        Some(id) => {
+            return Err(Code::NotPermitted.with(format!("Id {id} already belongs to another schema.")));
+        }
+        None => SchemaId(call.state.highest_id(context).0.checked_add(1).ok_or_else(|| exhausted("ids"))?),
+    };
+    let is_replaced = |old: &&Arc<Version>| {
+        old.is_deleted && old.id == id && old.number < number && call.state.referrers(old).next().is_none()
+    };
+    let replaced: Vec<_> =
+        call.state.versions(subject).iter().filter(is_replaced).map(|old| old.key()).collect();
+    replaced.iter().try_for_each(|key| call.remove(key))?;
+    if !call.state.has_context(context) {
+        call.write(Record::context(context))?;
+    }
+    call.write(Record::schema((subject, number), id, &candidate.content, false))?;
+    let version = call.state.version(subject, number).expect("it was just written");
+    Ok(Found { version: Arc::clone(version), is_identical: true })
+}

@@ -1,0 +1,20 @@
+//! The schema registry without I/O: the fold of the topic `_schemas`, and the decisions of its REST API.
+//!
+//! [`State`] is a function of the topic's records. [`api::handle`] takes a request and a state, and returns
+//! the response and the records that must be committed before it is sent. API and records are those of
+//! Confluent Schema Registry; topics that Karapace or Redpanda wrote load as well.
+//!
+//! Loading never parses a schema, and a stored text is never printed anew: it is the schema's identity.
+
+pub mod api;
+mod error;
+pub mod framing;
+pub mod model;
+mod record;
+mod resolve;
+mod state;
+pub mod validation;
+
+pub use error::{Code, Error};
+pub use record::Record;
+pub use state::{Ignored, State, Version};

@@ -1,0 +1,143 @@
+//! The records of `_schemas`. Keys and values are JSON.
+//!
+//! Compaction compares the bytes of keys, so ours have Confluent's members in Confluent's order. Other
+//! spellings of the same key are read too: those of old Confluent releases, of Karapace and of Redpanda.
+//! No other key types are written, because Confluent fails on them.
+
+use chronik_schema::Json;
+
+use crate::error::{Code, Error};
+use crate::model::fields::{Fields, Object};
+use crate::model::{Association, AssociationKey, Config, Content, Mode, SchemaId, VersionNumber, name};
+
+const TENANT: &str = "default";
+/// The member of a config record that holds the highest id of a context. Other registries ignore it.
+pub(crate) const HIGHEST_ID: &str = "chronikHighestId";
+
+/// A record of `_schemas`. Without a value it removes what its key names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    pub key: String,
+    pub value: Option<String>,
+}
+
+/// What a record is about. An empty subject is the default context as a whole.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Key {
+    Schema(String, VersionNumber),
+    /// Soft-deletes the versions that precede the record, up to the one in its value.
+    DeleteSubject(String),
+    /// Forgets the soft-deleted versions of a subject or a context.
+    ClearSubject(String),
+    Config(String),
+    Mode(String),
+    Context(String),
+    Association(AssociationKey),
+    Noop,
+}
+
+fn with_subject(object: Object, subject: &str) -> Object {
+    object.with("subject", Some(subject).filter(|subject| !subject.is_empty()))
+}
+
+fn text(object: Object) -> String {
+    Json::from(object).to_string()
+}
+
+impl Key {
+    pub(crate) fn read(fields: Fields<'_>) -> Result<Key, Error> {
+        let subject = || fields.text("subject").map(Option::unwrap_or_default);
+        Ok(match &*fields.required_text("keytype")? {
+            "SCHEMA" => Key::Schema(subject()?, VersionNumber(fields.required_int("version")?)),
+            "DELETE_SUBJECT" => Key::DeleteSubject(subject()?),
+            "CLEAR_SUBJECT" => Key::ClearSubject(subject()?),
+            "CONFIG" => Key::Config(subject()?),
+            "MODE" => Key::Mode(subject()?),
+            "CONTEXT" => Key::Context(fields.required_text("context")?),
+            "ASSOC" => Key::Association(AssociationKey::read(fields)?),
+            "NOOP" => Key::Noop,
+            other => return Err(Code::BadRequest.with(format!("The key type {other} is unknown."))),
+        })
+    }
+
+    /// Returns the key as we and Confluent spell it.
+    pub(crate) fn text(&self) -> String {
+        let of_type = |keytype: &str| Object::default().with("keytype", keytype);
+        let object = match self {
+            Key::Schema(subject, version) => {
+                with_subject(of_type("SCHEMA"), subject).with("version", version.0)
+            }
+            Key::DeleteSubject(subject) => with_subject(of_type("DELETE_SUBJECT"), subject),
+            Key::ClearSubject(subject) => with_subject(of_type("CLEAR_SUBJECT"), subject),
+            Key::Config(subject) => with_subject(of_type("CONFIG"), subject),
+            Key::Mode(subject) => with_subject(of_type("MODE"), subject),
+            Key::Context(context) => of_type("CONTEXT").with("tenant", TENANT).with("context", &**context),
+            Key::Association(key) => of_type("ASSOC")
+                .with("tenant", TENANT)
+                .with("resourceName", &*key.resource_name)
+                .with("resourceNamespace", &*key.resource_namespace)
+                .with("resourceType", &*key.resource_type)
+                .with("associationType", &*key.association_type)
+                .with("subject", &*key.subject),
+            Key::Noop => of_type("NOOP"),
+        };
+        text(object.with("magic", i32::from(matches!(self, Key::Schema(..)))))
+    }
+
+    fn with(&self, value: Object) -> Record {
+        Record { key: self.text(), value: Some(text(value)) }
+    }
+}
+
+impl Record {
+    pub(crate) fn schema(
+        (subject, version): (&str, VersionNumber),
+        id: SchemaId,
+        content: &Content,
+        is_deleted: bool,
+    ) -> Record {
+        let value = with_subject(Object::default(), subject).with("version", version.0).with("id", id.0);
+        Key::Schema(subject.to_owned(), version).with(content.write(value).with("deleted", is_deleted))
+    }
+
+    pub(crate) fn delete_subject(subject: &str, up_to: VersionNumber) -> Record {
+        let value = with_subject(Object::default(), subject).with("version", up_to.0);
+        Key::DeleteSubject(subject.to_owned()).with(value)
+    }
+
+    pub(crate) fn clear_subject(scope: &str) -> Record {
+        Key::ClearSubject(scope.to_owned()).with(with_subject(Object::default(), scope))
+    }
+
+    pub(crate) fn config(scope: &str, config: &Config) -> Record {
+        let value = config.write(with_subject(Object::default(), scope), Config::STORED_LEVEL);
+        Key::Config(scope.to_owned()).with(value)
+    }
+
+    /// Keeps a context's highest id once no version has it, so that compaction cannot make it free again.
+    pub(crate) fn highest_id(context: &str, id: SchemaId) -> Record {
+        let subject = name::join(context, name::HIGHEST_ID);
+        // With a level, it is an ordinary config record to other registries.
+        let value = with_subject(Object::default(), &subject).with(Config::STORED_LEVEL, "BACKWARD");
+        Key::Config(subject).with(value.with(HIGHEST_ID, id.0))
+    }
+
+    pub(crate) fn mode(scope: &str, mode: Mode) -> Record {
+        Key::Mode(scope.to_owned()).with(with_subject(Object::default(), scope).with("mode", mode.name()))
+    }
+
+    pub(crate) fn context(context: &str) -> Record {
+        Key::Context(context.to_owned())
+            .with(Object::default().with("tenant", TENANT).with("context", context))
+    }
+
+    pub(crate) fn association(association: &Association) -> Record {
+        let value = Object::default().with("guid", &*association.guid).with("tenant", TENANT);
+        Key::Association(association.key.clone()).with(association.write(value))
+    }
+
+    /// Returns the size of key and value together.
+    pub fn bytes(&self) -> usize {
+        self.key.len() + self.value.as_ref().map_or(0, String::len)
+    }
+}

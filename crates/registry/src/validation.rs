@@ -1,0 +1,100 @@
+//! Finds the schema that a record of a topic names, and keeps the parsed schemas that records have needed.
+
+use std::sync::Arc;
+
+use chronik_schema::Schema;
+use indexmap::IndexMap;
+
+use crate::framing::{Identifier, Part};
+use crate::model::{Content, name};
+use crate::state::{State, Version};
+
+/// The parsed schemas are limited by the size of their texts, of which each counts as at least 1 KiB.
+const PARSED_BYTES_MAX: usize = 4 << 20;
+const PARSED_BYTES_MIN: usize = 1 << 10;
+
+/// The subjects in which a record's schema is sought.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subjects {
+    /// `TOPIC-key` or `TOPIC-value` in any context, and the subjects that are associated with the topic.
+    OfTopic,
+    /// Those that begin with `TOPIC-`.
+    WithTopicPrefix,
+    Any,
+}
+
+impl State {
+    /// Returns the version that a record of `topic` names. A soft-deleted one counts: producers keep ids.
+    ///
+    /// Ids are unique only within a context, and a record does not name its context. The default one is
+    /// tried first.
+    pub fn version_of_record(
+        &self,
+        (topic, part): (&str, Part),
+        identifier: Identifier,
+        subjects: Subjects,
+    ) -> Option<&Arc<Version>> {
+        let is_named = |version: &&Arc<Version>| match identifier {
+            Identifier::Id(id) => version.id == id,
+            Identifier::Guid(guid) => version.guid == guid,
+        };
+        if subjects == Subjects::OfTopic {
+            let associated =
+                self.associations_of(topic).filter(|found| found.key.association_type == part.name());
+            let by_name =
+                self.contexts().map(|context| self.unaliased(name::join(context, &part.subject(topic))));
+            let mut subjects = associated.map(|found| found.key.subject.clone()).chain(by_name);
+            return subjects.find_map(|subject| self.versions(&subject).iter().rfind(is_named));
+        }
+        let has_prefix = |version: &&Arc<Version>| {
+            name::split(&version.subject).1.strip_prefix(topic).is_some_and(|rest| rest.starts_with('-'))
+        };
+        self.contexts().find_map(|context| {
+            let id = match identifier {
+                Identifier::Id(id) => id,
+                Identifier::Guid(guid) => self.id_of(context, guid)?,
+            };
+            self.with_id(context, id).iter().rfind(|version| subjects == Subjects::Any || has_prefix(version))
+        })
+    }
+
+    /// Returns the version with which to decode a record of `topic`, preferring the topic's own subjects.
+    pub fn version_to_decode(&self, place: (&str, Part), identifier: Identifier) -> Option<&Arc<Version>> {
+        [Subjects::OfTopic, Subjects::WithTopicPrefix, Subjects::Any]
+            .into_iter()
+            .find_map(|subjects| self.version_of_record(place, identifier, subjects))
+    }
+}
+
+impl Version {
+    /// Returns whether clients transform payloads after they are serialized, for example to encrypt them.
+    pub fn has_opaque_payloads(&self) -> bool {
+        self.content.rule_set.as_ref().is_some_and(|rules| rules.encodes_payloads())
+    }
+}
+
+/// A bounded cache of parsed schemas. When it is full, the older half is dropped.
+#[derive(Default)]
+pub struct Parsed {
+    /// By the address of the content, which the entry keeps allocated.
+    schemas: IndexMap<usize, (Arc<Content>, Arc<Schema>)>,
+    bytes: usize,
+}
+
+impl Parsed {
+    pub fn get(&self, version: &Version) -> Option<Arc<Schema>> {
+        self.schemas.get(&Arc::as_ptr(&version.content).addr()).map(|(_, schema)| Arc::clone(schema))
+    }
+
+    pub fn insert(&mut self, version: &Version, schema: Arc<Schema>) {
+        let weight = |content: &Content| content.text.len().max(PARSED_BYTES_MIN);
+        if self.bytes > PARSED_BYTES_MAX {
+            let dropped = self.schemas.drain(..self.schemas.len().div_ceil(2));
+            self.bytes -= dropped.map(|(_, (content, _))| weight(&content)).sum::<usize>();
+        }
+        let content = Arc::clone(&version.content);
+        if self.schemas.insert(Arc::as_ptr(&content).addr(), (content, schema)).is_none() {
+            self.bytes += weight(&version.content);
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! The registry against what Confluent's answered, and against topics that other registries wrote.
+
+#![allow(clippy::unwrap_used)]
+
+mod access;
+mod dialects;
+mod recorded;
+mod registry;
+mod rules;

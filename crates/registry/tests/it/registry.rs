@@ -1,0 +1,71 @@
+//! A registry in memory: its topic, and the fold of it.
+
+use std::collections::BTreeMap;
+
+use chronik_registry::api::{self, Access, Caller, Everything, Request, Response};
+use chronik_registry::{Record, State};
+use chronik_schema::Json;
+
+#[derive(Default)]
+pub(crate) struct Registry {
+    pub(crate) state: State,
+    pub(crate) topic: Vec<Record>,
+}
+
+impl Registry {
+    pub(crate) fn load(records: impl IntoIterator<Item = Record>) -> Registry {
+        let mut registry = Registry::default();
+        records.into_iter().for_each(|record| registry.append(record));
+        registry
+    }
+
+    fn append(&mut self, record: Record) {
+        let value = record.value.as_deref().map(str::as_bytes);
+        let _ = self.state.apply(self.topic.len() as i64, 0, record.key.as_bytes(), value);
+        self.topic.push(record);
+    }
+
+    /// Returns a registry that starts on this one's topic after a compaction that has also dropped tombstones.
+    pub(crate) fn compacted(&self) -> Registry {
+        let last: BTreeMap<_, _> =
+            self.topic.iter().enumerate().map(|(at, record)| (&record.key, at)).collect();
+        let mut registry = Registry::default();
+        for (at, record) in self.topic.iter().enumerate() {
+            let is_kept = last[&record.key] == at && record.value.is_some();
+            // A placeholder keeps the offsets.
+            registry.append(if is_kept {
+                record.clone()
+            } else {
+                Record { key: r#"{"keytype":"NOOP"}"#.into(), value: None }
+            });
+        }
+        registry
+    }
+
+    pub(crate) fn send(&mut self, access: &dyn Access, method: &str, target: &str, body: &str) -> Response {
+        let request = match Request::new(method, target, body.into()) {
+            Ok(request) => request,
+            Err(error) => return error.into(),
+        };
+        let caller = Caller { access, cluster: ("cluster", "schema-registry"), now_ms: 0, random: 7 };
+        let outcome = api::handle(&self.state, &request, caller);
+        outcome.records.into_iter().for_each(|record| self.append(record));
+        outcome.response
+    }
+
+    /// Sends `METHOD TARGET` with all rights, and returns the body of the response.
+    pub(crate) fn ask(&mut self, line: &str, body: &str) -> String {
+        let (method, target) = line.split_once(' ').unwrap();
+        self.send(&Everything, method, target, body).body
+    }
+
+    /// Registers an Avro schema, and returns its id.
+    pub(crate) fn register(&mut self, subject: &str, schema: &str) -> i64 {
+        let answer = self.ask(&format!("POST /subjects/{subject}/versions"), &submission(schema));
+        Json::parse(&answer).unwrap().get("id").and_then(Json::as_i64).expect(&answer)
+    }
+}
+
+pub(crate) fn submission(schema: &str) -> String {
+    Json::object([("schema", schema.into())]).to_string()
+}

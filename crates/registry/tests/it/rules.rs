@@ -1,0 +1,70 @@
+//! Where the registry goes beyond Confluent's.
+
+use expect_test::expect;
+
+use crate::registry::{Registry, submission};
+
+#[test]
+fn an_id_is_not_given_out_again_after_compaction() {
+    for subject in ["a", ":.other:a"] {
+        let mut registry = Registry::default();
+        assert_eq!(registry.register(subject, r#""int""#), 1);
+        registry.ask(&format!("DELETE /subjects/{subject}"), "");
+        registry.ask(&format!("DELETE /subjects/{subject}?permanent=true"), "");
+        let mut restarted = registry.compacted();
+        assert_eq!(restarted.ask("GET /subjects?deleted=true", ""), "[]");
+        assert_eq!(restarted.register(subject, r#""long""#), 2);
+    }
+}
+
+#[test]
+fn compaction_brings_back_no_version_that_an_earlier_deletion_covered() {
+    let mut registry = Registry::default();
+    registry.ask("PUT /mode", r#"{"mode":"IMPORT"}"#);
+    for (id, version) in [(1, 5), (2, 1)] {
+        registry.ask(
+            "POST /subjects/a/versions",
+            &format!(r#"{{"schema":"\"int\"","id":{id},"version":{version}}}"#),
+        );
+        assert_eq!(registry.ask("DELETE /subjects/a", ""), format!("[{version}]"));
+    }
+    assert_eq!(registry.compacted().ask("GET /subjects", ""), "[]");
+}
+
+#[test]
+fn a_change_that_alters_values_is_a_warning_or_with_the_strict_config_a_refusal() {
+    let price =
+        |scale| format!(r#"{{"type":"bytes","logicalType":"decimal","precision":9,"scale":{scale}}}"#);
+    let mut registry = Registry::default();
+    registry.register("a", &price(2));
+    let test = "POST /compatibility/subjects/a/versions?verbose=true";
+    assert_eq!(registry.ask(test, &submission(&price(4))), r#"{"is_compatible":true,"messages":[]}"#);
+    expect![].assert_eq(&registry.ask(&format!("{test}&warnings=true"), &submission(&price(4))));
+    registry.ask("PUT /config/a", r#"{"chronikStrict":true}"#);
+    assert!(registry.compacted().ask("POST /subjects/a/versions", &submission(&price(4))).contains("40901"));
+}
+
+#[test]
+fn a_refusal_names_the_field_who_would_break_an_example_and_the_remedy() {
+    let order = |fields| format!(r#"{{"type":"record","name":"Order","fields":[{fields}]}}"#);
+    let mut registry = Registry::default();
+    registry.register("a", &order(""));
+    expect![].assert_eq(
+        &registry.ask("POST /subjects/a/versions", &submission(&order(r#"{"name":"price","type":"int"}"#))),
+    );
+}
+
+#[test]
+fn references_in_a_circle_are_refused() {
+    let mut registry = Registry::default();
+    let refers = |to, rest| {
+        format!(
+            r#"{{"schema":"\"int\"","references":[{{"name":"{to}","subject":"{to}","version":1}}]{rest}}}"#
+        )
+    };
+    registry.register("a", r#""int""#);
+    registry.ask("POST /subjects/b/versions", &refers("a", ""));
+    registry.ask("PUT /mode/a?force=true", r#"{"mode":"IMPORT"}"#);
+    registry.ask("POST /subjects/a/versions", &refers("b", r#","id":9,"version":1"#));
+    assert!(registry.ask("POST /subjects/c/versions", &refers("b", "")).contains("circle"));
+}
