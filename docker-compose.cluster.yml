@@ -4,7 +4,8 @@
 #   docker-compose -f docker-compose.cluster.yml up -d
 #
 # Clients on this machine use localhost:9092,localhost:9093,localhost:9094; containers of the same network use
-# chronik-node-1:19092 and so on. Every KAFKA_* variable is a key of server.properties, as in Kafka's own image.
+# chronik-node-1:19092 and so on. The schema registry is at http://localhost:8081, and on that port of every node.
+# Every KAFKA_* variable is a key of server.properties, as in Kafka's own image.
 
 x-node: &node
   image: chronik:latest
@@ -24,6 +25,7 @@ x-environment: &environment
   KAFKA_DEFAULT_REPLICATION_FACTOR: "3"
   KAFKA_MIN_INSYNC_REPLICAS: "2"
   KAFKA_CHRONIK_HTTP_LISTENER: "0.0.0.0:9404"
+  KAFKA_CHRONIK_REGISTRY_LISTENER: "0.0.0.0:8081"
 
 services:
   chronik-node-1:
@@ -33,6 +35,7 @@ services:
     ports:
       - "9092:9092"
       - "9404:9404"
+      - "8081:8081"
     environment:
       <<: *environment
       KAFKA_NODE_ID: "1"

@@ -88,6 +88,30 @@ pub(crate) struct Client {
 }
 
 impl Client {
+    /// Creates the state of a client that has sent nothing yet.
+    pub(crate) fn new(peer: Peer, number: u64, unread: Unread) -> Client {
+        let (principal, login) = match &peer.identification {
+            Identification::Known(principal) => (Arc::clone(principal), None),
+            Identification::Sasl => (Arc::new(Principal::anonymous()), Some(Login::default())),
+        };
+        Client {
+            peer,
+            number,
+            principal: ArcSwap::new(principal),
+            login,
+            dirty: Mutex::default(),
+            refused_batches: Mutex::default(),
+            shards: Mutex::default(),
+            waiting: Mutex::default(),
+            unread,
+            read_ahead: Mutex::default(),
+            pace: Mutex::default(),
+            broker: Mutex::default(),
+            software: Mutex::default(),
+            telemetry: Mutex::default(),
+        }
+    }
+
     /// Returns the address that this client gets for a broker; `None` if the broker has none on the client's listener.
     ///
     /// The only broker of a cluster, if the listener is not advertised, returns the address that the client connected

@@ -11,23 +11,20 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use bytes::Bytes;
 use chronik_replica::partition::sync_together;
 use chronik_runtime::env::Task;
 use chronik_runtime::requests::Requests;
 use chronik_runtime::wait::Wait;
-use chronik_security::Principal;
 use chronik_types::{ErrorCode, Name};
 use chronik_wire::messages::{MetadataResponse, SaslAuthenticateRequest};
 use chronik_wire::{
     ApiKey, DecodeError, EncodeError, Listener, Outgoing, Request, RequestHeader, decode_request,
     encode_response,
 };
-use parking_lot::Mutex;
 
 use crate::api::{loggers, node_configs};
-use crate::client::{Client, Identification, Peer};
+use crate::client::{Client, Peer};
 use crate::context::RequestContext;
 use crate::context::quotas::Throttle;
 use crate::context::services::Services;
@@ -128,26 +125,8 @@ pub struct Connection {
 impl Connection {
     /// Creates the state for a newly accepted connection.
     pub(crate) fn new(services: Arc<Services>, peer: Peer, unread: Unread) -> Self {
-        let (principal, login) = match &peer.identification {
-            Identification::Known(principal) => (Arc::clone(principal), None),
-            Identification::Sasl => (Arc::new(Principal::anonymous()), Some(Login::default())),
-        };
-        let client = Arc::new(Client {
-            peer,
-            number: services.coordinators.producer_connections.next_number(),
-            principal: ArcSwap::new(principal),
-            login,
-            dirty: Mutex::default(),
-            refused_batches: Mutex::default(),
-            shards: Mutex::default(),
-            waiting: Mutex::default(),
-            unread,
-            read_ahead: Mutex::default(),
-            pace: Mutex::default(),
-            broker: Mutex::default(),
-            software: Mutex::default(),
-            telemetry: Mutex::default(),
-        });
+        let number = services.coordinators.producer_connections.next_number();
+        let client = Arc::new(Client::new(peer, number, unread));
         let in_progress = VecDeque::new();
         Connection {
             services,
@@ -283,7 +262,8 @@ impl Connection {
         if let Some(login) = login {
             login.check(header.api, self.services.cluster.env.elapsed()).map_err(CloseReason::Closed)?;
         }
-        if !header.api.info().listeners.contains(&self.client.peer.listener) {
+        let is_for_registry = header.api == ApiKey::Envelope && self.services.registry.is_some();
+        if !header.api.info().listeners.contains(&self.client.peer.listener) && !is_for_registry {
             return Err(DecodeError::UnknownApi { key: header.api.key() }.into());
         }
         if self.services.cluster.health.is_suspended() && self.client.peer.listener == Listener::Broker {

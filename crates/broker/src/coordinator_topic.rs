@@ -118,6 +118,19 @@ impl CoordinatorTopic {
         },
     };
 
+    /// The schema registry's topic, whose name can be configured.
+    pub(crate) const SCHEMAS: CoordinatorTopic = CoordinatorTopic {
+        name: "_schemas",
+        replication_factor_key: "offsets.topic.replication.factor",
+        layout: |BrokerConfig { groups, .. }, _| {
+            let settings = vec![
+                ("cleanup.policy", "compact".to_owned()),
+                ("unclean.leader.election.enable", "false".to_owned()),
+            ];
+            (1, groups.topic_replication_factor, settings)
+        },
+    };
+
     /// Returns the partition that `key` belongs to, or `None` if the topic does not exist.
     pub(crate) fn partition(self, state: &ClusterState, key: &str) -> Option<TopicPartition> {
         let topic = state.topic_named(self.name)?;
@@ -144,28 +157,33 @@ impl CoordinatorTopics {
     ///
     /// Errors: `COORDINATOR_NOT_AVAILABLE` if that fails, for example with fewer brokers than the replication factor.
     pub(crate) async fn ensure(&self, topic: CoordinatorTopic) -> Result<(), ErrorCode> {
-        if self.cluster.image().state.topic_named(topic.name).is_some() {
+        self.ensure_named(topic, topic.name).await
+    }
+
+    /// Like [`CoordinatorTopics::ensure`], under another name.
+    pub(crate) async fn ensure_named(&self, topic: CoordinatorTopic, name: &str) -> Result<(), ErrorCode> {
+        if self.cluster.image().state.topic_named(name).is_some() {
             return Ok(());
         }
         let request = CreateTopicsRequest {
-            topics: vec![self.wanted(topic)],
+            topics: vec![CreatableTopic { name: name.into(), ..self.wanted(topic) }],
             timeout_ms: CREATION_TIMEOUT.as_millis() as i32,
             ..Default::default()
         };
         let answer = self.cluster.ask_controller(Purpose::Forwarding, CREATION_TIMEOUT, request).await;
         let answer = answer.map_err(|code| {
-            tracing::debug!(topic = topic.name, %code, "a coordinator topic could not be created");
+            tracing::debug!(topic = name, %code, "a coordinator topic could not be created");
             ErrorCode::CoordinatorNotAvailable
         })?;
         match answer.topics.first().map(|topic| topic.error_code) {
-            Some(ErrorCode::None) => tracing::info!(topic = topic.name, "topic was created automatically"),
+            Some(ErrorCode::None) => tracing::info!(topic = name, "topic was created automatically"),
             Some(ErrorCode::TopicAlreadyExists) => {}
             code => {
                 // Clients keep retrying, so log this only once.
                 if self.refused.lock().insert(topic.name) {
                     let reason = answer.topics.first().and_then(|topic| topic.error_message.as_deref());
                     tracing::warn!(
-                        topic = topic.name, code = %code.unwrap_or(ErrorCode::UnknownServerError),
+                        topic = name, code = %code.unwrap_or(ErrorCode::UnknownServerError),
                         reason = reason.unwrap_or_default(),
                         "an internal topic cannot be created; with fewer brokers than that, set {}",
                         topic.replication_factor_key
@@ -179,7 +197,7 @@ impl CoordinatorTopics {
         loop {
             let changed = self.cluster.quorum.image_changed();
             let image = self.cluster.image();
-            if image.state.topic_named(topic.name).is_some() {
+            if image.state.topic_named(name).is_some() {
                 self.cluster.images.reached(image.end).await;
                 return Ok(());
             }

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use chronik_runtime::peers::Purpose;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_types::ErrorCode;
-use chronik_wire::messages::EnvelopeRequest;
 use chronik_wire::{ApiKey, Listener, RequestHeader, Response, decode_request, throttle_time};
 
 use crate::client::Client;
@@ -51,13 +50,9 @@ async fn forward(context: &RequestContext, frame: Bytes) -> Reply {
                 return reply;
             }
         } else if let Some(to) = leadership.address {
-            let (data, principal, host) = (frame.clone(), context.principal.write(), context.address_bytes());
+            let envelope = context.envelope(frame.clone());
             let channel = cluster.peers.channel(&to.host, to.port, Purpose::Forwarding);
-            let answer = channel.ask(FORWARD_MAX, move |_| EnvelopeRequest {
-                request_data: data,
-                request_principal: Some(principal),
-                client_host_address: host,
-            });
+            let answer = channel.ask(FORWARD_MAX, move |_| envelope);
             match cluster.unless_replaced(to.id, answer).await {
                 None => continue,
                 Some(Ok(answer)) => match answer.error_code {

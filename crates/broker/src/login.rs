@@ -192,16 +192,7 @@ impl Login {
             return refused(ErrorCode::IllegalSaslState, message.to_owned());
         };
         let mechanism = exchange.mechanism;
-        let accounts = KnownAccounts {
-            image: cluster.image(),
-            jaas: security.sasl.jaas.get(mechanism.name()).map(Secret::reveal),
-            // The incarnation id serves as a secret: it is new in every run and only sent to controllers.
-            decoy_secret: cluster.incarnation.as_u128(),
-            cluster,
-            logins,
-            bearer: &security.sasl.bearer,
-            acceptor,
-        };
+        let accounts = KnownAccounts { acceptor, ..KnownAccounts::new(cluster, logins, security, mechanism) };
         match exchange.server.step(message, &accounts) {
             Err(failed) => refused(ErrorCode::SaslAuthenticationFailed, failed.to_string()),
             Ok(Step::Close(reason)) => Outcome::Closed(reason),
@@ -234,6 +225,38 @@ impl Login {
     }
 }
 
+/// What an HTTP client sends in its `Authorization` header.
+pub enum Credentials {
+    /// A user and a password, for PLAIN or SCRAM.
+    Basic(String, String),
+    /// A token, for OAUTHBEARER.
+    Bearer(String),
+}
+
+/// Checks credentials with each mechanism of a listener that can use them. It takes milliseconds.
+pub(crate) fn check(
+    cluster: &Cluster,
+    logins: &Logins,
+    security: &ListenerSecurity,
+    credentials: &Credentials,
+) -> Option<Identity> {
+    let mut mechanisms = security.sasl.mechanisms.iter().filter_map(|name| Mechanism::from_name(name));
+    mechanisms.find_map(|mechanism| {
+        let accounts = KnownAccounts::new(cluster, logins, security, mechanism);
+        let (user, is_right) = match (mechanism, credentials) {
+            (Mechanism::OauthBearer, Credentials::Bearer(token)) => return accounts.bearer(token),
+            (Mechanism::Plain, Credentials::Basic(user, password)) => {
+                (user, accounts.has_password(user, password))
+            }
+            (Mechanism::Scram(hash), Credentials::Basic(user, password)) => {
+                (user, accounts.scram(hash, user).is_of_password(hash, password))
+            }
+            _ => return None,
+        };
+        is_right.then(|| Identity { principal: Principal::user(user), expires: None })
+    })
+}
+
 /// Waits for the OAuth signing keys before the node accepts clients. An unreachable identity provider only delays
 /// startup, since other mechanisms and listeners do not depend on it.
 pub(crate) async fn await_provider_keys(cluster: &Cluster, provider_keys: &ProviderKeys) {
@@ -254,6 +277,26 @@ struct KnownAccounts<'a> {
     logins: &'a Logins,
     bearer: &'a BearerConfig,
     acceptor: Option<&'a Acceptor>,
+}
+
+impl<'a> KnownAccounts<'a> {
+    fn new(
+        cluster: &'a Cluster,
+        logins: &'a Logins,
+        security: &'a ListenerSecurity,
+        mechanism: Mechanism,
+    ) -> Self {
+        KnownAccounts {
+            image: cluster.image(),
+            jaas: security.sasl.jaas.get(mechanism.name()).map(Secret::reveal),
+            // The incarnation id serves as a secret: it is new in every run and only sent to controllers.
+            decoy_secret: cluster.incarnation.as_u128(),
+            cluster,
+            logins,
+            bearer: &security.sasl.bearer,
+            acceptor: None,
+        }
+    }
 }
 
 impl Accounts for KnownAccounts<'_> {

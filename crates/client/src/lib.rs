@@ -9,6 +9,7 @@ pub mod history;
 pub mod queue;
 pub mod records;
 mod requests;
+pub mod schemas;
 pub mod text;
 
 pub use requests::*;

@@ -25,6 +25,7 @@ mod log_dirs;
 mod node;
 mod quorum;
 mod reference;
+mod registry;
 mod security;
 mod shares;
 mod streams;
@@ -59,6 +60,7 @@ pub use log_dirs::LogDirsConfig;
 pub use node::NodeConfig;
 pub use quorum::{MetadataLogConfig, QuorumConfig, Voter};
 pub use reference::{reference_page, valid_values};
+pub use registry::{RegistryConfig, SchemaCheck, SubjectStrategy, Validation};
 pub use security::{
     BearerConfig, ClientAuth, KerberosConfig, ListenerSecurity, OwnTokenConfig, SaslConfig, Secret,
     SecurityConfig, StoreSource, TlsConfig, TokenConfig, jaas_section_key,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use chronik_types::{Network, NodeId, uuid_from_text};
 
+use super::RegistryConfig;
 use super::checks::check_values;
 use super::layers::{FileReader, missing};
 use super::listener::parse_address;
@@ -42,6 +43,8 @@ pub struct NodeConfig {
     pub authorizer: Option<AuthorizerConfig>,
     /// `chronik.http.listener`: the address of the console and the metrics and health endpoints; `None` disables them.
     pub http_listener: Option<(Arc<str>, u16)>,
+    /// The schema registry; `None` without `chronik.registry.listener`.
+    pub registry: Option<RegistryConfig>,
     /// `chronik.metrics.kafka.names`.
     pub has_kafka_metrics: bool,
     /// `chronik.audit.log`: the path of the audit log; `None` disables it.
@@ -113,7 +116,8 @@ impl NodeConfig {
             metadata_log_dir: metadata_log_dir.unwrap_or_else(|| log_dirs[0].clone()),
             log_dirs,
             quorum,
-            http_listener: http_listener(file)?,
+            http_listener: address(file, "chronik.http.listener")?,
+            registry: RegistryConfig::resolve(file)?,
             has_kafka_metrics: read.flag("chronik.metrics.kafka.names")?,
             audit_log: read.some_text("chronik.audit.log")?,
             console_hosts: read.list("chronik.console.hosts")?,
@@ -209,12 +213,12 @@ fn check_quorum(quorum: &QuorumConfig, node_id: NodeId, is_controller: bool) -> 
     Err(ConfigError::Conflict(fault))
 }
 
-fn http_listener(file: &dyn Lookup) -> Result<Option<(Arc<str>, u16)>, ConfigError> {
-    const NAME: &str = "chronik.http.listener";
-    match FileReader(file).some_text(NAME)? {
+/// Reads a key whose value is `host:port`.
+pub(super) fn address(file: &dyn Lookup, name: &'static str) -> Result<Option<(Arc<str>, u16)>, ConfigError> {
+    match FileReader(file).some_text(name)? {
         None => Ok(None),
         Some(text) => parse_address(&text).map(Some).ok_or_else(|| ConfigError::Invalid {
-            name: NAME.to_owned(),
+            name: name.to_owned(),
             value: text.to_string(),
             reason: "it must be of the form host:port".to_owned(),
         }),

@@ -6,7 +6,7 @@
 
 use super::synonyms::effective;
 use super::tier::topic_rules::FOLLOWS_TOTAL;
-use super::{Layers, Lookup, NoOverrides, Scope, Value};
+use super::{Layers, Lookup, NoOverrides, Scope, Validation, Value};
 
 /// The codec in which batches are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,6 +106,8 @@ pub struct TopicConfig {
     pub segment_jitter_ms: u64,
     /// `unclean.leader.election.enable`.
     pub unclean_leader_election: bool,
+    /// `chronik.key.validation`, `chronik.value.validation` and their aliases; `None` if both are off.
+    pub validation: Option<Validation>,
 }
 
 impl TopicConfig {
@@ -165,6 +167,7 @@ impl TopicConfig {
             segment_ms: read.size("segment.ms"),
             segment_jitter_ms: read.size("segment.jitter.ms"),
             unclean_leader_election: read.flag("unclean.leader.election.enable"),
+            validation: Validation::resolve(overrides),
         }
     }
 

@@ -6,6 +6,7 @@ pub mod blocking;
 pub mod clocks;
 pub mod critical;
 pub mod env;
+mod fetched;
 pub mod health;
 pub mod line_limit;
 pub mod metrics;

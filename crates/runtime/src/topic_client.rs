@@ -12,10 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_log::batch::{BatchError, Record, Records, Verified, decompress, verify};
 use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset, PartitionIndex, TopicId};
 use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic};
-use chronik_wire::messages::fetch_response::PartitionData;
 use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use chronik_wire::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest, RequestMessage};
@@ -27,6 +25,8 @@ use crate::peers::{Peers, Purpose};
 use crate::tasks::Tasks;
 use crate::wait::Wait;
 
+pub use crate::fetched::{Fetched, FetchedBatch};
+
 /// How long a leader may wait for its in-sync replicas before it answers an append.
 const COMMIT_TIMEOUT_MS: i32 = 10_000;
 /// How long a leader holds a fetch when there are no new records.
@@ -36,7 +36,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 const FETCH_BYTES_MAX: i32 = 1 << 20;
-const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 /// The ListOffsets timestamps that ask for the high watermark and for the log start offset.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -72,39 +71,16 @@ pub enum Event {
     Failed(ErrorCode),
 }
 
-/// The records of a partition from `from` up to, and excluding, `next`.
-#[derive(Debug)]
-pub struct Fetched {
+/// What [`TopicClient::read`] asks for.
+#[derive(Clone, Copy, Debug)]
+pub struct Read {
     pub from: Offset,
-    pub next: Offset,
-    /// The leader's high watermark. A new leader's can briefly be lower than its predecessor's.
-    pub high_watermark: Offset,
-    batches: Option<Verified>,
-}
-
-impl Fetched {
-    /// Calls `each` with the records in offset order. Transaction markers are skipped; aborted records are not.
-    ///
-    /// # Errors
-    /// A batch cannot be decompressed or parsed.
-    pub fn for_each_record(&self, mut each: impl FnMut(Record<'_>)) -> Result<(), BatchError> {
-        let mut upgraded = Bytes::new();
-        for (_, entry) in self.batches.iter().flat_map(Verified::entries) {
-            let batch = entry.to_batch(&mut upgraded, DECOMPRESSED_BYTES_MAX)?;
-            if batch.header().is_control() {
-                continue;
-            }
-            let body = decompress(batch, DECOMPRESSED_BYTES_MAX)?;
-            for record in Records::new(batch.header(), &body) {
-                let record = record?;
-                // The first batch may begin before the position.
-                if record.offset >= self.from {
-                    each(record);
-                }
-            }
-        }
-        Ok(())
-    }
+    /// The first batch is returned even if it is larger.
+    pub bytes_max: i32,
+    /// How long the leader waits for records if it has none.
+    pub wait: Duration,
+    /// Whether to stop at the last stable offset, and to skip the records of aborted transactions.
+    pub is_committed: bool,
 }
 
 /// The client of one subsystem. It has two connections to each leader: one for fetches, one for everything else.
@@ -144,7 +120,72 @@ impl TopicClient {
         batch: Bytes,
         timeout: Duration,
     ) -> Result<Offset, ErrorCode> {
-        self.retry(topic, index, timeout, |leader| self.produce(leader, topic, index, batch.clone())).await
+        self.append_explained(topic, index, batch, timeout).await.map_err(|(code, _)| code)
+    }
+
+    /// Like [`TopicClient::append`], with the message that came with the leader's last error.
+    pub async fn append_explained(
+        &self,
+        topic: TopicId,
+        index: PartitionIndex,
+        batch: Bytes,
+        timeout: Duration,
+    ) -> Result<Offset, (ErrorCode, Option<Name>)> {
+        let message = Mutex::new(None);
+        let attempt = |leader| self.produce(leader, (topic, index), batch.clone(), &message);
+        self.retry(topic, index, timeout, attempt).await.map_err(|code| (code, message.lock().take()))
+    }
+
+    /// Fetches records of a partition once.
+    ///
+    /// # Errors
+    /// As [`TopicClient::append`].
+    pub async fn read(
+        &self,
+        topic: TopicId,
+        index: PartitionIndex,
+        read: Read,
+        timeout: Duration,
+    ) -> Result<Fetched, ErrorCode> {
+        let attempt = |leader: Leader| async move {
+            let mut request = FetchRequest {
+                max_wait_ms: read.wait.as_millis() as i32,
+                max_bytes: read.bytes_max,
+                isolation_level: read.is_committed.into(),
+                ..fetch_request(topic, &[(index, leader.clone())], &BTreeMap::from([(index, read.from)]))
+            };
+            request.topics[0].partitions[0].partition_max_bytes = read.bytes_max;
+            let response = self.ask(&leader, Purpose::TopicFetches(self.user), request).await?;
+            check(response.error_code)?;
+            let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+            Fetched::new(read.from, partitions.next().ok_or(ErrorCode::UnknownServerError)?)
+        };
+        self.retry(topic, index, timeout, attempt).await
+    }
+
+    /// Returns the log start offset.
+    ///
+    /// # Errors
+    /// As [`TopicClient::append`].
+    pub async fn log_start(
+        &self,
+        topic: TopicId,
+        index: PartitionIndex,
+        timeout: Duration,
+    ) -> Result<Offset, ErrorCode> {
+        self.retry(topic, index, timeout, |leader| self.list_offset(leader, index, EARLIEST)).await
+    }
+
+    /// Runs `work`, and drops it if the partition gets another leader first.
+    pub async fn unless_leader_changes<T>(
+        &self,
+        topic: TopicId,
+        index: PartitionIndex,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        let address = || self.leaders.leader(topic, index).map(|leader| (leader.host, leader.port));
+        let known = address();
+        unless(work, self.until(|| address() != known)).await
     }
 
     /// Returns the high watermark. A reader that has reached it has seen every append that was acknowledged before this
@@ -199,13 +240,13 @@ impl TopicClient {
     }
 
     /// Repeats `attempt` with the current leader while it fails with retriable errors.
-    async fn retry<F: Future<Output = Result<Offset, ErrorCode>>>(
+    async fn retry<T, F: Future<Output = Result<T, ErrorCode>>>(
         &self,
         topic: TopicId,
         index: PartitionIndex,
         timeout: Duration,
         attempt: impl Fn(Leader) -> F,
-    ) -> Result<Offset, ErrorCode> {
+    ) -> Result<T, ErrorCode> {
         let mut last_error = ErrorCode::RequestTimedOut;
         let attempts = async {
             loop {
@@ -237,9 +278,9 @@ impl TopicClient {
     async fn produce(
         &self,
         leader: Leader,
-        topic: TopicId,
-        index: PartitionIndex,
+        (topic, index): (TopicId, PartitionIndex),
         batch: Bytes,
+        message: &Mutex<Option<Name>>,
     ) -> Result<Offset, ErrorCode> {
         let partition_data = vec![PartitionProduceData { index, records: Some(batch) }];
         let request = ProduceRequest {
@@ -251,6 +292,7 @@ impl TopicClient {
         let response = self.ask(&leader, Purpose::TopicRequests(self.user), request).await?;
         let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         let partition = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
+        message.lock().clone_from(&partition.error_message);
         check(partition.error_code).map(|()| partition.base_offset)
     }
 
@@ -295,7 +337,7 @@ impl TopicClient {
                         .find(|data| data.partition_index == *index)
                         .ok_or(ErrorCode::UnknownServerError)
                 });
-                let event = match data.and_then(|data| fetched(from, data)) {
+                let event = match data.and_then(|data| Fetched::new(from, data)) {
                     Ok(fetched) => Event::Fetched(fetched),
                     Err(ErrorCode::OffsetOutOfRange) => {
                         let start = self.list_offset(leader.clone(), *index, EARLIEST).await;
@@ -386,13 +428,6 @@ fn fetch_request(
         }],
         ..Default::default()
     }
-}
-
-fn fetched(from: Offset, data: &PartitionData) -> Result<Fetched, ErrorCode> {
-    check(data.error_code)?;
-    let batches = verify(data.records.clone().unwrap_or_default()).map_err(|_| ErrorCode::CorruptMessage)?;
-    let next = batches.as_ref().map_or(from, |batches| batches.last_offset().next().max(from));
-    Ok(Fetched { from, next, high_watermark: data.high_watermark, batches })
 }
 
 fn check(error_code: ErrorCode) -> Result<(), ErrorCode> {

@@ -24,6 +24,7 @@ mod notify;
 mod outbox;
 mod page_listener;
 mod process_metrics;
+mod registry_listener;
 mod spare_buffers;
 mod stop;
 pub mod store;
@@ -185,6 +186,8 @@ async fn start(
     let network = &now.network;
     validate::at_start(&file)?;
     let listeners = Listeners::new(bind_all(&mut config, &now, &mut held)?);
+    let registry = registry_listener::endpoint(&config, &now)?;
+    let registry = registry.map(|endpoint| listener::bind_registry(endpoint, &now, &mut held)).transpose()?;
     let page = match &config.http_listener {
         Some((host, port)) => match held.remove(port) {
             Some(listener) => Some(listener),
@@ -238,7 +241,13 @@ async fn start(
     }
     node.join().await?;
     let acceptor = Acceptor::new(Arc::clone(&node), descriptors.clients);
-    BrokerListeners::start(Arc::clone(&node), acceptor, listeners).await;
+    BrokerListeners::start(Arc::clone(&node), Arc::clone(&acceptor), listeners).await;
+    if let Some(bound) = registry {
+        let Endpoint { listener, protocol, host, port } = bound.endpoint();
+        let url = format!("{}://{host}:{port}", if protocol.has_tls() { "https" } else { "http" });
+        tracing::info!(url, security_of = %listener, "schema registry");
+        node.tasks().spawn(acceptor.serve(bound, true, Arc::clone(node.tasks())));
+    }
     tracing::info!(node = %id, cluster = %node.cluster_id(), log_dirs = ?dirs, millis = began.elapsed().as_millis() as u64, "ready");
     Ok(node)
 }

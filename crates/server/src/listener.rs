@@ -36,6 +36,7 @@ use tokio::time::Instant;
 use super::connection::{ConnectionLimits, Ended, serve};
 use super::guard::{Admitted, Guard};
 use super::new_connections::{NewConnection, NewConnections};
+use super::registry_listener::Stream;
 use super::spare_buffers::SpareBuffers;
 
 /// A bound listening socket, and the connections accepted on it.
@@ -44,6 +45,8 @@ pub(crate) struct BoundListener {
     pub configured: Endpoint,
     endpoint: Endpoint,
     kind: Listener,
+    /// Whether this is the registry's port, which only borrows the name and security of its endpoint.
+    is_http: bool,
     /// Moved into the accept task, so that the socket closes when that task ends.
     listener: Mutex<Option<TcpListener>>,
     guard: Guard,
@@ -79,16 +82,36 @@ pub(crate) fn bind(
     now: &BrokerConfig,
     held: &mut Held,
 ) -> anyhow::Result<Arc<BoundListener>> {
+    bind_for("listeners", endpoint, kind, now, held).map(Arc::new)
+}
+
+/// Like [`bind`], for the port of the schema registry.
+pub(crate) fn bind_registry(
+    mut endpoint: Endpoint,
+    now: &BrokerConfig,
+    held: &mut Held,
+) -> anyhow::Result<Arc<BoundListener>> {
+    let bound = bind_for("chronik.registry.listener", &mut endpoint, Listener::Broker, now, held)?;
+    Ok(Arc::new(BoundListener { is_http: true, ..bound }))
+}
+
+fn bind_for(
+    key: &str,
+    endpoint: &mut Endpoint,
+    kind: Listener,
+    now: &BrokerConfig,
+    held: &mut Held,
+) -> anyhow::Result<BoundListener> {
     let configured = endpoint.clone();
     let guard = Guard::new(endpoint, &now.security)
         .with_context(|| format!("listener {} ({})", endpoint.listener, endpoint.protocol.name()))?;
     let listener = match held.remove(&endpoint.port) {
         Some(listener) => TcpListener::from_std(listener)?,
-        None => TcpListener::from_std(open(&endpoint.host, endpoint.port, &now.network, "listeners")?)?,
+        None => TcpListener::from_std(open(&endpoint.host, endpoint.port, &now.network, key)?)?,
     };
     endpoint.port = listener.local_addr()?.port();
     let (endpoint, listener) = (endpoint.clone(), Mutex::new(Some(listener)));
-    Ok(Arc::new(BoundListener { configured, endpoint, kind, listener, guard, open: AtomicU32::new(0) }))
+    Ok(BoundListener { configured, endpoint, kind, is_http: false, listener, guard, open: AtomicU32::new(0) })
 }
 
 /// Reserves a loopback port for a node that is about to start. Port 0 lets the system choose.
@@ -183,6 +206,8 @@ const CLOSING_MAX: usize = 16;
 /// controller listeners.
 pub(crate) struct Acceptor {
     node: Arc<Node>,
+    /// Serves the connections to the registry's port.
+    http: Option<Arc<chronik_rest::Service>>,
     /// The file descriptor budget for connections.
     descriptors: usize,
     /// Whether the warning about exhausted descriptors has been logged.
@@ -204,6 +229,7 @@ impl Acceptor {
     /// Creates an acceptor for a running node, with a budget of `descriptors` connections.
     pub(crate) fn new(node: Arc<Node>, descriptors: usize) -> Arc<Acceptor> {
         Arc::new(Acceptor {
+            http: chronik_rest::Service::new(&node),
             node,
             descriptors,
             has_warned: AtomicBool::new(false),
@@ -450,6 +476,14 @@ impl CountedConnection {
             reached,
             identification,
         };
+        if let Some(http) = self.acceptor.http.as_ref().filter(|_| bound.is_http) {
+            let (stream, known): (Box<dyn chronik_rest::Stream>, _) = match admitted {
+                Admitted::Plain(stream, known) => (Box::new(Stream::new(stream)), known),
+                Admitted::Tls(tls, known) => (Box::new(Stream::new(*tls)), known),
+            };
+            // Boxed, so that the tasks of Kafka's clients do not grow by its size.
+            return Box::pin(http.serve(stream, peer(known), Box::new(limits.eviction_entry))).await;
+        }
         let ended = match admitted {
             Admitted::Plain(stream, known) => serve(stream, node, peer(known), limits).await,
             Admitted::Tls(tls, known) => serve(*tls, node, peer(known), limits).await,

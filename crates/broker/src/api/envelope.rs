@@ -3,6 +3,8 @@
 //! The inner request is handled with the client's principal and address, and its response is returned with its own
 //! header. A node that is not the active controller, or loses leadership before the commit, fails the whole envelope
 //! with NOT_CONTROLLER, and the broker retries with the new one. An API that cannot be forwarded gets INVALID_REQUEST.
+//!
+//! On a broker's listener an envelope holds a write to the schema registry (`registry/write.rs`).
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -11,7 +13,7 @@ use bytes::Bytes;
 use chronik_security::Principal;
 use chronik_types::ErrorCode;
 use chronik_wire::messages::{EnvelopeRequest, EnvelopeResponse};
-use chronik_wire::{RequestHeader, decode_request, encode_response};
+use chronik_wire::{Listener, RequestHeader, decode_request, encode_response};
 
 use crate::context::RequestContext;
 use crate::context::quotas::Throttle;
@@ -30,13 +32,18 @@ async fn handle(context: RequestContext, request: EnvelopeRequest) -> EnvelopeRe
 async fn open(context: RequestContext, envelope: EnvelopeRequest) -> Result<Bytes, ErrorCode> {
     let principal = Principal::read(&envelope.request_principal.unwrap_or_default())
         .map_err(|_| ErrorCode::PrincipalDeserializationFailure)?;
+    let address = address(&envelope.client_host_address).ok_or(ErrorCode::InvalidRequest)?;
+    if context.client.peer.listener == Listener::Broker {
+        let registry = context.services.registry.clone().ok_or(ErrorCode::InvalidRequest)?;
+        let context = RequestContext { principal: Arc::new(principal), address, is_http: true, ..context };
+        return registry.serve_forwarded(&context, &envelope.request_data).await;
+    }
     let (header, body) =
         RequestHeader::parse(envelope.request_data).map_err(|_| ErrorCode::InvalidRequest)?;
     if !header.api.info().is_forwarded {
         return Err(ErrorCode::InvalidRequest);
     }
     let request = decode_request(&header, body).map_err(|_| ErrorCode::InvalidRequest)?;
-    let address = address(&envelope.client_host_address).ok_or(ErrorCode::InvalidRequest)?;
     if !context.cluster().quorum.is_controlling() {
         return Err(ErrorCode::NotController);
     }

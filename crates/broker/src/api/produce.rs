@@ -8,6 +8,7 @@
 //! All partitions are appended to, in request order, before any commit is awaited. A batch that decompresses to much
 //! more than its size is validated on a separate thread so that it delays no other client; the connection's next
 //! request waits for that. A request with thousands of partitions lets other tasks run between its appends.
+//! The records of a topic with `chronik.value.validation` are checked against the schema registry in the same way.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -42,6 +43,7 @@ use super::topics::{endpoints, find, name_and_id};
 use crate::context::RequestContext;
 use crate::coordinators::membership;
 use crate::refused_batches::Sequence;
+use crate::registry::validate::{self, Produced};
 use crate::reply::{Reply, Started};
 
 /// The most compressed batches per request that are validated on the connection's thread. Even a tiny one can
@@ -51,6 +53,8 @@ const INLINE_COMPRESSED_MAX: usize = 256;
 const APPENDS_IN_A_ROW_MAX: usize = 2000;
 const READ_ONLY: &str = "The topic is read-only (max.message.bytes=0): it follows a bucket, or is being restored. \
                          `chronik tier restore` without --follow makes it writable.";
+const NO_REGISTRY: &str = "The topic validates records against their schemas, but this broker has no registry: set \
+                           chronik.registry.listener on every broker.";
 
 /// A partition waiting for its commit: its position in the response, and the wait.
 struct Awaited {
@@ -86,11 +90,13 @@ fn start(context: &RequestContext, request: ProduceRequest) -> Started {
             && context.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME),
         may_be_zstd: header.version >= 7,
         compressed: Cell::new(0),
+        has_schemas: Cell::new(false),
         now: context.cluster().env.now(),
     };
     let mut checked = check.all(request.topics);
+    let proceed = if check.has_schemas.get() { check_schemas } else { join_transaction };
     if !checked.iter().flat_map(|topic| &topic.partitions).any(|(.., stage)| stage.is_long()) {
-        return join_transaction(context, response_options, transaction, checked);
+        return proceed(context, response_options, transaction, checked);
     }
     let context = context.clone();
     let requester = Arc::downgrade(&context.client);
@@ -103,6 +109,41 @@ fn start(context: &RequestContext, request: ProduceRequest) -> Started {
     };
     Started::Preparing(Box::pin(async move {
         let checked = blocking::run_as(&*context.cluster().env, Urgency::Heavy, work).await;
+        proceed(&context, response_options, transaction, checked)
+    }))
+}
+
+/// Validates records against their schemas, for the topics that ask for it, then goes on to the transaction.
+fn check_schemas(
+    context: &RequestContext,
+    response_options: ResponseOptions,
+    transaction: Option<Transaction>,
+    mut checked: Vec<Checked>,
+) -> Started {
+    let (mut slow, mut budget) = (Vec::new(), validate::INLINE_BYTES_MAX);
+    for (topic, of) in checked.iter_mut().enumerate() {
+        for (partition, (.., stage)) in of.partitions.iter_mut().enumerate() {
+            let Stage::Valid(log, batch, _) = stage else { continue };
+            let Some(validation) = log.settings().topic.validation else { continue };
+            let produced = Produced { topic: log.name.topic.clone(), validation, batch: batch.clone() };
+            match &context.services.registry {
+                Some(registry) if registry.passes_quickly(&produced, &mut budget) => {}
+                Some(registry) => slow.push((topic, partition, Arc::clone(registry), produced)),
+                None if validation.rejects => *stage = Stage::Refused(Failure::Policy(NO_REGISTRY)),
+                None => {}
+            }
+        }
+    }
+    if slow.is_empty() {
+        return join_transaction(context, response_options, transaction, checked);
+    }
+    let context = context.clone();
+    Started::Preparing(Box::pin(async move {
+        for (topic, partition, registry, produced) in slow {
+            if let Err(error) = registry.validate(produced).await {
+                checked[topic].partitions[partition].2 = Stage::Refused(Failure::Batch(error));
+            }
+        }
         join_transaction(&context, response_options, transaction, checked)
     }))
 }
@@ -258,8 +299,8 @@ impl Stage {
 /// Why a batch was not appended.
 enum Failure {
     Code(ErrorCode),
-    /// The topic takes its records from another cluster's bucket.
-    ReadOnly,
+    /// The topic's configuration forbids it, for this reason.
+    Policy(&'static str),
     Batch(BatchError),
     Refused(Refusal),
 }
@@ -274,6 +315,8 @@ struct Check<'a> {
     may_be_zstd: bool,
     /// How many compressed batches the request has had so far.
     compressed: Cell<usize>,
+    /// Whether a topic of the request validates records against their schemas.
+    has_schemas: Cell<bool>,
     now: Millis,
 }
 
@@ -319,8 +362,9 @@ impl Check<'_> {
         }
         let settings = partition.settings();
         if settings.topic.is_read_only() {
-            return Err(Failure::ReadOnly);
+            return Err(Failure::Policy(READ_ONLY));
         }
+        self.has_schemas.set(self.has_schemas.get() || settings.topic.validation.is_some());
         let options = settings.validate_options(self.now);
         if codec.is_ok_and(|codec| codec != Codec::None) {
             self.compressed.set(self.compressed.get() + 1);
@@ -504,9 +548,9 @@ impl Append<'_> {
         };
         match failure {
             Failure::Code(code) => PartitionProduceResponse { error_code: code, ..answer },
-            Failure::ReadOnly => PartitionProduceResponse {
+            Failure::Policy(reason) => PartitionProduceResponse {
                 error_code: ErrorCode::PolicyViolation,
-                error_message: Some(READ_ONLY.into()),
+                error_message: Some(reason.into()),
                 ..answer
             },
             Failure::Batch(error) => {

@@ -85,7 +85,7 @@ impl RequestContext {
         if let Some(left_out) = self.services.refusals.take(self.cluster().env.elapsed()) {
             tracing::info!(
                 principal = %self.principal, address = %self.address, %operation, %resource, name,
-                api = self.header.api.name(), because = %verdict.because, left_out,
+                api = self.api_name(), because = %verdict.because, left_out,
                 "refused"
             );
             self.audit(Outcome::Refused { wanted: wanted(), because: &verdict.because, left_out });
@@ -102,7 +102,7 @@ impl RequestContext {
     }
 
     fn audit(&self, outcome: Outcome<'_>) {
-        let (address, api) = (self.address, self.header.api.name());
+        let (address, api) = (self.address, self.api_name());
         self.cluster().env.audit(&AuditEvent { principal: Some(&self.principal), address, api, outcome });
     }
 

@@ -5,6 +5,7 @@
 
 pub(crate) mod authorize;
 pub(crate) mod quotas;
+mod registry;
 pub(crate) mod services;
 
 use std::net::IpAddr;
@@ -14,6 +15,7 @@ use bytes::Bytes;
 use chronik_security::Principal;
 use chronik_state::image::MetadataImage;
 use chronik_telemetry::Origin;
+use chronik_wire::messages::EnvelopeRequest;
 use chronik_wire::{Request, RequestHeader, Response};
 use uuid::Uuid;
 
@@ -24,6 +26,9 @@ use crate::replicas::Replicas;
 use crate::reply::Started;
 use quotas::Throttle;
 use services::Services;
+
+/// The name of the HTTP API in the log and the audit log.
+pub(crate) const HTTP: &str = "HTTP";
 
 /// Everything that a handler needs besides the request body.
 #[derive(Clone)]
@@ -38,6 +43,8 @@ pub(crate) struct RequestContext {
     pub(crate) address: IpAddr,
     /// The quota throttle time that this request has incurred.
     pub(crate) throttle: Arc<Throttle>,
+    /// Whether the client uses the HTTP API. The header then only selects its quota.
+    pub(crate) is_http: bool,
 }
 
 impl RequestContext {
@@ -55,7 +62,13 @@ impl RequestContext {
             principal: client.principal.load_full(),
             address: client.peer.address,
             throttle: Arc::clone(throttle),
+            is_http: false,
         }
+    }
+
+    /// Returns the name of the API, for the log and the audit log.
+    pub(crate) fn api_name(&self) -> &'static str {
+        if self.is_http { HTTP } else { self.header.api.name() }
     }
 
     /// Returns this node's view of the cluster.
@@ -100,11 +113,13 @@ impl RequestContext {
         }
     }
 
-    /// The client's address as an envelope carries it (`InetAddress.getAddress`).
-    pub(crate) fn address_bytes(&self) -> Bytes {
-        match self.address {
+    /// Wraps a request that is forwarded, together with its client's principal and address.
+    pub(crate) fn envelope(&self, request_data: Bytes) -> EnvelopeRequest {
+        // As `InetAddress.getAddress` returns it.
+        let client_host_address = match self.address {
             IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
             IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
-        }
+        };
+        EnvelopeRequest { request_data, request_principal: Some(self.principal.write()), client_host_address }
     }
 }

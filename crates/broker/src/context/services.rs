@@ -12,6 +12,7 @@ use crate::in_flight::InFlight;
 use crate::liveness_probe::LivenessProbes;
 use crate::login::Logins;
 use crate::recently_fenced::RecentlyFenced;
+use crate::registry::Registry;
 use crate::replicas::Replicas;
 use crate::shares::Shares;
 use crate::telemetry::Telemetry;
@@ -34,5 +35,6 @@ pub(crate) struct Services {
     pub(crate) refusals: LineLimit,
     pub(crate) quota_usage: QuotaUsage,
     pub(crate) telemetry: Arc<Telemetry>,
+    pub(crate) registry: Option<Arc<Registry>>,
     pub(crate) tiering: Option<Arc<Tiering>>,
 }

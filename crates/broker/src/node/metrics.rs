@@ -32,7 +32,9 @@ impl Node {
         self.metrics.streams_rebalances.inc_by(self.services.coordinators.take_streams_rebalances());
         let (groups, left_out) = self.services.coordinators.progress_of_groups();
         let of_tiering = replicas.remote.as_ref().map(|remote| remote.metrics.page()).unwrap_or_default();
-        of_tiering + &self.metrics.page(&groups, left_out)
+        let of_registry =
+            self.services.registry.as_ref().map(|registry| registry.metrics_page()).unwrap_or_default();
+        of_tiering + &of_registry + &self.metrics.page(&groups, left_out)
     }
 
     /// The metrics of tiered storage under Kafka's names; empty without an object store.

@@ -37,6 +37,7 @@ use chronik_runtime::peers::Peers;
 use chronik_runtime::suspects::SuspectedBrokers;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::topic_client::TopicClient;
+use chronik_security::Principal;
 use chronik_types::{NodeId, TopicPartition, uuid_from_text};
 use indexmap::IndexMap;
 use uuid::Uuid;
@@ -54,6 +55,7 @@ use crate::coordinators::share_state::remote::Outboxes;
 use crate::coordinators::{self, Coordinators};
 use crate::failure_detector;
 use crate::full_disk;
+use crate::http_client::HttpClient;
 use crate::in_flight::InFlight;
 use crate::lifecycle::Lifecycle;
 use crate::liveness_probe::LivenessProbes;
@@ -61,6 +63,7 @@ use crate::login::{self, Logins};
 use crate::maintenance;
 use crate::readiness::{Readiness, Stage};
 use crate::recently_fenced::RecentlyFenced;
+use crate::registry::Registry;
 use crate::replicas::found::Opened;
 use crate::replicas::moves::{self, Moves};
 use crate::replicas::outdated::OutdatedSettings;
@@ -291,6 +294,7 @@ impl Node {
             liveness_probes: LivenessProbes::new(&cluster),
             shares: Shares::new(&coordinators),
             telemetry: Telemetry::new(&cluster, &metrics),
+            registry: Registry::new(&coordinators),
             tiering: Tiering::new(&coordinators),
             cluster,
             replicas,
@@ -327,6 +331,7 @@ impl Node {
             moves::start(replicas);
             coordinators::table::start(coordinators);
             self.services.tiering.iter().for_each(Tiering::start);
+            self.services.registry.iter().for_each(Registry::start);
         }
         Ok(())
     }
@@ -369,6 +374,12 @@ impl Node {
     /// [`chronik_wire::Outgoing::files`].
     pub fn connect_with_sendfile(&self, peer: Peer) -> Connection {
         Connection::new(Arc::clone(&self.services), peer, self.services.unsent.connection_with_sendfile())
+    }
+
+    /// Returns the node's services for a client of the HTTP API or the console, which has authenticated as
+    /// `principal` by the rules of the broker listener named `listener`.
+    pub fn http_client(&self, listener: Arc<str>, address: IpAddr, principal: Arc<Principal>) -> HttpClient {
+        HttpClient::new(&self.services, listener, address, principal)
     }
 
     /// Counts a new connection against `connection_creation_rate` (KIP-612). If the address is over its quota, returns

@@ -1,5 +1,5 @@
-//! Reads a `file`, `http` or `https` URL into memory. Used for the keys and tokens of identity providers, and to post
-//! metrics to a collector; all those answers are small.
+//! Reads a `file`, `http` or `https` URL into memory. Used for the keys and tokens of identity providers, to post
+//! metrics to a collector, and to call a schema registry.
 
 use std::io;
 use std::path::Path;
@@ -24,6 +24,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const DEADLINE: Duration = Duration::from_mins(1);
 /// The largest response body accepted. A provider's key set has only a few keys of some hundred bytes each.
 const PAGE_BYTES_MAX: usize = 1 << 20;
+/// The largest answer of a schema registry.
+const ANSWER_BYTES_MAX: usize = 256 << 20;
 const REDIRECTS_MAX: usize = 5;
 const FORM: &str = "application/x-www-form-urlencoded";
 const JSON: &str = "application/json";
@@ -81,19 +83,38 @@ pub fn read(url: &str, query: &Query<'_>) -> Result<Bytes> {
         let path = Path::new(path.strip_prefix("//").unwrap_or(path));
         return Ok(std::fs::read(path).with_context(|| format!("read {}", path.display()))?.into());
     }
-    let request = request(url, query)?;
+    block_on(send(request(url, query)?)).with_context(|| url.to_owned())
+}
+
+/// Sends a request with any method, and returns the status and the body of its answer, whatever they are.
+/// Follows no redirect. Blocks.
+///
+/// # Errors
+/// The URL is invalid, or no answer of at most 256 MiB arrives.
+pub fn exchange(method: &str, url: &str, body: Body<'_>, tls: &dyn Lookup) -> Result<(u16, Bytes)> {
+    let query = Query { post: Some(body), read_timeout: Some(DEADLINE / 2), ..Query::get(tls) };
+    let (client, request) = request(url, &query)?.build_split();
+    let mut request = request?;
+    *request.method_mut() = method.parse()?;
+    let answer = block_on(async move {
+        let response = client.execute(request).await.map_err(root_cause)?;
+        Ok((response.status().as_u16(), content(response, ANSWER_BYTES_MAX).await?))
+    });
+    answer.with_context(|| url.to_owned())
+}
+
+fn block_on<T: Send>(request: impl Future<Output = Result<T>> + Send) -> Result<T> {
     // Use a separate thread, because the caller may be inside a tokio runtime, where `block_on` would panic.
-    let page = std::thread::scope(|scope| {
+    std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().spawn_scoped(scope, || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            let page = runtime.block_on(send(request));
+            let answer = runtime.block_on(request);
             // A name lookup that hangs must not outlast the deadline.
             runtime.shutdown_background();
-            page
+            answer
         });
         thread?.join().map_err(|_| anyhow!("the HTTP client panicked"))?
-    });
-    page.with_context(|| url.to_owned())
+    })
 }
 
 fn request(text: &str, query: &Query<'_>) -> Result<RequestBuilder> {
@@ -145,14 +166,15 @@ fn within_scheme() -> Policy {
 }
 
 async fn send(request: RequestBuilder) -> Result<Bytes> {
-    let mut response = request.send().await.map_err(root_cause)?;
+    let response = request.send().await.map_err(root_cause)?;
     ensure!(response.status().is_success(), Status(response.status()));
+    content(response, PAGE_BYTES_MAX).await
+}
+
+async fn content(mut response: reqwest::Response, bytes_max: usize) -> Result<Bytes> {
     let mut page = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(root_cause)? {
-        ensure!(
-            page.len() + chunk.len() <= PAGE_BYTES_MAX,
-            "the answer has more than {PAGE_BYTES_MAX} bytes"
-        );
+        ensure!(page.len() + chunk.len() <= bytes_max, "the answer has more than {bytes_max} bytes");
         page.extend(chunk);
     }
     Ok(page.into())

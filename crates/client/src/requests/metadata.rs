@@ -53,6 +53,11 @@ impl Topic {
 }
 
 impl Client {
+    /// Returns the host of a broker, as of the last Metadata response.
+    pub(crate) fn host_of(&self, broker: NodeId) -> Option<&str> {
+        self.nodes.get(&broker).map(|address| &*address.host)
+    }
+
     /// Fetches metadata for the named topics, or for all topics, and updates the cached broker addresses.
     pub fn metadata(&mut self, topics: Option<&[&str]>, create_missing: bool) -> Result<Metadata, Error> {
         let response = self.call_any(VERSION_MAX, |_| {

@@ -2,7 +2,8 @@
 //! Kafka's tools.
 //!
 //! Only `bootstrap.servers`, `security.protocol`, `sasl.mechanism`, `sasl.jaas.config`, `sasl.kerberos.*`,
-//! `sasl.oauthbearer.*`, `sasl.login.*` and `ssl.*` are used. Keys meant for other clients are ignored.
+//! `sasl.oauthbearer.*`, `sasl.login.*` and `ssl.*` are used, and for the schema registry `schema.registry.url`,
+//! `schema.registry.ssl.*` and `basic.auth.user.info`. Keys meant for other clients are ignored.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::Bytes;
-use chronik_config::{ListenerSecurity, SecurityProtocol};
+use chronik_config::{ListenerSecurity, Secret, SecurityProtocol};
 use chronik_security::sasl::JaasEntry;
 use chronik_types::properties;
 use rustls::ClientConfig;
@@ -38,10 +39,29 @@ pub struct Security {
     pub tls: Option<Arc<ClientConfig>>,
     /// The Kerberos principal of the node in this process, which is reached without a host name.
     pub local_service: Option<String>,
+    /// The settings for the schema registry, some of which are passwords.
+    registry: BTreeMap<String, Secret>,
     /// The tickets for GSSAPI, each fetched at the first login to its node.
     tickets: Arc<OwnTickets>,
     /// The token for OAUTHBEARER, fetched at the first login.
     token: Arc<OnceLock<Option<Arc<OwnToken>>>>,
+}
+
+/// Picks the settings for the schema registry. If there are `schema.registry.ssl.*` keys, they replace all `ssl.*`.
+fn of_registry(properties: &BTreeMap<String, String>) -> BTreeMap<String, Secret> {
+    const OWN: &str = "schema.registry.";
+    let has_own_tls = properties.keys().any(|key| key.starts_with("schema.registry.ssl."));
+    let picked = properties.iter().filter_map(|(key, value)| {
+        let bare = key.strip_prefix(OWN).unwrap_or(key);
+        let is_tls = bare.starts_with("ssl.") && key.starts_with(OWN) == has_own_tls;
+        let name = if is_tls || bare == "basic.auth.user.info" {
+            bare
+        } else {
+            Some(key).filter(|key| *key == "schema.registry.url")?
+        };
+        Some((name.to_owned(), Secret::new(value.as_str())))
+    });
+    picked.collect()
 }
 
 impl Security {
@@ -69,6 +89,17 @@ impl Security {
         entry.option("username").map(str::to_owned)
     }
 
+    /// Returns the SASL user and password as `user:password`, if there are any.
+    pub(crate) fn user_info(&self) -> Option<String> {
+        let entry = JaasEntry::own(&self.listener.sasl).ok()?;
+        Some(format!("{}:{}", self.user()?, entry.option("password")?))
+    }
+
+    /// Returns `schema.registry.url`, `basic.auth.user.info`, and the `ssl.*` settings for the registry.
+    pub fn registry_settings(&self) -> BTreeMap<String, String> {
+        self.registry.iter().map(|(key, value)| (key.clone(), value.reveal().to_owned())).collect()
+    }
+
     fn of(properties: &BTreeMap<String, String>) -> Result<Security> {
         let get = |name: &str, default: &'static str| properties.get(name).map_or(default, String::as_str);
         let servers = get("bootstrap.servers", "").split(',').filter(|server| !server.trim().is_empty());
@@ -79,8 +110,11 @@ impl Security {
             bail!("security.protocol={name} must be one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL");
         };
         let listener = ListenerSecurity::of_client(properties, protocol, get("sasl.mechanism", MECHANISM));
-        let security =
-            Security { bootstrap: bootstrap.collect::<Result<_>>()?, ..Security::of_listener(listener)? };
+        let security = Security {
+            bootstrap: bootstrap.collect::<Result<_>>()?,
+            registry: of_registry(properties),
+            ..Security::of_listener(listener)?
+        };
         // Report configuration errors now, before connecting to a broker, a KDC or an identity provider.
         if OwnTickets::is_needed(&security.listener) {
             let is_default = !properties.contains_key("sasl.mechanism");
@@ -100,7 +134,16 @@ impl Security {
         let (protocol, listener) = (listener.protocol, Arc::new(listener));
         let tls = protocol.has_tls().then(|| stores::tls_of_client(&listener.tls)).transpose()?;
         let (tickets, token) = Default::default();
-        Ok(Security { bootstrap: Vec::new(), protocol, listener, tls, local_service: None, tickets, token })
+        Ok(Security {
+            bootstrap: Vec::new(),
+            protocol,
+            listener,
+            tls,
+            local_service: None,
+            registry: BTreeMap::new(),
+            tickets,
+            token,
+        })
     }
 
     /// Returns the same credentials and stores for a listener with another protocol. Returns `None` if they do not fit

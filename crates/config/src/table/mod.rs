@@ -7,6 +7,7 @@ mod network;
 mod node;
 mod own;
 mod plugins;
+mod registry;
 mod remote;
 mod rows;
 mod scopes;
@@ -36,6 +37,8 @@ const AREAS: &[&[Key]] = &[
     scopes::GROUP,
     scopes::CLIENT_METRICS,
     own::OWN,
+    registry::REGISTRY,
+    registry::VALIDATION,
 ];
 
 static INDEX: LazyLock<BTreeMap<(Scope, &'static str), &'static Key>> = LazyLock::new(|| {

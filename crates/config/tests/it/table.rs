@@ -14,8 +14,19 @@ const OTHER_DEFAULTS: &[(&str, &str)] = &[
     ("follower.fetch.last.tiered.offset.enable", "true"),
 ];
 
-/// Prefixes of more keys that Kafka's `ConfigDef`s lack: ours for tiered storage, and those that its plugins read.
-const OTHER_PREFIXES: &[&str] = &["chronik.tier.", "rsm.config.", "rlmm.config."];
+/// Prefixes of more keys that Kafka's `ConfigDef`s lack: ours for tiered storage and the registry, their aliases, and
+/// those that its plugins read.
+const OTHER_PREFIXES: &[&str] = &[
+    "chronik.registry.",
+    "chronik.key.",
+    "chronik.value.",
+    "chronik.validation.",
+    "confluent.",
+    "redpanda.",
+    "chronik.tier.",
+    "rsm.config.",
+    "rlmm.config.",
+];
 
 /// Keys that Kafka's `ConfigDef`s lack: our own, and those that its authorizer reads.
 const OTHERS: &[&str] = &[

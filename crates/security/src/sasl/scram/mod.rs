@@ -106,6 +106,12 @@ impl Credential {
         Credential::of_salted(hash, &salted, salt, iterations)
     }
 
+    /// Returns whether this is the credential of `password`, for a client that sends the password itself.
+    pub fn is_of_password(&self, hash: Hash, password: &str) -> bool {
+        let derived = Credential::of_password(hash, password, self.salt.clone(), self.iterations);
+        aws_lc_rs::constant_time::verify_slices_are_equal(&derived.stored_key, &self.stored_key).is_ok()
+    }
+
     /// Returns a fake credential for an unknown user, which matches no password. Like a real one, its salt is stable
     /// for a given user, as long as `secret` is unchanged.
     pub fn decoy(hash: Hash, user: &str, secret: u128) -> Credential {

@@ -97,6 +97,7 @@ pub(super) fn accept(
 ) -> Result<Vec<Change>, CommandError> {
     if kind == Resource::Topic {
         create_meta_topic::guard_config(&resource.name, altered.iter().map(|(key, _)| key))?;
+        super::schemas_topic::guard_config(context, &resource.name, &altered)?;
     }
     let before = context.state.config(resource).cloned().unwrap_or_default();
     let mut overrides = before.clone();

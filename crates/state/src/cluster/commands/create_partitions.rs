@@ -69,6 +69,7 @@ fn extend(
     changes: &mut Vec<Change>,
 ) -> Result<(), CommandError> {
     create_meta_topic::guard(&more.name, "Extension")?;
+    super::schemas_topic::guard(context, &more.name, "get more partitions")?;
     if *more.name == *REMOTE_LOG_METADATA_TOPIC {
         let message = format!(
             "{REMOTE_LOG_METADATA_TOPIC} cannot get more partitions: brokers would not find their remote segments."

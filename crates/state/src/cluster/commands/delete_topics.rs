@@ -64,7 +64,8 @@ pub(super) fn decide(context: &Context<'_>, command: DeleteTopics) -> Decision<C
             results[at].result = Err(CommandError::new(ErrorCode::InvalidRequest, message));
         } else {
             found.insert(topic.id, results.len());
-            let result = create_meta_topic::guard(&topic.name, "Deletion");
+            let result = create_meta_topic::guard(&topic.name, "Deletion")
+                .and_then(|()| super::schemas_topic::guard(context, &topic.name, "be deleted"));
             results.push(DeletedTopic { name: Some(topic.name.clone()), id: topic.id, result });
         }
     }

@@ -4,6 +4,7 @@
 //! would still depend on the first node after the cluster has grown. A topic whose replication factor is set in the
 //! controller's configuration is left alone.
 
+use chronik_config::RegistryConfig;
 use chronik_types::PartitionIndex;
 
 use super::alter_partition_reassignments::reassign;
@@ -14,7 +15,7 @@ use crate::cluster::{ClusterOptions, ClusterState, Partition, REMOTE_LOG_METADAT
 
 const REPLICAS: usize = 3;
 
-/// Each topic, and the key that sets its replication factor.
+/// Each topic, and the key that sets its replication factor. The registry's topic follows the first.
 const TOPICS: [(&str, &str); 4] = [
     ("__consumer_offsets", "offsets.topic.replication.factor"),
     ("__transaction_state", "transaction.state.log.replication.factor"),
@@ -46,7 +47,8 @@ fn growing<'a>(
     state: &'a ClusterState,
     options: &'a ClusterOptions,
 ) -> impl Iterator<Item = (&'a Topic, (PartitionIndex, &'a Partition), Replicas)> {
-    let unset = TOPICS.into_iter().filter(|(_, key)| !options.file.contains_key(*key));
+    let schemas = RegistryConfig::topic_in(&options.file).map(|topic| (topic, TOPICS[0].1));
+    let unset = TOPICS.into_iter().chain(schemas).filter(|(_, key)| !options.file.contains_key(*key));
     unset.filter_map(|(name, _)| state.topic_named(name)).flat_map(move |topic| {
         topic.partitions.iter().filter_map(move |(index, partition)| {
             Some((&**topic, (*index, partition), more_replicas(state, *index, partition)?))

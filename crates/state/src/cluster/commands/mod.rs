@@ -30,6 +30,7 @@ mod register_broker;
 mod register_controller;
 mod remove_expired_tokens;
 mod replace_configs;
+mod schemas_topic;
 mod unregister_broker;
 mod unregister_controller;
 mod update_features;

@@ -1,0 +1,46 @@
+//! What the schema registry needs to know of a request's client: its ACLs, its identity and its quota.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_registry::api::{Access, Right};
+use chronik_state::acl::CLUSTER_NAME;
+use chronik_types::acl::{Operation, ResourceType};
+use chronik_wire::messages::EnvelopeRequest;
+
+use super::RequestContext;
+use crate::registry::Requester;
+
+fn action(right: Right, topic: Option<&str>) -> (Operation, ResourceType, &str) {
+    let operation = match right {
+        Right::Describe => Operation::Describe,
+        Right::Write => Operation::Write,
+        Right::Delete => Operation::Delete,
+        Right::AlterConfigs => Operation::AlterConfigs,
+    };
+    topic.map_or((operation, ResourceType::Cluster, CLUSTER_NAME), |topic| {
+        (operation, ResourceType::Topic, topic)
+    })
+}
+
+impl Access for RequestContext {
+    fn may(&self, right: Right, topic: Option<&str>) -> bool {
+        let (operation, resource, name) = action(right, topic);
+        RequestContext::may(self, operation, resource, name)
+    }
+
+    fn authorize(&self, right: Right, topic: Option<&str>) -> bool {
+        let (operation, resource, name) = action(right, topic);
+        RequestContext::authorize(self, operation, resource, name).is_ok()
+    }
+}
+
+impl Requester for RequestContext {
+    fn envelope(&self, data: Bytes) -> EnvelopeRequest {
+        RequestContext::envelope(self, data)
+    }
+
+    fn charge(&self, busy: Duration) {
+        self.charge_time(busy);
+    }
+}

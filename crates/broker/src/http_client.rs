@@ -1,0 +1,258 @@
+//! A client of the HTTP API, as the node sees it: a principal with ACLs and quotas, like a Kafka client.
+//!
+//! Its records go to and come from the partition's leader over the inter-broker listener, so any node serves
+//! any partition, also if a Kafka broker leads it. ACLs and quotas are applied on this node.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_registry::api::{Request, may_read};
+use chronik_registry::framing::{Identifier, Part};
+use chronik_registry::{Code, Error, State, Version};
+use chronik_runtime::audit::{AuditEvent, Outcome};
+use chronik_runtime::blocking;
+use chronik_runtime::env::Urgency;
+use chronik_runtime::topic_client::{Fetched, Read};
+use chronik_schema::Schema;
+use chronik_security::Principal;
+use chronik_security::sasl::Identity;
+use chronik_state::cluster::Topic;
+use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::{ErrorCode, Name, NodeId, Offset, PartitionIndex};
+use chronik_wire::{ApiKey, Listener, RequestHeader, TopicKey};
+
+use crate::client::{Client, Identification, Peer};
+use crate::context::services::Services;
+use crate::context::{HTTP, RequestContext};
+use crate::login::{self, Credentials};
+use crate::registry::{Registry, RegistryAnswer, Snapshot};
+
+/// The client id under which quotas apply.
+const CLIENT_ID: &str = "chronik-http";
+/// How long an append or a read may take, with its retries.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A client whose principal is known.
+#[derive(Clone)]
+pub struct HttpClient {
+    services: Arc<Services>,
+    client: Arc<Client>,
+    header: RequestHeader,
+}
+
+/// A version, and its parsed schema.
+pub type ParsedVersion = (Arc<Version>, Arc<Schema>);
+
+/// The registry at one moment, as far as a client may see it.
+pub struct Schemas {
+    registry: Arc<Registry>,
+    snapshot: Arc<Snapshot>,
+    context: RequestContext,
+}
+
+impl Schemas {
+    /// Returns the version that a record of a topic names, and its parsed schema; `None` if it is unknown or
+    /// the client may not read it. This may take milliseconds.
+    pub fn of_record(&self, place: (&str, Part), identifier: Identifier) -> Option<ParsedVersion> {
+        self.parsed(self.snapshot.state.version_to_decode(place, identifier)?).ok()
+    }
+
+    /// Parses the version that `find` picks. This may take milliseconds.
+    pub fn pick(
+        &self,
+        find: impl FnOnce(&State) -> Option<&Arc<Version>>,
+    ) -> Result<Option<ParsedVersion>, Error> {
+        find(&self.snapshot.state).map(|version| self.parsed(version)).transpose()
+    }
+
+    fn parsed(&self, version: &Arc<Version>) -> Result<ParsedVersion, Error> {
+        if !may_read(&self.snapshot.state, &self.context, version) {
+            return Err(Code::Forbidden
+                .with("Reading this schema needs the operation Describe on its subject's topic."));
+        }
+        Ok((Arc::clone(version), self.registry.parse(&self.snapshot.state, version)?))
+    }
+}
+
+impl HttpClient {
+    pub(crate) fn new(
+        services: &Arc<Services>,
+        listener: Arc<str>,
+        address: IpAddr,
+        principal: Arc<Principal>,
+    ) -> Self {
+        let identification = Identification::Known(principal);
+        let peer = Peer {
+            listener: Listener::Broker,
+            listener_name: listener,
+            address,
+            port: 0,
+            reached: None,
+            identification,
+        };
+        let client = Arc::new(Client::new(peer, 0, services.unsent.connection()));
+        let header = RequestHeader {
+            api: ApiKey::Metadata,
+            version: 0,
+            correlation_id: 0,
+            client_id: CLIENT_ID.into(),
+        };
+        HttpClient { services: Arc::clone(services), client, header }
+    }
+
+    /// Returns a context in which the quotas of `api` apply.
+    fn context(&self, api: ApiKey) -> RequestContext {
+        let header = RequestHeader { api, ..self.header.clone() };
+        RequestContext {
+            is_http: true,
+            ..RequestContext::new(&self.services, &self.client, &header, &Arc::default())
+        }
+    }
+
+    /// Holds back the response while the client is over its quota.
+    async fn throttle(&self, context: &RequestContext) {
+        if context.throttle.ms() > 0 {
+            self.services.cluster.env.sleep(context.throttle.duration()).await;
+        }
+    }
+
+    /// Checks credentials as the SASL mechanisms of the client's listener would. A failure is delayed.
+    pub async fn log_in(&self, credentials: Credentials) -> Option<Identity> {
+        let (services, peer) = (Arc::clone(&self.services), &self.client.peer);
+        let (cluster, logins) = (&self.services.cluster, &self.services.logins);
+        let security = Arc::clone(cluster.config().security.listener(&peer.listener_name)?);
+        let delay = Duration::from_millis(security.sasl.failure_delay_ms);
+        let identity = self
+            .run(move || login::check(&services.cluster, &services.logins, &security, &credentials))
+            .await;
+        let audit = |principal, outcome| {
+            cluster.env.audit(&AuditEvent { principal, address: peer.address, api: HTTP, outcome });
+        };
+        match &identity {
+            Some(identity) => audit(Some(&identity.principal), Outcome::LoggedIn),
+            None => {
+                if let Some(left_out) = logins.failed.take(cluster.env.elapsed()) {
+                    audit(None, Outcome::NotLoggedIn { because: "wrong credentials", left_out });
+                }
+                cluster.env.sleep(delay).await;
+            }
+        }
+        identity
+    }
+
+    /// Runs work that may take long on another thread, and charges its time to the client.
+    pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        let context = self.context(ApiKey::Metadata);
+        let charged = context.clone();
+        let timed = move || {
+            let began = charged.cluster().env.elapsed();
+            let result = work();
+            charged.charge_time(charged.cluster().env.elapsed().saturating_sub(began));
+            result
+        };
+        let result = blocking::run_as(&*self.services.cluster.env, Urgency::Heavy, timed).await;
+        self.throttle(&context).await;
+        result
+    }
+
+    fn registry(&self) -> Result<&Arc<Registry>, Error> {
+        let is_off =
+            || Code::NoSuchPath.with("This node has no schema registry: set chronik.registry.listener.");
+        self.services.registry.as_ref().ok_or_else(is_off)
+    }
+
+    /// Answers a request of the registry's API.
+    pub async fn ask_registry(&self, request: Arc<Request>) -> Result<RegistryAnswer, Error> {
+        let context = self.context(ApiKey::Metadata);
+        let answer = self.registry()?.ask(&context, request).await;
+        self.throttle(&context).await;
+        answer
+    }
+
+    /// Returns the registry's schemas: with `is_current`, all that were registered before this call.
+    pub async fn schemas(&self, is_current: bool) -> Result<Schemas, Error> {
+        let registry = Arc::clone(self.registry()?);
+        let snapshot = if is_current { registry.catch_up().await? } else { registry.loaded().await? };
+        Ok(Schemas { registry, snapshot, context: self.context(ApiKey::Metadata) })
+    }
+
+    /// Returns the ids of the brokers that are not fenced.
+    pub fn brokers(&self) -> Vec<NodeId> {
+        let image = self.services.cluster.image();
+        image.state.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).collect()
+    }
+
+    /// Returns the topics that the client may describe, without internal ones. This may take long.
+    pub fn topics(&self) -> Vec<Name> {
+        let (context, image) = (self.context(ApiKey::Metadata), self.services.cluster.image());
+        let is_listed = |topic: &&Arc<Topic>| {
+            !topic.is_internal() && context.may(Operation::Describe, ResourceType::Topic, &topic.name)
+        };
+        image.state.topics().filter(is_listed).map(|topic| topic.name.clone()).collect()
+    }
+
+    /// Looks up a topic, and authorizes an operation on it.
+    ///
+    /// # Errors
+    /// `TOPIC_AUTHORIZATION_FAILED`, `UNKNOWN_TOPIC_OR_PARTITION`.
+    pub fn topic(&self, name: &str, operation: Operation) -> Result<Topic, ErrorCode> {
+        let image = self.services.cluster.image();
+        self.context(ApiKey::Metadata).topic(&image.state, &TopicKey::Name(name.into()), operation).cloned()
+    }
+
+    /// Returns how long the client must wait before it may produce, or with `reads` read, more bytes.
+    pub fn quota_debt(&self, reads: bool) -> Option<Duration> {
+        self.context(if reads { ApiKey::Fetch } else { ApiKey::Produce }).byte_debt()
+    }
+
+    /// Appends a batch with acks=all, at least once, to a topic that [`HttpClient::topic`] has authorized for
+    /// writing. Returns its base offset.
+    ///
+    /// # Errors
+    /// The leader's error, and its message if it sent one.
+    pub async fn append(
+        &self,
+        topic: &Topic,
+        index: PartitionIndex,
+        batch: Bytes,
+    ) -> Result<Offset, (ErrorCode, Option<Name>)> {
+        let context = self.context(ApiKey::Produce);
+        context.charge_bytes(batch.len());
+        let appended = self
+            .services
+            .cluster
+            .topic_client("http")
+            .append_explained(topic.id, index, batch, TIMEOUT)
+            .await;
+        self.throttle(&context).await;
+        appended
+    }
+
+    /// Reads from a topic that [`HttpClient::topic`] has authorized for reading: from an offset, or else from
+    /// the log's start. It does not wait for new records.
+    ///
+    /// # Errors
+    /// The leader's error, such as `OFFSET_OUT_OF_RANGE`.
+    pub async fn read(
+        &self,
+        (topic, index): (&Topic, PartitionIndex),
+        from: Option<Offset>,
+        bytes_max: usize,
+        is_committed: bool,
+    ) -> Result<Fetched, ErrorCode> {
+        let (context, client) = (self.context(ApiKey::Fetch), self.services.cluster.topic_client("http"));
+        let from = match from {
+            Some(from) => from,
+            None => client.log_start(topic.id, index, TIMEOUT).await?,
+        };
+        let bytes_max = bytes_max.min(context.bytes_left()).clamp(1, i32::MAX as usize) as i32;
+        let fetched = client
+            .read(topic.id, index, Read { from, bytes_max, wait: Duration::ZERO, is_committed }, TIMEOUT)
+            .await?;
+        context.charge_bytes(fetched.bytes);
+        self.throttle(&context).await;
+        Ok(fetched)
+    }
+}

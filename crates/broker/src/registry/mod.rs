@@ -1,0 +1,183 @@
+//! The schema registry of a broker: it follows `_schemas`, answers from what it has read, and has writes
+//! decided by the leader of that partition.
+//!
+//! A request is first decided on this node's state. A success that needs no record is returned at once. For
+//! anything else the node catches up with the topic, so that no refusal comes from a stale state. Only a
+//! request that still needs records goes on to the leader (`write.rs`), which decides it again.
+
+mod follow;
+mod group;
+pub(crate) mod validate;
+pub(crate) mod write;
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use bytes::Bytes;
+use chronik_config::RegistryConfig;
+use chronik_registry::api::{self, Access, Caller, Outcome, Request, Response};
+use chronik_registry::validation::Parsed;
+use chronik_registry::{Code, Error, State, Version};
+use chronik_runtime::blocking;
+use chronik_runtime::env::Urgency;
+use chronik_runtime::line_limit::LineLimit;
+use chronik_runtime::topic_client::TopicClient;
+use chronik_runtime::wait::{Changes, Wait};
+use chronik_schema::Schema;
+use chronik_types::{Offset, PartitionIndex, TopicId};
+use chronik_wire::messages::EnvelopeRequest;
+use parking_lot::Mutex;
+
+use crate::cluster::Cluster;
+use crate::coordinators::Coordinators;
+
+/// The only partition that is used, as by Confluent.
+const PARTITION: PartitionIndex = PartitionIndex(0);
+/// The longest that a request waits for one step: a leader, a commit, or the topic's records.
+const TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The client on whose behalf a request is decided.
+pub(crate) trait Requester: Access + Clone + Send + Sync + 'static {
+    /// Wraps a forwarded request, together with the client's principal and address.
+    fn envelope(&self, data: Bytes) -> EnvelopeRequest;
+
+    /// Charges processing time to the client's request quota.
+    fn charge(&self, busy: Duration);
+}
+
+/// The result of a request to the registry.
+#[derive(Debug)]
+pub enum RegistryAnswer {
+    Response(Response),
+    /// Another registry leads, at this base URL, and must get the request.
+    Forward(String),
+}
+
+/// The fold of the topic up to an offset.
+#[derive(Clone, Default)]
+pub(crate) struct Snapshot {
+    pub(crate) state: State,
+    /// `None` while the topic does not exist.
+    topic: Option<TopicId>,
+    next: Offset,
+}
+
+pub(crate) struct Registry {
+    cluster: Arc<Cluster>,
+    coordinators: Arc<Coordinators>,
+    config: RegistryConfig,
+    client: TopicClient,
+    /// `None` until the topic has been read to its end once.
+    snapshot: ArcSwapOption<Snapshot>,
+    advanced: Changes,
+    /// Completes when the write that came last has ended.
+    last_write: Mutex<Option<Arc<Wait>>>,
+    parsed: Mutex<Parsed>,
+    /// The number of invalid records that were produced to each topic.
+    invalid: Mutex<BTreeMap<Arc<str>, u64>>,
+    lines: LineLimit,
+}
+
+impl Registry {
+    /// Creates the registry, if this node is a broker that has it switched on.
+    pub(crate) fn new(coordinators: &Arc<Coordinators>) -> Option<Arc<Registry>> {
+        let cluster = &coordinators.cluster;
+        let config = cluster.options.registry.clone().filter(|_| cluster.options.is_broker)?;
+        Some(Arc::new(Registry {
+            cluster: Arc::clone(cluster),
+            coordinators: Arc::clone(coordinators),
+            config,
+            client: cluster.topic_client("registry"),
+            snapshot: ArcSwapOption::empty(),
+            advanced: Changes::default(),
+            last_write: Mutex::default(),
+            parsed: Mutex::default(),
+            invalid: Mutex::default(),
+            lines: LineLimit::default(),
+        }))
+    }
+
+    /// Answers a request of the REST API.
+    pub(crate) async fn ask(
+        &self,
+        requester: &impl Requester,
+        request: Arc<Request>,
+    ) -> Result<RegistryAnswer, Error> {
+        let is_current = request.needs_current_state();
+        let snapshot = if is_current { self.catch_up().await? } else { self.loaded().await? };
+        let mut outcome = self.decide(requester, &request, &snapshot).await;
+        if !is_current && outcome.response.may_be_stale() {
+            let current = self.catch_up().await?;
+            if (current.topic, current.next) != (snapshot.topic, snapshot.next) {
+                outcome = self.decide(requester, &request, &current).await;
+            }
+        }
+        if outcome.records.is_empty() {
+            return Ok(RegistryAnswer::Response(outcome.response));
+        }
+        self.write(requester, &request).await
+    }
+
+    async fn decide(
+        &self,
+        requester: &impl Requester,
+        request: &Arc<Request>,
+        on: &Arc<Snapshot>,
+    ) -> Outcome {
+        let (cluster, group) = (Arc::clone(&self.cluster), Arc::clone(&self.config.group));
+        let (requester, asked, on) = (requester.clone(), Arc::clone(request), Arc::clone(on));
+        let decide = move || {
+            let (env, began) = (&cluster.env, cluster.env.elapsed());
+            let cluster = (&*cluster.cluster_id, &*group);
+            let caller = Caller { access: &requester, cluster, now_ms: env.now().0, random: env.random() };
+            let outcome = api::handle(&on.state, &asked, caller);
+            requester.charge(env.elapsed().saturating_sub(began));
+            outcome
+        };
+        if request.is_quick() {
+            decide()
+        } else {
+            blocking::run_as(&*self.cluster.env, Urgency::Heavy, decide).await
+        }
+    }
+
+    /// Returns the parsed schema of a version. It may take milliseconds.
+    pub(crate) fn parse(&self, state: &State, version: &Version) -> Result<Arc<Schema>, Error> {
+        if let Some(schema) = self.parsed.lock().get(version) {
+            return Ok(schema);
+        }
+        let schema = Arc::new(state.parse(version)?);
+        self.parsed.lock().insert(version, Arc::clone(&schema));
+        Ok(schema)
+    }
+
+    fn timed_out(&self, what: &str) -> Error {
+        Code::Timeout.with(format!("Timed out {what} the topic {}. Try again.", self.config.topic))
+    }
+
+    /// Returns the registry's lines of the metrics page.
+    pub(crate) fn metrics_page(&self) -> String {
+        let snapshot = self.snapshot.load();
+        let (subjects, versions) =
+            snapshot.as_ref().map(|snapshot| snapshot.state.counts()).unwrap_or_default();
+        let mut page = String::new();
+        for (name, help, value) in [
+            ("loaded", "Whether the registry has read its topic to the end", usize::from(snapshot.is_some())),
+            ("subjects", "Subjects in the registry, including soft-deleted ones", subjects),
+            ("versions", "Versions in the registry, including soft-deleted ones", versions),
+        ] {
+            let name = format!("chronik_registry_{name}");
+            let _ = write!(page, "# HELP {name} {help}.\n# TYPE {name} gauge\n{name} {value}\n");
+        }
+        let name = "chronik_registry_invalid_records";
+        let _ =
+            write!(page, "# HELP {name} Produced records that failed validation.\n# TYPE {name} counter\n");
+        for (topic, count) in &*self.invalid.lock() {
+            let _ = writeln!(page, "{name}_total{{topic=\"{topic}\"}} {count}");
+        }
+        page
+    }
+}

@@ -1,0 +1,34 @@
+//! A client of a schema registry's REST API, ours or Confluent's, and the decoding of records with it.
+
+mod decoder;
+mod registry;
+mod usage;
+
+pub use decoder::{Decoded, Decoder};
+pub use registry::{Refusal, Registry, Stored, escape};
+pub use usage::{framed, scan};
+
+use chronik_schema::{Format, Json};
+
+/// Returns a schema's text for reading: JSON with one member a line, Protobuf as it is.
+pub fn pretty(format: Format, text: &str) -> String {
+    match Json::parse(text) {
+        Ok(json) if format != Format::Protobuf => format!("{json:#}\n"),
+        _ => text.to_owned(),
+    }
+}
+
+/// Returns the lines of two texts, each with `-` if only the old one has it, `+` if only the new one, or else a blank.
+pub fn differences<'a>(old: &'a str, new: &'a str) -> Vec<(char, &'a str)> {
+    let (old, new): (Vec<_>, Vec<_>) = (old.lines().collect(), new.lines().collect());
+    let deadline = std::time::Instant::now() + std::time::Duration::from_millis(200);
+    let operations =
+        similar::capture_diff_slices_deadline(similar::Algorithm::Myers, &old, &new, Some(deadline));
+    let changes = operations.iter().flat_map(|operation| operation.iter_changes(&old, &new));
+    let mark = |tag| match tag {
+        similar::ChangeTag::Delete => '-',
+        similar::ChangeTag::Insert => '+',
+        similar::ChangeTag::Equal => ' ',
+    };
+    changes.map(|change| (mark(change.tag()), change.value())).collect()
+}

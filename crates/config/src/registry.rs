@@ -1,0 +1,124 @@
+//! The settings of the schema registry, and of the validation of a topic's records against it.
+
+use std::sync::Arc;
+
+use super::layers::FileReader;
+use super::{ConfigError, Lookup, Secret, node};
+
+const LISTENER: &str = "chronik.registry.listener";
+const TOPIC: &str = "chronik.registry.topic";
+
+/// The registry of a node that has `chronik.registry.listener`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RegistryConfig {
+    /// `chronik.registry.listener`.
+    pub address: (Arc<str>, u16),
+    /// `chronik.registry.security.listener`: the broker listener whose TLS and logins apply.
+    pub security_listener: Option<Arc<str>>,
+    /// `chronik.registry.topic`.
+    pub topic: Arc<str>,
+    /// `chronik.registry.group.id`.
+    pub group: Arc<str>,
+    /// `chronik.registry.forward.authorization`.
+    pub forward_authorization: Option<Secret>,
+    /// `chronik.registry.forward.truststore.location`.
+    pub forward_truststore: Option<Arc<str>>,
+}
+
+impl RegistryConfig {
+    pub(super) fn resolve(file: &dyn Lookup) -> Result<Option<RegistryConfig>, ConfigError> {
+        let read = FileReader(file);
+        let Some(address) = node::address(file, LISTENER)? else { return Ok(None) };
+        Ok(Some(RegistryConfig {
+            address,
+            security_listener: read
+                .some_text("chronik.registry.security.listener")?
+                .map(|name| name.to_uppercase().into()),
+            topic: RegistryConfig::topic_in(file).unwrap_or_default().into(),
+            group: read.some_text("chronik.registry.group.id")?.unwrap_or_default(),
+            forward_authorization: file.get("chronik.registry.forward.authorization").map(Secret::new),
+            forward_truststore: read.some_text("chronik.registry.forward.truststore.location")?,
+        }))
+    }
+
+    /// Returns the registry's topic, if this configuration switches the registry on.
+    pub fn topic_in(file: &dyn Lookup) -> Option<&str> {
+        let set = |name| file.get(name).map(str::trim).filter(|value| !value.is_empty());
+        set(LISTENER).map(|_| set(TOPIC).unwrap_or("_schemas"))
+    }
+}
+
+/// What a broker checks of the keys or the values that are produced to a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SchemaCheck {
+    /// Whether the payload must match the schema. Otherwise only the schema's id is checked.
+    pub decodes: bool,
+    pub subjects: SubjectStrategy,
+}
+
+/// In which subjects the schema of a record must be registered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SubjectStrategy {
+    /// `TOPIC-key` or `TOPIC-value`, or a subject that is associated with the topic.
+    TopicName,
+    /// Any subject whose name begins with `TOPIC-`.
+    TopicRecordName,
+    /// Any subject.
+    RecordName,
+}
+
+/// The validation of a topic that has it for keys, values or both.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Validation {
+    pub key: Option<SchemaCheck>,
+    pub value: Option<SchemaCheck>,
+    /// `chronik.validation.action`: whether an invalid record is refused, and not only counted.
+    pub rejects: bool,
+}
+
+impl Validation {
+    /// Reads a topic's overrides. Our keys take precedence over Confluent's and Redpanda's.
+    pub(super) fn resolve(overrides: &dyn Lookup) -> Option<Validation> {
+        let first = |names: &[&str]| names.iter().find_map(|name| overrides.get(name)).map(str::trim);
+        let check = |depth: [&str; 3], strategy: [&str; 3]| {
+            let decodes = match first(&depth)? {
+                "payload" => true,
+                depth if depth == "id" || depth.eq_ignore_ascii_case("true") => false,
+                _ => return None,
+            };
+            // The aliases hold the name of a Java class.
+            let subjects = match first(&strategy).and_then(|name| name.rsplit('.').next()) {
+                Some("RecordNameStrategy") => SubjectStrategy::RecordName,
+                Some("TopicRecordNameStrategy") => SubjectStrategy::TopicRecordName,
+                _ => SubjectStrategy::TopicName,
+            };
+            Some(SchemaCheck { decodes, subjects })
+        };
+        let key = check(
+            [
+                "chronik.key.validation",
+                "confluent.key.schema.validation",
+                "redpanda.key.schema.id.validation",
+            ],
+            [
+                "chronik.key.subject.name.strategy",
+                "confluent.key.subject.name.strategy",
+                "redpanda.key.subject.name.strategy",
+            ],
+        );
+        let value = check(
+            [
+                "chronik.value.validation",
+                "confluent.value.schema.validation",
+                "redpanda.value.schema.id.validation",
+            ],
+            [
+                "chronik.value.subject.name.strategy",
+                "confluent.value.subject.name.strategy",
+                "redpanda.value.subject.name.strategy",
+            ],
+        );
+        let rejects = first(&["chronik.validation.action"]) != Some("count");
+        key.or(value).map(|_| Validation { key, value, rejects })
+    }
+}

@@ -1,0 +1,57 @@
+//! Keys of the schema registry. Kafka has none of them, so a topic's are described only if they are set.
+
+use super::rows::*;
+
+const DEPTHS: &[&str] = &["off", "id", "payload"];
+const STRATEGIES: &[&str] = &[
+    "TopicNameStrategy",
+    "RecordNameStrategy",
+    "TopicRecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+    "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+];
+
+keys! { REGISTRY, Broker;
+    "chronik.registry.listener", String = null, Any, Medium, ReadOnly, public, Acts,
+        "host:port of the schema registry, and of producing and reading over HTTP; unset serves neither.";
+    "chronik.registry.security.listener", String = null, Any, Medium, ReadOnly, public, Acts,
+        "The broker listener whose TLS and logins the registry uses; unset prefers one that authenticates.";
+    "chronik.registry.topic", String = "_schemas", Any, Low, ReadOnly, public, Acts,
+        "The topic that holds the schemas; Confluent's kafkastore.topic.";
+    "chronik.registry.group.id", String = "schema-registry", Any, Low, ReadOnly, public, Acts,
+        "The group of Confluent's or Karapace's instances; while it has members, writes go to its leader.";
+    "chronik.registry.forward.authorization", Password = null, Any, Low, ReadOnly, public, Acts,
+        "The Authorization header of the writes that are forwarded to that leader.";
+    "chronik.registry.forward.truststore.location", String = null, Any, Low, ReadOnly, public, Acts,
+        "A file with the certificates to trust for that leader; unset trusts those of the system.";
+}
+
+keys! { VALIDATION, Topic;
+    "chronik.key.validation", String = "off", OneOf(DEPTHS), Medium, ClusterWide, internal, Acts,
+        "What is checked of produced keys: id needs a registered schema, payload also bytes that match it.";
+    "chronik.value.validation", String = "off", OneOf(DEPTHS), Medium, ClusterWide, internal, Acts,
+        "What is checked of produced values: id needs a registered schema, payload also bytes that match it.";
+    "chronik.validation.action", String = "reject", OneOf(&["reject", "count"]), Medium, ClusterWide, internal, Acts,
+        "Whether a batch with an invalid record is refused, or only counted and logged.";
+    "chronik.key.subject.name.strategy", String = "TopicNameStrategy", OneOf(STRATEGIES), Low, ClusterWide, internal,
+        Acts, "The subjects in which the schema of a key must be registered.";
+    "chronik.value.subject.name.strategy", String = "TopicNameStrategy", OneOf(STRATEGIES), Low, ClusterWide,
+        internal, Acts, "The subjects in which the schema of a value must be registered.";
+    "confluent.key.schema.validation", Boolean = "false", Any, Low, ClusterWide, internal, Acts,
+        "True stands for chronik.key.validation=id.";
+    "confluent.key.subject.name.strategy", String = "TopicNameStrategy", OneOf(STRATEGIES), Low, ClusterWide,
+        internal, Acts, "An alias of chronik.key.subject.name.strategy.";
+    "confluent.value.schema.validation", Boolean = "false", Any, Low, ClusterWide, internal, Acts,
+        "True stands for chronik.value.validation=id.";
+    "confluent.value.subject.name.strategy", String = "TopicNameStrategy", OneOf(STRATEGIES), Low, ClusterWide,
+        internal, Acts, "An alias of chronik.value.subject.name.strategy.";
+    "redpanda.key.schema.id.validation", Boolean = "false", Any, Low, ClusterWide, internal, Acts,
+        "True stands for chronik.key.validation=id.";
+    "redpanda.key.subject.name.strategy", String = "TopicNameStrategy", OneOf(STRATEGIES), Low, ClusterWide,
+        internal, Acts, "An alias of chronik.key.subject.name.strategy.";
+    "redpanda.value.schema.id.validation", Boolean = "false", Any, Low, ClusterWide, internal, Acts,
+        "True stands for chronik.value.validation=id.";
+    "redpanda.value.subject.name.strategy", String = "TopicNameStrategy", OneOf(STRATEGIES), Low, ClusterWide,
+        internal, Acts, "An alias of chronik.value.subject.name.strategy.";
+}

@@ -1,0 +1,150 @@
+//! The HTTP API of a node: the schema registry, and producing and reading records.
+//!
+//! The server accepts connections within the limits of the broker's listeners, does the TLS handshake, and
+//! passes them to [`Service::serve`]. A request is authenticated before its body is read. Bodies are limited
+//! in size, in time and in their sum, and whatever may take long runs off the network threads.
+
+mod login;
+mod openapi;
+mod proxy;
+mod registry;
+mod reply;
+
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_broker::{HttpClient, Node, Peer};
+use chronik_config::RegistryConfig;
+use chronik_registry::Code;
+use chronik_registry::api::BODY_BYTES_MAX;
+use http_body_util::{BodyExt, Limited};
+use hyper::body::{Body, Incoming};
+use hyper::header;
+use hyper::http::request::Parts;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use login::Session;
+use reply::Reply;
+
+/// The most bytes of large bodies that are in memory, for all connections together.
+const BODIES_BYTES_MAX: usize = 64 << 20;
+/// A body up to this size is read regardless of that limit.
+const SMALL_BYTES: usize = 32 << 10;
+/// The largest request line with its headers. A token can take several kilobytes.
+const HEAD_BYTES_MAX: usize = 64 << 10;
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The most requests that are forwarded to another registry at once. Each takes a thread.
+const FORWARDED_MAX: usize = 8;
+
+/// A connection, with or without TLS.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// What all connections of a node share.
+pub struct Service {
+    node: Arc<Node>,
+    config: RegistryConfig,
+    /// Whether the port is bound to the loopback interface.
+    is_local: bool,
+    body_bytes: Semaphore,
+    forwarded: Semaphore,
+}
+
+/// An authenticated request.
+struct Call<'a> {
+    service: &'a Service,
+    client: HttpClient,
+    head: Parts,
+}
+
+impl Service {
+    /// Creates the service of a node, if that has `chronik.registry.listener`.
+    pub fn new(node: &Arc<Node>) -> Option<Arc<Service>> {
+        let config = node.options().registry.clone()?;
+        let host = &*config.address.0;
+        Some(Arc::new(Service {
+            node: Arc::clone(node),
+            is_local: host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback()),
+            config,
+            body_bytes: Semaphore::new(BODIES_BYTES_MAX),
+            forwarded: Semaphore::new(FORWARDED_MAX),
+        }))
+    }
+
+    /// Serves a connection until it ends. `until_authenticated` is dropped at its first authenticated request.
+    pub async fn serve(&self, stream: Box<dyn Stream>, peer: Peer, until_authenticated: Box<dyn Send>) {
+        let session = &Session::new(&self.node, peer, until_authenticated);
+        let answer = |request| async move {
+            let reply = self.answer(session, request).await.unwrap_or_else(|refusal| refusal);
+            Ok::<_, Infallible>(reply.into_response())
+        };
+        let idle_max = self.node.config().network.idle_ms_max.map(Duration::from_millis);
+        let mut http = http1::Builder::new();
+        http.timer(TokioTimer::new()).header_read_timeout(idle_max).max_buf_size(HEAD_BYTES_MAX);
+        if let Err(error) = http.serve_connection(TokioIo::new(stream), service_fn(answer)).await {
+            tracing::debug!(%error, "an HTTP connection ended");
+        }
+    }
+
+    async fn answer(&self, session: &Session, request: hyper::Request<Incoming>) -> Result<Reply, Reply> {
+        let (head, body) = request.into_parts();
+        if self.is_local {
+            session.check_host(&head)?;
+        }
+        let call = Call { service: self, client: session.client(&head).await?, head };
+        let (body, _memory) = self.read(&call.head, body).await?;
+        match call.head.uri.path().split('/').nth(1).unwrap_or_default() {
+            "topics" | "brokers" | "v3" => proxy::answer(&call, body).await,
+            "openapi.json" => Ok(Reply::json(&openapi::description())),
+            _ => registry::answer(&call, body).await,
+        }
+    }
+
+    async fn read(
+        &self,
+        head: &Parts,
+        body: Incoming,
+    ) -> Result<(Vec<u8>, Option<SemaphorePermit<'_>>), Reply> {
+        if body.is_end_stream() {
+            return Ok((Vec::new(), None));
+        }
+        let too_large = || Reply::from(Code::BodyTooLarge.with("The body is larger than 4 MiB."));
+        let bytes = body.size_hint().upper().map_or(BODY_BYTES_MAX, |bytes| bytes as usize);
+        if bytes > BODY_BYTES_MAX {
+            return Err(too_large());
+        }
+        // A page of another site can make a browser send a body without a type, but not one of ours.
+        if !head.headers.contains_key(header::CONTENT_TYPE) {
+            return Err(Code::UnsupportedMediaType
+                .with("The body needs a Content-Type, such as application/json.")
+                .into());
+        }
+        let read = async {
+            let memory = if bytes > SMALL_BYTES {
+                self.body_bytes.acquire_many(bytes as u32).await.ok()
+            } else {
+                None
+            };
+            let collected = Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(|_| too_large())?;
+            Ok((collected.to_bytes().into(), memory))
+        };
+        let late =
+            |_| Reply::error(408, "The body did not arrive within 30 s, or the node had no memory for it.");
+        tokio::time::timeout(BODY_TIMEOUT, read).await.map_err(late)?
+    }
+}
+
+impl Call<'_> {
+    /// Returns the media types in a header, without their parameters.
+    fn media_types(&self, name: header::HeaderName) -> impl Iterator<Item = &str> {
+        let values = self.head.headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
+        values.flat_map(|value| value.split(',')).map(|one| one.split(';').next().unwrap_or_default().trim())
+    }
+}

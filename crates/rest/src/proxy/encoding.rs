@@ -1,0 +1,131 @@
+//! Turns the JSON of a key or a value into its bytes, with a schema from the registry if it has one.
+
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use chronik_registry::api::Request;
+use chronik_registry::framing::{Identifier, Part};
+use chronik_registry::model::{SchemaId, VersionNumber, name};
+use chronik_registry::{State, Version};
+use chronik_schema::{Format, Json, Schema};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
+use crate::reply::Reply;
+use crate::{Call, registry};
+
+#[derive(Clone)]
+pub(super) enum Encoding {
+    /// The JSON is a string with the bytes in base64.
+    Binary,
+    /// The JSON is a string, stored as UTF-8.
+    String,
+    /// The JSON itself is stored.
+    Json,
+    Schema(Arc<Version>, Arc<Schema>),
+}
+
+/// How a request names a schema. With none of text, id and version it means the subject's latest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Wanted {
+    pub(super) format: Option<Format>,
+    pub(super) subject: String,
+    /// A schema that is registered unless the subject has it.
+    pub(super) text: Option<String>,
+    pub(super) id: Option<i64>,
+    pub(super) version: Option<i64>,
+}
+
+/// Returns the name that the proxy has for a format.
+pub(super) fn format_name(format: Format) -> &'static str {
+    if format == Format::Json { "JSONSCHEMA" } else { format.name() }
+}
+
+pub(super) fn format_named(name: &str) -> Option<Format> {
+    Format::ALL.into_iter().find(|format| format_name(*format).eq_ignore_ascii_case(name))
+}
+
+impl Encoding {
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Encoding::Binary => "BINARY",
+            Encoding::String => "STRING",
+            Encoding::Json => "JSON",
+            Encoding::Schema(_, schema) => format_name(schema.format()),
+        }
+    }
+
+    pub(super) fn version(&self) -> Option<&Version> {
+        if let Encoding::Schema(version, _) = self { Some(version) } else { None }
+    }
+
+    /// Returns the bytes of `data`; `None` for a null. A Protobuf value is the file's first message.
+    pub(super) fn encode(&self, data: Option<&Json>) -> Result<Option<Vec<u8>>, String> {
+        let Some(data) = data.filter(|data| !data.is_null()) else { return Ok(None) };
+        Ok(Some(match self {
+            Encoding::Binary => data
+                .as_str()
+                .and_then(|text| STANDARD.decode(text).ok())
+                .ok_or("it must be a string in base64")?,
+            Encoding::String => data.as_str().ok_or("it must be a string")?.into(),
+            Encoding::Json => data.to_string().into(),
+            Encoding::Schema(version, schema) => {
+                let mut bytes = Vec::new();
+                Identifier::Id(version.id).write(schema.format(), &[0], &mut bytes);
+                let encoded = schema.encode(&[0], data, &mut bytes);
+                encoded.map_err(|error| format!("it does not match schema {}: {error}", version.id))?;
+                bytes
+            }
+        }))
+    }
+}
+
+impl Wanted {
+    /// Registers or finds the schema.
+    pub(super) async fn resolve(mut self, call: &Call<'_>, part: Part) -> Result<Encoding, Reply> {
+        if let Some(text) = self.text.take().filter(|_| self.id.is_none()) {
+            self.id = Some(self.register(call, text).await?);
+        }
+        for is_current in [false, true] {
+            let (schemas, wanted) = (call.client.schemas(is_current).await?, self.clone());
+            match call.client.run(move || schemas.pick(|state| wanted.find(state))).await? {
+                Some((version, schema)) if self.format.is_some_and(|format| format != schema.format()) => {
+                    let format = format_name(schema.format());
+                    return Err(Reply::error(
+                        42205,
+                        format!("The {}'s schema {} is {format}.", part.name(), version.id),
+                    ));
+                }
+                Some((version, schema)) => return Ok(Encoding::Schema(version, schema)),
+                None => {}
+            }
+        }
+        let what =
+            self.id.map_or_else(|| format!("in subject '{}'", self.subject), |id| format!("with id {id}"));
+        Err(Reply::error(40403, format!("The {} has no schema {what}.", part.name())))
+    }
+
+    fn find<'a>(&self, state: &'a State) -> Option<&'a Arc<Version>> {
+        let subject = state.unaliased(self.subject.clone());
+        let Some(id) = self.id else {
+            let number = self
+                .version
+                .map_or(Some(VersionNumber::LATEST), |number| number.try_into().ok().map(VersionNumber))?;
+            return state.version(&subject, number).filter(|version| !version.is_deleted);
+        };
+        let id = SchemaId(id.try_into().ok()?);
+        let own = state.versions(&subject).iter().rfind(|version| version.id == id);
+        own.or_else(|| state.with_id(name::split(&subject).0, id).last())
+    }
+
+    async fn register(&self, call: &Call<'_>, text: String) -> Result<i64, Reply> {
+        let body = Json::object([
+            ("schemaType", self.format.unwrap_or(Format::Avro).name().into()),
+            ("schema", text.into()),
+        ]);
+        let target = format!("/subjects/{}/versions", utf8_percent_encode(&self.subject, NON_ALPHANUMERIC));
+        let response = registry::ask(call, Request::new("POST", &target, body.to_string().into())?).await?;
+        let id = Json::parse(&response.body).ok().and_then(|answer| answer.get("id")?.as_i64());
+        id.ok_or_else(|| response.into())
+    }
+}

@@ -1,0 +1,140 @@
+//! `GET /topics/T/partitions/P/records`: reads from an offset, and names the offset to go on from.
+//!
+//! Keys, values and headers have the form that v3 takes, so a record that was read can be produced again.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use chronik_broker::Schemas;
+use chronik_client::schemas::framed;
+use chronik_log::batch::Record;
+use chronik_registry::framing::Part;
+use chronik_schema::{Json, Schema};
+use chronik_types::acl::Operation;
+use chronik_types::{ErrorCode, Offset};
+
+use super::encoding::format_name;
+use crate::Call;
+use crate::reply::Reply;
+
+const COUNT_DEFAULT: i64 = 100;
+const COUNT_MAX: i64 = 10_000;
+const FETCH_BYTES_MAX: usize = 1 << 20;
+/// A response ends with the record that makes it exceed this size.
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
+
+struct Query {
+    from: Option<Offset>,
+    count: usize,
+    decodes: bool,
+    is_committed: bool,
+}
+
+fn query(call: &Call<'_>) -> Result<Query, Reply> {
+    let mut query = Query { from: None, count: COUNT_DEFAULT as usize, decodes: true, is_committed: true };
+    for (name, value) in form_urlencoded::parse(call.head.uri.query().unwrap_or_default().as_bytes()) {
+        match (&*name, &*value, value.parse::<i64>()) {
+            ("offset", _, Ok(offset @ 0..)) => query.from = Some(Offset(offset)),
+            ("count", _, Ok(count @ 1..=COUNT_MAX)) => query.count = count as usize,
+            ("format", "auto" | "binary", _) => query.decodes = value == "auto",
+            ("isolation", "read_committed" | "read_uncommitted", _) => {
+                query.is_committed = value == "read_committed";
+            }
+            _ => {
+                let valid = "offset (from 0), count (1 to 10000), format (auto or binary) and isolation \
+                             (read_committed or read_uncommitted)";
+                return Err(Reply::error(
+                    400,
+                    format!("'{name}={value}' is invalid. The parameters are {valid}."),
+                ));
+            }
+        }
+    }
+    Ok(query)
+}
+
+pub(super) async fn records(call: &Call<'_>, name: &str, index: &str) -> Result<Reply, Reply> {
+    let topic = super::topic(call, name, Operation::Read)?;
+    let (index, query) = (super::partition(&topic, index.parse().ok())?, query(call)?);
+    let fetched = call.client.read((&topic, index), query.from, FETCH_BYTES_MAX, query.is_committed).await;
+    let fetched = fetched.map_err(|code| match code {
+        ErrorCode::OffsetOutOfRange => Reply::error(
+            416,
+            "The offset is outside of the log. Without it, reading begins at the log's start.",
+        ),
+        code => Reply::error(
+            if code.is_retriable() { 50003 } else { 50002 },
+            format!("The partition cannot be read: {code}."),
+        ),
+    })?;
+    // A record may be newer than what this node has read of the registry. Without that, it is shown undecoded.
+    let schemas =
+        if query.decodes && fetched.bytes > 0 { call.client.schemas(true).await.ok() } else { None };
+    let describe = move || {
+        let (mut records, mut count, mut next) = (String::new(), 0, None);
+        for batch in fetched.batches() {
+            let read = batch.for_each_record(|record| {
+                if count == query.count || records.len() > RESPONSE_BYTES_MAX {
+                    next = next.or(Some(record.offset));
+                    return;
+                }
+                let json = to_json(&record, &topic.name, query.decodes, schemas.as_ref());
+                records.extend([if count == 0 { "" } else { "," }, &json.to_string()]);
+                count += 1;
+            });
+            read.map_err(|error| Reply::error(50002, format!("A batch cannot be read: {error}.")))?;
+            if next.is_some() {
+                break;
+            }
+        }
+        let (next, end) = (next.unwrap_or(fetched.next), fetched.high_watermark);
+        let mut reply = Reply::json(&Json::Null);
+        reply.body = format!(r#"{{"records":[{records}],"next_offset":{next},"high_watermark":{end}}}"#);
+        Ok(reply)
+    };
+    call.client.run(describe).await
+}
+
+fn to_json(record: &Record<'_>, topic: &str, decodes: bool, schemas: Option<&Schemas>) -> Json {
+    let part = |part: Part| {
+        let bytes = part.of(record.key, record.value)?;
+        let with_schema = framed(record, part).and_then(|framed| {
+            let (version, schema) = schemas?.of_record((topic, part), framed.identifier)?;
+            let data = framed.read_with(&schema, Schema::decode).ok()?;
+            Some(Json::object([
+                ("type", format_name(schema.format()).into()),
+                ("schema_id", version.id.0.into()),
+                ("data", data),
+            ]))
+        });
+        Some(with_schema.unwrap_or_else(|| without_schema(bytes, decodes)))
+    };
+    let headers = record.headers.iter().map(|header| {
+        let name = String::from_utf8_lossy(header.key).into_owned();
+        Json::object([
+            ("name", name.into()),
+            ("value", header.value.map(|value| STANDARD.encode(value)).into()),
+        ])
+    });
+    let timestamp =
+        jiff::Timestamp::from_millisecond(record.timestamp.0).ok().filter(|_| record.timestamp.0 >= 0);
+    Json::object([
+        ("offset", record.offset.0.into()),
+        ("timestamp", timestamp.map(|timestamp| timestamp.to_string()).into()),
+        ("key", part(Part::Key).into()),
+        ("value", part(Part::Value).into()),
+        ("headers", Json::array(headers)),
+    ])
+}
+
+/// Shows bytes as JSON or as a string, if producing that would give the same bytes.
+fn without_schema(bytes: &[u8], decodes: bool) -> Json {
+    let is_text =
+        |text: &&str| decodes && !text.chars().any(|char| char.is_control() && !char.is_whitespace());
+    let as_json =
+        |text: &str| Json::parse(text).ok().filter(|json| !json.is_null() && json.to_string() == text);
+    let (kind, data) = match str::from_utf8(bytes).ok().filter(is_text) {
+        Some(text) => as_json(text).map_or_else(|| ("STRING", text.into()), |json| ("JSON", json)),
+        None => ("BINARY", STANDARD.encode(bytes).into()),
+    };
+    Json::object([("type", kind.into()), ("data", data)])
+}

@@ -1,0 +1,139 @@
+//! `POST /topics/T`: produces `{"records": [{"key", "value", "partition"}]}`.
+//!
+//! The media type names the encoding, as in `application/vnd.kafka.avro.v2+json`. Nothing is sent unless every
+//! record can be encoded. The response has an offset or an error for each record.
+
+use chronik_client::clock;
+use chronik_registry::framing::Part;
+use chronik_schema::Json;
+use chronik_state::cluster::Topic;
+use chronik_types::PartitionIndex;
+use chronik_types::acl::Operation;
+use hyper::header;
+
+use super::encoding::{Encoding, Wanted, format_named};
+use super::send::{Batches, Outgoing, Sent};
+use crate::Call;
+use crate::reply::Reply;
+
+const RECORDS_MAX: usize = 100_000;
+
+pub(super) async fn produce(
+    call: &Call<'_>,
+    name: &str,
+    index: Option<&str>,
+    body: Vec<u8>,
+) -> Result<Reply, Reply> {
+    let topic = super::topic(call, name, Operation::Write)?;
+    let fixed = index.map(|index| super::partition(&topic, index.parse().ok())).transpose()?;
+    let embedded = embedded_format(call)?;
+    let body = call.client.run(move || Json::parse(&String::from_utf8_lossy(&body))).await;
+    let body = body.map_err(|error| Reply::error(400, format!("The body is not JSON: {error}.")))?;
+    let key = encoding(call, embedded, &body, (name, Part::Key)).await?;
+    let value = encoding(call, embedded, &body, (name, Part::Value)).await?;
+    let ids = [&key, &value].map(|encoding| Json::from(encoding.version().map(|version| version.id.0)));
+    let target = topic.clone();
+    let encode =
+        move || records(&target, fixed, &body, [&key, &value]).map(|records| Batches::new(&target, &records));
+    let sent = call.client.run(encode).await?.send(call, &topic).await;
+    let [key_id, value_id] = ids;
+    let describe = move || {
+        let offsets = Json::array(sent.into_iter().map(offset));
+        Reply::json(&Json::object([
+            ("offsets", offsets),
+            ("key_schema_id", key_id),
+            ("value_schema_id", value_id),
+        ]))
+    };
+    let mut reply = call.client.run(describe).await;
+    reply.content_type = "application/vnd.kafka.v2+json";
+    Ok(reply)
+}
+
+fn embedded_format<'a>(call: &'a Call<'_>) -> Result<&'a str, Reply> {
+    let media_type = call.media_types(header::CONTENT_TYPE).next().unwrap_or_default();
+    let embedded =
+        media_type.strip_prefix("application/vnd.kafka.").and_then(|rest| rest.strip_suffix("v2+json"));
+    let embedded = embedded.map(|name| if name.is_empty() { "binary" } else { name.trim_end_matches('.') });
+    embedded.filter(|name| matches!(*name, "binary" | "json") || format_named(name).is_some()).ok_or_else(
+        || {
+            let formats = "json, binary, avro, protobuf or jsonschema";
+            Reply::error(
+                415,
+                format!("The Content-Type must be application/vnd.kafka.FORMAT.v2+json, with {formats}."),
+            )
+        },
+    )
+}
+
+async fn encoding(
+    call: &Call<'_>,
+    embedded: &str,
+    body: &Json,
+    (topic, part): (&str, Part),
+) -> Result<Encoding, Reply> {
+    let Some(format) = format_named(embedded) else {
+        return Ok(if embedded == "json" { Encoding::Json } else { Encoding::Binary });
+    };
+    let name = part.name();
+    let text = body.get(&format!("{name}_schema")).and_then(Json::as_str).map(str::to_owned);
+    let id = body.get(&format!("{name}_schema_id")).and_then(Json::as_i64);
+    if text.is_some() || id.is_some() {
+        return Wanted { format: Some(format), subject: part.subject(topic), text, id, version: None }
+            .resolve(call, part)
+            .await;
+    }
+    let records = body.get("records").and_then(Json::as_array).unwrap_or_default();
+    if records.iter().filter_map(|record| record.get(name)).all(Json::is_null) {
+        return Ok(Encoding::Binary);
+    }
+    let code = if part == Part::Key { 42201 } else { 42202 };
+    Err(Reply::error(
+        code,
+        format!("The records have {name}s, so the request needs {name}_schema or {name}_schema_id."),
+    ))
+}
+
+fn records(
+    topic: &Topic,
+    fixed: Option<PartitionIndex>,
+    body: &Json,
+    [key, value]: [&Encoding; 2],
+) -> Result<Vec<Outgoing>, Reply> {
+    let records = body.get("records").and_then(Json::as_array);
+    let records = records.filter(|records| {
+        (1..=RECORDS_MAX).contains(&records.len()) && records.iter().all(|it| it.as_object().is_some())
+    });
+    let records =
+        records.ok_or_else(|| Reply::error(422, "'records' must be an array of 1 to 100000 objects."))?;
+    let timestamp = clock::now();
+    let one = |(position, record): (usize, &Json)| {
+        let encode = |encoding: &Encoding, name| {
+            let refuse = |problem| {
+                Reply::error(42203, format!("The {name} of record {position} is invalid: {problem}."))
+            };
+            encoding.encode(record.get(name)).map_err(refuse)
+        };
+        let own = record.get("partition").filter(|index| !index.is_null());
+        let partition =
+            fixed.map(Ok).or_else(|| own.map(|index| super::partition(topic, index.as_i64()))).transpose()?;
+        Ok(Outgoing {
+            partition,
+            timestamp,
+            key: encode(key, "key")?,
+            value: encode(value, "value")?,
+            headers: Vec::new(),
+        })
+    };
+    records.iter().enumerate().map(one).collect()
+}
+
+fn offset(sent: Sent) -> Json {
+    let (place, error) = (sent.as_ref().ok(), sent.as_ref().err());
+    Json::object([
+        ("partition", place.map(|(index, _)| index.0).into()),
+        ("offset", place.map(|(_, offset)| offset.0).into()),
+        ("error_code", error.map(|(code, _)| if code.is_retriable() { 50003 } else { 50002 }).into()),
+        ("error", error.map(|(_, message)| &**message).into()),
+    ])
+}

@@ -1,0 +1,192 @@
+//! `POST /v3/clusters/C/topics/T/records`: produces one record, or several that follow each other in the body.
+//!
+//! A record is `{"partition_id", "headers", "key", "value", "timestamp"}`, and its key and value are
+//! `{"type", "data"}`, with `subject`, `schema`, `schema_id` or `schema_version` for a schema. The response has
+//! one object for each record, with its own `error_code`. The whole body is read before any record is sent.
+
+use chronik_client::clock;
+use chronik_registry::framing::Part;
+use chronik_schema::Json;
+use chronik_state::cluster::Topic;
+use chronik_types::Millis;
+use chronik_types::acl::Operation;
+
+use super::encoding::{Encoding, Wanted, format_named};
+use super::send::{Batches, Outgoing, Sent};
+use crate::Call;
+use crate::reply::Reply;
+
+const RECORDS_MAX: usize = 10_000;
+/// The most different schemas in one request.
+const SCHEMAS_MAX: usize = 16;
+
+/// A record that was encoded, and the members of its response that are known before it is sent.
+type Prepared = Result<Vec<(&'static str, Json)>, Reply>;
+
+fn invalid(message: impl Into<String>) -> Reply {
+    Reply::error(400, message)
+}
+
+pub(super) async fn produce(
+    call: &Call<'_>,
+    cluster: &str,
+    name: &str,
+    body: Vec<u8>,
+) -> Result<Reply, Reply> {
+    let own = &**call.service.node.cluster_id();
+    if cluster != own {
+        return Err(Reply::error(404, format!("Cluster '{cluster}' not found: this is '{own}'.")));
+    }
+    let topic = super::topic(call, name, Operation::Write)?;
+    let records = call.client.run(move || parse(&body)).await?;
+    let mut schemas: Vec<(Wanted, Encoding)> = Vec::new();
+    for (record, part) in records.iter().flat_map(|record| [(record, Part::Key), (record, Part::Value)]) {
+        let Ok(Some(Err(wanted))) = encoding(record, (name, part)) else { continue };
+        if schemas.iter().all(|(known, _)| *known != wanted) {
+            if schemas.len() == SCHEMAS_MAX {
+                return Err(invalid("A request may name at most 16 schemas."));
+            }
+            schemas.push((wanted.clone(), wanted.resolve(call, part).await?));
+        }
+    }
+    let target = topic.clone();
+    let encode = move || {
+        let mut outgoing = Vec::new();
+        let prepared: Vec<_> =
+            records.iter().map(|record| prepare(&target, record, &schemas, &mut outgoing)).collect();
+        (prepared, Batches::new(&target, &outgoing))
+    };
+    let (prepared, batches) = call.client.run(encode).await;
+    let (sent, place) = (batches.send(call, &topic).await, (own.to_owned(), name.to_owned()));
+    Ok(call.client.run(move || respond(&place, prepared, sent)).await)
+}
+
+fn parse(body: &[u8]) -> Result<Vec<Json>, Reply> {
+    let (text, mut records) = (String::from_utf8_lossy(body), Vec::new());
+    let mut rest = &*text;
+    while records.is_empty() || !rest.trim().is_empty() {
+        let failed = |error| invalid(format!("Record {} is not JSON: {error}.", records.len()));
+        let (record, after) = Json::parse_first(rest).map_err(failed)?;
+        if record.as_object().is_none() || records.len() == RECORDS_MAX {
+            return Err(invalid("The body must be 1 to 10000 JSON objects, one after the other."));
+        }
+        records.push(record);
+        rest = after;
+    }
+    Ok(records)
+}
+
+/// Returns the encoding that a key or a value asks for, or its schema; `None` if the record has no such part.
+fn encoding(record: &Json, (topic, part): (&str, Part)) -> Result<Option<Result<Encoding, Wanted>>, Reply> {
+    let Some(described) = record.get(part.name()).filter(|part| !part.is_null()) else { return Ok(None) };
+    let text = |name| described.get(name).and_then(Json::as_str).map(str::to_owned);
+    let format = match text("type").as_deref() {
+        Some("BINARY") => return Ok(Some(Ok(Encoding::Binary))),
+        Some("STRING") => return Ok(Some(Ok(Encoding::String))),
+        Some("JSON") => return Ok(Some(Ok(Encoding::Json))),
+        Some(other) => Some(format_named(other).ok_or_else(|| {
+            invalid(format!(
+                "The type '{other}' is none of BINARY, STRING, JSON, AVRO, PROTOBUF and JSONSCHEMA."
+            ))
+        })?),
+        None if described.as_object().is_none() => {
+            return Err(invalid(format!("'{}' must be an object with 'type' and 'data'.", part.name())));
+        }
+        None => None,
+    };
+    let number = |name| described.get(name).and_then(Json::as_i64);
+    let (subject, id) = (text("subject"), number("schema_id"));
+    if subject.is_none()
+        && id.is_none()
+        && text("subject_name_strategy").is_some_and(|name| name != "TOPIC_NAME")
+    {
+        return Err(invalid(
+            "Only the subject_name_strategy TOPIC_NAME is derived here: give 'subject' or 'schema_id'.",
+        ));
+    }
+    let subject = subject.unwrap_or_else(|| part.subject(topic));
+    Ok(Some(Err(Wanted { format, subject, text: text("schema"), id, version: number("schema_version") })))
+}
+
+fn prepare(
+    topic: &Topic,
+    record: &Json,
+    schemas: &[(Wanted, Encoding)],
+    outgoing: &mut Vec<Outgoing>,
+) -> Prepared {
+    let given = |name| record.get(name).filter(|value| !value.is_null());
+    let timestamp = match given("timestamp") {
+        None => jiff::Timestamp::from_millisecond(clock::now().0).ok(),
+        Some(time) => time.as_str().and_then(|text| text.parse().ok()),
+    };
+    let timestamp =
+        timestamp.ok_or_else(|| invalid("'timestamp' must be a time like 2026-01-31T12:00:00Z."))?;
+    let mut members = vec![("timestamp", timestamp.to_string().into())];
+    let mut encode = |part: Part| {
+        let Some(encoding) = encoding(record, (&topic.name, part))? else { return Ok(None) };
+        let resolved =
+            |wanted| schemas.iter().find(|(known, _)| *known == wanted).expect("it was resolved").1.clone();
+        let encoding = encoding.unwrap_or_else(resolved);
+        let data = record.get(part.name()).and_then(|part| part.get("data"));
+        let bytes = encoding
+            .encode(data)
+            .map_err(|problem| invalid(format!("The {} is invalid: {problem}.", part.name())))?;
+        let schema = encoding.version().into_iter().flat_map(|version| {
+            [
+                ("subject", (*version.subject).into()),
+                ("schema_id", version.id.0.into()),
+                ("schema_version", version.number.0.into()),
+            ]
+        });
+        let size = bytes.as_ref().map_or(0, Vec::len) as i64;
+        members.push((
+            part.name(),
+            Json::object([("type", encoding.name().into()), ("size", size.into())].into_iter().chain(schema)),
+        ));
+        Ok::<_, Reply>(bytes)
+    };
+    let (key, value) = (encode(Part::Key)?, encode(Part::Value)?);
+    let header = |header: &Json| {
+        Some((header.get("name")?.as_str()?.to_owned(), Encoding::Binary.encode(header.get("value")).ok()?))
+    };
+    let headers =
+        given("headers").map_or(Some(Vec::new()), |headers| headers.as_array()?.iter().map(header).collect());
+    outgoing.push(Outgoing {
+        partition: given("partition_id").map(|index| super::partition(topic, index.as_i64())).transpose()?,
+        timestamp: Millis(timestamp.as_millisecond()),
+        headers: headers.ok_or_else(|| {
+            invalid("'headers' must be an array of objects with 'name', and 'value' in base64.")
+        })?,
+        key,
+        value,
+    });
+    Ok(members)
+}
+
+/// The status is that of the only record, and 200 for several.
+fn respond((cluster, topic): &(String, String), prepared: Vec<Prepared>, sent: Vec<Sent>) -> Reply {
+    let mut sent = sent.into_iter();
+    let one = |prepared: Prepared| {
+        let members = prepared?;
+        let (index, offset) =
+            sent.next().expect("each encoded record was sent").map_err(|(code, message)| {
+                Reply::error(if code.is_retriable() { 50003 } else { 400 }, message)
+            })?;
+        let head = [
+            ("error_code", 200.into()),
+            ("cluster_id", (**cluster).into()),
+            ("topic_name", (**topic).into()),
+            ("partition_id", index.0.into()),
+            ("offset", offset.0.into()),
+        ];
+        Ok(Reply::json(&Json::object(head.into_iter().chain(members))))
+    };
+    let replies =
+        prepared.into_iter().map(one).map(|reply: Result<_, Reply>| reply.unwrap_or_else(|error| error));
+    let join = |mut all: Reply, next: Reply| {
+        all.status = 200;
+        all.body.extend(["\r\n", &next.body]);
+        all
+    };
+    replies.reduce(join).expect("there is a record")
+}

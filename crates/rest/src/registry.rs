@@ -1,0 +1,58 @@
+//! The registry's part of the API: media types, and forwarding to the leader of another registry.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_broker::RegistryAnswer;
+use chronik_client::connect::url;
+use chronik_registry::api::{CONTENT_TYPE, Request, Response, negotiate};
+use chronik_registry::{Code, Error};
+use hyper::header;
+
+use crate::Call;
+use crate::reply::Reply;
+
+pub(crate) async fn answer(call: &Call<'_>, body: Vec<u8>) -> Result<Reply, Reply> {
+    let target = call.head.uri.path_and_query().map_or("/", |target| target.as_str());
+    let sent = call.media_types(header::CONTENT_TYPE).next().filter(|_| !body.is_empty());
+    let request = Request::new(call.head.method.as_str(), target, body)?;
+    let content_type = negotiate(sent, call.media_types(header::ACCEPT))?;
+    let mut reply = Reply::from(ask(call, request).await.unwrap_or_else(Response::from));
+    reply.content_type = content_type;
+    Ok(reply)
+}
+
+/// Has a request answered by this cluster's registry, or by the one that leads instead.
+pub(crate) async fn ask(call: &Call<'_>, request: Request) -> Result<Response, Error> {
+    let request = Arc::new(request);
+    let leader = match call.client.ask_registry(Arc::clone(&request)).await? {
+        RegistryAnswer::Response(response) => return Ok(response),
+        RegistryAnswer::Forward(leader) => leader,
+    };
+    let _turn = call.service.forwarded.acquire().await;
+    let (config, url) = (call.service.config.clone(), format!("{leader}{}", request.target()));
+    // The client's credentials stay here: whoever can join the group could name an address to collect them.
+    let send = move || {
+        let tls = BTreeMap::from_iter(
+            config.forward_truststore.map(|path| ("ssl.truststore.location", path.to_string())),
+        );
+        let authorization = config.forward_authorization.as_ref().map(|secret| secret.reveal());
+        let body = url::Body {
+            authorization,
+            content_type: CONTENT_TYPE,
+            content: Bytes::copy_from_slice(request.body()),
+        };
+        url::exchange(request.method(), &url, body, &tls)
+    };
+    let answer = tokio::task::spawn_blocking(send).await.unwrap_or_else(|error| Err(error.into()));
+    let (status, body) = answer.map_err(|error| {
+        let group = &call.service.config.group;
+        Code::Forwarding.with(format!(
+            "The leader of the group {group} must decide writes, but does not answer: {error:#}"
+        ))
+    })?;
+    // The write stands, even if this node is too slow to read it.
+    let _ = call.client.schemas(true).await;
+    Ok(Response { status, body: String::from_utf8_lossy(&body).into_owned() })
+}

@@ -1,0 +1,55 @@
+//! A response. Errors have Confluent's form: `error_code`, whose first three digits are the status, and `message`.
+
+use bytes::Bytes;
+use chronik_registry::api::Response;
+use chronik_schema::Json;
+use http_body_util::Full;
+use hyper::StatusCode;
+use hyper::header::{self, HeaderName, HeaderValue};
+
+pub(crate) const JSON: &str = "application/json";
+
+pub(crate) struct Reply {
+    pub(crate) status: u16,
+    pub(crate) content_type: &'static str,
+    pub(crate) body: String,
+    header: Option<(HeaderName, HeaderValue)>,
+}
+
+impl Reply {
+    pub(crate) fn json(body: &Json) -> Reply {
+        Response { status: 200, body: body.to_string() }.into()
+    }
+
+    pub(crate) fn error(code: i32, message: impl Into<String>) -> Reply {
+        let body = Json::object([("error_code", code.into()), ("message", message.into().into())]);
+        Reply { status: (if code < 1000 { code } else { code / 100 }) as u16, ..Reply::json(&body) }
+    }
+
+    pub(crate) fn with_header(self, name: HeaderName, value: HeaderValue) -> Reply {
+        Reply { header: Some((name, value)), ..self }
+    }
+
+    pub(crate) fn into_response(self) -> hyper::Response<Full<Bytes>> {
+        let mut response = hyper::Response::new(Full::new(self.body.into()));
+        *response.status_mut() = StatusCode::from_u16(self.status).unwrap_or(StatusCode::BAD_GATEWAY);
+        let headers = response.headers_mut();
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(self.content_type));
+        // The text of a schema is a client's, and must not be run as a page.
+        headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+        headers.extend(self.header);
+        response
+    }
+}
+
+impl From<Response> for Reply {
+    fn from(Response { status, body }: Response) -> Reply {
+        Reply { status, content_type: JSON, body, header: None }
+    }
+}
+
+impl From<chronik_registry::Error> for Reply {
+    fn from(error: chronik_registry::Error) -> Reply {
+        Response::from(error).into()
+    }
+}

@@ -1,0 +1,99 @@
+//! The port of the schema registry and of records over HTTP.
+//!
+//! It borrows the TLS and the logins of one of the broker's listeners, and shares their connection limits.
+//! Unless `chronik.registry.security.listener` names that listener, it is one that authenticates if any does,
+//! so that this port is never an easier way in. Clients' listeners come before the inter-broker one.
+
+use std::io::{self, ErrorKind};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use bytes::{Bytes, BytesMut};
+use chronik_config::{BrokerConfig, Endpoint, NodeConfig};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::Sleep;
+
+use super::http_access::requires_certificate;
+use super::outbox::Outbox;
+use super::transport::Transport;
+
+const READ_BYTES: usize = 8 << 10;
+/// The most bytes of responses that wait for the socket.
+const WRITE_BYTES: usize = 64 << 10;
+/// A client that takes none of its response for this long is disconnected.
+const STALLED_MAX: Duration = Duration::from_secs(30);
+
+/// Returns the registry's address, with the name and protocol of the listener whose security it uses. `None`
+/// if the node serves no registry.
+///
+/// # Errors
+/// `chronik.registry.security.listener` names no broker listener.
+pub(crate) fn endpoint(node: &NodeConfig, now: &BrokerConfig) -> anyhow::Result<Option<Endpoint>> {
+    let Some(registry) = node.registry.as_ref().filter(|_| node.is_broker) else { return Ok(None) };
+    let is_named =
+        |own: &&Endpoint| registry.security_listener.as_ref().is_none_or(|name| *name == own.listener);
+    let authenticates = |own: &Endpoint| own.protocol.has_sasl() || requires_certificate(now, own);
+    let rank = |own: &&Endpoint| {
+        (!authenticates(own), own.listener == node.listeners.inter_broker, !own.protocol.has_tls())
+    };
+    let lender = node.listeners.broker.iter().filter(is_named).min_by_key(rank);
+    let lender = lender
+        .context("chronik.registry.security.listener must be the name of one of the broker's listeners")?;
+    let (host, port) = registry.address.clone();
+    Ok(Some(Endpoint { host, port, ..lender.clone() }))
+}
+
+/// A transport as the byte stream that the HTTP library takes.
+pub(crate) struct Stream<T> {
+    transport: T,
+    input: BytesMut,
+    output: Outbox,
+    stalled: Option<Pin<Box<Sleep>>>,
+}
+
+impl<T> Stream<T> {
+    pub(crate) fn new(transport: T) -> Stream<T> {
+        Stream { transport, input: BytesMut::new(), output: Outbox::default(), stalled: None }
+    }
+}
+
+impl<T: Transport + Unpin> AsyncRead for Stream<T> {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let Stream { transport, input, .. } = self.get_mut();
+        if input.is_empty() {
+            input.reserve(READ_BYTES);
+            ready!(transport.poll_read(input, cx))?;
+        }
+        into.put_slice(&input.split_to(input.len().min(into.remaining())));
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<T: Transport + Unpin> AsyncWrite for Stream<T> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        if self.output.bytes() >= WRITE_BYTES {
+            ready!(self.as_mut().poll_flush(cx))?;
+        }
+        let taken = &bytes[..bytes.len().min(WRITE_BYTES)];
+        self.output.push(Bytes::copy_from_slice(taken));
+        Poll::Ready(Ok(taken.len()))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Stream { transport, output, stalled, .. } = self.get_mut();
+        if transport.write(output, cx)? > 0 {
+            *stalled = None;
+        }
+        if output.is_empty() && !transport.has_buffered_output() {
+            return Poll::Ready(Ok(()));
+        }
+        let timer = stalled.get_or_insert_with(|| Box::pin(tokio::time::sleep(STALLED_MAX)));
+        timer.as_mut().poll(cx).map(|()| Err(ErrorKind::TimedOut.into()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_flush(cx)
+    }
+}
