@@ -39,6 +39,8 @@ use secure::Secured;
 const PORT: u16 = 9092;
 /// The first port tried for the console.
 const CONSOLE_PORT: u16 = 9404;
+/// The first port tried for the schema registry.
+const REGISTRY_PORT: u16 = 8081;
 /// How many ports are tried.
 const PORTS_TRIED: u16 = 1000;
 /// The replication factor, if there are that many nodes. It is the usual one in production.
@@ -60,6 +62,7 @@ const RESERVED_KEYS: &[&str] = &[
     "log.dirs",
     "metadata.log.dir",
     "chronik.http.listener",
+    "chronik.registry.listener",
 ];
 /// The environment variables that pass the bootstrap servers to the command: the common names, Spring Boot's, and
 /// Chronik's.
@@ -96,7 +99,7 @@ pub struct Arguments {
     log: Option<String>,
     /// A command to run with the cluster, such as your tests. The cluster stops when the command ends, and
     /// the exit code is the command's. BOOTSTRAP_SERVERS and KAFKA_BOOTSTRAP_SERVERS hold the cluster's
-    /// address; Spring Boot and `chronik` itself need no setting
+    /// address, and SCHEMA_REGISTRY_URL that of its registry; Spring Boot and `chronik` itself need no setting
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
@@ -109,6 +112,8 @@ struct ClusterInfo {
     ports: Vec<(u16, u16)>,
     /// The port of the console, which the first node serves for the whole cluster. `None` when a command is run.
     console: Option<u16>,
+    /// The URL of the first node's schema registry.
+    registry: String,
     /// The client properties file with the credentials, for `--secure`.
     client_file: Option<PathBuf>,
     began: Instant,
@@ -140,7 +145,9 @@ pub fn run(arguments: &Arguments, output: Output, pages: Pages) -> Result<ExitCo
     let secured = arguments.secure.then(|| Secured::prepare(&root, cluster_id.is_some())).transpose()?;
     let mut held = Vec::new();
     let ports = hold_ports(arguments, &mut held)?;
-    let console = arguments.command.is_empty().then(|| hold_console(arguments, &mut held)).transpose()?;
+    let console =
+        arguments.command.is_empty().then(|| hold_http(arguments, CONSOLE_PORT, &mut held[0])).transpose()?;
+    let registry = hold_http(arguments, REGISTRY_PORT, &mut held[0])?;
     let mut launches = Vec::new();
     for (at, held) in held.into_iter().enumerate() {
         let mut settings = settings(arguments, &root, &ports, at, cluster_id.as_deref());
@@ -148,6 +155,9 @@ pub fn run(arguments: &Arguments, output: Output, pages: Pages) -> Result<ExitCo
         if let Some(port) = console.filter(|_| at == 0) {
             settings.push(("chronik.http.listener", format!("localhost:{port}")));
         }
+        // Every node needs the registry, to validate records and to decide writes when it leads `_schemas`.
+        settings
+            .push(("chronik.registry.listener", format!("localhost:{}", if at == 0 { registry } else { 0 })));
         let loaded = config::load_settings(settings, &arguments.set)?;
         if at == 0 {
             if let Some(StoreConfig::Folder(folder)) = loaded.node.tier.as_ref().map(|tier| &tier.store) {
@@ -172,7 +182,9 @@ pub fn run(arguments: &Arguments, output: Output, pages: Pages) -> Result<ExitCo
         launches.push(Launch { config: loaded.node, file: loaded.file, held, span, console: pages });
     }
     let client_file = secured.as_ref().map(Secured::client_file);
-    let place = ClusterInfo { root, is_temporary: temporary.is_some(), ports, console, client_file, began };
+    let registry = format!("{}://localhost:{registry}", if arguments.secure { "https" } else { "http" });
+    let place =
+        ClusterInfo { root, is_temporary: temporary.is_some(), ports, console, registry, client_file, began };
     let code = server::run_several(launches, async |nodes, stop| {
         if arguments.command.is_empty() {
             announce(&place, nodes, output)?;
@@ -252,16 +264,16 @@ fn hold_ports(arguments: &Arguments, held: &mut Vec<Held>) -> Result<Vec<(u16, u
     Ok(ports)
 }
 
-/// Reserves a port for the first node's console.
-fn hold_console(arguments: &Arguments, held: &mut [Held]) -> Result<u16> {
+/// Reserves a port for the console or the registry: the first free one from `first`.
+fn hold_http(arguments: &Arguments, first: u16, held: &mut Held) -> Result<u16> {
     let layers = Layers { broker: &NoOverrides, cluster: &NoOverrides, file: &NoOverrides };
     let network = BrokerConfig::resolve(&layers).network;
     let listener = match arguments.port {
         Some(0) => hold(0, &network)?,
-        _ => first_free(&mut (CONSOLE_PORT..CONSOLE_PORT.saturating_add(PORTS_TRIED)), &network)?,
+        _ => first_free(&mut (first..first.saturating_add(PORTS_TRIED)), &network)?,
     };
     let port = listener.local_addr()?.port();
-    held[0].insert(port, listener);
+    held.insert(port, listener);
     Ok(port)
 }
 
@@ -322,6 +334,7 @@ impl ClusterInfo {
     fn environment(&self) -> Vec<(&'static str, Option<OsString>)> {
         let servers = OsString::from(self.bootstrap());
         let mut environment: Vec<_> = SERVERS.iter().map(|name| (*name, Some(servers.clone()))).collect();
+        environment.push(("SCHEMA_REGISTRY_URL", Some(self.registry.clone().into())));
         environment.push(("CHRONIK_COMMAND_CONFIG", self.client_file.as_ref().map(OsString::from)));
         environment.push(("CHRONIK_PROFILE", None));
         environment
@@ -347,6 +360,7 @@ fn announce(place: &ClusterInfo, nodes: &[Arc<Node>], output: Output) -> Result<
             "clusterId": nodes.first().map(|node| node.cluster_id().to_string()),
             "nodes": each.collect::<Vec<_>>(),
             "console": place.console.map(|port| format!("http://localhost:{port}")),
+            "schemaRegistry": place.registry,
             "dataDir": place.root,
             "commandConfig": place.client_file,
             "temporary": place.is_temporary,
@@ -358,6 +372,7 @@ fn announce(place: &ClusterInfo, nodes: &[Arc<Node>], output: Output) -> Result<
             .line(format!("{} ready after {millis} ms; Ctrl-C stops them", counted(nodes.len(), "node")))?;
         printer.line(format!("data in {}, {kept}", place.root.display()))?;
         printer.line(format!("bootstrap servers: {bootstrap}"))?;
+        printer.line(format!("schema registry: {}", place.registry))?;
         if let Some(port) = place.console {
             printer.line(format!("console: http://localhost:{port}"))?;
         }

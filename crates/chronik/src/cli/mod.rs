@@ -18,6 +18,7 @@ mod doctor;
 mod each;
 mod examples;
 mod feature_level;
+mod findings;
 mod first_users;
 mod format;
 mod group;
@@ -35,11 +36,14 @@ mod produce;
 mod progress;
 mod quota;
 mod recover;
+mod registry;
+mod schema;
 mod show;
 mod start;
 mod tier;
 mod top;
 mod topic;
+mod topic_pattern;
 mod transaction;
 mod user;
 
@@ -83,6 +87,8 @@ enum Command {
     Produce(produce::Arguments),
     /// Read records of a topic and print them
     Consume(consume::Arguments),
+    /// List, register, check, compare, export and import the schemas of the registry
+    Schema(schema::Arguments),
     /// List, describe, configure, reset and delete consumer, share and streams groups; show their lag; put dead
     /// letters back
     Group(group::Arguments),
@@ -165,6 +171,7 @@ fn run(cli: Cli, console: Pages) -> Result<ExitCode> {
         Command::Topic(arguments) => topic::run(&arguments, &mut printer)?,
         Command::Produce(arguments) => produce::run(&arguments, &mut printer)?,
         Command::Consume(arguments) => consume::run(&arguments, &mut printer)?,
+        Command::Schema(arguments) => schema::run(&arguments, &mut printer)?,
         Command::Group(arguments) => group::run(&arguments, &mut printer)?,
         Command::Cluster(arguments) => cluster::run(&arguments, &mut printer)?,
         Command::Tier(arguments) => tier::run(&arguments, &mut printer)?,

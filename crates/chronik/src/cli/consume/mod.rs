@@ -3,6 +3,7 @@
 //! With `--group`, the command starts at the group's committed offsets and commits the offsets of the records it has
 //! printed, without joining. With `--share`, it is a member of a share group.
 
+mod decode;
 mod share;
 
 use std::collections::BTreeMap;
@@ -20,14 +21,17 @@ use super::Printer;
 use super::candidates::{groups, topics};
 use super::connect::Connect;
 use super::progress::Progress;
-use super::show::{self, Layout, Place};
+use super::registry::Location;
+use super::show::{Layout, Place};
+use super::topic_pattern::matching;
+use decode::Decoding;
 
 /// How long one round of fetches waits for records. It is split among the round's fetches.
 const WAIT_MS: i32 = 500;
 
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// Topics to read
+    /// Topics to read, or patterns such as 'orders-*'
     #[arg(required = true, add = topics())]
     topics: Vec<String>,
     /// Partitions to read, separated by commas [default: all]
@@ -71,18 +75,26 @@ pub struct Arguments {
     /// Skip records of open and aborted transactions
     #[arg(long)]
     read_committed: bool,
+    /// Print keys and values as they are stored [default: as JSON, if they name a schema of the registry]
+    #[arg(long)]
+    raw: bool,
     #[command(flatten)]
     layout: Layout,
+    #[command(flatten)]
+    location: Location,
     #[command(flatten)]
     connect: Connect,
 }
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let layout = arguments.layout.clone();
-    if let Some(group) = &arguments.share {
-        return share::run(arguments, group, &layout, printer);
-    }
     let mut client = arguments.connect.client();
+    let mut names = arguments.topics.clone();
+    if names.iter().any(|name| name.contains(['*', '?'])) {
+        names = matching(&names, &client.retry(Client::all_topics)?)?;
+    }
+    if let Some(group) = &arguments.share {
+        return share::run(arguments, client, (group, &names), printer);
+    }
     let isolation =
         if arguments.read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
     let mut committed = Offsets::new();
@@ -95,7 +107,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
     let span = Span { from: arguments.from, until: arguments.until, committed: &committed };
     let mut sources = Vec::new();
-    for name in &arguments.topics {
+    for name in &names {
         let topic = client.topic(name, false)?;
         let mut partitions = arguments.partition.clone();
         if partitions.is_empty() {
@@ -111,7 +123,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
     let progress = if printer.is_terminal() { Progress::hidden() } else { Progress::new(None) };
     let left = arguments.max_messages.unwrap_or(u64::MAX);
-    let mut reader = Reader { arguments, client, isolation, layout, left, progress };
+    let mut reader =
+        Reader { arguments, client, isolation, decoding: Decoding::new(arguments), left, progress };
     let result = reader.run(&mut sources, printer);
     reader.progress.finish();
     result
@@ -150,7 +163,7 @@ struct Reader<'a> {
     arguments: &'a Arguments,
     client: Client,
     isolation: Isolation,
-    layout: Layout,
+    decoding: Decoding<'a>,
     /// How many records may still be printed.
     left: u64,
     progress: Progress,
@@ -200,24 +213,22 @@ impl Reader<'_> {
         for fetched in self.fetch(source, &wanted, open)? {
             let Some(at) = find(&source.positions, fetched.partition) else { continue };
             let position = &mut source.positions[at];
-            let (left, layout, progress) = (&mut self.left, &self.layout, &mut self.progress);
+            let (left, decoding, progress) = (&mut self.left, &mut self.decoding, &mut self.progress);
             let (arguments, before, end) = (self.arguments, position.next, position.end);
             fetched.read(position, |timestamp_type, record| {
                 if *left == 0 || (!arguments.follows() && record.offset.0 >= end) {
                     return Ok(false);
                 }
-                if !arguments.wants(record) {
-                    return Ok(true);
-                }
-                *left -= 1;
-                progress.add(1, record.value.map_or(0, <[u8]>::len) as u64);
                 let place = Place {
                     topic: &source.topic.name,
                     partition: fetched.partition,
                     timestamp_type,
                     delivery_count: None,
                 };
-                show::print(printer, layout, place, record)?;
+                if decoding.print(printer, place, record)? {
+                    *left -= 1;
+                    progress.add(1, record.value.map_or(0, <[u8]>::len) as u64);
+                }
                 Ok(true)
             })?;
             if position.next > before {

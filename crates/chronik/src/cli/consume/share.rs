@@ -13,18 +13,23 @@ use chronik_client::text::counted;
 use chronik_client::{Client, Owner};
 
 use super::Arguments;
+use super::decode::Decoding;
 use crate::cli::print::printable;
-use crate::cli::show::{self, Layout, Place};
+use crate::cli::show::Place;
 use crate::cli::{Printer, interrupt};
 
 const OFFSET_RESET_KEY: &str = "share.auto.offset.reset";
 
-pub fn run(arguments: &Arguments, group: &str, layout: &Layout, printer: &mut Printer) -> Result<()> {
-    let mut client = arguments.connect.client();
+pub fn run(
+    arguments: &Arguments,
+    mut client: Client,
+    (group, topics): (&str, &[String]),
+    printer: &mut Printer,
+) -> Result<()> {
     check_group(&mut client, group)?;
-    let mut consumer = ShareConsumer::new(client, group, &arguments.topics)?;
+    let mut consumer = ShareConsumer::new(client, group, topics)?;
     let interrupted = interrupt::watch()?;
-    let consumed = consume(arguments, &mut consumer, layout, &interrupted, printer);
+    let consumed = consume(arguments, &mut consumer, &interrupted, printer);
     let closed = consumer.close();
     consumed?;
     Ok(closed?)
@@ -52,11 +57,11 @@ fn check_group(client: &mut Client, group: &str) -> Result<()> {
 fn consume(
     arguments: &Arguments,
     consumer: &mut ShareConsumer,
-    layout: &Layout,
     interrupted: &AtomicBool,
     printer: &mut Printer,
 ) -> Result<()> {
     let how = if arguments.reject { Acknowledge::Reject } else { Acknowledge::Accept };
+    let mut decoding = Decoding::new(arguments);
     let mut left = arguments.max_messages.unwrap_or(u64::MAX);
     let assignment_deadline = Instant::now() + arguments.connect.options().timeout;
     let (mut idle_since, mut release_at, mut unacknowledged) = (Instant::now(), None, 0);
@@ -77,7 +82,7 @@ fn consume(
                 }
                 left -= 1;
                 let place = Place { topic: &topic, partition, timestamp_type, delivery_count: Some(count) };
-                show::print(printer, layout, place, record).map(|()| true)
+                decoding.print(printer, place, record)
             })?;
             printer.flush()?;
             if arguments.release {

@@ -1,6 +1,6 @@
 //! Parses records in the format of `chronik consume -o json`, so that consumed records can be produced again.
 //!
-//! The key, value, headers and timestamp are used. The topic, partition and offset are ignored.
+//! The key, value, headers and timestamp are used. The other members are ignored.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -21,6 +21,14 @@ pub struct Document {
     _offset: Option<IgnoredAny>,
     #[serde(rename = "timestampType")]
     _timestamp_type: Option<IgnoredAny>,
+    #[serde(rename = "keySchema")]
+    _key_schema: Option<IgnoredAny>,
+    #[serde(rename = "decodedKey")]
+    _decoded_key: Option<IgnoredAny>,
+    #[serde(rename = "valueSchema")]
+    _value_schema: Option<IgnoredAny>,
+    #[serde(rename = "decodedValue")]
+    _decoded_value: Option<IgnoredAny>,
     key: Option<Bytes>,
     value: Option<Bytes>,
     #[serde(default)]
@@ -50,6 +58,17 @@ pub struct Parts {
     pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     /// `None` means the current time.
     pub timestamp: Option<Millis>,
+}
+
+impl From<super::input::Record<'_>> for Parts {
+    fn from(record: super::input::Record<'_>) -> Parts {
+        Parts {
+            key: record.key.map(Vec::from),
+            value: record.value.map(Vec::from),
+            headers: Vec::new(),
+            timestamp: None,
+        }
+    }
 }
 
 impl Bytes {

@@ -1,5 +1,6 @@
 //! `chronik produce`: writes lines from stdin or a file to a topic.
 
+mod encode;
 mod input;
 mod json;
 
@@ -11,12 +12,14 @@ use chronik_client::{Error, clock};
 use chronik_log::batch::{Codec, Compression, NewRecord};
 use serde_json::json;
 
+use encode::Encoder;
 use input::{Format, Lines};
 
 use super::Printer;
 use super::candidates::topics;
 use super::connect::Connect;
 use super::progress::{Progress, size};
+use super::registry::Location;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -35,6 +38,19 @@ pub struct Arguments {
     /// A value equal to this text is null (a tombstone)
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
+    /// Encode each value from JSON with this schema: latest (of the subject TOPIC-value), an id, or a file, which is
+    /// registered
+    #[arg(long, value_name = "SCHEMA")]
+    value_schema: Option<String>,
+    /// Like --value-schema, for keys and the subject TOPIC-key
+    #[arg(long, value_name = "SCHEMA")]
+    key_schema: Option<String>,
+    /// The Protobuf message of the values [default: the first of the file]
+    #[arg(long, value_name = "NAME", requires = "value_schema")]
+    message: Option<String>,
+    /// Name the schema by its GUID in a header, not by its id before the payload
+    #[arg(long)]
+    schema_in_header: bool,
     /// A header to add to every record (may be repeated)
     #[arg(long, short = 'H', value_name = "KEY=VALUE", value_parser = header)]
     header: Vec<(String, String)>,
@@ -50,6 +66,8 @@ pub struct Arguments {
     /// Send a batch when it holds this many bytes
     #[arg(long, default_value_t = 500_000, value_parser = clap::value_parser!(u32).range(1..=100_000_000))]
     batch_bytes: u32,
+    #[command(flatten)]
+    location: Location,
     #[command(flatten)]
     connect: Connect,
 }
@@ -97,9 +115,10 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         batch_bytes_max: arguments.batch_bytes as usize,
         timeout_ms: i32::try_from(connect.timeout.as_millis()).unwrap_or(i32::MAX),
     };
+    let encoders = Encoder::all(arguments)?;
     let mut sender = Sender::open(arguments.connect.client(), &arguments.topic, options)?;
     let mut progress = Progress::new(bytes_total);
-    let result = produce(arguments, &mut lines, &mut sender, &mut progress);
+    let result = produce(arguments, &encoders, &mut lines, &mut sender, &mut progress);
     let took = progress.finish();
     if let Err(error) = result {
         let is_unknown = error.downcast_ref::<Error>().is_some_and(Error::is_outcome_unknown);
@@ -125,6 +144,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 
 fn produce(
     arguments: &Arguments,
+    encoders: &[Encoder],
     lines: &mut Lines,
     sender: &mut Sender,
     progress: &mut Progress,
@@ -139,8 +159,16 @@ fn produce(
     let mut partitioner = Partitioner::new(count.max(1), arguments.partition);
     loop {
         let Some((number, line)) = lines.next()? else { break };
-        let is_full = if arguments.json {
-            let parts = json::parts(line).map_err(|reason| anyhow!("line {number}: {reason}"))?;
+        let is_full = if arguments.json || !encoders.is_empty() {
+            let parts = if arguments.json {
+                json::parts(line)
+            } else {
+                format.record(line).map(json::Parts::from).map_err(str::to_owned)
+            };
+            let encode = |mut parts| {
+                encoders.iter().try_for_each(|encoder| encoder.encode(&mut parts)).map(|()| parts)
+            };
+            let parts = parts.and_then(encode).map_err(|reason| anyhow!("line {number}: {reason}"))?;
             let own = parts.headers.iter().map(|(key, value)| (key.as_slice(), value.as_deref()));
             let headers: Vec<_> = own.chain(headers.iter().copied()).collect();
             let (key, value) = (parts.key.as_deref(), parts.value.as_deref());

@@ -91,7 +91,7 @@ fn list(found: &[SetAside], printer: &mut Printer) -> Result<()> {
 fn print_records(one: &SetAside, printer: &mut Printer) -> Result<()> {
     let columns =
         vec![Column::Topic, Column::Partition, Column::Offset, Column::Timestamp, Column::Key, Column::Value];
-    let layout = Layout { columns, separator: "\t".into(), null: "NULL".into() };
+    let layout = Layout { columns, separator: "\t".into(), null: "NULL".into(), format: None };
     find::records(one, &mut |kind, record| {
         let place =
             Place { topic: &one.topic, partition: one.partition, timestamp_type: kind, delivery_count: None };

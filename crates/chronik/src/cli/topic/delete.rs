@@ -4,15 +4,16 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use chronik_client::text::named;
-use chronik_client::{Client, Error, Topic};
+use chronik_client::{Client, Error};
 use serde_json::json;
 
 use crate::cli::Printer;
 use crate::cli::candidates::topics;
 use crate::cli::connect::Connect;
 use crate::cli::each::{Done, each};
+use crate::cli::topic_pattern::matching;
 
 /// How many of the topics that match a pattern are deleted with one request.
 const DELETED_AT_ONCE: usize = 500;
@@ -82,40 +83,6 @@ fn delete_in_bulk(client: &mut Client, names: &[String]) -> BTreeSet<String> {
     deleted
 }
 
-/// Expands each pattern in `names` to the matching topics. Patterns never match internal topics.
-fn matching(names: &[String], topics: &[Topic]) -> Result<Vec<String>> {
-    let mut found = Vec::new();
-    for name in names {
-        let before = found.len();
-        let fitting = topics
-            .iter()
-            .filter(|topic| !topic.is_internal && glob_matches(name.as_bytes(), topic.name.as_bytes()));
-        found.extend(fitting.map(|topic| topic.name.clone()));
-        if found.len() == before {
-            if name.contains(['*', '?']) {
-                bail!("no topic matches {name}; see `chronik topic list`");
-            }
-            found.push(name.clone());
-        }
-    }
-    let mut seen = BTreeSet::new();
-    found.retain(|name| seen.insert(name.clone()));
-    Ok(found)
-}
-
-/// Returns whether `pattern` matches the whole name: `*` matches any text, `?` one character. Topic names cannot
-/// contain either.
-fn glob_matches(pattern: &[u8], name: &[u8]) -> bool {
-    match (pattern.split_first(), name.split_first()) {
-        (None, None) => true,
-        (Some((b'*', rest)), _) => (0..=name.len()).any(|skipped| glob_matches(rest, &name[skipped..])),
-        (Some((letter, pattern)), Some((other, name))) => {
-            (*letter == b'?' || letter == other) && glob_matches(pattern, name)
-        }
-        _ => false,
-    }
-}
-
 fn show(names: &[String], hint: &str, printer: &mut Printer) -> Result<()> {
     if printer.is_json() {
         return printer.document(
@@ -124,26 +91,4 @@ fn show(names: &[String], hint: &str, printer: &mut Printer) -> Result<()> {
     }
     names.iter().try_for_each(|name| printer.line(format!("would delete topic {name}")))?;
     printer.line(format!("nothing was deleted{hint}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::glob_matches;
-
-    #[test]
-    fn a_pattern_fits_whole_names() {
-        let glob_matches = |pattern: &str, name: &str| glob_matches(pattern.as_bytes(), name.as_bytes());
-        assert!(
-            glob_matches("test-*", "test-")
-                && glob_matches("test-*", "test-1")
-                && glob_matches("*-1", "a-b-1")
-                && glob_matches("t?st", "test")
-        );
-        assert!(glob_matches("*a*b*", "xaxxbx") && glob_matches("orders", "orders"));
-        assert!(
-            !glob_matches("test-*", "my-test-1")
-                && !glob_matches("t?st", "tst")
-                && !glob_matches("orders", "orders-2")
-        );
-    }
 }

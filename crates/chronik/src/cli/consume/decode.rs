@@ -1,0 +1,68 @@
+//! Shows keys and values that have a schema as JSON.
+//!
+//! The registry is not contacted before a record seems to name a schema, and a cluster without one is no error.
+
+use anyhow::Result;
+use chronik_client::schemas::{Decoded, Decoder, Registry, framed};
+use chronik_client::text::format_error;
+use chronik_log::batch::Record;
+use chronik_registry::framing::Part;
+
+use super::Arguments;
+use crate::cli::Printer;
+use crate::cli::print::printable;
+use crate::cli::show::{self, Place};
+
+pub struct Decoding<'a> {
+    arguments: &'a Arguments,
+    registry: Option<Registry>,
+    has_looked: bool,
+    decoder: Decoder,
+}
+
+impl<'a> Decoding<'a> {
+    pub fn new(arguments: &'a Arguments) -> Decoding<'a> {
+        Decoding { arguments, registry: None, has_looked: arguments.raw, decoder: Decoder::default() }
+    }
+
+    fn decode(&mut self, topic: &str, part: Part, record: &Record<'_>) -> Option<Decoded> {
+        if !self.has_looked && framed(record, part).is_some() {
+            self.has_looked = true;
+            self.registry = self.arguments.location.open(&self.arguments.connect).ok();
+        }
+        self.decoder.decode(self.registry.as_mut()?, (topic, part), record).unwrap_or_else(|error| {
+            eprintln!("warning: records are printed undecoded: {}", printable(&format_error(&error)));
+            None
+        })
+    }
+
+    /// Prints a record, unless `--key` or `--grep` leave it out. Returns whether it was printed.
+    ///
+    /// JSON output keeps the bytes, so that `produce --json` can write them again, and adds what was decoded.
+    pub fn print(&mut self, printer: &mut Printer, place: Place<'_>, record: &Record<'_>) -> Result<bool> {
+        let decoded = [Part::Key, Part::Value].map(|part| self.decode(place.topic, part, record));
+        let [key, value] =
+            decoded.each_ref().map(|decoded| decoded.as_ref().map(|decoded| decoded.data.to_string()));
+        let [shown_key, shown_value] = [(&key, record.key), (&value, record.value)]
+            .map(|(text, raw)| text.as_deref().map(str::as_bytes).or(raw));
+        let shown = Record { key: shown_key, value: shown_value, ..*record };
+        if !self.arguments.wants(&shown) {
+            return Ok(false);
+        }
+        if !printer.is_json() {
+            return show::print(printer, &self.arguments.layout, place, &shown).map(|()| true);
+        }
+        let mut line = serde_json::to_string(&show::json(place, record))?;
+        for (decoded, (schema, data)) in
+            decoded.iter().zip([("keySchema", "decodedKey"), ("valueSchema", "decodedValue")])
+        {
+            if let Some(decoded) = decoded {
+                line.insert_str(
+                    line.len() - 1,
+                    &format!(r#","{schema}":"{}","{data}":{}"#, decoded.identifier, decoded.data),
+                );
+            }
+        }
+        printer.line(line).map(|()| true)
+    }
+}
