@@ -107,6 +107,13 @@ class Broker(proc.Program):
         self.properties["chronik.http.listener"], self.console = f"127.0.0.1:{port}", f"http://localhost:{port}"
         return self
 
+    def with_registry(self, scheme="http"):
+        """Gives the node a schema registry, whose URL is then `registry`."""
+        [port] = proc.free_ports(1)
+        self.properties["chronik.registry.listener"] = f"127.0.0.1:{port}"
+        self.registry = f"{scheme}://127.0.0.1:{port}"
+        return self
+
     def format(self):
         arguments = ["format", f"--cluster-id={self.cluster_id}", "--config", self.write_config(), *self.format_options]
         if self.kind == "chronik":

@@ -28,6 +28,8 @@ CACHE = pathlib.Path(os.environ.get("CHRONIK_CLIENTS_CACHE", pathlib.Path.home()
 KAFKA_VERSION = "4.4.0"
 PLAYWRIGHT = "playwright==1.66.1"
 SEAWEEDFS, AZURITE = "seaweedfs=4.18", "azurite@3.37.0"
+SERIALIZER_PACKAGES = ["attrs", "authlib", "cachetools", "certifi", "fastavro", "googleapis-common-protos", "httpx2",
+                       "jsonschema", "protobuf"]
 STREAMS_TESTS_VERSION = "4.2.0"
 RDKAFKA_SYS_VERSION = "4.10.0+2.12.1"
 RDKAFKA_HEADERS = {"openssl/ssl.h": "libssl-dev", "zlib.h": "zlib1g-dev", "zstd.h": "libzstd-dev",
@@ -405,20 +407,40 @@ def franz_go_tests():
     return _go("franz-go-tests", "test", "-c", "github.com/twmb/franz-go/pkg/kgo") / "kgo.test"
 
 
-def kafkajs():
-    files = [PROGRAMS / "kafkajs/package.json", PROGRAMS / "kafkajs/package-lock.json"]
+def _npm(name):
+    files = [PROGRAMS / name / "package.json", PROGRAMS / name / "package-lock.json"]
 
     def build(folder):
         for file in files:
             shutil.copy(file, folder)
         _run(["npm", "ci", "--silent", "--no-audit", "--no-fund"], cwd=folder)
 
-    return once("kafkajs", files, build)
+    return once(name, files, build)
+
+
+def kafkajs():
+    return _npm("kafkajs")
 
 
 def node(script, *args):
     """Returns the command for a script in `programs/kafkajs`."""
     return ["env", f"NODE_PATH={kafkajs()}/node_modules", "node", PROGRAMS / "kafkajs" / script, *args]
+
+
+def python_serializers():
+    """Returns the folder with what confluent-kafka's serializers need."""
+    return pip("python-serializers", *SERIALIZER_PACKAGES)
+
+
+def node_serializers():
+    return ["env", f"NODE_PATH={_npm('serializers')}/node_modules", "node", PROGRAMS / "serializers/order.js"]
+
+
+def go_serializers():
+    source = PROGRAMS / "serializers"
+    command = ["go", "build", "-buildvcs=false", "-gcflags=all=-dwarf=false -N -l", "-o"]
+    inputs = [source / name for name in ("go.mod", "go.sum", "main.go")]
+    return once("go-serializers", inputs, lambda folder: _run([*command, f"{folder}/"], cwd=source)) / "serializers"
 
 
 # The names that `clients/run --prepare` accepts.

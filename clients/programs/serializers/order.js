@@ -1,0 +1,22 @@
+// Writes or reads one order with @kafkajs/confluent-schema-registry. The arguments are as for main.go.
+const { SchemaRegistry, SchemaType } = require('@kafkajs/confluent-schema-registry')
+
+const [host, format, topic, hex] = process.argv.slice(2)
+const SCHEMAS = {
+  avro: JSON.stringify({
+    type: 'record', name: 'Order', namespace: 'shop',
+    fields: [{ name: 'item', type: 'string' }, { name: 'count', type: 'int' }],
+  }),
+  json: JSON.stringify({ type: 'object', properties: { item: { type: 'string' }, count: { type: 'integer' } } }),
+  protobuf: 'syntax = "proto3"; package shop; message Order { string item = 1; int32 count = 2; }',
+}
+
+async function main() {
+  const registry = new SchemaRegistry({ host })
+  if (hex) return JSON.stringify(await registry.decode(Buffer.from(hex, 'hex')))
+  const schema = { type: SchemaType[format.toUpperCase()], schema: SCHEMAS[format] }
+  const { id } = await registry.register(schema, { subject: `${topic}-value` })
+  return (await registry.encode(id, { item: 'tea', count: 3 })).toString('hex')
+}
+
+main().then(console.log)

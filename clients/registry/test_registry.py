@@ -1,0 +1,310 @@
+"""The schema registry in a node: records over HTTP, validation, the commands, logins, and a takeover.
+
+What it answers to each request is tested in crates/registry, against Confluent's recorded answers.
+"""
+
+import base64
+import http.server
+import json
+import re
+import threading
+import urllib.request
+
+import pytest
+from confluent_kafka import Producer
+from confluent_kafka.admin import NewTopic
+
+from harness import client, install, proc
+from harness.asserts import assert_contains
+from harness.brokers import AUTHORIZER, SCRAM_LISTENER, STORES, write_properties
+from harness.protocol import Connection, batch
+from harness.registry import ORDER, Registry, framed, order, version_record
+from harness.tools import chronik
+
+pytestmark = pytest.mark.chronik_only
+VALUE = {"item": "tea", "count": 3}
+INVALID_RECORD = 87
+
+
+@pytest.fixture(scope="module")
+def node(module_servers):
+    return module_servers.broker().with_registry().with_console().start()
+
+
+def curl(url, body=None, content_type="application/json"):
+    sent = [] if body is None else ["-H", f"Content-Type: {content_type}", "--data-binary", "@-"]
+    return proc.run([install.apt("curl", "curl"), "-sS", "--noproxy", "*", *sent, url], stdin=body)
+
+
+def create_schemas_topic(bootstrap):
+    wanted = NewTopic("_schemas", 1, config={"cleanup.policy": "compact"})
+    client.administer(bootstrap, lambda admin: admin.create_topics([wanted]))
+
+
+def test_records_sent_with_curl_reach_a_consumer_and_come_back(node):
+    topic = client.create_topic(node.bootstrap, "http")
+    v2 = [("json", {"records": [{"key": "k", "value": VALUE}]}),
+          ("binary", {"records": [{"value": base64.b64encode(b"\xff").decode()}]}),
+          ("avro", {"value_schema": ORDER, "records": [{"value": VALUE}]})]
+    answers = [json.loads(curl(f"{node.registry}/topics/{topic}", json.dumps(body),
+                               f"application/vnd.kafka.{kind}.v2+json")) for kind, body in v2]
+    assert [answer["offsets"][0]["offset"] for answer in answers] == [0, 1, 2]
+    schema_id = answers[2]["value_schema_id"]
+
+    cluster = json.loads(curl(f"{node.registry}/v3/clusters"))["data"][0]["cluster_id"]
+    v3 = [{"value": {"type": "STRING", "data": "plain"}, "headers": [{"name": "h", "value": "eA=="}]},
+          {"value": {"data": {"item": "tea"}}}, {"value": {"data": VALUE}}]
+    answers = curl(f"{node.registry}/v3/clusters/{cluster}/topics/{topic}/records", "\n".join(map(json.dumps, v3)))
+    answers = [json.loads(line) for line in answers.splitlines()]
+    assert [(answer["error_code"], answer.get("offset")) for answer in answers] == [(200, 3), (400, None), (200, 4)]
+    assert "count" in answers[1]["message"]
+
+    messages = list(client.read_messages(node.bootstrap, topic))
+    assert [message.value() for message in messages] == [
+        b'{"item":"tea","count":3}', b"\xff", order(schema_id), b"plain", order(schema_id)]
+    assert (messages[0].key(), messages[3].headers()) == (b'"k"', [("h", b"x")])
+    page = json.loads(curl(f"{node.registry}/topics/{topic}/partitions/0/records?offset=1&count=3"))
+    assert [record["value"] for record in page["records"]] == [
+        {"type": "BINARY", "data": "/w=="}, {"type": "AVRO", "schema_id": schema_id, "data": VALUE},
+        {"type": "STRING", "data": "plain"}]
+    assert (page["next_offset"], page["high_watermark"]) == (4, 5)
+    assert "/topics/{topic}" in json.loads(curl(f"{node.registry}/openapi.json"))["paths"]
+
+
+def test_a_read_skips_aborted_records(node):
+    topic = client.create_topic(node.bootstrap, "aborted")
+    producer = Producer({"bootstrap.servers": node.bootstrap, "transactional.id": topic, "log_level": 0})
+    producer.init_transactions(proc.DEADLINE)
+    for value, end in ("lost", producer.abort_transaction), ("kept", producer.commit_transaction):
+        producer.begin_transaction()
+        producer.produce(topic, value)
+        producer.flush(proc.DEADLINE)
+        end(proc.DEADLINE)
+    client.wait_stable(node.bootstrap, topic)
+    for query, expected in ("", ["kept"]), ("?isolation=read_uncommitted", ["lost", "kept"]):
+        page = Registry(node.registry).ask("GET", f"/topics/{topic}/partitions/0/records{query}")
+        assert [record["value"]["data"] for record in page["records"]] == expected
+
+
+def send(node, topic, *values, codec="none"):
+    """Returns librdkafka's error code for each value."""
+    codes = []
+    producer = Producer({"bootstrap.servers": node.bootstrap, "compression.type": codec, "log_level": 0})
+    for value in values:
+        producer.produce(topic, value, on_delivery=lambda error, _: codes.append(error.code() if error else 0))
+        assert producer.flush(proc.DEADLINE) == 0
+    return codes
+
+
+@pytest.mark.parametrize("codec", ["none", "zstd"])
+@pytest.mark.parametrize("config, expected", [
+    ({}, [0, 0, 0, 0, 0]),
+    ({"chronik.value.validation": "id"}, [0, 0, 0, INVALID_RECORD, INVALID_RECORD]),
+    ({"confluent.value.schema.validation": "true"}, [0, 0, 0, INVALID_RECORD, INVALID_RECORD]),
+    ({"redpanda.value.schema.id.validation": "true", "redpanda.value.subject.name.strategy": "RecordNameStrategy"},
+     [0, 0, 0, 0, INVALID_RECORD]),
+    ({"chronik.value.validation": "payload"}, [0, 0, INVALID_RECORD, INVALID_RECORD, INVALID_RECORD]),
+    ({"chronik.value.validation": "payload", "chronik.validation.action": "count"}, [0, 0, 0, 0, 0]),
+])
+def test_validation(node, config, expected, codec):
+    topic, registry = client.create_topic(node.bootstrap, "checked", config=config), Registry(node.registry)
+    own, foreign = registry.register(f"{topic}-value", ORDER), registry.register("other-value", '"string"')
+    # Long enough to be worth compressing.
+    good = order(own, "tea" * 100)
+    assert send(node, topic, good, None, good[:-1], framed(foreign, b"\0"), b"plain", codec=codec) == expected
+    if "chronik.validation.action" in config:
+        with urllib.request.urlopen(f"{node.console}/metrics") as page:
+            assert f'chronik_registry_invalid_records_total{{topic="{topic}"}} 3\n' in page.read().decode()
+
+
+def test_a_refusal_names_the_record_and_the_field(node):
+    topic = client.create_topic(node.bootstrap, "named", config={"chronik.value.validation": "payload"})
+    good = order(Registry(node.registry).register(f"{topic}-value", ORDER))
+    records = batch([(None, good), (None, good[:-1])], 0)
+    response = Connection(node.bootstrap).call("Produce", 9, acks=-1, timeout_ms=30_000, topic_data=[
+        {"name": topic, "partition_data": [{"index": 0, "records": records}]}])
+    [answer] = response["responses"][0]["partition_responses"]
+    assert (answer["error_code"], [error["batch_index"] for error in answer["record_errors"]]) == (INVALID_RECORD, [1])
+    assert_contains(answer["error_message"], "value of record 1", "field count")
+
+
+def test_the_topic_cannot_be_deleted_widened_or_set_to_expire(node):
+    Registry(node.registry).register("any", '"int"')
+    for change in (["delete"], ["alter", "--partitions", "2"], ["alter", "--set", "cleanup.policy=compact,delete"]):
+        refusal = chronik("topic", change[0], "_schemas", *change[1:], "-b", node.bootstrap, expect="failure")
+        assert "holds the schemas of the registry" in refusal
+
+
+def test_commands(servers):
+    old, new = (servers.broker().with_registry().start() for _ in range(2))
+
+    def schema(*arguments, on=old, **process):
+        return chronik("schema", *arguments, "-b", on.bootstrap, cwd=servers.directory, **process)
+
+    wider = json.loads(ORDER)
+    wider["fields"].append({"name": "price", "type": "int"})
+    for name, text in {"order.avsc": ORDER, "wider.avsc": json.dumps(wider), "list.avsc": '["shop.Order"]'}.items():
+        (servers.directory / name).write_text(text)
+    assert "version 1 of orders-value, with id 1" in schema("register", "orders-value", "order.avsc")
+    chronik("produce", "orders", "--value-schema", "latest", "-b", old.bootstrap, stdin=json.dumps(VALUE))
+    assert_contains(schema("check", "orders-value", "wider.avsc", "--topic", "orders", expect="failure"),
+                    "not compatible", "price", "remedy", "1 record (first at partition 0, offset 0)")
+    schema("config", "orders-value", "--compatibility", "none")
+    schema("register", "orders-value", "wider.avsc")
+    assert_contains(schema("diff", "orders-value"), '+       "name": "price"', "backward: version 2 cannot read")
+    assert re.search(r"value +1 +1 .* orders-value version 1", schema("usage", "orders"))
+    assert "schema 1 is in use" in schema("delete", "orders-value", "--permanent", expect="failure")
+    schema("register", ":.shop:all", "list.avsc", "--reference", "shop.Order=:.shop:order", expect="failure")
+    schema("register", ":.shop:order", "order.avsc")
+    schema("register", ":.shop:all", "list.avsc", "--reference", "shop.Order=order")
+    schema("delete", "orders-value", "--version", "2")
+    assert_contains(schema("doctor"), "has 4 versions", "_schemas is compacted")
+
+    def exported(on):
+        return re.sub(r'"ts":\d+', "", schema("export", on=on))
+
+    (servers.directory / "all.jsonl").write_text(schema("export"))
+    assert "imported 4 versions" in schema("import", "all.jsonl", on=new)
+    assert "had 4 already" in schema("import", "all.jsonl", on=new)
+    assert exported(new) == exported(old)
+
+
+def test_tls_logins_acls_and_quotas_are_the_nodes(servers):
+    properties = {**AUTHORIZER, **SCRAM_LISTENER, "super.users": "User:ANONYMOUS",
+                  "ssl.keystore.location": STORES / "openssl.p12", "ssl.keystore.password": "secret"}
+    node = servers.broker(properties, listeners={"SECURED": "SASL_SSL"}).with_registry("https").start()
+    topic = client.create_topic(node.bootstrap, "orders")
+    for user in "alice", "eve":
+        client.create_user(node.bootstrap, user, "secret")
+    chronik("acl", "add", "alice", "read,write", f"topic:{topic}", "-b", node.bootstrap)
+
+    def status(login, method, path, body=None, **more):
+        return Registry(node.registry, login, STORES / "ca.pem").send(method, path, body, **more)[0]
+
+    register = ("POST", f"/subjects/{topic}-value/versions", {"schema": ORDER})
+    proc.wait_until("alice may register", lambda: status("alice:secret", *register) == 200)
+    assert [status(login, *register) for login in (None, "alice:wrong", "eve:secret")] == [401, 401, 403]
+    produce = ("POST", f"/topics/{topic}", {"records": [{"value": "x" * 100_000}]})
+    v2 = {"content_type": "application/vnd.kafka.json.v2+json"}
+    for request in ("GET", "/schemas/ids/1"), ("GET", f"/topics/{topic}/partitions/0/records"), produce:
+        assert [status(login, *request, **v2) for login in ("alice:secret", "eve:secret")] == [200, 403]
+    assert status("alice:secret", "PUT", "/config", {"compatibility": "NONE"}) == 403
+    assert status("eve:secret", "GET", f"/associations/resources/-/{topic}") == 200
+
+    config = write_properties(servers.directory / "alice.properties", {
+        "security.protocol": "SASL_SSL", "sasl.mechanism": "SCRAM-SHA-512", "ssl.truststore.type": "PEM",
+        "ssl.truststore.location": STORES / "ca.pem", "schema.registry.url": node.registry,
+        "sasl.jaas.config": 'org.apache.kafka.common.security.scram.ScramLoginModule required '
+                            'username="alice" password="secret";'})
+    assert f"{topic}-value" in chronik("schema", "list", "--command-config", config)
+
+    chronik("quota", "set", "--user", "alice", "producer_byte_rate=1000", "-b", node.bootstrap)
+
+    def is_refused():
+        # The response to the request that exceeds the quota is held back, and later requests are refused.
+        try:
+            return Registry(node.registry, "alice:secret", STORES / "ca.pem", timeout=2).send(*produce, **v2)[0] == 429
+        except TimeoutError:
+            return False
+
+    proc.wait_until("the quota applies", is_refused)
+
+
+def test_a_start_on_a_recorded_topic(servers):
+    recorded, node = install.ROOT / "crates/registry/testdata/topics", servers.broker().start()
+    create_schemas_topic(node.bootstrap)
+    lines = map(json.loads, (recorded / "written.jsonl").read_text().splitlines())
+    client.produce(node.bootstrap, "_schemas", [{"key": line["key"], "value": line["value"]} for line in lines])
+    node.stop()
+    registry = Registry(node.with_registry().start().registry)
+
+    def steady(answer):
+        return re.sub(r'"(ts|createTs|updateTs|message)": ("[^"]*"|\d+)', "", json.dumps(answer, sort_keys=True))
+
+    for step in json.loads((recorded / "written-answers.json").read_text())["steps"]:
+        status, answer = registry.send(step["method"], step["path"], step.get("body"))
+        assert (status, steady(answer)) == (step["status"], steady(step["answer"])), step["path"]
+
+
+class StandIn(http.server.HTTPServer):
+    """Acts as the leader of Confluent's registry: it is in the group, and writes each schema with the id 100."""
+
+    def __init__(self, bootstrap):
+        self.bootstrap, self.paths = bootstrap, []
+        super().__init__(("127.0.0.1", 0), StandInHandler)
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def join(self, coordinator):
+        identity = {"host": "127.0.0.1", "port": self.server_port, "master_eligibility": True, "scheme": "http",
+                    "version": 1}
+        self.connection, group = Connection(coordinator), {"group_id": "schema-registry"}
+
+        def attempt():
+            joined = self.connection.call(
+                "JoinGroup", 3, **group, session_timeout_ms=600_000, rebalance_timeout_ms=60_000, protocol_type="sr",
+                protocols=[{"name": "v0", "metadata": json.dumps(identity).encode()}])
+            return joined if joined["error_code"] == 0 else None
+
+        joined = proc.wait_until("the stand-in has joined", attempt)
+        self.member = {**group, "member_id": joined["member_id"]}
+        assignment = {"error": 0, "master": joined["member_id"], "master_identity": identity, "version": 1}
+        assignments = [{"member_id": joined["member_id"], "assignment": json.dumps(assignment).encode()}]
+        assert not self.connection.call("SyncGroup", 2, **self.member, generation_id=joined["generation_id"],
+                                        assignments=assignments)["error_code"]
+
+    def leave(self):
+        assert not self.connection.call("LeaveGroup", 2, **self.member)["error_code"]
+
+
+class StandInHandler(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.server.paths.append(self.path)
+        schema = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["schema"]
+        client.produce(self.server.bootstrap, "_schemas", [version_record(self.path.split("/")[2], 1, 100, schema)])
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(b'{"id":100}')
+
+    def log_message(self, *_):
+        pass
+
+
+def test_takeover_from_a_running_registry(servers):
+    cluster = servers.cluster({"offsets.topic.num.partitions": 1})
+    registries = [Registry(node.with_registry().registry) for node in cluster.nodes.values()]
+    cluster.start()
+    create_schemas_topic(cluster.bootstrap)
+    stand_in = StandIn(cluster.bootstrap)
+    servers.defer(stand_in.shutdown)
+    stand_in.join(cluster.nodes[client.coordinator_of(cluster.bootstrap, "schema-registry")].bootstrap)
+    client.wait_in_sync(cluster)
+
+    assert [registry.register(f"old-{at}", '"int"') for at, registry in enumerate(registries)] == [100] * 3
+    assert stand_in.paths == [f"/subjects/old-{at}/versions" for at in range(3)]
+    assert [registry.ask("GET", "/subjects/old-2/versions") for registry in registries] == [[1]] * 3
+    assert len(list(client.read_messages(cluster.bootstrap, "_schemas"))) == 3
+
+    stand_in.leave()
+    schemas = ['"long"', '"float"', '"double"']
+    assert [registry.register(schema[1:-1], schema) for registry, schema in zip(registries, schemas)] == [101, 102, 103]
+    assert len(stand_in.paths) == 3
+
+
+@pytest.mark.long
+def test_kafka_runs_on_the_directory_and_the_settings_survive(servers):
+    node = servers.broker().with_registry().start()
+    topic = client.create_topic(node.bootstrap, "checked", config={"chronik.value.validation": "payload"})
+    good = order(Registry(node.registry).register(f"{topic}-value", ORDER))
+    assert send(node, topic, good, b"plain") == [0, INVALID_RECORD]
+    node.stop()
+
+    kafka = servers.successor(node, "kafka").start()
+    assert send(kafka, topic, good, b"plain") == [0, 0]
+    chronik("topic", "alter", topic, "--set", "retention.ms=1000000", "-b", kafka.bootstrap)
+    assert len(list(client.read_messages(kafka.bootstrap, "_schemas"))) == 1
+    kafka.stop()
+    assert not kafka.errors()
+
+    node.start()
+    print("after Kafka:", send(node, topic, good, b"plain"))
+    assert Registry(node.registry).ask("GET", "/subjects") == [f"{topic}-value"]
