@@ -40,8 +40,17 @@ fn with_subject(object: Object, subject: &str) -> Object {
     object.with("subject", Some(subject).filter(|subject| !subject.is_empty()))
 }
 
+/// Prints a key or a value. Confluent escapes the characters beyond the Basic Multilingual Plane, and no others.
 fn text(object: Object) -> String {
-    Json::from(object).to_string()
+    let text = Json::from(object).to_string();
+    if text.is_ascii() {
+        return text;
+    }
+    let escape = |char: char| match char.encode_utf16(&mut [0; 2]) {
+        [high, low] => format!("\\u{high:04X}\\u{low:04X}"),
+        _ => char.to_string(),
+    };
+    text.chars().map(escape).collect()
 }
 
 impl Key {

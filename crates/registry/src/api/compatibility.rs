@@ -26,9 +26,13 @@ struct Verdict {
     warnings: Vec<String>,
 }
 
+fn at(path: &str) -> String {
+    if path.is_empty() { String::new() } else { format!(" at {path}") }
+}
+
 fn message(found: &Incompatibility, roles: &str) -> String {
     let Incompatibility { kind, path, problem, example, remedy } = found;
-    let mut text = format!("{roles}{}{path}: {problem}.", if path.is_empty() { "" } else { " at " });
+    let mut text = format!("{roles}{}: {problem}.", at(path));
     if let Some(example) = example {
         let _ = write!(text, " Example: {example}.");
     }
@@ -67,7 +71,7 @@ fn compare(state: &State, config: &Config, new: &Candidate, version: &Version, v
     }
     let hazards = new.schema.hazards(&old).into_iter().filter(|_| verdict.messages.is_empty());
     let hazards: Vec<_> = hazards
-        .map(|it| format!("{} at {} since version {number}: {}", it.kind, it.path, it.problem))
+        .map(|it| format!("{}{} since version {number}: {}", it.kind, at(&it.path), it.problem))
         .collect();
     if config.strict == Some(true) { &mut verdict.messages } else { &mut verdict.warnings }.extend(hazards);
     if !verdict.messages.is_empty() {

@@ -39,7 +39,7 @@ fn a_change_that_alters_values_is_a_warning_or_with_the_strict_config_a_refusal(
     registry.register("a", &price(2));
     let test = "POST /compatibility/subjects/a/versions?verbose=true";
     assert_eq!(registry.ask(test, &submission(&price(4))), r#"{"is_compatible":true,"messages":[]}"#);
-    expect![].assert_eq(&registry.ask(&format!("{test}&warnings=true"), &submission(&price(4))));
+    expect![[r#"{"is_compatible":true,"messages":[],"warnings":["DECIMAL_SCALE_CHANGED since version 1: the scale changes from 2 to 4: 12.34 is read as 0.1234"]}"#]].assert_eq(&registry.ask(&format!("{test}&warnings=true"), &submission(&price(4))));
     registry.ask("PUT /config/a", r#"{"chronikStrict":true}"#);
     assert!(registry.compacted().ask("POST /subjects/a/versions", &submission(&price(4))).contains("40901"));
 }
@@ -49,7 +49,7 @@ fn a_refusal_names_the_field_who_would_break_an_example_and_the_remedy() {
     let order = |fields| format!(r#"{{"type":"record","name":"Order","fields":[{fields}]}}"#);
     let mut registry = Registry::default();
     registry.register("a", &order(""));
-    expect![].assert_eq(
+    expect![[r#"{"error_code":40901,"message":"Schema being registered is incompatible with an earlier schema for subject \"a\", details: [{errorType:'READER_FIELD_MISSING_DEFAULT_VALUE', description:'Consumers with the new schema (reader) would fail on records of version 1 (writer) at Order.price: the reader's field price has no default, and the writer's record Order lacks it. Example: {}.', remedy:'give the field a \"default\"; if it was renamed, list its other name in \"aliases\"'}, {oldSchemaVersion: 1}, {validateFields: 'false', compatibility: 'BACKWARD'}]"}"#]].assert_eq(
         &registry.ask("POST /subjects/a/versions", &submission(&order(r#"{"name":"price","type":"int"}"#))),
     );
 }

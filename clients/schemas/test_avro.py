@@ -11,7 +11,7 @@ import json
 
 import pytest
 
-from compat.avro_schemas import Generator, TooDeep
+from schemas.avro_schemas import Generator, TooDeep
 from harness import install, proc
 from harness.options import sized
 
