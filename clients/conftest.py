@@ -12,7 +12,7 @@ import random
 
 import pytest
 
-pytest.register_assert_rewrite("harness", "auth", "compat", "faults", "migration", "scale", "tiered")
+pytest.register_assert_rewrite("harness", "auth", "compat", "faults", "migration", "scale", "schemas", "tiered")
 
 from harness import install, proc  # noqa: E402
 from harness.options import options, sized  # noqa: E402

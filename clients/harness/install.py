@@ -28,8 +28,8 @@ CACHE = pathlib.Path(os.environ.get("CHRONIK_CLIENTS_CACHE", pathlib.Path.home()
 KAFKA_VERSION = "4.4.0"
 PLAYWRIGHT = "playwright==1.66.1"
 SEAWEEDFS, AZURITE = "seaweedfs=4.18", "azurite@3.37.0"
-SERIALIZER_PACKAGES = ["attrs", "authlib", "cachetools", "certifi", "fastavro", "googleapis-common-protos", "httpx2",
-                       "jsonschema", "protobuf"]
+SERIALIZER_PACKAGES = ["attrs==26.1.0", "authlib==1.10.0", "cachetools==8.0.5", "certifi", "fastavro==1.14.0",
+                       "googleapis-common-protos==1.76.0", "httpx2==2.18.2", "jsonschema==4.26.0", "protobuf==7.37.1"]
 STREAMS_TESTS_VERSION = "4.2.0"
 RDKAFKA_SYS_VERSION = "4.10.0+2.12.1"
 RDKAFKA_HEADERS = {"openssl/ssl.h": "libssl-dev", "zlib.h": "zlib1g-dev", "zstd.h": "libzstd-dev",

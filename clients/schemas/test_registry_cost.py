@@ -99,6 +99,11 @@ def test_hostile_input_is_refused_quickly(servers):
         "deep JSON": ("JSON", '{"not":' * 50_000 + "{}" + "}" * 50_000),
         "deep Protobuf": ("PROTOBUF", "message M {" * 50_000 + "}" * 50_000),
         "huge": ("AVRO", json.dumps({"type": "int", "doc": "x" * 3_000_000})),
+        "wide Avro, wrong at its end": ("AVRO", record_schema("Wide", ["int"] * 25_000 + ["Unknown"])),
+        "wide JSON, wrong at its end": ("JSON", json.dumps({"properties": {
+            **{f"p{at}": {"type": "string"} for at in range(25_000)}, "z": {"$ref": "#/nowhere"}}})),
+        "wide Protobuf, wrong at its end": ("PROTOBUF", "message M {" + "".join(
+            f"optional int32 f{at} = {at};" for at in range(20_000, 50_000)) + "optional N n = 1; }"),
         "a reference to a file": ("JSON", '{"$ref":"file:///no/such/schema.json"}'),
         "a reference to a URL": ("JSON", json.dumps({"$ref": f"{node.registry}/subjects"})),
         "an import of a file": ("PROTOBUF", 'import "/no/such.proto"; message M { optional N n = 1; }'),
@@ -110,7 +115,14 @@ def test_hostile_input_is_refused_quickly(servers):
         assert status == 422
 
     tree = '{"type":"record","name":"T","fields":[{"name":"next","type":["null","T"]}]}'
+    doubling = {f"d{at}": {"anyOf": [{"$ref": f"#/$defs/d{at + 1}"}] * 2} for at in range(40)}
+    doubling = json.dumps({"$ref": "#/$defs/d0", "$defs": {**doubling, "d40": {"type": "string"}}})
     payloads = {
+        "an Avro array of endless nulls": ("AVRO", '{"type":"array","items":"null"}', long(1 << 30) * 100_000),
+        "a long Avro record, cut short": ("AVRO", '{"type":"array","items":["null","int"]}', b"\2\0" * 450_000),
+        "a long JSON record, wrong at its end": ("JSON", '{"items":{"type":"integer"}}',
+                                                 b"[" + b"1," * 450_000 + b"null]"),
+        "a record of a JSON Schema whose work doubles": ("JSON", doubling, b"1"),
         "a deep Avro record": ("AVRO", tree, b"\2" * 900_000 + b"\0"),
         "an Avro array with a huge count": ("AVRO", '{"type":"array","items":"int"}', long(1 << 60)),
         "a deep JSON record": ("JSON", '{"items":{"$ref":"#"}}', b"[" * 400_000 + b"]" * 400_000),

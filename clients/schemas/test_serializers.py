@@ -15,7 +15,8 @@ from harness.registry import ORDER
 from harness.tools import chronik
 
 pytestmark = pytest.mark.chronik_only
-VALUE = {"item": "tea", "count": 3}
+# The Python library cannot read an Avro payload of five bytes or fewer that names its schema in a header.
+VALUE = {"item": "green tea", "count": 3}
 JSON_SCHEMA = json.dumps({"title": "Order", "type": "object",
                           "properties": {"item": {"type": "string"}, "count": {"type": "integer"}}})
 DESCRIPTOR = """name: "order.proto" package: "shop" syntax: "proto3" message_type { name: "Order"
@@ -43,15 +44,16 @@ class Python:
         from confluent_kafka import schema_registry
         from confluent_kafka.schema_registry import avro, json_schema, protobuf
 
-        registry = schema_registry.SchemaRegistryClient({"url": url})
+        # A client that has registered a Protobuf schema caches its text, which the deserializer cannot parse.
+        registry, other = (schema_registry.SchemaRegistryClient({"url": url}) for _ in range(2))
         conf = {"schema.id.serializer": schema_registry.header_schema_id_serializer} if by_header else {}
         self.kind, self.value = kind, message_type()(**VALUE) if kind == "protobuf" else VALUE
         self.writer, self.reader = {
-            "avro": lambda: (avro.AvroSerializer(registry, ORDER, conf=conf), avro.AvroDeserializer(registry)),
+            "avro": lambda: (avro.AvroSerializer(registry, ORDER, conf=conf), avro.AvroDeserializer(other)),
             "json": lambda: (json_schema.JSONSerializer(JSON_SCHEMA, registry, conf=conf),
-                             json_schema.JSONDeserializer(None, schema_registry_client=registry)),
+                             json_schema.JSONDeserializer(None, schema_registry_client=other)),
             "protobuf": lambda: (protobuf.ProtobufSerializer(message_type(), registry, conf),
-                                 protobuf.ProtobufDeserializer(message_type(), schema_registry_client=registry)),
+                                 protobuf.ProtobufDeserializer(message_type(), schema_registry_client=other)),
         }[kind]()
 
     def write(self, topic):

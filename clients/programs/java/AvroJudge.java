@@ -64,7 +64,7 @@ public class AvroJudge {
             answer.put(role, schema.toString());
             return schema;
         } catch (RuntimeException refused) {
-            answer.put("error", refused.toString());
+            answer.put("error", answer.path("error").asText("") + refused);
             return null;
         }
     }

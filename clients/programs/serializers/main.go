@@ -37,7 +37,7 @@ const descriptor = `name: "order.proto" package: "shop" syntax: "proto3" message
 	field { name: "item" number: 1 label: LABEL_OPTIONAL type: TYPE_STRING }
 	field { name: "count" number: 2 label: LABEL_OPTIONAL type: TYPE_INT32 } }`
 
-var order = Order{Item: "tea", Count: 3}
+var order = Order{Item: "green tea", Count: 3}
 
 var schemas = map[string]sr.Schema{
 	"avro": {Type: sr.TypeAvro, Schema: `{"type":"record","name":"Order","fields":[

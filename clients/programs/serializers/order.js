@@ -16,7 +16,7 @@ async function main() {
   if (hex) return JSON.stringify(await registry.decode(Buffer.from(hex, 'hex')))
   const schema = { type: SchemaType[format.toUpperCase()], schema: SCHEMAS[format] }
   const { id } = await registry.register(schema, { subject: `${topic}-value` })
-  return (await registry.encode(id, { item: 'tea', count: 3 })).toString('hex')
+  return (await registry.encode(id, { item: 'green tea', count: 3 })).toString('hex')
 }
 
 main().then(console.log)

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chronik_client::admin::facts::Facts;
+use chronik_client::text::time;
 use chronik_client::{Address, Client, ClientOptions, Error, Security};
 use clap::Parser;
 
@@ -26,9 +27,9 @@ pub struct Connect {
     /// Separate from --bootstrap-server, because that option overrides a profile and the variable does not
     #[arg(long, env = "CHRONIK_BOOTSTRAP_SERVER", value_delimiter = ',', hide = true)]
     bootstrap_server_of_environment: Vec<Address>,
-    /// How long to try before giving up, in seconds
-    #[arg(long, default_value_t = 30, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
-    timeout: u64,
+    /// How long to try before giving up
+    #[arg(long, default_value = "30s", value_name = "DURATION", value_parser = time::timeout)]
+    timeout: Duration,
     #[command(flatten)]
     identity: Identity,
 }
@@ -143,7 +144,7 @@ impl Connect {
             bootstrap: self
                 .named_servers()
                 .map_or_else(|| LOCAL.parse().into_iter().collect(), <[Address]>::to_vec),
-            timeout: Duration::from_secs(self.timeout),
+            timeout: self.timeout,
             security: self.identity.security(),
         }
     }

@@ -38,9 +38,9 @@ pub struct Arguments {
     /// Fail if the node has another id
     #[arg(long, value_name = "ID")]
     node: Option<i32>,
-    /// Time limit, in seconds
-    #[arg(long, default_value_t = 5, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=600))]
-    timeout: u64,
+    /// Time limit
+    #[arg(long, default_value = "5s", value_name = "DURATION", value_parser = time::timeout)]
+    timeout: Duration,
     /// Retry for up to this long until the node serves requests, such as 30s or 2m; for scripts that have just started
     /// it
     #[arg(long, value_name = "DURATION", value_parser = time::duration)]
@@ -83,7 +83,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 }
 
 fn ask(arguments: &Arguments, address: &Address) -> Result<Healthy> {
-    let deadline = Instant::now() + Duration::from_secs(arguments.timeout);
+    let deadline = Instant::now() + arguments.timeout;
     let mut client = client_until(arguments, address, deadline);
     let kind = if arguments.controller { CONTROLLERS } else { BROKERS };
     let answer = client.call_any(VERSION_MAX, |version| {

@@ -24,6 +24,7 @@ mod format;
 mod group;
 mod health;
 mod interrupt;
+mod keyboard;
 mod log;
 mod metadata;
 mod metadata_source;
@@ -101,7 +102,7 @@ enum Command {
     Tier(tier::Arguments),
     /// List, add and delete ACLs, and explain why an operation is allowed or denied
     Acl(acl::Arguments),
-    /// Show the live write rate of each topic
+    /// Show live write and read rates and the lag of each topic; q quits
     Top(top::Arguments),
     /// Check whether a node serves requests; exit code 0 if it does
     Health(health::Arguments),

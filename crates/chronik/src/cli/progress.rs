@@ -77,29 +77,3 @@ fn bar(bytes_total: Option<u64>) -> ProgressBar {
     }
     bar
 }
-
-/// Formats a byte count in decimal units, such as `12.3 MB`.
-pub fn size(bytes: u64) -> String {
-    const UNITS: [&str; 5] = ["B", "kB", "MB", "GB", "TB"];
-    let mut amount = bytes as f64;
-    let mut unit = 0;
-    while amount >= 999.5 && unit + 1 < UNITS.len() {
-        amount /= 1000.0;
-        unit += 1;
-    }
-    if unit == 0 { format!("{bytes} B") } else { format!("{amount:.1} {}", UNITS[unit]) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::size;
-
-    #[test]
-    fn sizes_have_three_digits_and_a_unit() {
-        assert_eq!(size(0), "0 B");
-        assert_eq!(size(999), "999 B");
-        assert_eq!(size(1000), "1.0 kB");
-        assert_eq!(size(1_234_567), "1.2 MB");
-        assert_eq!(size(5_000_000_000_000), "5.0 TB");
-    }
-}

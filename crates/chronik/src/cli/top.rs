@@ -1,28 +1,30 @@
 //! `chronik top`: a periodically refreshed view of the cluster's nodes and the topics with the highest write rates.
 //!
-//! Rates are computed from end offsets and the leaders' log sizes, so the command works with any Kafka cluster.
+//! Rates are computed from end offsets, committed offsets and the leaders' log sizes, so the command works with any
+//! Kafka cluster. Internal topics are left out.
 
-use std::collections::BTreeMap;
-use std::thread;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use chronik_client::admin::group::{self, Totals};
 use chronik_client::admin::sizes::sizes;
-use chronik_client::text::time;
+use chronik_client::text::{size, time};
 use chronik_client::{Client, Topic};
 use chronik_types::NodeId;
 use rustix::termios::tcgetwinsize;
 use serde_json::json;
 
 use super::connect::Connect;
-use super::progress::size;
-use super::{Printer, print};
+use super::{Printer, keyboard, print};
 
 /// The screen size to assume when there is no terminal.
 const LINES: usize = 40;
 const COLUMNS: usize = 200;
 /// Limits the load that polling puts on the cluster.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// Consumers commit every five seconds by default, so what they read is averaged over at least this long.
+const READ_WINDOW: Duration = Duration::from_secs(10);
 /// Moves to the first line and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[2J";
 
@@ -45,6 +47,8 @@ struct Sample {
     /// The sum of each topic's end offsets.
     ends: BTreeMap<String, i64>,
     bytes: BTreeMap<String, u64>,
+    /// Each group's position and lag, by topic.
+    groups: BTreeMap<String, Totals>,
 }
 
 /// A topic's rates between two samples.
@@ -53,9 +57,13 @@ struct Row<'a> {
     records_per_second: f64,
     bytes_per_second: f64,
     bytes: Option<u64>,
+    /// How fast the committed offsets of all groups advance.
+    reads_per_second: f64,
+    /// The lag of the group that lags most; `None` if no group has offsets for the topic.
+    lag: Option<i64>,
 }
 
-/// Runs `chronik top` until it is interrupted or has shown `--count` updates.
+/// Runs `chronik top` until `q` is pressed, it is interrupted, or it has shown `--count` updates.
 ///
 /// # Errors
 /// The cluster is unreachable, or the interval is too short.
@@ -65,12 +73,11 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
     let mut client = arguments.connect.client();
     let is_watched = printer.is_terminal() && !printer.is_json();
-    let mut before = sample(&mut client)?;
+    let mut earlier = VecDeque::from([sample(&mut client)?]);
     let mut left = arguments.count.unwrap_or(u64::MAX);
-    while left > 0 {
-        thread::sleep(arguments.interval);
+    while left > 0 && !keyboard::wait_for_quit(arguments.interval) {
         let now = sample(&mut client)?;
-        let rows = rows(&before, &now);
+        let rows = rows(&earlier[0], &earlier[earlier.len() - 1], &now);
         if printer.is_json() {
             printer.item(&rows.iter().map(json).collect::<Vec<_>>())?;
         } else {
@@ -83,14 +90,18 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             }
         }
         printer.flush()?;
-        before = now;
+        earlier.push_back(now);
+        while earlier.get(1).is_some_and(|second| second.at.elapsed() + arguments.interval >= READ_WINDOW) {
+            earlier.pop_front();
+        }
         left -= 1;
     }
     Ok(())
 }
 
 fn sample(client: &mut Client) -> Result<Sample> {
-    let topics = client.retry(Client::all_topics)?;
+    let mut topics = client.retry(Client::all_topics)?;
+    topics.retain(|topic| !topic.is_internal);
     let partitions = |topic: &Topic| topic.partitions.iter().map(|partition| partition.index).collect();
     let wanted = topics.iter().map(|topic| (topic.name.clone(), partitions(topic))).collect();
     let mut ends = BTreeMap::new();
@@ -98,20 +109,39 @@ fn sample(client: &mut Client) -> Result<Sample> {
         *ends.entry(topic).or_insert(0) += end;
     }
     let bytes = sizes(client, &topics);
-    Ok(Sample { at: Instant::now(), topics, ends, bytes })
+    let (at, deadline) = (Instant::now(), client.deadline());
+    // The topics are shown even while a coordinator is away.
+    let listed = group::list(client).unwrap_or_default();
+    let groups = group::totals(client, &listed, None, deadline)?;
+    Ok(Sample { at, topics, ends, bytes, groups })
 }
 
-/// Computes each topic's rates, sorted with the busiest first.
-fn rows<'a>(before: &Sample, now: &'a Sample) -> Vec<Row<'a>> {
-    let seconds = now.at.duration_since(before.at).as_secs_f64().max(0.001);
+/// Computes each topic's rates, sorted with the busiest first. Writes count from `before`, and reads from `oldest`.
+fn rows<'a>(oldest: &Sample, before: &Sample, now: &'a Sample) -> Vec<Row<'a>> {
+    let since = |then: &Sample| now.at.duration_since(then.at).as_secs_f64().max(0.001);
+    let seconds = since(before);
+    let mut read: BTreeMap<&str, (f64, Option<i64>)> = BTreeMap::new();
+    for (group, totals) in &now.groups {
+        for (topic, total) in totals {
+            let (records, lag) = read.entry(topic).or_default();
+            // A partition's first commit is a jump, not a rate.
+            let then = oldest.groups.get(group).and_then(|totals| totals.get(topic));
+            let then = then.filter(|then| then.partitions == total.partitions).unwrap_or(total);
+            *records += total.position.saturating_sub(then.position).max(0) as f64;
+            *lag = (*lag).max(total.known_lag());
+        }
+    }
     // A new topic counts from zero. A topic that retention has shrunk gets a byte rate of zero, not a negative one.
     let row = |topic: &'a Topic| {
         let end = now.ends.get(&topic.name).copied().unwrap_or(0);
         let records = end - before.ends.get(&topic.name).copied().unwrap_or(0);
         let bytes = now.bytes.get(&topic.name).copied();
         let more = bytes.unwrap_or(0).saturating_sub(before.bytes.get(&topic.name).copied().unwrap_or(0));
+        let (read, lag) = read.get(topic.name.as_str()).copied().unwrap_or_default();
         Row {
             topic,
+            reads_per_second: read / since(oldest),
+            lag,
             records_per_second: records.max(0) as f64 / seconds,
             bytes_per_second: more as f64 / seconds,
             bytes,
@@ -143,12 +173,15 @@ fn screen(now: &Sample, rows: &[Row<'_>]) -> String {
             row.topic.name.clone(),
             format!("{:.0}", row.records_per_second),
             format!("{}/s", size(row.bytes_per_second as u64)),
+            format!("{:.0}", row.reads_per_second),
+            row.lag.map_or_else(|| "-".to_owned(), |lag| lag.to_string()),
             row.bytes.map_or_else(|| "-".to_owned(), size),
             row.topic.partitions.len().to_string(),
             under_replicated(row.topic).to_string(),
         ]
     };
-    let headings = ["TOPIC", "RECORDS/S", "WRITTEN", "SIZE", "PARTITIONS", "UNDER-REPLICATED"];
+    let headings =
+        ["TOPIC", "RECORDS/S", "WRITTEN", "READ/S", "MAX LAG", "SIZE", "PARTITIONS", "UNDER-REPLICATED"];
     head + &print::table(&headings, rows.iter().map(row).collect())
 }
 
@@ -167,6 +200,8 @@ fn json(row: &Row<'_>) -> serde_json::Value {
         "topic": row.topic.name,
         "recordsPerSecond": row.records_per_second,
         "bytesPerSecond": row.bytes_per_second,
+        "readsPerSecond": row.reads_per_second,
+        "maxLag": row.lag,
         "bytes": row.bytes,
         "underReplicated": under_replicated(row.topic),
     })

@@ -161,3 +161,27 @@ fn a_node_is_drained_while_another_is_down_and_an_interrupted_run_leaves_no_limi
     assert_eq!(lost.status.code(), Some(1), "{printed}");
     assert!(printed.contains("still has 2 partitions: 2 without a leader"), "{printed}");
 }
+
+#[test]
+fn one_partition_moves_and_a_stopped_broker_is_unregistered() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(1)[0]);
+    let one = member(dir.path(), 1, port);
+    let two = member(dir.path(), 2, port);
+    let run = |command: &str| one.try_run(&command.split(' ').collect::<Vec<_>>(), "");
+    let said = |command: &str| String::from_utf8(run(command).stderr).unwrap();
+    let partition = || {
+        let described = serde_json::from_slice::<Value>(&run("topic describe orders -o json").stdout);
+        described.unwrap()[0]["partitions"][0].clone()
+    };
+    one.run(&["topic", "create", "orders", "-r", "1"], "");
+    one.run(&["produce", "orders"], "a\n");
+    assert!(said("cluster move orders-1 --to 1").contains("there is no partition orders-1"));
+    assert!(said("cluster move orders-0 --to 1,1").contains("twice"));
+    assert!(said("cluster move orders-0 --to 9").contains("there is no broker 9"));
+    assert!(said("cluster move orders-0 --to 2,1 --execute").contains("changes from 1 to 2"));
+    wait_until("the new leader", || partition()["leader"] == 2);
+    two.stop();
+    wait_until("the refusal", || said("cluster unregister 2").contains("other brokers have their records"));
+    assert!(run("cluster move orders-0 --to 1 --execute").status.success());
+    assert_eq!(one.run(&["consume", "orders"], ""), "a\n");
+}

@@ -12,6 +12,7 @@ mod dev_cluster;
 mod history;
 mod mistakes;
 mod node;
+mod offsets;
 mod queues;
 mod recover;
 mod samples;

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use chronik_types::Millis;
 
 use crate::admin::group::Offsets;
-use crate::text::time;
+use crate::text::{is_number, time};
 use crate::{At, Client, Error, Isolation, Topic};
 
 /// The argument of `--from`.
@@ -24,17 +24,11 @@ impl FromStr for From {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let number = |digits: &str| {
-            let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-            is_number.then(|| digits.parse::<i64>().ok()).flatten()
-        };
+        let number = |digits: &str| is_number(digits).then(|| digits.parse::<i64>().ok()).flatten();
         match text {
             "beginning" | "earliest" => return Ok(From::Beginning),
             "end" | "latest" => return Ok(From::End),
             _ => {}
-        }
-        if let Some(millis) = text.strip_prefix('@').and_then(number) {
-            return Ok(From::Time(Millis(millis)));
         }
         if let Some(back) = text.strip_prefix('-').and_then(number) {
             return Ok(From::BeforeEnd(back));
@@ -42,8 +36,8 @@ impl FromStr for From {
         if let Some(offset) = number(text) {
             return Ok(From::Offset(offset));
         }
-        time::parse(text).map(From::Time).ok_or_else(|| {
-            "write beginning, end, an offset, -N (N before the end), @MILLISECONDS or a time such as 2026-03-01T12:00Z"
+        time::moment(text).map(From::Time).map_err(|_| {
+            "write beginning, end, an offset, -N (N before the end), or a time: 2026-03-01T12:00, -1h, @MILLISECONDS"
                 .into()
         })
     }

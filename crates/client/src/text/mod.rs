@@ -6,12 +6,46 @@ pub mod time;
 
 use anyhow::Result;
 
-/// Parses `key=value`.
+/// Parses `key=value`. The value of a setting in milliseconds or bytes may have a unit (`retention.ms=7d`,
+/// `segment.bytes=64MiB`), and is returned as the plain number that brokers take.
 pub fn setting(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=') {
-        Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.to_owned())),
-        _ => Err("write it as key=value, such as cleanup.policy=compact".into()),
-    }
+    let pair =
+        text.split_once('=').map(|(key, value)| (key.trim(), value)).filter(|(key, _)| !key.is_empty());
+    let (key, value) = pair.ok_or("write it as key=value, such as cleanup.policy=compact")?;
+    let plain = if is_number(value.trim()) {
+        None
+    } else if key.rsplit('.').next() == Some("ms") {
+        time::duration(value).ok().map(|duration| duration.as_millis().to_string())
+    } else if key.split('.').any(|word| word == "bytes") || key.ends_with(".throttled.rate") {
+        byte_count(value).ok().map(|bytes| bytes.to_string())
+    } else {
+        None
+    };
+    Ok((key.to_owned(), plain.unwrap_or_else(|| value.to_owned())))
+}
+
+/// Parses a size: a number of bytes, or a number with a decimal unit (`kB`, `MB`, `GB`, `TB`) or a binary one (`KiB`,
+/// `MiB`, `GiB`, `TiB`), in any letter case.
+///
+/// # Errors
+/// The text is no size, or the size is zero.
+pub fn byte_count(text: &str) -> Result<u64, String> {
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    let unit = unit.to_ascii_lowercase();
+    let (base, prefix) = match (unit.strip_suffix("ib"), unit.strip_suffix('b')) {
+        (Some(prefix), _) if !prefix.is_empty() => (1024_f64, Some(prefix)),
+        (_, prefix) => (1000_f64, prefix.or(unit.is_empty().then_some(""))),
+    };
+    let power = (0..).zip(["", "k", "m", "g", "t"]).find(|(_, known)| Some(*known) == prefix);
+    let bytes =
+        number.trim().parse::<f64>().ok().zip(power).map(|(count, (power, _))| count * base.powi(power));
+    let bytes = bytes.filter(|bytes| (1.0..=i64::MAX as f64).contains(bytes));
+    bytes.map(|bytes| bytes.round() as u64).ok_or_else(|| "write it as 4096, 500kB, 1MB or 2GiB".to_owned())
+}
+
+/// Returns whether `text` is a run of digits.
+pub(crate) fn is_number(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Returns `what`, with an `s` appended unless `number` is 1.
@@ -22,6 +56,18 @@ pub fn plural(number: usize, what: &str) -> String {
 /// Formats a count with its noun: `1 topic`, `3 topics`.
 pub fn counted(number: usize, what: &str) -> String {
     format!("{number} {}", plural(number, what))
+}
+
+/// Formats a byte count in binary units: `512 B`, `1.5 KiB`, `150 MiB`.
+pub fn size(bytes: u64) -> String {
+    const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+    let (mut value, mut unit) = (bytes as f64, 0);
+    while value >= 1023.5 && unit + 1 < UNITS.len() {
+        value /= 1024.0;
+        unit += 1;
+    }
+    let places = usize::from(unit > 0 && value < 99.95);
+    format!("{value:.places$} {}", UNITS[unit])
 }
 
 /// Formats the first few of `names`, and the number of the others: `a, b, c and 2 more`.
@@ -52,7 +98,39 @@ pub fn format_error(error: &anyhow::Error) -> String {
 mod tests {
     use anyhow::anyhow;
 
-    use super::setting;
+    use super::{byte_count, setting};
+
+    #[test]
+    fn sizes_have_decimal_or_binary_units() {
+        for (text, bytes) in [
+            ("7", 7),
+            ("7B", 7),
+            ("500kB", 500_000),
+            ("1mb", 1_000_000),
+            ("1.5 KiB", 1536),
+            ("2GiB", 2 << 30),
+        ] {
+            assert_eq!(byte_count(text), Ok(bytes), "{text}");
+        }
+        for bad in ["", "0", "-1", "MB", "1M", "1iB", "1PB", "inf", "1e3", "99999999TB"] {
+            assert!(byte_count(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_setting_with_a_unit_becomes_a_number() {
+        for (text, value) in [
+            ("retention.ms=7d", "604800000"),
+            ("retention.ms=30", "30"),
+            ("retention.ms=-1", "-1"),
+            ("retention.ms=soon", "soon"),
+            ("retention.bytes=1GB", "1000000000"),
+            ("retention.bytes=-1", "-1"),
+            ("ssl.key.password=7d", "7d"),
+        ] {
+            assert_eq!(setting(text).unwrap().1, value, "{text}");
+        }
+    }
 
     #[test]
     fn settings_are_key_and_value() {

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use chronik_types::Millis;
-use jiff::SignedDuration;
 use jiff::civil::DateTime;
+use jiff::{SignedDuration, Span, SpanRelativeTo};
+
+use super::is_number;
 
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
@@ -19,7 +21,7 @@ pub fn format(timestamp: Millis) -> String {
 }
 
 /// Reads a date (`2026-03-01`), with or without a time (`T12:00`, `T12:00:00`, `T12:00:00.250`) and a `Z`, in UTC.
-pub fn parse(text: &str) -> Option<Millis> {
+fn parse(text: &str) -> Option<Millis> {
     let text = text.strip_suffix('Z').unwrap_or(text).replacen(' ', "T", 1);
     let time: DateTime = text.parse().ok()?;
     // jiff accepts more forms, and would silently drop an offset such as `+02:00`.
@@ -27,18 +29,45 @@ pub fn parse(text: &str) -> Option<Millis> {
     is_known_form.then(|| Millis(time.duration_since(EPOCH).as_millis() as i64))
 }
 
-/// Parses a duration such as `30s`, `500ms`, `2m` or `1h`. A number without a unit means seconds.
-pub fn duration(text: &str) -> Result<Duration, String> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let unit = match &text[digits..] {
-        "ms" => 1,
-        "" | "s" => 1000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => return Err("write it as 30s, 500ms, 2m or 1h".to_owned()),
+/// Parses a point in time: a date in UTC (`2026-03-01`, `2026-03-01T12:00`), a duration before now (`-1h`), or
+/// milliseconds since the epoch (`@1772323200000`).
+///
+/// # Errors
+/// The text is none of these. The message shows the forms.
+pub fn moment(text: &str) -> Result<Millis, String> {
+    let since_epoch = || text.strip_prefix('@').filter(|digits| is_number(digits))?.parse().ok();
+    // `-10` counts records where offsets are allowed too, so it is never ten seconds.
+    let ago = || {
+        let back = duration(text.strip_prefix('-').filter(|back| !is_number(back))?).ok()?;
+        Some(crate::clock::now().0 - i64::try_from(back.as_millis()).ok()?)
     };
-    let count = text[..digits].parse::<u32>().map_err(|_| "write it as 30s, 500ms, 2m or 1h".to_owned())?;
-    Ok(Duration::from_millis(u64::from(count) * unit))
+    let found = since_epoch().or_else(ago).map(Millis).or_else(|| parse(text));
+    found.ok_or_else(|| "write it as 2026-03-01T12:00 (UTC), -1h (an hour ago) or @MILLISECONDS".to_owned())
+}
+
+/// Parses a duration: `500ms`, `30s`, `1h30m`, `7d`, or ISO 8601 as in Kafka's tools (`P7D`). A number without a unit
+/// means seconds.
+///
+/// # Errors
+/// The text is no duration, is negative, or counts months or years, which vary in length.
+pub fn duration(text: &str) -> Result<Duration, String> {
+    let parsed = if is_number(text) {
+        text.parse::<u32>().ok().map(|seconds| Duration::from_secs(seconds.into()))
+    } else {
+        let span = text.parse::<Span>().ok();
+        span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok())
+    };
+    parsed.ok_or_else(|| "write it as 500ms, 30s, 1h30m or 7d".to_owned())
+}
+
+/// Parses a [`duration`] for which a command may wait.
+///
+/// # Errors
+/// It is no duration, zero, or longer than a day.
+pub fn timeout(text: &str) -> Result<Duration, String> {
+    let timeout = duration(text)?;
+    let is_in_range = !timeout.is_zero() && timeout.as_secs() <= 86_400;
+    if is_in_range { Ok(timeout) } else { Err("it must be more than zero, and at most 1d".to_owned()) }
 }
 
 /// Formats the time from `then` to `now` in its two largest units: `45s`, `3m 20s`, `2h 5m`, `4d 1h`.
@@ -55,7 +84,7 @@ pub fn age(then: Millis, now: Millis) -> String {
 mod tests {
     use chronik_types::Millis;
 
-    use super::{age, duration, format, parse};
+    use super::{age, duration, format, moment, parse};
 
     #[test]
     fn an_age_has_two_units_and_is_never_negative() {
@@ -65,13 +94,31 @@ mod tests {
 
     #[test]
     fn a_duration_has_a_unit_or_is_in_seconds() {
-        for (text, millis) in
-            [("30", 30_000), ("30s", 30_000), ("500ms", 500), ("2m", 120_000), ("1h", 3_600_000)]
-        {
+        for (text, millis) in [
+            ("30", 30_000),
+            ("500ms", 500),
+            ("1.5s", 1500),
+            ("2m", 120_000),
+            ("1h30m", 5_400_000),
+            ("7d", 604_800_000),
+            ("P7D", 604_800_000),
+            ("PT1H30M", 5_400_000),
+        ] {
             assert_eq!(duration(text).unwrap().as_millis(), millis, "{text}");
         }
-        for bad in ["", "s", "-1s", "1.5s", "1d", "99999999999s"] {
+        for bad in ["", "s", "-1s", "1mo", "1y", "P", "P1H", "99999999999"] {
             assert!(duration(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_moment_is_a_date_or_a_time_ago() {
+        assert_eq!(moment("2026-03-01"), Ok(Millis(1_772_323_200_000)));
+        assert_eq!(moment("@1772323200000"), Ok(Millis(1_772_323_200_000)));
+        let (before, found, after) = (crate::clock::now(), moment("-1h").unwrap(), crate::clock::now());
+        assert!((before.0..=after.0).contains(&(found.0 + 3_600_000)));
+        for bad in ["", "-", "-10", "--1h", "1h", "@", "@-1"] {
+            assert!(moment(bad).is_err(), "{bad}");
         }
     }
 

@@ -1,10 +1,12 @@
 //! `chronik acl add` and `delete`.
 
 use anyhow::{Result, bail};
+use chronik_client::admin::credentials;
 use chronik_client::text::acl::{Resource, User, operation, resource, word};
+use chronik_client::{Client, Error};
 use chronik_state::acl::{Acl, WILDCARD};
 use chronik_types::Network;
-use chronik_types::acl::{Operation, Permission};
+use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
 use serde_json::json;
 
 use crate::cli::Printer;
@@ -76,6 +78,9 @@ pub fn add(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             printer.line(describe_acl(acl))?;
         }
     }
+    for note in unknown_names(&mut client, arguments) {
+        eprintln!("note: {}", printable(&note));
+    }
     if !arguments.deny {
         let all = client.acls().unwrap_or_default();
         for denying in acls.iter().filter_map(|acl| super::why::denied_by(&all, acl)) {
@@ -84,6 +89,30 @@ pub fn add(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
     let added: Vec<String> = acls.iter().map(ToString::to_string).collect();
     if printer.is_json() { printer.document(&json!({ "added": added })) } else { Ok(()) }
+}
+
+/// Returns a sentence for a user and for a topic that the cluster does not know, which is often a typing mistake.
+fn unknown_names(client: &mut Client, arguments: &Arguments) -> Vec<String> {
+    let mut notes = Vec::new();
+    // Only SCRAM users can be listed. A cluster without any knows its users in another way.
+    let users = credentials::find(client, None).ok().flatten().unwrap_or_default();
+    if let Some(name) = arguments.user.0.strip_prefix("User:")
+        && !users.is_empty()
+        && ![WILDCARD, "ANONYMOUS"].contains(&name)
+        && !name.contains('=')
+        && !users.iter().any(|user| user.name == name)
+    {
+        notes.push(format!("there is no SCRAM user {name}; see `chronik user list`"));
+    }
+    let Resource { kind, pattern, name } = &arguments.resource;
+    if *kind == ResourceType::Topic
+        && *pattern == PatternType::Literal
+        && name != WILDCARD
+        && let Err(Error::MissingTopic { .. }) = client.existing_topics(&[name])
+    {
+        notes.push(format!("there is no topic {name}; the ACL applies once it is created"));
+    }
+    notes
 }
 
 /// Runs `chronik acl delete`.

@@ -1,10 +1,10 @@
-//! `chronik cluster drain` and `rebalance`: show a reassignment plan and, with `--execute`, run it.
+//! `chronik cluster drain`, `rebalance` and `move`: show a reassignment plan and, with `--execute`, run it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use chronik_client::Client;
-use chronik_client::text::counted;
+use chronik_client::text::{byte_count, counted};
 use serde_json::{Value, json};
 
 use super::observe::{Observed, observe};
@@ -12,6 +12,7 @@ use super::plan::{self, Brokers, Move, Name, Placed};
 use super::{cordon, disks, execute, throttle};
 use crate::cli::connect::Connect;
 use crate::cli::interrupt;
+use crate::cli::partition_name::PartitionName;
 use crate::cli::print::Printer;
 
 #[derive(clap::Args)]
@@ -35,12 +36,23 @@ pub struct Rebalance {
 }
 
 #[derive(clap::Args)]
+pub struct MoveOne {
+    /// The partition, such as orders-0
+    partition: PartitionName,
+    /// The brokers that are to hold its replicas, separated by commas; the first is the preferred leader
+    #[arg(long, required = true, value_name = "BROKERS", value_delimiter = ',')]
+    to: Vec<i32>,
+    #[command(flatten)]
+    execution: Execution,
+}
+
+#[derive(clap::Args)]
 pub struct Execution {
     /// Execute the plan instead of only showing it. Safe to interrupt: run the same command again to resume
     #[arg(long)]
     pub execute: bool,
-    /// Throttle for the moves, in bytes per second per broker [default: no limit]
-    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    /// Throttle for the moves, per second and broker, such as 50MB [default: no limit]
+    #[arg(long, value_name = "SIZE", value_parser = byte_count)]
     pub throttle: Option<u64>,
     /// Maximum number of partitions to move at a time
     #[arg(long, value_name = "PARTITIONS", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
@@ -56,6 +68,8 @@ struct Plan {
     in_progress: BTreeSet<Name>,
     /// Moves that are skipped because the partition has no leader to copy from.
     left_out: Vec<Move>,
+    /// Set if the plan is for one partition. The leaders of others are then left as they are.
+    only: Option<Name>,
 }
 
 impl Plan {
@@ -66,7 +80,7 @@ impl Plan {
         };
         let leaderless = names(|partition| partition.leader.is_none());
         let (left_out, moves) = moves.into_iter().partition(|one| leaderless.contains(&one.name));
-        Plan { hand_over, moves, in_progress: names(|partition| partition.is_moving), left_out }
+        Plan { hand_over, moves, in_progress: names(|partition| partition.is_moving), left_out, only: None }
     }
 }
 
@@ -76,10 +90,7 @@ pub fn drain(arguments: &Drain, printer: &mut Printer) -> Result<()> {
     }
     let (node, mut client) = (arguments.node, arguments.execution.connect.client());
     let observed = observe(&mut client)?;
-    if !observed.known.contains(&node) {
-        let known: Vec<String> = observed.known.iter().map(ToString::to_string).collect();
-        bail!("there is no broker {node}; the brokers are {}", known.join(", "));
-    }
+    check_known(&observed, node)?;
     let plan = plan_drain(node, &observed, &open_brokers(&mut client, &observed))?;
     let mut is_cordoned = false;
     // Kafka's controller does not reorder a replica list that has a cordoned broker, so the leaderships go first.
@@ -107,6 +118,45 @@ pub fn drain(arguments: &Drain, printer: &mut Printer) -> Result<()> {
         } else {
             format!("node {node} is empty; stop it before new topics are placed on it")
         })?;
+    }
+    Ok(())
+}
+
+fn check_known(observed: &Observed, node: i32) -> Result<()> {
+    if !observed.known.contains(&node) {
+        let known: Vec<String> = observed.known.iter().map(ToString::to_string).collect();
+        bail!("there is no broker {node}; the brokers are {}", known.join(", "));
+    }
+    Ok(())
+}
+
+pub fn move_one(arguments: &MoveOne, printer: &mut Printer) -> Result<()> {
+    let MoveOne { partition, to, execution } = arguments;
+    let mut client = execution.connect.client();
+    let observed = observe(&mut client)?;
+    let name = (partition.topic.clone(), partition.index);
+    let Some(placed) = observed.partitions.iter().find(|placed| placed.name == name) else {
+        bail!("there is no partition {partition}; see `chronik topic describe {}`", partition.topic);
+    };
+    for (at, id) in to.iter().enumerate() {
+        check_known(&observed, *id)?;
+        if to[..at].contains(id) {
+            bail!("--to names broker {id} twice");
+        }
+        if !placed.replicas.contains(id) && !observed.brokers.0.contains_key(id) {
+            bail!("broker {id} is down, so nothing can be copied to it");
+        }
+    }
+    if to.len() != placed.replicas.len() {
+        eprintln!("note: the replication factor changes from {} to {}", placed.replicas.len(), to.len());
+    }
+    let one = Move { name: name.clone(), from: placed.replicas.clone(), to: to.clone() };
+    let mut plan = Plan::new(&observed, Vec::new(), Vec::from_iter((one.from != one.to).then_some(one)));
+    plan.in_progress.retain(|other| *other == name);
+    plan.only = Some(name);
+    let is_done = run(execution, &mut client, printer, (&observed, &plan), |_| ())?;
+    if execution.execute && !is_done {
+        bail!("{partition} is not yet on the brokers that were asked for, or not led by the first");
     }
     Ok(())
 }
@@ -176,6 +226,7 @@ fn run(
     before_copying(client);
     match execution.throttle {
         Some(rate) => throttle::limit(client, observed, &plan.moves, rate)?,
+        None if plan.only.is_some() => {}
         // Remove any throttle that an interrupted run left behind.
         None => throttle::lift(client, observed)?,
     }
@@ -199,6 +250,7 @@ fn run(
     let to_elect = partitions.iter().filter(|partition| {
         partition.leader != partition.replicas.first().copied() || moved.contains(&partition.name)
     });
+    let to_elect = to_elect.filter(|partition| plan.only.as_ref().is_none_or(|only| *only == partition.name));
     let unable = execute::elect(client, to_elect.map(|partition| &partition.name))?;
     if let Some((topic, index)) = unable.first() {
         eprintln!(
@@ -238,7 +290,7 @@ fn show(plan: &Plan, executes: bool, printer: &mut Printer) -> Result<()> {
         printer.table(&["PARTITION", "REPLICAS", "TARGET", "STEP"], rows.collect())?;
     }
     printer.line(format!(
-        "{} to hand over, {} to move (new copies: {added}), {} already in progress",
+        "{} to hand over, {} to move (new replicas: {added}), {} already in progress",
         counted(plan.hand_over.len(), "leadership"),
         counted(plan.moves.len(), "partition"),
         plan.in_progress.len(),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, anyhow, bail};
-use chronik_client::text::{counted, named};
+use chronik_client::text::{counted, named, size};
 use chronik_client::{Client, LogDir, Owner, Replica, Wanted};
 use chronik_types::NodeId;
 use serde_json::json;
@@ -20,7 +20,6 @@ use super::plan::Name;
 use super::plan::disks::{self, Disk, DiskMove};
 use crate::cli::interrupt;
 use crate::cli::print::Printer;
-use crate::cli::progress::size;
 
 const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 

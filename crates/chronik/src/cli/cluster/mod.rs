@@ -38,6 +38,8 @@ enum Command {
     Uncordon(cordon::Uncordon),
     /// Spread replicas and leaderships evenly over the nodes, or over each node's disks, with as few moves as possible
     Rebalance(balance::Rebalance),
+    /// Move one partition to other brokers, or change its preferred leader
+    Move(balance::MoveOne),
     /// Unregister a broker or a controller that will not come back
     Unregister(unregister::Arguments),
     /// Show the levels of the cluster's features, such as metadata.version, and change them after an upgrade
@@ -54,6 +56,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         Command::Drain(arguments) => balance::drain(arguments, printer),
         Command::Uncordon(arguments) => cordon::uncordon(arguments, printer),
         Command::Rebalance(arguments) => balance::rebalance(arguments, printer),
+        Command::Move(arguments) => balance::move_one(arguments, printer),
         Command::Unregister(arguments) => unregister::run(arguments, printer),
         Command::Features(arguments) => features::run(arguments, printer),
         Command::Why(arguments) => why::run(arguments, printer),

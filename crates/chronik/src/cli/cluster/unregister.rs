@@ -20,7 +20,7 @@ pub struct Arguments {
     /// Unregister it as a controller, not as a broker, so that it no longer holds back upgrades of features
     #[arg(long, conflicts_with = "force")]
     controller: bool,
-    /// Unregister it even if it has the only copy of some records, which are then lost
+    /// Unregister it even if partitions still have replicas on it
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -75,13 +75,20 @@ fn unregister_broker(client: &mut Client, id: NodeId, force: bool) -> Result<()>
     }
     let topics = client.retry(Client::all_topics)?;
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
-    let count = partitions.filter(|partition| partition.replicas.contains(&id.0)).count();
-    if count > 0 && !force {
-        bail!(
-            "{} on broker {id}: move them with `chronik cluster drain {id} --execute`, or use \
-             --force to lose them",
-            counted(count, "replica")
-        );
+    let held: Vec<_> = partitions.filter(|partition| partition.replicas.contains(&id.0)).collect();
+    if !held.is_empty() && !force {
+        let replicas = counted(held.len(), "replica");
+        match held.iter().filter(|partition| partition.leader.is_none()).count() {
+            0 => bail!(
+                "{replicas} on broker {id}: other brokers have their records, so `chronik cluster drain {id} --execute` \
+                 replaces them. With --force their partitions stay under-replicated"
+            ),
+            offline => bail!(
+                "{replicas} on broker {id}, and no other in-sync replica for {offline} of them: start the broker and \
+                 run `chronik cluster drain {id} --execute`. With --force those partitions stay offline, and records \
+                 that only this broker has are lost"
+            ),
+        }
     }
     client.retry(|client| {
         let request = UnregisterBrokerRequest { broker_id: id };

@@ -37,7 +37,7 @@ pub struct Arguments {
     /// Partitions to read, separated by commas [default: all]
     #[arg(long, short, value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     partition: Vec<i32>,
-    /// Where to start: beginning, end, an offset, -N (N before the end), @MILLISECONDS or 2026-03-01T12:00Z
+    /// Where to start: beginning, end, an offset, -N (N before the end), or a time: 2026-03-01T12:00 (UTC), -1h, @MILLIS
     #[arg(long, default_value = "beginning", allow_hyphen_values = true, value_name = "PLACE")]
     from: From,
     /// Where to stop, if that is before the current end; takes the same values as --from

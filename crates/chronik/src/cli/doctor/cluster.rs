@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 
 use chronik_client::admin::facts::{Facts, QuorumStatus};
 use chronik_client::admin::quorum::{Quorum, describe};
-use chronik_client::text::{counted, named};
+use chronik_client::text::{counted, named, size};
 use chronik_client::{Client, ClientOptions, Topic};
 use chronik_types::NodeId;
 
 use super::{Finding, Severity, dead_letters, tier};
 use crate::cli::connect::Connect;
-use crate::cli::progress::size;
 
 /// A larger clock skew distorts timestamps and retention.
 const SKEW_MS: i64 = 5_000;

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use chronik_client::text::size;
 use chronik_config::{Layers, Severity};
 use chronik_server::config::Loaded;
 use chronik_server::config::validate::validate;
@@ -10,7 +11,6 @@ use rustix::fs::{FsWord, StatVfs, statfs, statvfs};
 use rustix::process::{Resource, getrlimit};
 
 use super::Finding;
-use crate::cli::progress::size;
 
 /// The recommended open file limit: enough for 13,000 clients and any number of partitions.
 const OPEN_FILES: u64 = 20_000;

@@ -6,6 +6,7 @@ mod delete;
 mod describe;
 mod lag;
 mod list;
+mod offsets;
 mod queue;
 mod redrive;
 mod reset;
@@ -23,7 +24,7 @@ pub struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// List the groups of the cluster
+    /// List the groups of the cluster, with their members and lag
     List(list::Arguments),
     /// Show the state of groups, their members and settings, the queue of a share group, and the tasks and topology of
     /// a streams group
@@ -36,6 +37,10 @@ enum Command {
     Redrive(redrive::Arguments),
     /// Reset the offsets of a group without members; a dry run unless --execute is given
     Reset(reset::Arguments),
+    /// Copy the committed offsets of a group to another one, which has no members
+    CopyOffsets(offsets::Copy),
+    /// Delete a group's committed offsets for topics that its members no longer read
+    DeleteOffsets(offsets::Delete),
     /// Delete groups without members, and their offsets
     Delete(delete::Arguments),
 }
@@ -48,6 +53,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         Command::Alter(arguments) => alter::run(arguments, printer),
         Command::Redrive(arguments) => redrive::run(arguments, printer),
         Command::Reset(arguments) => reset::run(arguments, printer),
+        Command::CopyOffsets(arguments) => offsets::copy(arguments, printer),
+        Command::DeleteOffsets(arguments) => offsets::delete(arguments, printer),
         Command::Delete(arguments) => delete::run(arguments, printer),
     }
 }

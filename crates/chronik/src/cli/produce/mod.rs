@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, anyhow, bail};
 use chronik_client::records::{Partitioner, Sender, SenderOptions};
+use chronik_client::text::size;
 use chronik_client::{Error, clock};
 use chronik_log::batch::{Codec, Compression, NewRecord};
 use serde_json::json;
@@ -18,7 +19,7 @@ use input::{Format, Lines};
 use super::Printer;
 use super::candidates::topics;
 use super::connect::Connect;
-use super::progress::{Progress, size};
+use super::progress::Progress;
 use super::registry::Location;
 
 #[derive(clap::Args)]
@@ -64,12 +65,17 @@ pub struct Arguments {
     #[arg(long, short, value_parser = codec, default_value = "none", value_name = "none|gzip|snappy|lz4|zstd")]
     compression: Compression,
     /// Send a batch when it holds this many bytes
-    #[arg(long, default_value_t = 500_000, value_parser = clap::value_parser!(u32).range(1..=100_000_000))]
-    batch_bytes: u32,
+    #[arg(long, default_value = "500kB", value_name = "SIZE", value_parser = batch_size)]
+    batch_bytes: usize,
     #[command(flatten)]
     location: Location,
     #[command(flatten)]
     connect: Connect,
+}
+
+fn batch_size(text: &str) -> Result<usize, String> {
+    let bytes = chronik_client::text::byte_count(text)?;
+    if bytes > 100_000_000 { Err("a batch holds at most 100MB".to_owned()) } else { Ok(bytes as usize) }
 }
 
 /// Kafka's `acks`.
@@ -112,7 +118,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             Acks::None => 0,
         },
         compression: arguments.compression,
-        batch_bytes_max: arguments.batch_bytes as usize,
+        batch_bytes_max: arguments.batch_bytes,
         timeout_ms: i32::try_from(connect.timeout.as_millis()).unwrap_or(i32::MAX),
     };
     let encoders = Encoder::all(arguments)?;

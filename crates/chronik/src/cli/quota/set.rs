@@ -1,6 +1,7 @@
 //! `chronik quota set`.
 
 use anyhow::Result;
+use chronik_client::text::byte_count;
 use chronik_client::text::quota::whom;
 use serde_json::json;
 
@@ -21,10 +22,14 @@ pub struct Arguments {
 }
 
 fn limit(text: &str) -> Result<(String, f64), String> {
-    let (name, value) =
-        text.split_once('=').ok_or("write LIMIT=NUMBER, such as producer_byte_rate=1048576")?;
-    let value = value.parse().map_err(|_| format!("{text}: {value:?} is not a number"))?;
-    Ok((key(name)?, value))
+    let (name, value) = text.split_once('=').ok_or("write LIMIT=NUMBER, such as producer_byte_rate=1MB")?;
+    let name = key(name)?;
+    let value = match value.parse() {
+        Ok(number) => number,
+        Err(_) if name.ends_with("_byte_rate") => byte_count(value)? as f64,
+        Err(_) => return Err(format!("{text}: {value:?} is not a number")),
+    };
+    Ok((name, value))
 }
 
 /// Runs `chronik quota set`.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use chronik_client::admin::tier::{ENABLE_KEY, TieredTopic, tiered};
-use chronik_client::text::counted;
+use chronik_client::text::{counted, size};
 use chronik_client::{Client, Owner, Topic};
 use chronik_log::staging_room;
 use chronik_types::{NodeId, PartitionIndex};
@@ -19,7 +19,7 @@ use serde_json::json;
 use crate::cli::Printer;
 use crate::cli::candidates::topics;
 use crate::cli::connect::Connect;
-use crate::cli::progress::{Progress, size};
+use crate::cli::progress::Progress;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const DESCRIBE_VERSION_MAX: i16 = 5;

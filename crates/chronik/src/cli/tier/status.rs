@@ -3,14 +3,13 @@
 use anyhow::{Result, ensure};
 use chronik_client::Client;
 use chronik_client::admin::tier::{Status, TieredPartition, TieredTopic, tiered};
-use chronik_client::text::time;
+use chronik_client::text::{size, time};
 use chronik_types::Millis;
 use serde_json::{Value, json};
 
 use crate::cli::Printer;
 use crate::cli::candidates::topics;
 use crate::cli::connect::Connect;
-use crate::cli::progress::size;
 
 const AMOUNTS: [&str; 5] = ["LOCAL", "REMOTE", "SEGMENTS", "LAG", "LAG TIME"];
 

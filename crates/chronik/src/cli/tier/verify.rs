@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result, ensure};
 use chronik_client::admin::tier::tiered;
 use chronik_client::records::CatalogReader;
-use chronik_client::text::counted;
+use chronik_client::text::{counted, size};
 use chronik_client::{At, Client, Topic, by_topic};
 use chronik_runtime::store::Object;
 use chronik_tier::bucket::{Bucket, Error};
@@ -22,7 +22,6 @@ use crate::cli::Printer;
 use crate::cli::candidates::topics;
 use crate::cli::connect::Connect;
 use crate::cli::print::printable;
-use crate::cli::progress::size;
 
 /// The most foreign objects that the text names.
 const FOREIGN_NAMED_MAX: usize = 20;

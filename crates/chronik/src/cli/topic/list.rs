@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use chronik_client::admin::facts::brokers;
 use chronik_client::admin::sizes::sizes;
+use chronik_client::text::size;
 use chronik_client::{Client, Topic};
 use serde_json::json;
 
 use crate::cli::Printer;
 use crate::cli::connect::Connect;
-use crate::cli::progress::size;
 
 #[derive(clap::Args)]
 pub struct Arguments {

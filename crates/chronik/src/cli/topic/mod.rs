@@ -1,10 +1,11 @@
-//! `chronik topic`: create, list, describe, alter and delete topics.
+//! `chronik topic`: create, list, describe, alter, trim and delete topics.
 
 mod alter;
 mod create;
 mod delete;
 mod describe;
 mod list;
+mod trim;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -27,6 +28,8 @@ enum Command {
     Describe(describe::Arguments),
     /// Change the settings of a topic, or add partitions
     Alter(alter::Arguments),
+    /// Delete the oldest records of a topic, or all of them; a dry run unless --execute is given
+    Trim(trim::Arguments),
     /// Delete topics and all their records
     Delete(delete::Arguments),
 }
@@ -37,6 +40,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         Command::List(arguments) => list::run(arguments, printer),
         Command::Describe(arguments) => describe::run(arguments, printer),
         Command::Alter(arguments) => alter::run(arguments, printer),
+        Command::Trim(arguments) => trim::run(arguments, printer),
         Command::Delete(arguments) => delete::run(arguments, printer),
     }
 }

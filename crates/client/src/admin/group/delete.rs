@@ -1,10 +1,12 @@
-//! DeleteGroups (42).
+//! DeleteGroups (42) and OffsetDelete (47).
 
 use anyhow::Result;
-use chronik_wire::messages::DeleteGroupsRequest;
+use chronik_types::PartitionIndex;
+use chronik_wire::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
+use chronik_wire::messages::{DeleteGroupsRequest, OffsetDeleteRequest};
 
-use super::coordinator;
-use crate::{Client, Error};
+use super::{Offsets, coordinator};
+use crate::{Client, Error, by_topic};
 
 /// Deletes a group and its offsets.
 ///
@@ -18,4 +20,25 @@ pub fn delete(client: &mut Client, group: &str) -> Result<(), Error> {
         let result = deleted.results.into_iter().next().unwrap_or_default();
         Error::check(format!("delete group {group}"), result.error_code, result.error_message.as_deref())
     })
+}
+
+/// Deletes the committed offsets of a group for the partitions of `offsets`, one topic after the other.
+///
+/// # Errors
+/// A member of the group is subscribed to a topic. The offsets of the topics before it are deleted by then.
+pub fn delete_offsets(client: &mut Client, group: &str, offsets: &Offsets) -> Result<(), Error> {
+    for (topic, indexes) in by_topic(offsets.keys().map(|(topic, index)| (topic.as_str(), *index))) {
+        let partition = |index| OffsetDeleteRequestPartition { partition_index: PartitionIndex(index) };
+        let partitions = indexes.into_iter().map(partition).collect();
+        let topics = vec![OffsetDeleteRequestTopic { name: topic.as_str().into(), partitions }];
+        let request = OffsetDeleteRequest { group_id: group.into(), topics };
+        client.retry(|client| {
+            let node = coordinator::find(client, group)?;
+            let answer = client.call_node(node, 0, |_| request.clone())?;
+            let codes = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
+            let subject = format!("delete offsets of group {group} for topic {topic}");
+            codes.chain([answer.error_code]).try_for_each(|code| Error::check(subject.clone(), code, None))
+        })?;
+    }
+    Ok(())
 }

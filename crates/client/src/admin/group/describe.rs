@@ -7,11 +7,17 @@ use std::collections::BTreeMap;
 use anyhow::{Result, bail};
 use chronik_coordinator::group::read_assignment;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
-use chronik_wire::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
+use chronik_wire::messages::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, ShareGroupDescribeRequest,
+    StreamsGroupDescribeRequest,
+};
 
 use super::streams::{Instance, Topology};
-use super::{coordinator, share, streams};
+use super::{Listed, coordinator, share, streams};
 use crate::{Client, Error, Owner, Source};
+
+/// The most groups that one request describes.
+const GROUPS_MAX: usize = 250;
 
 /// The type of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,6 +114,40 @@ pub fn describe_if_exists(client: &mut Client, group: &str) -> Result<Option<Des
         // Before version 6, DescribeGroups calls an unknown group dead.
         described => described.map(|found| Some(found).filter(|found| found.state != "Dead")),
     }
+}
+
+/// Returns the number of members of each group. A group is missing if its coordinator refuses or does not answer.
+pub fn member_counts(client: &mut Client, groups: &[Listed]) -> BTreeMap<String, usize> {
+    let mut counts = BTreeMap::new();
+    let mut to_ask: BTreeMap<(NodeId, &str), Vec<_>> = BTreeMap::new();
+    for listed in groups {
+        if listed.state == "Empty" {
+            counts.insert(listed.group.clone(), 0);
+        } else {
+            to_ask.entry((listed.coordinator, &listed.kind)).or_default().push(listed.group.as_str().into());
+        }
+    }
+    // The four responses have the same fields, but no common type.
+    macro_rules! count {
+        ($node:expr, $version:expr, $request:expr) => {{
+            let answer = client.call_node($node, $version, |_| $request).unwrap_or_default();
+            let known = answer.groups.iter().filter(|group| group.error_code.is_none());
+            counts.extend(known.map(|group| (group.group_id.to_string(), group.members.len())));
+        }};
+    }
+    for ((node, kind), names) in to_ask {
+        for group_ids in names.chunks(GROUPS_MAX).map(<[_]>::to_vec) {
+            match kind {
+                "consumer" => {
+                    count!(node, 1, ConsumerGroupDescribeRequest { group_ids, ..Default::default() });
+                }
+                "share" => count!(node, 1, ShareGroupDescribeRequest { group_ids, ..Default::default() }),
+                "streams" => count!(node, 1, StreamsGroupDescribeRequest { group_ids, ..Default::default() }),
+                _ => count!(node, 6, DescribeGroupsRequest { groups: group_ids, ..Default::default() }),
+            }
+        }
+    }
+    counts
 }
 
 /// Returns the settings that are set for the group itself, by name; `None` if the client may not see them, or the

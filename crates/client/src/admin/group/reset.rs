@@ -5,8 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context, Result, bail};
-use jiff::{Span, SpanRelativeTo};
+use anyhow::{Context, Result, anyhow, bail};
 
 use super::{Kind, check_empty, coordinator, share};
 use crate::text::time;
@@ -28,10 +27,10 @@ pub struct To {
     /// By this many records; a negative number moves back
     #[arg(long, value_name = "RECORDS", allow_hyphen_values = true)]
     pub shift_by: Option<i64>,
-    /// To the first record at or after this time: 2026-03-01T12:00 (UTC)
-    #[arg(long, value_name = "TIME")]
+    /// To the first record at or after this time: 2026-03-01T12:00 (UTC), or -1h for an hour ago
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     pub to_datetime: Option<String>,
-    /// To the first record not older than this: ISO 8601, such as P7D or PT1H30M
+    /// To the first record not older than this, such as 7d or 1h30m
     #[arg(long, value_name = "DURATION")]
     pub by_duration: Option<String>,
     /// To the committed offset; nothing changes
@@ -157,34 +156,9 @@ fn moves_in(client: &mut Client, all: &Wanted, to: &To, current: &Current) -> Re
 /// Returns the time given by `--to-datetime` or `--by-duration`, in milliseconds since the epoch.
 fn timestamp(to: &To) -> Result<Option<i64>> {
     if let Some(text) = &to.to_datetime {
-        let millis =
-            time::parse(text).with_context(|| format!("`{text}` is not a time such as 2026-03-01T12:00"))?;
-        return Ok(Some(millis.0));
+        return Ok(Some(time::moment(text).map_err(|forms| anyhow!("`{text}` is not a time; {forms}"))?.0));
     }
     let Some(text) = &to.by_duration else { return Ok(None) };
-    let back =
-        duration_ms(text).with_context(|| format!("`{text}` is not a duration such as P7D or PT1H30M"))?;
-    Ok(Some(crate::clock::now().0 - back))
-}
-
-/// Parses an ISO 8601 duration such as `P7D`, `PT1H30M`, `P1DT12H` or `PT30S`.
-fn duration_ms(text: &str) -> Option<i64> {
-    // Without the `P`, jiff would also take negative durations and its own format (`7d`).
-    let span: Span = text.starts_with('P').then(|| text.parse().ok())??;
-    span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.as_millis().try_into().ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::duration_ms;
-
-    #[test]
-    fn durations_are_iso_8601() {
-        assert_eq!(duration_ms("P7D"), Some(7 * 86_400_000));
-        assert_eq!(duration_ms("PT1H30M"), Some(5_400_000));
-        assert_eq!(duration_ms("P1DT2S"), Some(86_402_000));
-        for wrong in ["", "P", "7D", "PT", "P1H", "PT1D", "P1", "P1DT"] {
-            assert!(duration_ms(wrong).is_none_or(|_| wrong == "P1DT"), "{wrong}");
-        }
-    }
+    let back = time::duration(text).map_err(|forms| anyhow!("`{text}` is not a duration; {forms}"))?;
+    Ok(Some(crate::clock::now().0 - i64::try_from(back.as_millis())?))
 }

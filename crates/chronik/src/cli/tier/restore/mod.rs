@@ -14,7 +14,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use chronik_client::text::{counted, format_error, time};
+use chronik_client::text::{counted, format_error, size, time};
 use chronik_client::{Error, clock};
 use chronik_tier::METADATA_TOPIC;
 use chronik_tier::bucket::Bucket;
@@ -27,7 +27,6 @@ use super::source::{Source, runtime};
 use crate::cli::Printer;
 use crate::cli::connect::Connect;
 use crate::cli::print::printable;
-use crate::cli::progress::size;
 pub(super) use contents::choose;
 use contents::{Contents, Reader, SourceTopic};
 use fill::Target;

@@ -1,0 +1,44 @@
+//! Waits for the key that ends a full-screen command.
+
+use std::io::stdin;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::process::getpgrp;
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcgetpgrp, tcsetattr};
+
+const CONTROL_C: u8 = 3;
+
+/// Waits for `limit`. Returns true as soon as `q` or Ctrl-C is pressed in the terminal.
+///
+/// The terminal is in raw mode only during the wait, so that a signal at any other time leaves it usable.
+pub fn wait_for_quit(limit: Duration) -> bool {
+    let deadline = Instant::now() + limit;
+    let is_in_foreground = tcgetpgrp(stdin()).is_ok_and(|group| group == getpgrp());
+    if let Some(usual) = tcgetattr(stdin()).ok().filter(|_| is_in_foreground) {
+        let mut raw = usual.clone();
+        raw.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;
+        let quits = tcsetattr(stdin(), OptionalActions::Now, &raw).is_ok() && reads_quit(deadline);
+        // This fails only if the terminal is gone.
+        let _ = tcsetattr(stdin(), OptionalActions::Now, &usual);
+        if quits {
+            return true;
+        }
+    }
+    thread::sleep(deadline.saturating_duration_since(Instant::now()));
+    false
+}
+
+fn reads_quit(deadline: Instant) -> bool {
+    let (input, mut keys) = (stdin(), [0; 64]);
+    while let Ok(left) = Timespec::try_from(deadline.saturating_duration_since(Instant::now()))
+        && poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&left)) == Ok(1)
+        && let Ok(count @ 1..) = rustix::io::read(&input, &mut keys)
+    {
+        if keys[..count].iter().any(|key| matches!(*key, b'q' | b'Q' | CONTROL_C)) {
+            return true;
+        }
+    }
+    false
+}
