@@ -137,6 +137,8 @@ impl<'a> Linker<'a> {
         for extend in extends {
             self.type_name(scope, &mut extend.extendee)?;
             self.fields(scope, &mut extend.fields)?;
+            // The descriptor repeats the extendee for each field.
+            self.spend(extend.fields.len().saturating_mul(extend.extendee.written.len()))?;
         }
         Ok(())
     }
@@ -164,6 +166,8 @@ impl<'a> Linker<'a> {
 
     fn fields(&mut self, scope: &str, fields: &mut [Field]) -> Linked {
         for field in fields {
+            // The path of a tagged field repeats its scope.
+            self.spend(scope.len())?;
             let single = match &mut field.kind {
                 Type::Map(_, value) => value,
                 single => single,

@@ -31,6 +31,9 @@ use crate::{
     Tagged,
 };
 
+/// The most semicolons, commas, dots and braces in a new schema. Its cost depends on them, more than on its length.
+const PARTS_MAX: usize = 100_000;
+
 #[derive(Debug)]
 pub(crate) struct Schema {
     file: File,
@@ -58,13 +61,13 @@ impl Schema {
         let mut linker = Linker::new(&BUILT_IN.symbols);
         let mut files = Vec::new();
         for dependency in dependencies {
-            let mut file = parse_file(dependency.text)
+            let mut file = parse_file(dependency.text, Checks::Stored)
                 .map_err(|error| InvalidSchema(format!("in the reference {}: {error}", dependency.name)))?;
             linker.declare(&mut file, Origin::Dependency, Checks::Stored)?;
             linker.resolve(&mut file, Checks::Stored)?;
             files.push(file);
         }
-        let mut file = parse_file(text)?;
+        let mut file = parse_file(text, checks)?;
         linker.declare(&mut file, Origin::Schema, checks)?;
         linker.resolve(&mut file, checks)?;
         Ok(Schema { file, dependencies: files, codec: OnceLock::new() })
@@ -178,13 +181,21 @@ impl<'a> Types<'a> {
     }
 }
 
-fn parse_file(text: &str) -> Result<File, InvalidSchema> {
-    syntax::parse(text).or_else(|error| {
+fn parse_file(text: &str, checks: Checks) -> Result<File, InvalidSchema> {
+    let parse_text = |text: &str| {
+        if checks == Checks::New && text.bytes().filter(|byte| b";,.{}".contains(byte)).count() > PARTS_MAX {
+            return Err(InvalidSchema(format!(
+                "the schema has more than {PARTS_MAX} parts: split it into references"
+            )));
+        }
+        syntax::parse(text)
+    };
+    parse_text(text).or_else(|error| {
         let bytes = STANDARD_PAD_INDIFFERENT.decode(text).map_err(|_| error)?;
         let file = descriptor::read(&bytes)
             .map_err(|problem| InvalidSchema(format!("the base64 is no FileDescriptorProto: {problem}")))?;
         // The text is what is stored and parsed from now on, so it has the last word.
-        syntax::parse(&syntax::print(&file))
+        parse_text(&syntax::print(&file))
             .map_err(|error| InvalidSchema(format!("the descriptor gives no valid .proto file: {error}")))
     })
 }

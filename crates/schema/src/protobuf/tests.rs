@@ -281,10 +281,12 @@ fn merges_as_a_parser_does() {
 #[test]
 fn well_known_types_survive_a_round_trip() {
     let schema = proto3(
-        "package google.protobuf.test; message M { repeated Any a = 1; Duration d = 2; Struct s = 3; FieldMask f = 4; }",
+        "package google.protobuf.test; message M { repeated Any a = 1;
+         Duration d = 2; Struct s = 3; FieldMask f = 4; }",
     );
     let json = concat!(
-        r#"{"a":[{"@type":"t/google.protobuf.test.M","d":"-0.001s"},{"@type":"t/google.protobuf.BoolValue","value":false}],"#,
+        r#"{"a":[{"@type":"t/google.protobuf.test.M","d":"-0.001s"},"#,
+        r#"{"@type":"t/google.protobuf.BoolValue","value":false}],"#,
         r#""d":"3s","s":{"k":[null,1.5,"",{}]},"f":"a.bC,d"}"#
     );
     assert_eq!(schema.decode(&[0], &encode(&schema, &[0], json).unwrap()).unwrap().to_string(), json);
@@ -353,14 +355,15 @@ fn nest(number: u32, depth: usize) -> Vec<u8> {
 fn hostile_schemas_are_refused() {
     let mut descriptor = Vec::new();
     Writer(&mut descriptor).bytes(4, nest(3, 2000));
-    let long = "a.".repeat(50_000);
+    let long = "a.".repeat(40_000);
     for text in [
         "message M {".repeat(50_000),
+        format!("option a = [{}];", "1,".repeat(500_000)),
         format!("option a = {}", "{a:[".repeat(50_000)),
         format!("option (a).{long}a = 1;"),
         format!("package {long}a; enum E {{}} message M {{ optional Unknown a = 1; }}"),
         format!("package {long}a; {}", repeated(5000, |n| format!("enum E{n} {{}}"))),
-        format!("message M {{ extensions {}1 [a = '{long}']; }}", "1,".repeat(50_000)),
+        format!("message M {{ extensions {}1 [a = '{long}']; }}", "1,".repeat(40_000)),
         STANDARD.encode(descriptor),
     ] {
         assert!(parse(&text).is_err(), "{text:.40}");

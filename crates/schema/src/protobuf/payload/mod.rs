@@ -134,7 +134,9 @@ impl Codec {
         })
     }
 
-    /// Validates a payload, and returns its message: the first candidate that knows all fields, or else the first that fits.
+    /// Validates a payload, and returns its message.
+    ///
+    /// That is the first candidate that knows all fields, or else the first that fits.
     fn choose(&self, indexes: &[u32], payload: &[u8]) -> Result<MessageId, Fault> {
         if indexes.len() <= 1 {
             let id = self.outermost(indexes).ok_or_else(|| no_message(indexes))?;
