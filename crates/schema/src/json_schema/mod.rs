@@ -1,21 +1,149 @@
-//! PLACEHOLDER json_schema
-#![allow(unused_variables, clippy::all, clippy::pedantic)]
-use crate::*;
-#[derive(Debug)]
-pub(crate) struct Schema;
-impl Schema {
-    pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>], checks: Checks) -> Result<Schema, InvalidSchema> { Err(InvalidSchema("not built yet".into())) }
-    pub(crate) fn text(&self) -> String { unreachable!() }
-    pub(crate) fn normalized(&self) -> Result<String, InvalidSchema> { unreachable!() }
-    pub(crate) fn render(&self, rendering: Rendering) -> Result<Option<String>, InvalidSchema> { unreachable!() }
-    pub(crate) fn is_equivalent(&self, other: &Schema) -> bool { unreachable!() }
-    pub(crate) fn incompatibilities(&self, writer: &Schema, policy: Policy) -> Vec<Incompatibility> { unreachable!() }
-    pub(crate) fn hazards(&self, previous: &Schema) -> Vec<Hazard> { unreachable!() }
-    pub(crate) fn has_field(&self, name: &str) -> bool { unreachable!() }
-    pub(crate) fn tags(&self) -> Vec<Tagged> { unreachable!() }
-    pub(crate) fn with_tags(&self, add: &[Tagged], remove: &[Tagged]) -> Result<String, InvalidSchema> { unreachable!() }
+//! JSON Schema, drafts 4 to 2020-12. Without `$schema`, a schema is of draft 7.
+//!
+//! `document` has the text, and `load` turns it into a `graph`, on which `compare` and `validate` work. Both
+//! count their steps (`budget`), which is why no library validates here: schemas and records come from clients,
+//! and validation runs on the produce path.
 
-    pub(crate) fn validate(&self, message: &[u32], payload: &[u8]) -> Result<(), InvalidPayload> { unreachable!() }
-    pub(crate) fn decode(&self, message: &[u32], payload: &[u8]) -> Result<Json, InvalidPayload> { unreachable!() }
-    pub(crate) fn encode(&self, message: &[u32], value: &Json, out: &mut Vec<u8>) -> Result<(), InvalidPayload> { unreachable!() }
+mod budget;
+mod compare;
+mod document;
+mod graph;
+mod hazards;
+mod load;
+mod number;
+mod pattern;
+mod resolve;
+mod tags;
+#[cfg(test)]
+mod tests;
+mod validate;
+
+use self::graph::Graph;
+use crate::{
+    Checks, Dependency, Hazard, Incompatibility, InvalidPayload, InvalidSchema, Json, Policy, Rendering,
+    Tagged,
+};
+
+/// The most commas and opening brackets in a new schema. Its cost depends on them, more than on its length.
+const VALUES_MAX: usize = 80_000;
+
+#[derive(Debug)]
+pub(crate) struct Schema {
+    document: Json,
+    /// With the names of the references.
+    dependencies: Vec<(String, Json)>,
+    graph: Graph,
+}
+
+impl Schema {
+    pub(crate) fn parse(
+        text: &str,
+        dependencies: &[Dependency<'_>],
+        checks: Checks,
+    ) -> Result<Schema, InvalidSchema> {
+        if checks == Checks::New && text.bytes().filter(|byte| b",{[".contains(byte)).count() > VALUES_MAX {
+            return Err(InvalidSchema(format!(
+                "the schema has more than {VALUES_MAX} values: split it into references"
+            )));
+        }
+        let document = document::parse(text)?;
+        let parse = |Dependency { name, text }: &Dependency<'_>| match document::parse(text) {
+            Ok(document) => Ok(((*name).to_owned(), document)),
+            Err(error) => Err(InvalidSchema(format!("in the reference {name}: {error}"))),
+        };
+        let dependencies = dependencies.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+        let graph = load::load(&document, &dependencies, checks)?;
+        Ok(Schema { document, dependencies, graph })
+    }
+
+    pub(crate) fn text(&self) -> String {
+        self.document.to_string()
+    }
+
+    pub(crate) fn normalized(&self) -> Result<String, InvalidSchema> {
+        let mut document = self.document.clone();
+        document::sort(&mut document);
+        Ok(document.to_string())
+    }
+
+    #[expect(clippy::unused_self, reason = "every format has this method")]
+    pub(crate) fn render(&self, _rendering: Rendering) -> Result<Option<String>, InvalidSchema> {
+        Ok(None)
+    }
+
+    pub(crate) fn is_equivalent(&self, other: &Schema) -> bool {
+        self.text() == other.text()
+    }
+
+    pub(crate) fn incompatibilities(&self, writer: &Schema, policy: Policy) -> Vec<Incompatibility> {
+        // A schema that is too complex to be compared can still get new metadata.
+        if self.document == writer.document && self.dependencies == writer.dependencies {
+            return Vec::new();
+        }
+        compare::incompatibilities(&self.graph, &writer.graph, policy)
+    }
+
+    pub(crate) fn hazards(&self, previous: &Schema) -> Vec<Hazard> {
+        let mut hazards = hazards::Hazards::default();
+        hazards.compare(&self.document, &previous.document);
+        for (name, now) in &self.dependencies {
+            if let Some((_, before)) = previous.dependencies.iter().find(|(other, _)| other == name) {
+                hazards.compare(now, before);
+            }
+        }
+        hazards.found
+    }
+
+    pub(crate) fn has_field(&self, name: &str) -> bool {
+        let chain = std::iter::successors(Some(self.graph.root), |id| self.graph[*id].reference);
+        let mut objects = chain.take(self.graph.nodes.len()).filter_map(|id| self.graph[id].object.as_ref());
+        objects.any(|object| object.properties.contains_key(name))
+    }
+
+    pub(crate) fn tags(&self) -> Vec<Tagged> {
+        tags::find(&self.document)
+    }
+
+    pub(crate) fn with_tags(&self, add: &[Tagged], remove: &[Tagged]) -> Result<String, InvalidSchema> {
+        let mut document = self.document.clone();
+        tags::edit(&mut document, add, remove)?;
+        Ok(document.to_string())
+    }
+
+    pub(crate) fn validate(&self, message: &[u32], payload: &[u8]) -> Result<(), InvalidPayload> {
+        self.decode(message, payload).map(drop)
+    }
+
+    pub(crate) fn decode(&self, _message: &[u32], payload: &[u8]) -> Result<Json, InvalidPayload> {
+        let text = str::from_utf8(payload).map_err(|_| invalid("the payload is not UTF-8".to_owned()))?;
+        let value =
+            Json::parse(text).map_err(|error| invalid(format!("the payload is not JSON: {error}")))?;
+        self.check(&value, payload.len())?;
+        Ok(value)
+    }
+
+    pub(crate) fn encode(
+        &self,
+        _message: &[u32],
+        value: &Json,
+        out: &mut Vec<u8>,
+    ) -> Result<(), InvalidPayload> {
+        let text = value.to_string();
+        self.check(value, text.len())?;
+        out.extend_from_slice(text.as_bytes());
+        Ok(())
+    }
+
+    fn check(&self, value: &Json, bytes: usize) -> Result<(), InvalidPayload> {
+        match validate::validate(&self.graph, self.graph.root, value, &mut validate::budget_for(bytes)) {
+            Ok(fault) => fault.map_or(Ok(()), Err),
+            Err(budget::Exhausted) => {
+                Err(invalid("checking it against this schema takes too much work".to_owned()))
+            }
+        }
+    }
+}
+
+fn invalid(problem: String) -> InvalidPayload {
+    InvalidPayload { path: String::new(), problem }
 }
