@@ -12,6 +12,8 @@ use crate::repo::{Package, Repo};
 const TABLE: &[(&str, &str, &[&str])] = &[
     ("chronik-codegen", "crates/codegen", &[]),
     ("chronik-types", "crates/types", &[]),
+    ("chronik-schema", "crates/schema", &[]),
+    ("chronik-registry", "crates/registry", &["chronik-schema"]),
     ("chronik-log", "crates/log", &["chronik-types"]),
     ("chronik-raft", "crates/raft", &["chronik-types"]),
     ("chronik-wire", "crates/wire", &["chronik-types"]),
@@ -59,6 +61,8 @@ const TABLE: &[(&str, &str, &[&str])] = &[
         "crates/client",
         &[
             "chronik-types",
+            "chronik-schema",
+            "chronik-registry",
             "chronik-log",
             "chronik-raft",
             "chronik-wire",
@@ -67,6 +71,21 @@ const TABLE: &[(&str, &str, &[&str])] = &[
             "chronik-security",
             "chronik-tier",
             "chronik-coordinator",
+        ],
+    ),
+    (
+        "chronik-rest",
+        "crates/rest",
+        &[
+            "chronik-types",
+            "chronik-schema",
+            "chronik-registry",
+            "chronik-log",
+            "chronik-config",
+            "chronik-state",
+            "chronik-security",
+            "chronik-broker",
+            "chronik-client",
         ],
     ),
     (
@@ -82,6 +101,7 @@ const TABLE: &[(&str, &str, &[&str])] = &[
             "chronik-tier",
             "chronik-broker",
             "chronik-client",
+            "chronik-rest",
         ],
     ),
     (
@@ -89,6 +109,8 @@ const TABLE: &[(&str, &str, &[&str])] = &[
         "crates/console",
         &[
             "chronik-types",
+            "chronik-schema",
+            "chronik-registry",
             "chronik-log",
             "chronik-config",
             "chronik-state",
@@ -104,6 +126,8 @@ const TABLE: &[(&str, &str, &[&str])] = &[
         "crates/chronik",
         &[
             "chronik-types",
+            "chronik-schema",
+            "chronik-registry",
             "chronik-log",
             "chronik-raft",
             "chronik-wire",
@@ -124,6 +148,8 @@ const TABLE: &[(&str, &str, &[&str])] = &[
 ];
 const ALL_BELOW_BROKER: &[&str] = &[
     "chronik-types",
+    "chronik-schema",
+    "chronik-registry",
     "chronik-log",
     "chronik-raft",
     "chronik-wire",
@@ -139,6 +165,8 @@ const ALL_BELOW_BROKER: &[&str] = &[
 ];
 const ALL_BELOW_SHELL: &[&str] = &[
     "chronik-types",
+    "chronik-schema",
+    "chronik-registry",
     "chronik-log",
     "chronik-raft",
     "chronik-wire",
