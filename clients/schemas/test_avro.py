@@ -11,9 +11,9 @@ import json
 
 import pytest
 
-from schemas.avro_schemas import Generator, TooDeep
 from harness import install, proc
 from harness.options import sized
+from schemas.avro_schemas import Generator, TooDeep
 
 pytestmark = pytest.mark.chronik_only
 

@@ -97,7 +97,7 @@ def send(node, topic, *values, codec="none"):
 
 
 @pytest.mark.parametrize("codec", ["none", "zstd"])
-@pytest.mark.parametrize("config, expected", [
+@pytest.mark.parametrize(("config", "expected"), [
     ({}, [0, 0, 0, 0, 0]),
     ({"chronik.value.validation": "id"}, [0, 0, 0, INVALID_RECORD, INVALID_RECORD]),
     ({"confluent.value.schema.validation": "true"}, [0, 0, 0, INVALID_RECORD, INVALID_RECORD]),

@@ -83,7 +83,8 @@ def test_rate_with_validation(servers):
             began, cpu = time.monotonic(), proc.cpu_seconds(node.pid)
             [thread.start() for thread in threads]
             [thread.join() for thread in threads]
-            rounds[depth].append((400 * len(records) / 1e6 / (time.monotonic() - began), proc.cpu_seconds(node.pid) - cpu))
+            rate = 400 * len(records) / 1e6 / (time.monotonic() - began)
+            rounds[depth].append((rate, proc.cpu_seconds(node.pid) - cpu))
     rates = {depth: statistics.median(rate for rate, _ in measured) for depth, measured in rounds.items()}
     for depth, rate in rates.items():
         cpu = sum(seconds for _, seconds in rounds[depth]) / (15 * 400 * 200) * 1e6
@@ -111,7 +112,7 @@ def test_hostile_input_is_refused_quickly(servers):
     for name, (kind, text) in schemas.items():
         began = time.monotonic()
         status, answer = registry.send("POST", "/subjects/hostile/versions", {"schemaType": kind, "schema": text})
-        print(f"\n{name}: {(time.monotonic() - began) * 1000:.0f} ms, {status} {answer.get('message', '')[:110]}", end="")
+        print(f"\n{name}: {(time.monotonic() - began) * 1000:.0f} ms, {status} {answer['message'][:110]}", end="")
         assert status == 422
 
     tree = '{"type":"record","name":"T","fields":[{"name":"next","type":["null","T"]}]}'
@@ -127,11 +128,13 @@ def test_hostile_input_is_refused_quickly(servers):
         "an Avro array with a huge count": ("AVRO", '{"type":"array","items":"int"}', long(1 << 60)),
         "a deep JSON record": ("JSON", '{"items":{"$ref":"#"}}', b"[" * 400_000 + b"]" * 400_000),
         "a record of a cyclic JSON Schema": ("JSON", '{"allOf":[{"$ref":"#"}],"type":"string"}', b"1"),
-        "a Protobuf field with a huge length": ("PROTOBUF", "message M { optional M m = 1; }", b"\0\n\xff\xff\xff\xff\7"),
+        "a Protobuf field with a huge length": ("PROTOBUF", "message M { optional M m = 1; }",
+                                                b"\0\n\xff\xff\xff\xff\7"),
     }
     for name, (kind, text, payload) in payloads.items():
         topic = client.create_topic(node.bootstrap, "hostile", config={"chronik.value.validation": "payload"})
-        status, answer = registry.send("POST", f"/subjects/{topic}-value/versions", {"schemaType": kind, "schema": text})
+        path = f"/subjects/{topic}-value/versions"
+        status, answer = registry.send("POST", path, {"schemaType": kind, "schema": text})
         if status != 200:
             print(f"\n{name}: its schema is refused, {answer['message'][:110]}", end="")
             continue

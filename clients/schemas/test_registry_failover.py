@@ -33,7 +33,8 @@ def test_no_id_is_given_twice_and_nothing_acknowledged_is_lost(servers):
             subject = f"subject-{number // 2}-{count // 10}"
             schema = json.dumps({"type": "int", "by": f"{number}-{count}"}, separators=(",", ":"))
             try:
-                status, answer = rng.choice(registries).send("POST", f"/subjects/{subject}/versions", {"schema": schema})
+                path = f"/subjects/{subject}/versions"
+                status, answer = rng.choice(registries).send("POST", path, {"schema": schema})
                 assert status in (200, 500), answer
                 if status == 200:
                     acknowledged.append((subject, answer["version"], answer["id"], schema))
@@ -45,7 +46,8 @@ def test_no_id_is_given_twice_and_nothing_acknowledged_is_lost(servers):
 
     def wait_for_progress():
         goal = len(acknowledged) + 100
-        proc.wait_until("more schemas are registered", lambda: len(acknowledged) >= goal or any(c.done() for c in clients))
+        proc.wait_until("more schemas are registered",
+                        lambda: len(acknowledged) >= goal or any(c.done() for c in clients))
 
     kills = sized(2, 30)
     with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:

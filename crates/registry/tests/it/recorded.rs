@@ -149,5 +149,5 @@ fn answers_and_records_are_confluents() {
         steps += replay(registry, &testdata().join(format!("topics/{name}-answers.json")), &mut report);
     }
     assert!(report.is_empty(), "{report}");
-    assert_eq!(steps, 2821);
+    assert_eq!(steps, 2821 + 108, "the transcripts, and the answers on the two topics");
 }

@@ -121,7 +121,7 @@ pub(super) struct ArrayKeywords {
     pub additional: Option<NodeId>,
     pub unevaluated: Option<NodeId>,
     pub contains: Option<NodeId>,
-    /// With `contains`, the minimum is always set from draft 2019-09 on, and never before.
+    /// With `contains`, the minimum is always set from draft 2019 on, and never before.
     pub contained: Count,
 }
 

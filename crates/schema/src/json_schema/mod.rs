@@ -1,4 +1,4 @@
-//! JSON Schema, drafts 4 to 2020-12. Without `$schema`, a schema is of draft 7.
+//! JSON Schema, drafts 4 to 2020. Without `$schema`, a schema is of draft 7.
 //!
 //! `document` has the text, and `load` turns it into a `graph`, on which `compare` and `validate` work. Both
 //! count their steps (`budget`), which is why no library validates here: schemas and records come from clients,
