@@ -126,6 +126,7 @@ fn reassign(client: &mut Client, moves: &[Move]) -> Result<()> {
         .into_iter()
         .map(|(name, partitions)| ReassignableTopic { name: name.into(), partitions })
         .collect();
+    let allow_replication_factor_change = moves.iter().any(|one| one.from.len() != one.to.len());
     let response = client.retry(|client| {
         let response = client.call_any(1, |version| {
             let request = AlterPartitionReassignmentsRequest {
@@ -134,7 +135,7 @@ fn reassign(client: &mut Client, moves: &[Move]) -> Result<()> {
                 ..Default::default()
             };
             if version >= 1 {
-                AlterPartitionReassignmentsRequest { allow_replication_factor_change: false, ..request }
+                AlterPartitionReassignmentsRequest { allow_replication_factor_change, ..request }
             } else {
                 request
             }

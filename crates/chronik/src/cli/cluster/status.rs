@@ -134,10 +134,14 @@ fn print(facts: &Facts, printer: &mut Printer, all: bool) -> Result<()> {
         0 => String::new(),
         count => format!("{count} {UNSERVED}, "),
     };
+    let sized = |is_internal: bool| {
+        let topics = facts.topics.iter().filter(|topic| topic.is_internal == is_internal);
+        (topics.clone().count(), counted(topics.map(|topic| topic.partitions.len()).sum(), "partition"))
+    };
+    let ((topics, of_topics), (internal, of_internal)) = (sized(false), sized(true));
+    printer.line(format!("topics      {topics} with {of_topics}; {internal} internal with {of_internal}"))?;
     printer.line(format!(
-        "partitions  {} of {}; {unserved}{} {LEADERLESS}, {} {UNDER_REPLICATED}",
-        partitions(facts).count(),
-        counted(facts.topics.len(), "topic"),
+        "partitions  {unserved}{} {LEADERLESS}, {} {UNDER_REPLICATED}",
         count(facts, LEADERLESS),
         count(facts, UNDER_REPLICATED),
     ))?;
@@ -361,7 +365,8 @@ mod tests {
         expect![[r#"
             cluster     c
             controller  1, epoch 5, metadata committed to 1234560
-            partitions  1 of 1 topic; 0 without a leader, 1 under-replicated
+            topics      1 with 1 partition; 0 internal with 0 partitions
+            partitions  0 without a leader, 1 under-replicated
 
             NODE  BROKER  ADDRESS                    RACK    QUORUM    LAG    CAUGHT UP
             1     active  kafka-1.prod.example:9092  zone-1  leader    0      now
@@ -392,7 +397,8 @@ mod tests {
         let facts = facts(QuorumStatus::Hidden, false);
         expect![[r#"
             cluster     c
-            partitions  1 of 1 topic; 0 without a leader, 1 under-replicated
+            topics      1 with 1 partition; 0 internal with 0 partitions
+            partitions  0 without a leader, 1 under-replicated
             rights      Only topics that you may describe are shown; there may be more.
             rights      Only users who may describe the cluster see the quorum and disks.
 
