@@ -71,6 +71,29 @@ def test_records_sent_with_curl_reach_a_consumer_and_come_back(node):
     assert "/topics/{topic}" in json.loads(curl(f"{node.registry}/openapi.json"))["paths"]
 
 
+def test_mistakes_and_costly_requests_write_nothing(node):
+    topic, registry = client.create_topic(node.bootstrap, "http"), Registry(node.registry)
+    v3 = f"/v3/clusters/{registry.ask('GET', '/v3/clusters')['data'][0]['cluster_id']}/topics/{topic}/records"
+    assert registry.send("POST", v3, {"value": {"type": "STRING", "dtaa": "a"}})[0] == 400
+    assert registry.send("POST", v3, {"value": {"type": "STRING", "data": "a"}}, "text/plain")[0] == 415
+    padded = {"type": "record", "name": "R", "fields": [{"name": "a", "type": "string", "default": "x" * 100_000}]}
+    body = {"value_schema": json.dumps(padded), "records": [{"value": {}}] * 200}
+    assert registry.send("POST", f"/topics/{topic}", body, "application/vnd.kafka.avro.v2+json")[0] == 413
+    assert registry.ask("GET", f"/topics/{topic}/partitions/0/records?offset=0")["high_watermark"] == 0
+
+
+def test_another_context_does_not_widen_what_a_topic_takes(node):
+    topic = client.create_topic(node.bootstrap, "strict", config={"chronik.value.validation": "id"})
+    registry = Registry(node.registry)
+    own = registry.register(f"{topic}-value", ORDER)
+    other = next(found for at in range(1, 100) if own != (found := registry.register(
+        f":.{topic}:{topic}-value", json.dumps({"type": "int", "note": at}))))
+    data = [{"index": 0, "records": batch([(None, framed(other, b"\0"))], 0)}]
+    response = Connection(node.bootstrap).call("Produce", 9, acks=-1, timeout_ms=30_000,
+                                               topic_data=[{"name": topic, "partition_data": data}])
+    assert response["responses"][0]["partition_responses"][0]["error_code"] == INVALID_RECORD
+
+
 def test_a_read_skips_aborted_records(node):
     topic = client.create_topic(node.bootstrap, "aborted")
     producer = Producer({"bootstrap.servers": node.bootstrap, "transactional.id": topic, "log_level": 0})

@@ -77,7 +77,7 @@ def test_rate_with_validation(servers):
             assert response["responses"][0]["partition_responses"][0]["error_code"] == 0
 
     rounds = {depth: [] for depth in topics}
-    for _ in range(15):
+    for _ in range(9):
         for depth, topic in topics.items():
             threads = [threading.Thread(target=produce, args=(topic, 200)) for _ in range(2)]
             began, cpu = time.monotonic(), proc.cpu_seconds(node.pid)
@@ -87,7 +87,7 @@ def test_rate_with_validation(servers):
             rounds[depth].append((rate, proc.cpu_seconds(node.pid) - cpu))
     rates = {depth: statistics.median(rate for rate, _ in measured) for depth, measured in rounds.items()}
     for depth, rate in rates.items():
-        cpu = sum(seconds for _, seconds in rounds[depth]) / (15 * 400 * 200) * 1e6
+        cpu = sum(seconds for _, seconds in rounds[depth]) / (9 * 400 * 200) * 1e6
         print(f"\nvalidation {depth}: {rate:.0f} MB/s, {rate / rates['off']:.2f} of the rate without; "
               f"{cpu:.2f} us of CPU for a record of {len(payload)} bytes", end="")
 

@@ -135,7 +135,7 @@ impl<'a> Framed<'a> {
     pub fn read_with<T>(
         &self,
         schema: &Schema,
-        read: impl Fn(&Schema, &[u32], &[u8]) -> Result<T, InvalidPayload>,
+        mut read: impl FnMut(&Schema, &[u32], &[u8]) -> Result<T, InvalidPayload>,
     ) -> Result<T, InvalidPayload> {
         if schema.format() != Format::Protobuf {
             return read(schema, &[], self.rest);

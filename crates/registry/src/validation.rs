@@ -16,7 +16,8 @@ const PARSED_BYTES_MIN: usize = 1 << 10;
 /// The subjects in which a record's schema is sought.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subjects {
-    /// `TOPIC-key` or `TOPIC-value` in any context, and the subjects that are associated with the topic.
+    /// `TOPIC-key` or `TOPIC-value`, and the subjects that are associated with the topic. Other contexts count
+    /// only if the default one lacks that subject.
     OfTopic,
     /// Those that begin with `TOPIC-`.
     WithTopicPrefix,
@@ -41,8 +42,11 @@ impl State {
         if subjects == Subjects::OfTopic {
             let associated =
                 self.associations_of(topic).filter(|found| found.key.association_type == part.name());
-            let by_name =
-                self.contexts().map(|context| self.unaliased(name::join(context, &part.subject(topic))));
+            // Otherwise a producer could escape the subject's config and mode through a context of its own.
+            let own = part.subject(topic);
+            let is_in_default = self.has_subject(&self.unaliased(own.clone()), true);
+            let contexts = self.contexts().take(if is_in_default { 1 } else { usize::MAX });
+            let by_name = contexts.map(|context| self.unaliased(name::join(context, &own)));
             let mut subjects = associated.map(|found| found.key.subject.clone()).chain(by_name);
             return subjects.find_map(|subject| self.versions(&subject).iter().rfind(is_named));
         }

@@ -116,8 +116,7 @@ impl Service {
             return Ok((Vec::new(), None));
         }
         let too_large = || Reply::from(Code::BodyTooLarge.with("The body is larger than 4 MiB."));
-        let bytes = body.size_hint().upper().map_or(BODY_BYTES_MAX, |bytes| bytes as usize);
-        if bytes > BODY_BYTES_MAX {
+        if body.size_hint().lower() > BODY_BYTES_MAX as u64 {
             return Err(too_large());
         }
         // A page of another site can make a browser send a body without a type, but not one of ours.
@@ -126,17 +125,20 @@ impl Service {
                 .with("The body needs a Content-Type, such as application/json.")
                 .into());
         }
+        let busy = || Reply::error(50301, "The node is reading too many large bodies. Try again.");
         let read = async {
-            let memory = if bytes > SMALL_BYTES {
-                self.body_bytes.acquire_many(bytes as u32).await.ok()
-            } else {
-                None
-            };
-            let collected = Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(|_| too_large())?;
-            Ok((collected.to_bytes().into(), memory))
+            let (mut body, mut bytes, mut memory) = (Limited::new(body, BODY_BYTES_MAX), Vec::new(), None);
+            while let Some(frame) = body.frame().await {
+                bytes.extend_from_slice(&frame.map_err(|_| too_large())?.into_data().unwrap_or_default());
+                // Memory counts once it is in use, so that merely announcing large bodies holds up nobody.
+                if bytes.len() > SMALL_BYTES {
+                    drop(memory.take());
+                    memory = Some(self.body_bytes.try_acquire_many(bytes.len() as u32).map_err(|_| busy())?);
+                }
+            }
+            Ok((bytes, memory))
         };
-        let late =
-            |_| Reply::error(408, "The body did not arrive within 30 s, or the node had no memory for it.");
+        let late = |_| Reply::error(408, "The body did not arrive within 30 s.");
         tokio::time::timeout(BODY_TIMEOUT, read).await.map_err(late)?
     }
 }

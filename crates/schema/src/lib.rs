@@ -16,6 +16,7 @@ mod schema;
 mod verdict;
 
 pub use json::Json;
+pub use json_schema::Allowance;
 pub use schema::{
     Checks, Dependency, Entity, EntityKind, Format, InvalidPayload, InvalidSchema, Policy, Rendering, Schema,
     Tagged,

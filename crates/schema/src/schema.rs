@@ -242,6 +242,20 @@ impl Schema {
         each!(self, schema => schema.validate(message, payload))
     }
 
+    /// Like [`Schema::validate`], for one of several payloads that share a limit on the work. Only JSON Schema needs
+    /// one: the work of the others follows from the payload's size.
+    pub fn validate_within(
+        &self,
+        message: &[u32],
+        payload: &[u8],
+        allowance: &mut crate::Allowance,
+    ) -> Result<(), InvalidPayload> {
+        match &self.0 {
+            Parsed::Json(schema) => schema.read(payload, allowance).map(drop),
+            _ => self.validate(message, payload),
+        }
+    }
+
     /// Decodes a payload into its format's JSON encoding.
     pub fn decode(&self, message: &[u32], payload: &[u8]) -> Result<Json, InvalidPayload> {
         each!(self, schema => schema.decode(message, payload))

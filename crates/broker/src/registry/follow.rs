@@ -166,6 +166,21 @@ impl Registry {
             None => self.cluster.current_image().await.map_err(unknown)?.state.topic_id(name),
         };
         let Some(topic) = topic else { return self.loaded().await };
+        // A broker that was paused may have lost the partition, and would answer with its own old end.
+        let leads = || {
+            let image = self.cluster.image();
+            let partition = image.state.topic(topic).and_then(|topic| topic.partition(PARTITION));
+            partition.is_some_and(|partition| {
+                partition.leader == self.cluster.node_id() && partition.replicas.len() > 1
+            })
+        };
+        let deadline = self.cluster.env.elapsed() + TIMEOUT;
+        while self.cluster.may_be_fenced() && leads() {
+            if self.cluster.env.elapsed() >= deadline {
+                return Err(unknown(ErrorCode::NotLeaderOrFollower));
+            }
+            self.cluster.env.sleep(RETRY_AFTER / 20).await;
+        }
         let end = self.client.high_watermark(topic, PARTITION, TIMEOUT).await.map_err(unknown)?;
         self.reached(topic, end).await
     }

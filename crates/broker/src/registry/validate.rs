@@ -13,7 +13,7 @@ use chronik_registry::framing::{Framed, Identifier, Part};
 use chronik_registry::validation::Subjects;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
-use chronik_schema::{Format, Schema};
+use chronik_schema::{Allowance, Format, Schema};
 use chronik_types::ErrorCode;
 use smallvec::SmallVec;
 
@@ -49,6 +49,7 @@ struct Check<'a> {
     /// Whether only cheap work may be done.
     is_inline: bool,
     known: SmallVec<[Known; 2]>,
+    allowance: Allowance,
 }
 
 /// A schema that was found, parsed if its payloads are to be decoded.
@@ -107,7 +108,9 @@ impl Check<'_> {
         let framed = Framed::of(part, (record.key, record.value), headers).ok_or_else(unnamed)?;
         let at = self.schema(part, framed.identifier, wanted)?;
         let Some(schema) = &self.known[at].2 else { return Ok(()) };
-        let checked = framed.read_with(schema, Schema::validate);
+        let checked = framed.read_with(schema, |schema, message, payload| {
+            schema.validate_within(message, payload, &mut self.allowance)
+        });
         checked.map_err(|error| {
             Problem::Invalid(format!("does not match schema {}: {error}", framed.identifier))
         })
@@ -122,7 +125,14 @@ impl Registry {
         let codec = header.codec().expect("the batch is valid");
         // The batch has been decompressed within the topic's limit before.
         let body = decompress_body(codec, batch.body(), i32::MAX as usize).ok()?;
-        let mut check = Check { registry: self, state, topic, is_inline, known: SmallVec::new() };
+        let mut check = Check {
+            registry: self,
+            state,
+            topic,
+            is_inline,
+            known: SmallVec::new(),
+            allowance: Allowance::default(),
+        };
         let mut findings = Findings::default();
         for (index, record) in Records::new(header, &body).map_while(Result::ok).enumerate() {
             let parts = [(Part::Key, validation.key), (Part::Value, validation.value)];

@@ -28,17 +28,22 @@ impl Location {
         url.map(|url| Registry::new(&url, security.as_ref()))
     }
 
-    /// Returns the registry that the user has named, or else that of the cluster.
-    pub fn open(&self, connect: &Connect) -> Result<Registry> {
+    /// Returns the registry that the user has named, or else that of the cluster, if it has one.
+    pub fn find(&self, connect: &Connect) -> Result<Option<Registry>> {
         if let Some(registry) = self.named(connect) {
-            return Ok(registry);
+            return Ok(Some(registry));
         }
         let security = connect.security();
-        let url = Registry::url_of(&mut connect.client(), security.as_ref());
-        let url = url.context("ask the brokers for their schema registry; or name it with --registry")?;
-        let url = url
-            .context("no broker has chronik.registry.listener: set it, or name a registry with --registry")?;
-        Ok(Registry::new(&url, security.as_ref()))
+        let url = Registry::url_of(&mut connect.client(), security.as_ref()).context(
+            "the brokers do not say where the schema registry is: name it with --registry or schema.registry.url",
+        )?;
+        Ok(url.map(|url| Registry::new(&url, security.as_ref())))
+    }
+
+    /// Like [`Location::find`], for commands that need a registry.
+    pub fn open(&self, connect: &Connect) -> Result<Registry> {
+        self.find(connect)?
+            .context("no broker has chronik.registry.listener: set it, or name a registry with --registry")
     }
 }
 

@@ -89,8 +89,10 @@ impl Registry {
     pub fn url_of(client: &mut Client, security: Option<&Security>) -> Result<Option<String>> {
         let scheme =
             if security.is_some_and(|security| security.protocol.has_tls()) { "https" } else { "http" };
+        let mut failure = None;
         for broker in client.brokers()? {
-            let listener = client.setting(Owner::Broker(broker), "chronik.registry.listener")?;
+            let listener = client.setting(Owner::Broker(broker), "chronik.registry.listener");
+            let listener = listener.map_err(|error| failure = Some(error)).unwrap_or_default();
             let port =
                 listener.as_deref().and_then(|listener| listener.rsplit_once(':')).map(|(_, port)| port);
             if let Some((port, host)) = port.filter(|port| *port != "0").zip(client.host_of(broker)) {
@@ -98,7 +100,7 @@ impl Registry {
                 return Ok(Some(format!("{scheme}://{host}:{port}")));
             }
         }
-        Ok(None)
+        failure.map_or(Ok(None), |error| Err(error.into()))
     }
 
     pub fn url(&self) -> &str {
@@ -166,14 +168,24 @@ impl Registry {
 
     /// Lists the versions that `query` selects, from all pages.
     pub fn list(&mut self, query: &str) -> Result<Vec<Stored>> {
-        let mut all = Vec::new();
+        let (mut all, mut limit) = (Vec::new(), PAGE);
         loop {
-            let Json::Array(page) =
-                self.call("GET", &format!("/schemas?{query}&limit={PAGE}&offset={}", all.len()), None)?
-            else {
-                bail!("{} answers /schemas with no list", self.url);
-            };
-            let is_last = page.len() != PAGE;
+            let page =
+                match self.call("GET", &format!("/schemas?{query}&limit={limit}&offset={}", all.len()), None)
+                {
+                    Err(error)
+                        if limit > 1
+                            && error
+                                .downcast_ref()
+                                .is_some_and(|refusal: &Refusal| refusal.status == 413) =>
+                    {
+                        limit = limit.div_ceil(10);
+                        continue;
+                    }
+                    answer => answer?,
+                };
+            let Json::Array(page) = page else { bail!("{} answers /schemas with no list", self.url) };
+            let is_last = page.len() != limit;
             all.extend(page.into_iter().map(Stored::new).collect::<Result<Vec<_>>>()?);
             if is_last {
                 return Ok(all);

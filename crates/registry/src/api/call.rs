@@ -1,6 +1,7 @@
 //! One request while it is decided: its parameters, and the state with the records written so far.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 
 use chronik_schema::Json;
 
@@ -16,11 +17,20 @@ pub(super) struct Call<'a> {
     pub(super) caller: Caller<'a>,
     pub(super) records: Vec<Record>,
     pub(super) warnings: Vec<String>,
+    /// The bytes of the schemas in the response so far.
+    pub(super) shown: Cell<usize>,
 }
 
 impl<'a> Call<'a> {
     pub(super) fn new(state: &'a State, request: &'a Request, caller: Caller<'a>) -> Call<'a> {
-        Call { state: Cow::Borrowed(state), request, caller, records: Vec::new(), warnings: Vec::new() }
+        Call {
+            state: Cow::Borrowed(state),
+            request,
+            caller,
+            records: Vec::new(),
+            warnings: Vec::new(),
+            shown: Cell::new(0),
+        }
     }
 
     /// Adds a record to the decision. The rest of the call sees its effect.

@@ -76,6 +76,9 @@ pub(super) fn submit(call: &mut Call<'_>, subject: &str, submission: Submission)
     let strictly = (!is_lenient).then(|| call.candidate(subject, content.clone(), normalizes, Checks::New));
     let (mut candidate, flaw) = match strictly.transpose() {
         Ok(Some(candidate)) => (candidate, None),
+        Err(flaw) if mode == Mode::ReadWrite && id.is_none() && !call.state.has_subject(subject, true) => {
+            return Err(flaw);
+        }
         other => (call.candidate(subject, content, normalizes, Checks::Stored)?, other.err()),
     };
     let existing = |call: &Call<'_>, candidate: &Candidate| {
@@ -96,6 +99,12 @@ pub(super) fn submit(call: &mut Call<'_>, subject: &str, submission: Submission)
     }
     check_mode(call, subject, id.is_some())?;
     flaw.map_or(Ok(()), Err)?;
+    let is_opaque =
+        |content: &Content| content.rule_set.as_ref().is_some_and(|rules| rules.encodes_payloads());
+    if is_opaque(&candidate.content) && !latest.as_ref().is_some_and(|latest| is_opaque(&latest.content)) {
+        // Such payloads are not validated.
+        call.require(Right::AlterConfigs, subject)?;
+    }
     let highest = call.state.versions(subject).last().map_or(0, |highest| highest.number.0);
     let next = highest.checked_add(1).map(VersionNumber).ok_or_else(|| exhausted("version numbers"))?;
     let number = version.filter(|number| *number != VersionNumber::LATEST).unwrap_or(next);
@@ -181,6 +190,15 @@ fn write(
         }
         None => SchemaId(call.state.highest_id(context).0.checked_add(1).ok_or_else(|| exhausted("ids"))?),
     };
+    if call
+        .state
+        .version(subject, number)
+        .is_some_and(|old| old.id != id && call.state.referrers(old).next().is_some())
+    {
+        let problem =
+            format!("Version {number} of '{subject}' cannot be replaced: other schemas refer to it.");
+        return Err(Code::NotPermitted.with(problem));
+    }
     let is_replaced = |old: &&Arc<Version>| {
         old.is_deleted && old.id == id && old.number < number && call.state.referrers(old).next().is_none()
     };

@@ -38,6 +38,10 @@ pub(super) fn set_config(call: &mut Call<'_>) -> Result<Response, Error> {
     call.require(Right::AlterConfigs, &scope)?;
     let mut config = call.state.own_config(&scope).map(|config| (**config).clone()).unwrap_or_default();
     config.update(Fields::of("the body", &call.body()?)?, Config::REQUESTED_LEVEL)?;
+    if let Some(alias) = config.alias.as_deref().filter(|alias| !alias.is_empty()) {
+        // Requests for this subject will act on that one.
+        call.require(Right::AlterConfigs, &name::within(name::split(&scope).0, alias))?;
+    }
     config.default_rule_set.iter().chain(&config.override_rule_set).try_for_each(RuleSet::check)?;
     name::check_scope(&scope)?;
     call.check_writable(&scope)?;

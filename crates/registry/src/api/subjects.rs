@@ -27,7 +27,14 @@ pub(super) fn list(call: &mut Call<'_>) -> Result<Response, Error> {
 
 pub(super) fn contexts(call: &mut Call<'_>) -> Result<Response, Error> {
     let prefix = call.parameter("contextPrefix").unwrap_or_default();
-    let contexts = call.state.contexts().filter(|context| context.starts_with(prefix));
+    let sees_all = call.caller.access.may(Right::Describe, None);
+    let is_visible = |context: &str| {
+        let scope = name::join(context, "");
+        sees_all
+            || scope.is_empty()
+            || call.state.subjects(&scope).any(|(subject, _)| call.may_describe(subject))
+    };
+    let contexts = call.state.contexts().filter(|context| context.starts_with(prefix) && is_visible(context));
     Ok(Response::ok(Json::array(call.page(contexts, usize::MAX)?)))
 }
 

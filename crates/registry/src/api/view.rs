@@ -3,7 +3,7 @@
 use chronik_schema::Rendering;
 
 use super::call::Call;
-use crate::error::Error;
+use crate::error::{Code, Error};
 use crate::model::fields::Object;
 use crate::model::{Content, name};
 use crate::state::Version;
@@ -41,6 +41,16 @@ impl Call<'_> {
     }
 
     pub(super) fn view(&self, version: &Version, shape: Shape) -> Result<Object, Error> {
+        const SHOWN_BYTES_MAX: usize = 32 << 20;
+        let Content { text, metadata, rule_set, references, .. } = &*version.content;
+        let is_plain = metadata.is_none() && rule_set.is_none() && references.is_empty();
+        let bytes = if is_plain { text.len() } else { version.content.to_json().to_string().len() };
+        self.shown.set(self.shown.get() + bytes);
+        if self.shown.get() > SHOWN_BYTES_MAX {
+            return Err(
+                Code::BodyTooLarge.with("The answer would have more than 32 MiB of schemas: ask for fewer.")
+            );
+        }
         let qualified =
             self.parameter("referenceFormat").filter(|form| form.eq_ignore_ascii_case("qualified"));
         let qualified = qualified.map(|_| with_qualified_references(version));

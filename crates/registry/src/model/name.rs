@@ -68,6 +68,7 @@ pub(crate) fn check_scope(scope: &str) -> Result<(), Error> {
     } else if ["__GLOBAL", "__EMPTY", HIGHEST_ID].contains(&name)
         || scope.starts_with(ALL_CONTEXTS)
         || is_qualified(name)
+        || canonical(scope) != scope
         || scope.starts_with(GLOBAL) && scope != GLOBAL
     {
         "is reserved"

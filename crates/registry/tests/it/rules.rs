@@ -68,3 +68,21 @@ fn references_in_a_circle_are_refused() {
     registry.ask("POST /subjects/a/versions", &refers("b", r#","id":9,"version":1"#));
     assert!(registry.ask("POST /subjects/c/versions", &refers("b", "")).contains("circle"));
 }
+
+#[test]
+fn a_subject_cannot_hide_behind_a_second_context_prefix() {
+    assert!(
+        Registry::default().ask("POST /subjects/:.::.:x/versions", &submission(r#""int""#)).contains("42208")
+    );
+}
+
+#[test]
+fn an_answer_has_a_bounded_size() {
+    let mut registry = Registry::default();
+    let large = format!(r#"{{"type":"int","note":"{}"}}"#, "x".repeat(900_000));
+    for at in 0..40 {
+        registry.register(&format!("s{at}"), &large);
+    }
+    assert!(registry.ask("GET /schemas", "").contains("ask for fewer"));
+    assert!(registry.ask("GET /schemas?limit=2", "").starts_with('['));
+}

@@ -59,8 +59,8 @@ impl Encoding {
         if let Encoding::Schema(version, _) = self { Some(version) } else { None }
     }
 
-    /// Returns the bytes of `data`; `None` for a null. A Protobuf value is the file's first message.
-    pub(super) fn encode(&self, data: Option<&Json>) -> Result<Option<Vec<u8>>, String> {
+    /// Returns the bytes of `data`; `None` for a null. `message` is the position of a Protobuf message in its file.
+    pub(super) fn encode(&self, data: Option<&Json>, message: &[u32]) -> Result<Option<Vec<u8>>, String> {
         let Some(data) = data.filter(|data| !data.is_null()) else { return Ok(None) };
         Ok(Some(match self {
             Encoding::Binary => data
@@ -71,8 +71,8 @@ impl Encoding {
             Encoding::Json => data.to_string().into(),
             Encoding::Schema(version, schema) => {
                 let mut bytes = Vec::new();
-                Identifier::Id(version.id).write(schema.format(), &[0], &mut bytes);
-                let encoded = schema.encode(&[0], data, &mut bytes);
+                Identifier::Id(version.id).write(schema.format(), message, &mut bytes);
+                let encoded = schema.encode(message, data, &mut bytes);
                 encoded.map_err(|error| format!("it does not match schema {}: {error}", version.id))?;
                 bytes
             }

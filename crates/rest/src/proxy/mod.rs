@@ -9,6 +9,7 @@ mod v2;
 mod v3;
 
 use chronik_registry::Code;
+use chronik_schema::Json;
 use chronik_state::cluster::Topic;
 use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, PartitionIndex};
@@ -68,6 +69,19 @@ fn topic(call: &Call<'_>, name: &str, operation: Operation) -> Result<Topic, Rep
             format!("The byte quota is exceeded for another {} ms.", debt.as_millis()),
         )
         .with_header(header::RETRY_AFTER, (debt.as_secs() + 1).into())),
+    }
+}
+
+fn text(body: Vec<u8>) -> Result<String, Reply> {
+    String::from_utf8(body).map_err(|_| Reply::error(400, "The body is not UTF-8."))
+}
+
+/// Refuses an object with other members than `known`. A misspelt `value` would otherwise write a tombstone.
+fn check_members(object: &Json, known: &[&str], status: i32) -> Result<(), Reply> {
+    let mut names = object.as_object().into_iter().flat_map(|members| members.keys());
+    match names.find(|name| !known.contains(&name.as_str())) {
+        Some(name) => Err(Reply::error(status, format!("'{name}' is none of {}.", known.join(", ")))),
+        None => Ok(()),
     }
 }
 

@@ -99,12 +99,17 @@ fn to_json(record: &Record<'_>, topic: &str, decodes: bool, schemas: Option<&Sch
         let bytes = part.of(record.key, record.value)?;
         let with_schema = framed(record, part).and_then(|framed| {
             let (version, schema) = schemas?.of_record((topic, part), framed.identifier)?;
-            let data = framed.read_with(&schema, Schema::decode).ok()?;
-            Some(Json::object([
+            let decode = |schema: &Schema, message: &[u32], payload: &[u8]| {
+                Ok((schema.decode(message, payload)?, message.to_vec()))
+            };
+            let (data, message) = framed.read_with(&schema, decode).ok()?;
+            let members = [
                 ("type", format_name(schema.format()).into()),
                 ("schema_id", version.id.0.into()),
                 ("data", data),
-            ]))
+            ];
+            let indexes = || ("message_indexes", Json::array(message.iter().map(|index| i64::from(*index))));
+            Some(Json::object(members.into_iter().chain((!matches!(message[..], [] | [0])).then(indexes))))
         });
         Some(with_schema.unwrap_or_else(|| without_schema(bytes, decodes)))
     };

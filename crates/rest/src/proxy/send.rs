@@ -4,6 +4,7 @@
 //! one. Each partition gets its records in order, with acks=all; after a failure the rest is not sent.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use chronik_client::records::Partitioner;
@@ -13,9 +14,40 @@ use chronik_types::{ErrorCode, Millis, Offset, PartitionIndex};
 use futures_util::future::join_all;
 
 use crate::Call;
+use crate::reply::Reply;
 
 /// A batch ends before it would exceed this size, so that topics with Kafka's default limit take it.
 const BATCH_BYTES_MAX: usize = 512 << 10;
+
+/// What the records of one request may take once they are encoded, and how long encoding them may take. With its
+/// defaults or its alternatives, a schema can make either far larger than the body.
+const ENCODED_BYTES_MAX: usize = 16 << 20;
+const ENCODING_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Counts what encoding a request has cost so far.
+pub(super) struct Cost {
+    bytes: usize,
+    began: Instant,
+}
+
+impl Cost {
+    pub(super) fn new() -> Cost {
+        Cost { bytes: 0, began: Instant::now() }
+    }
+
+    /// Adds a record. An error fails the whole request.
+    pub(super) fn add(&mut self, record: Option<&Outgoing>) -> Result<(), Reply> {
+        let parts = record.into_iter().flat_map(|record| [&record.key, &record.value]).flatten();
+        self.bytes += parts.map(Vec::len).sum::<usize>();
+        if self.bytes > ENCODED_BYTES_MAX || self.began.elapsed() > ENCODING_TIME_MAX {
+            return Err(Reply::error(
+                413,
+                "Encoding these records takes more than 16 MiB or 10 s: send fewer.",
+            ));
+        }
+        Ok(())
+    }
+}
 
 pub(super) struct Outgoing {
     pub(super) partition: Option<PartitionIndex>,

@@ -12,7 +12,7 @@ use chronik_types::acl::Operation;
 use hyper::header;
 
 use super::encoding::{Encoding, Wanted, format_named};
-use super::send::{Batches, Outgoing, Sent};
+use super::send::{Batches, Cost, Outgoing, Sent};
 use crate::Call;
 use crate::reply::Reply;
 
@@ -27,7 +27,8 @@ pub(super) async fn produce(
     let topic = super::topic(call, name, Operation::Write)?;
     let fixed = index.map(|index| super::partition(&topic, index.parse().ok())).transpose()?;
     let embedded = embedded_format(call)?;
-    let body = call.client.run(move || Json::parse(&String::from_utf8_lossy(&body))).await;
+    let body = super::text(body)?;
+    let body = call.client.run(move || Json::parse(&body)).await;
     let body = body.map_err(|error| Reply::error(400, format!("The body is not JSON: {error}.")))?;
     let key = encoding(call, embedded, &body, (name, Part::Key)).await?;
     let value = encoding(call, embedded, &body, (name, Part::Value)).await?;
@@ -106,24 +107,26 @@ fn records(
     });
     let records =
         records.ok_or_else(|| Reply::error(422, "'records' must be an array of 1 to 100000 objects."))?;
-    let timestamp = clock::now();
+    let (timestamp, mut cost) = (clock::now(), Cost::new());
     let one = |(position, record): (usize, &Json)| {
+        super::check_members(record, &["key", "value", "partition"], 422)?;
         let encode = |encoding: &Encoding, name| {
             let refuse = |problem| {
                 Reply::error(42203, format!("The {name} of record {position} is invalid: {problem}."))
             };
-            encoding.encode(record.get(name)).map_err(refuse)
+            encoding.encode(record.get(name), &[0]).map_err(refuse)
         };
         let own = record.get("partition").filter(|index| !index.is_null());
         let partition =
             fixed.map(Ok).or_else(|| own.map(|index| super::partition(topic, index.as_i64()))).transpose()?;
-        Ok(Outgoing {
+        let outgoing = Outgoing {
             partition,
             timestamp,
             key: encode(key, "key")?,
             value: encode(value, "value")?,
             headers: Vec::new(),
-        })
+        };
+        cost.add(Some(&outgoing)).map(|()| outgoing)
     };
     records.iter().enumerate().map(one).collect()
 }

@@ -10,15 +10,27 @@ use chronik_schema::Json;
 use chronik_state::cluster::Topic;
 use chronik_types::Millis;
 use chronik_types::acl::Operation;
+use hyper::header;
 
 use super::encoding::{Encoding, Wanted, format_named};
-use super::send::{Batches, Outgoing, Sent};
+use super::send::{Batches, Cost, Outgoing, Sent};
 use crate::Call;
 use crate::reply::Reply;
 
 const RECORDS_MAX: usize = 10_000;
 /// The most different schemas in one request.
 const SCHEMAS_MAX: usize = 16;
+const OF_A_RECORD: &[&str] = &["partition_id", "headers", "key", "value", "timestamp"];
+const OF_A_PART: &[&str] = &[
+    "type",
+    "data",
+    "subject",
+    "subject_name_strategy",
+    "schema",
+    "schema_id",
+    "schema_version",
+    "message_indexes",
+];
 
 /// A record that was encoded, and the members of its response that are known before it is sent.
 type Prepared = Result<Vec<(&'static str, Json)>, Reply>;
@@ -38,6 +50,15 @@ pub(super) async fn produce(
         return Err(Reply::error(404, format!("Cluster '{cluster}' not found: this is '{own}'.")));
     }
     let topic = super::topic(call, name, Operation::Write)?;
+    // A page of another site can make a browser send other types.
+    if !call
+        .media_types(header::CONTENT_TYPE)
+        .next()
+        .is_some_and(|sent| sent.eq_ignore_ascii_case("application/json"))
+    {
+        return Err(Reply::error(415, "The Content-Type must be application/json."));
+    }
+    let body = super::text(body)?;
     let records = call.client.run(move || parse(&body)).await?;
     let mut schemas: Vec<(Wanted, Encoding)> = Vec::new();
     for (record, part) in records.iter().flat_map(|record| [(record, Part::Key), (record, Part::Value)]) {
@@ -51,19 +72,21 @@ pub(super) async fn produce(
     }
     let target = topic.clone();
     let encode = move || {
-        let mut outgoing = Vec::new();
-        let prepared: Vec<_> =
-            records.iter().map(|record| prepare(&target, record, &schemas, &mut outgoing)).collect();
-        (prepared, Batches::new(&target, &outgoing))
+        let (mut outgoing, mut prepared, mut cost) = (Vec::new(), Vec::new(), Cost::new());
+        for record in &records {
+            let one = prepare(&target, record, &schemas, &mut outgoing);
+            cost.add(outgoing.last().filter(|_| one.is_ok()))?;
+            prepared.push(one);
+        }
+        Ok::<_, Reply>((prepared, Batches::new(&target, &outgoing)))
     };
-    let (prepared, batches) = call.client.run(encode).await;
+    let (prepared, batches) = call.client.run(encode).await?;
     let (sent, place) = (batches.send(call, &topic).await, (own.to_owned(), name.to_owned()));
     Ok(call.client.run(move || respond(&place, prepared, sent)).await)
 }
 
-fn parse(body: &[u8]) -> Result<Vec<Json>, Reply> {
-    let (text, mut records) = (String::from_utf8_lossy(body), Vec::new());
-    let mut rest = &*text;
+fn parse(mut rest: &str) -> Result<Vec<Json>, Reply> {
+    let mut records = Vec::new();
     while records.is_empty() || !rest.trim().is_empty() {
         let failed = |error| invalid(format!("Record {} is not JSON: {error}.", records.len()));
         let (record, after) = Json::parse_first(rest).map_err(failed)?;
@@ -79,6 +102,7 @@ fn parse(body: &[u8]) -> Result<Vec<Json>, Reply> {
 /// Returns the encoding that a key or a value asks for, or its schema; `None` if the record has no such part.
 fn encoding(record: &Json, (topic, part): (&str, Part)) -> Result<Option<Result<Encoding, Wanted>>, Reply> {
     let Some(described) = record.get(part.name()).filter(|part| !part.is_null()) else { return Ok(None) };
+    super::check_members(described, OF_A_PART, 400)?;
     let text = |name| described.get(name).and_then(Json::as_str).map(str::to_owned);
     let format = match text("type").as_deref() {
         Some("BINARY") => return Ok(Some(Ok(Encoding::Binary))),
@@ -114,6 +138,7 @@ fn prepare(
     schemas: &[(Wanted, Encoding)],
     outgoing: &mut Vec<Outgoing>,
 ) -> Prepared {
+    super::check_members(record, OF_A_RECORD, 400)?;
     let given = |name| record.get(name).filter(|value| !value.is_null());
     let timestamp = match given("timestamp") {
         None => jiff::Timestamp::from_millisecond(clock::now().0).ok(),
@@ -127,9 +152,15 @@ fn prepare(
         let resolved =
             |wanted| schemas.iter().find(|(known, _)| *known == wanted).expect("it was resolved").1.clone();
         let encoding = encoding.unwrap_or_else(resolved);
-        let data = record.get(part.name()).and_then(|part| part.get("data"));
+        let member = |name| record.get(part.name()).and_then(|part| part.get(name));
+        let index = |index: &Json| index.as_i64()?.try_into().ok();
+        let message: Option<Vec<u32>> = member("message_indexes")
+            .map_or(Some(vec![0]), |indexes| indexes.as_array()?.iter().map(index).collect());
+        let message = message.filter(|indexes| !indexes.is_empty());
+        let message =
+            message.ok_or_else(|| invalid("'message_indexes' must be an array of numbers, such as [1]."))?;
         let bytes = encoding
-            .encode(data)
+            .encode(member("data"), &message)
             .map_err(|problem| invalid(format!("The {} is invalid: {problem}.", part.name())))?;
         let schema = encoding.version().into_iter().flat_map(|version| {
             [
@@ -147,7 +178,10 @@ fn prepare(
     };
     let (key, value) = (encode(Part::Key)?, encode(Part::Value)?);
     let header = |header: &Json| {
-        Some((header.get("name")?.as_str()?.to_owned(), Encoding::Binary.encode(header.get("value")).ok()?))
+        Some((
+            header.get("name")?.as_str()?.to_owned(),
+            Encoding::Binary.encode(header.get("value"), &[]).ok()?,
+        ))
     };
     let headers =
         given("headers").map_or(Some(Vec::new()), |headers| headers.as_array()?.iter().map(header).collect());

@@ -26,3 +26,31 @@ impl Budget {
         self.spend(VISIT + text.len() / 4)
     }
 }
+
+/// The work that the payloads of one batch may take together: a fixed amount, and more for each byte. Without it, each
+/// of many tiny payloads could use up a budget of its own.
+#[derive(Debug)]
+pub struct Allowance(usize);
+
+impl Default for Allowance {
+    fn default() -> Allowance {
+        Allowance(10 << 20)
+    }
+}
+
+impl Allowance {
+    /// Runs `work` on a payload of `bytes` with its own budget, or with what is left of the allowance.
+    pub(super) fn lend<T>(
+        &mut self,
+        mut budget: Budget,
+        bytes: usize,
+        work: impl FnOnce(&mut Budget) -> T,
+    ) -> T {
+        self.0 = self.0.saturating_add(64 * bytes);
+        budget.0 = budget.0.min(self.0);
+        let lent = budget.0;
+        let result = work(&mut budget);
+        self.0 -= lent - budget.0;
+        result
+    }
+}

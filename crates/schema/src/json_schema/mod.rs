@@ -18,6 +18,8 @@ mod tags;
 mod tests;
 mod validate;
 
+pub use budget::Allowance;
+
 use self::graph::Graph;
 use crate::{
     Checks, Dependency, Hazard, Incompatibility, InvalidPayload, InvalidSchema, Json, Policy, Rendering,
@@ -115,10 +117,14 @@ impl Schema {
     }
 
     pub(crate) fn decode(&self, _message: &[u32], payload: &[u8]) -> Result<Json, InvalidPayload> {
+        self.read(payload, &mut Allowance::default())
+    }
+
+    pub(crate) fn read(&self, payload: &[u8], allowance: &mut Allowance) -> Result<Json, InvalidPayload> {
         let text = str::from_utf8(payload).map_err(|_| invalid("the payload is not UTF-8".to_owned()))?;
         let value =
             Json::parse(text).map_err(|error| invalid(format!("the payload is not JSON: {error}")))?;
-        self.check(&value, payload.len())?;
+        self.check(&value, payload.len(), allowance)?;
         Ok(value)
     }
 
@@ -129,13 +135,14 @@ impl Schema {
         out: &mut Vec<u8>,
     ) -> Result<(), InvalidPayload> {
         let text = value.to_string();
-        self.check(value, text.len())?;
+        self.check(value, text.len(), &mut Allowance::default())?;
         out.extend_from_slice(text.as_bytes());
         Ok(())
     }
 
-    fn check(&self, value: &Json, bytes: usize) -> Result<(), InvalidPayload> {
-        match validate::validate(&self.graph, self.graph.root, value, &mut validate::budget_for(bytes)) {
+    fn check(&self, value: &Json, bytes: usize, allowance: &mut Allowance) -> Result<(), InvalidPayload> {
+        let work = |budget: &mut _| validate::validate(&self.graph, self.graph.root, value, budget);
+        match allowance.lend(validate::budget_for(bytes), bytes, work) {
             Ok(fault) => fault.map_or(Ok(()), Err),
             Err(budget::Exhausted) => {
                 Err(invalid("checking it against this schema takes too much work".to_owned()))

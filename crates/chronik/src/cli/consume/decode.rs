@@ -20,6 +20,12 @@ pub struct Decoding<'a> {
     decoder: Decoder,
 }
 
+#[expect(clippy::needless_pass_by_value, reason = "it is passed to `unwrap_or_else`")]
+fn warn<T>(error: anyhow::Error) -> Option<T> {
+    eprintln!("warning: records are printed undecoded: {}", printable(&format_error(&error)));
+    None
+}
+
 impl<'a> Decoding<'a> {
     pub fn new(arguments: &'a Arguments) -> Decoding<'a> {
         Decoding { arguments, registry: None, has_looked: arguments.raw, decoder: Decoder::default() }
@@ -28,12 +34,9 @@ impl<'a> Decoding<'a> {
     fn decode(&mut self, topic: &str, part: Part, record: &Record<'_>) -> Option<Decoded> {
         if !self.has_looked && framed(record, part).is_some() {
             self.has_looked = true;
-            self.registry = self.arguments.location.open(&self.arguments.connect).ok();
+            self.registry = self.arguments.location.find(&self.arguments.connect).unwrap_or_else(warn);
         }
-        self.decoder.decode(self.registry.as_mut()?, (topic, part), record).unwrap_or_else(|error| {
-            eprintln!("warning: records are printed undecoded: {}", printable(&format_error(&error)));
-            None
-        })
+        self.decoder.decode(self.registry.as_mut()?, (topic, part), record).unwrap_or_else(warn)
     }
 
     /// Prints a record, unless `--key` or `--grep` leave it out. Returns whether it was printed.

@@ -1,10 +1,10 @@
 //! `chronik schema delete`.
 //!
 //! After a permanent deletion, records that name the schema can no longer be read. So the subject's topic is
-//! read first, unless another version keeps the schema's id.
+//! read first, unless another of its versions keeps the schema's id.
 
 use anyhow::{Context, Result, bail};
-use chronik_client::schemas::{Registry, Stored, escape};
+use chronik_client::schemas::{Stored, escape};
 use chronik_client::text::counted;
 use chronik_registry::framing::Identifier;
 use chronik_registry::model::name;
@@ -34,17 +34,26 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let (mut registry, subject) = (arguments.target.open()?, &arguments.subject);
+    let mut registry = arguments.target.open()?;
+    let (context, plain) = name::split(&arguments.subject);
+    let subject = &name::join(context, plain);
+    let config = registry.find(&format!("/config/{}", escape(subject)))?.unwrap_or_default();
+    if let Some(other) = config.get("alias").and_then(Json::as_str).filter(|alias| !alias.is_empty()) {
+        bail!("{subject} is an alias of {other}: name that subject to delete its schemas");
+    }
     let mut path = format!("/subjects/{}", escape(subject));
     path.extend(arguments.version.map(|version| format!("/versions/{version}")));
     if arguments.permanent {
-        let mut versions = registry.list(&format!("deleted=true&subjectPrefix={}", escape(subject)))?;
-        versions.retain(|stored| {
-            stored.subject == *subject
-                && arguments.version.is_none_or(|only| stored.version == i64::from(only))
-        });
+        let mut kept = registry.list(&format!("deleted=true&subjectPrefix={}", escape(subject)))?;
+        kept.retain(|stored| stored.subject == *subject);
+        let goes =
+            |stored: &mut Stored| arguments.version.is_none_or(|only| stored.version == i64::from(only));
+        let versions: Vec<Stored> = kept.extract_if(.., goes).collect();
         if !arguments.force {
-            check_unused(arguments, &mut registry, &versions)?;
+            let lost = versions.iter().filter(|stored| kept.iter().all(|other| other.id != stored.id));
+            let lost =
+                lost.flat_map(|stored| [Identifier::Id(stored.id), Identifier::Guid(stored.content.guid())]);
+            check_unused(arguments, &lost.collect::<Vec<_>>())?;
         }
         if versions.iter().any(|stored| !stored.is_deleted) {
             registry.call("DELETE", &path, None)?;
@@ -62,24 +71,12 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     ))
 }
 
-fn check_unused(arguments: &Arguments, registry: &mut Registry, versions: &[Stored]) -> Result<()> {
-    let (subject, mut lost) = (&arguments.subject, Vec::new());
-    for stored in versions {
-        let target = format!("/schemas/ids/{}/versions?deleted=true&subject={}", stored.id, escape(subject));
-        let goes = |holder: &Json| {
-            let number = holder.get("version").and_then(Json::as_i64);
-            holder.get("subject") == Some(&(**subject).into())
-                && versions.iter().any(|deleted| Some(deleted.version) == number)
-        };
-        if registry.call("GET", &target, None)?.as_array().into_iter().flatten().all(goes) {
-            lost.extend([Identifier::Id(stored.id), Identifier::Guid(stored.content.guid())]);
-        }
-    }
+fn check_unused(arguments: &Arguments, lost: &[Identifier]) -> Result<()> {
     let mut client = arguments.target.connect.client();
     let mut topics = arguments.topic.clone();
     if topics.is_empty() && !lost.is_empty() {
         let found = client
-            .existing_topics(&[name::topic_of(subject)])
+            .existing_topics(&[name::topic_of(&arguments.subject)])
             .context("look for the subject's topic; --force does not")?;
         topics.extend(found.into_iter().map(|topic| topic.name));
     }

@@ -159,7 +159,19 @@ fn apply(registry: &mut Registry, kind: &str, subject: &str, value: &Json) -> Re
         return registry.call("POST", "/associations", Some(&Json::Object(members))).map(drop);
     }
     let path = format!("/{kind}/{}", escape(subject));
-    if registry.find(&path)?.as_ref() == Some(value) {
+    // A registry reports these for the default context even if nobody has set them.
+    let defaults = [r#"{"compatibilityLevel":"BACKWARD"}"#, r#"{"mode":"READWRITE"}"#];
+    let is_set =
+        |value: &Json| !["", ":.__GLOBAL:"].contains(&subject) || !defaults.contains(&&*value.to_string());
+    let present = registry.find(&path)?.filter(is_set);
+    if present.as_ref() == Some(value) || !is_set(value) {
+        return Ok(());
+    }
+    if let Some(present) = present {
+        eprintln!(
+            "{}",
+            printable(&format!("warning: the {kind} of '{subject}' stays {present}, not {value}"))
+        );
         return Ok(());
     }
     if let Some(level) = members.shift_remove("compatibilityLevel") {

@@ -3,7 +3,7 @@
 use anyhow::{Result, bail};
 use chronik_client::admin::group::Offsets;
 use chronik_client::records::{From, Position, Span, positions};
-use chronik_client::{Error, Isolation};
+use chronik_client::{Error, Isolation, Owner};
 use chronik_types::Offset;
 use serde_json::json;
 
@@ -41,7 +41,21 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let span = Span { from: From::Beginning, until: Some(arguments.before), committed: &Offsets::new() };
     let mut doomed = positions(&mut client, &topic, &indexes, &span, Isolation::ReadUncommitted)?;
     for range in &mut doomed {
+        if let From::Offset(offset) = arguments.before
+            && offset > range.end
+        {
+            bail!(
+                "{}-{} ends at offset {}; use --before end to delete all records",
+                topic.name,
+                range.partition,
+                range.end
+            );
+        }
         range.end = range.end.max(range.next);
+    }
+    let policy = client.setting(Owner::Topic(topic.name.clone()), "cleanup.policy").unwrap_or_default();
+    if policy.is_some_and(|policy| !policy.contains("delete")) {
+        bail!("topic {} cannot be trimmed, because its cleanup.policy does not include delete", topic.name);
     }
     if arguments.execute {
         let starts = doomed.iter().map(|range| (range.partition, Offset(range.end)));
