@@ -56,7 +56,7 @@ fn ci_steps(build_static: Step, static_binary: &Path, xtask: &Path) -> Vec<Step>
         Step::new("format", "cargo fmt --all --check"),
         Step::new("tidy", "cargo xtask tidy"),
         Step::new("deny", "cargo xtask deny"),
-        Step::new("clients", "clients/run quick"),
+        Step::new("clients", "clients/run quick").env("CHRONIK_XTASK", &xtask.to_string_lossy()),
         Step::new("clippy", "cargo clippy --workspace --all-targets -- -D warnings"),
     ];
     steps.extend(simulations(false));

@@ -4,8 +4,13 @@
 //! A voter that lost its disk has lost its votes and the records it acknowledged. If it came back empty and voted, a
 //! majority could elect a leader that lacks committed records. So a node that would format its directory automatically
 //! first asks the other voters, and refuses to start if they know it.
+//!
+//! With `controller.quorum.auto.join.enable`, an empty controller needs no `chronik format`. The first of
+//! `controller.quorum.bootstrap.servers` begins the cluster, but only once every other one has said that it was never in
+//! a cluster. In all other cases the node starts as an observer, and asks to become a voter.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,16 +20,22 @@ use chronik_runtime::env::Env;
 use chronik_runtime::peers::{Peers, Purpose};
 use chronik_runtime::tasks::Tasks;
 use chronik_types::ErrorCode;
-use chronik_wire::messages::{DescribeClusterRequest, DescribeClusterResponse};
+use chronik_wire::messages::vote_request::{PartitionData, TopicData};
+use chronik_wire::messages::{DescribeClusterRequest, DescribeClusterResponse, VoteRequest};
 
 use crate::cluster::Cluster;
 use crate::start_error::StartError;
+use crate::storage::{self, InitialVoters};
 
 /// How long to wait for another voter. An unreachable voter is not retried.
 const TIMEOUT: Duration = Duration::from_millis(500);
 const CONTROLLERS: i8 = 2;
+/// How long the first controller waits before it asks the others again, and before it logs that it is waiting.
+const ASK_INTERVAL: Duration = Duration::from_millis(200);
+const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Checks with the controllers that a node without data may format its directory.
+/// Checks with the controllers that a node without data may format its directory. Returns the voters with which
+/// to format it, if they do not follow from the configuration. Finding them may take until other controllers run.
 ///
 /// # Errors
 /// The controllers belong to another cluster, or already know this node as a voter.
@@ -32,14 +43,22 @@ pub async fn check_may_format(
     env: &Arc<dyn Env>,
     disk: &dyn Disk,
     config: &NodeConfig,
-) -> Result<(), StartError> {
-    let path = config.metadata_log_dir.join("meta.properties");
-    if disk.exists(&path).unwrap_or(true) {
-        return Ok(());
+) -> Result<Option<InitialVoters>, StartError> {
+    let is_formatted = |dir: &PathBuf| disk.exists(&dir.join("meta.properties")).unwrap_or(true);
+    if is_formatted(&config.metadata_log_dir) {
+        return Ok(None);
     }
     let (tasks, name) = (Tasks::new(Arc::clone(env)), format!("chronik-{}", config.node_id));
     let peers = Peers::new(Arc::clone(env), Arc::clone(&tasks), name, Arc::default());
-    let verdict = ask_controllers(&peers, config).await;
+    let joins_by_itself = config.is_controller
+        && config.quorum.auto_join
+        && config.quorum.voters.is_empty()
+        && config.cluster_id.is_some()
+        && !storage::directories(config).iter().any(is_formatted);
+    let verdict = match ask_controllers(&peers, config).await {
+        Ok(()) if joins_by_itself => Ok(initial_voters(&**env, &peers, config).await),
+        verdict => verdict.map(|()| None),
+    };
     tasks.end().await;
     verdict
 }
@@ -71,6 +90,52 @@ async fn ask_controllers(peers: &Peers, config: &NodeConfig) -> Result<(), Start
         }
     }
     Ok(())
+}
+
+/// Decides whether this controller begins the cluster or joins it. `None` if it is the only one.
+async fn initial_voters(env: &dyn Env, peers: &Peers, config: &NodeConfig) -> Option<InitialVoters> {
+    let others = others(config);
+    let first = config.quorum.bootstrap_servers.first().filter(|_| !others.is_empty())?;
+    if others.contains(first) {
+        return Some(InitialVoters::Elsewhere);
+    }
+    let mut warned_at = env.elapsed();
+    loop {
+        let mut silent = Vec::new();
+        for (host, port) in &others {
+            match was_in_a_cluster(peers, config, host, *port).await {
+                Some(true) => return Some(InitialVoters::Elsewhere),
+                Some(false) => {}
+                None => silent.push(format!("{host}:{port}")),
+            }
+        }
+        if silent.is_empty() {
+            tracing::info!("no other controller was ever in a cluster, so this one begins it");
+            return Some(InitialVoters::Standalone);
+        }
+        if env.elapsed() >= warned_at + WARN_INTERVAL {
+            warned_at = env.elapsed();
+            let silent = silent.join(", ");
+            tracing::warn!(
+                silent,
+                "the data directories are empty: waiting to hear whether the cluster exists"
+            );
+        }
+        env.sleep(ASK_INTERVAL).await;
+    }
+}
+
+/// Asks a controller for a pre-vote in epoch 0, which changes nothing. The answer has its own epoch, which is on its
+/// disk and above 0 once it has heard of a leader. `None` if there is no such answer.
+async fn was_in_a_cluster(peers: &Peers, config: &NodeConfig, host: &Arc<str>, port: u16) -> Option<bool> {
+    let partition = PartitionData { replica_id: config.node_id, pre_vote: true, ..Default::default() };
+    let topics = vec![TopicData { topic_name: "__cluster_metadata".into(), partitions: vec![partition] }];
+    let cluster_id = config.cluster_id.as_deref().map(Into::into);
+    let request = VoteRequest { cluster_id, topics, ..Default::default() };
+    let answer = peers.channel(host, port, Purpose::Lifecycle).ask(TIMEOUT, move |_| request).await.ok()?;
+    let partition = answer.topics.first()?.partitions.first()?;
+    let is_from_raft = matches!(partition.error_code, ErrorCode::None | ErrorCode::FencedLeaderEpoch);
+    is_from_raft.then_some(partition.leader_epoch.0 > 0)
 }
 
 /// Checks that this node's cluster id is not rejected by all configured controllers.

@@ -43,6 +43,8 @@ pub struct NodeConfig {
     pub authorizer: Option<AuthorizerConfig>,
     /// `chronik.http.listener`: the address of the console and the metrics and health endpoints; `None` disables them.
     pub http_listener: Option<(Arc<str>, u16)>,
+    /// `chronik.broker.state.listener`, as host and port.
+    pub broker_state_listener: Option<(Arc<str>, u16)>,
     /// The schema registry; `None` without `chronik.registry.listener`.
     pub registry: Option<RegistryConfig>,
     /// `chronik.metrics.kafka.names`.
@@ -117,6 +119,7 @@ impl NodeConfig {
             log_dirs,
             quorum,
             http_listener: address(file, "chronik.http.listener")?,
+            broker_state_listener: address(file, "chronik.broker.state.listener")?,
             registry: RegistryConfig::resolve(file)?,
             has_kafka_metrics: read.flag("chronik.metrics.kafka.names")?,
             audit_log: read.some_text("chronik.audit.log")?,

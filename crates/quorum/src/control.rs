@@ -6,7 +6,7 @@
 //!
 //! Commands are decided in `submit.rs`, and broker liveness is tracked in `liveness.rs`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -31,6 +31,10 @@ const META_GRACE: Duration = Duration::from_secs(5);
 /// The longest a new controller waits to learn which brokers are alive before it fences any, so that brokers that died
 /// together are fenced together.
 const SETTLE: Duration = Duration::from_millis(100);
+/// How long a restarted broker must have been in sync before it leads its preferred partitions again. One that
+/// crashes again and again does not get them back.
+const RETURN_DELAY: Duration = Duration::from_secs(5);
+
 /// Configuration of the active controller.
 pub struct ControllerOptions {
     pub cluster: ClusterOptions,
@@ -70,6 +74,8 @@ pub(super) struct ActiveController {
     since: Duration,
     meta_is_formed: bool,
     balanced_at: Duration,
+    /// Brokers that have restarted and wait for their leaderships, each with the time since which it is in sync.
+    returning: BTreeMap<NodeId, Option<Duration>>,
     unclean_at: Duration,
     tokens_at: Duration,
 }
@@ -92,6 +98,20 @@ impl ActiveController {
     /// heartbeat from it.
     pub(super) fn may_be_dead(&self, id: NodeId, epoch: BrokerEpoch) -> bool {
         self.detached.contains(&(id, epoch)) || self.sessions.metadata_offset(id) == Some(Offset::NONE)
+    }
+
+    /// Whether a restarted broker has now been in sync for [`RETURN_DELAY`]. It is true once for each restart.
+    fn has_broker_returned(&mut self, now: Duration) -> bool {
+        let state = self.leader.machine().state();
+        self.returning.retain(|id, _| state.broker(*id).is_some());
+        let waiting = self.returning.len();
+        self.returning.retain(|id, since| {
+            let is_active = state.broker(*id).is_some_and(|broker| broker.is_active());
+            let is_in_sync = is_active && state.lagging_replicas_of(*id).next().is_none();
+            *since = is_in_sync.then(|| since.unwrap_or(now));
+            since.is_none_or(|since| now.saturating_sub(since) < RETURN_DELAY)
+        });
+        self.returning.len() < waiting
     }
 
     /// Notes that a broker waits for the reply to a heartbeat that is not decided yet, so that its silence does not
@@ -122,7 +142,11 @@ impl Quorum {
         let (id, incarnation) = (command.id, command.incarnation);
         if let Some(controlling) = &mut state.controlling {
             let before = controlling.state().broker(id).filter(|broker| broker.incarnation != incarnation);
-            if let Some(epoch) = before.map(|broker| broker.epoch)
+            let before = before.map(|broker| broker.epoch);
+            if before.is_some() {
+                controlling.returning.insert(id, None);
+            }
+            if let Some(epoch) = before
                 && controlling.sessions.is_unheard(id, epoch)
             {
                 // A new incarnation is registering, so the previous process is gone.
@@ -205,9 +229,9 @@ impl Quorum {
         let controller_options = Arc::clone(&state.controller_options);
         let Some(controlling) = &mut state.controlling else { return };
         let is_due = |at: Duration, interval: Duration| now.saturating_sub(at) >= interval;
-        let balance = controller_options
-            .balance_interval
-            .is_some_and(|interval| is_due(controlling.balanced_at, interval));
+        let balance = controller_options.balance_interval.is_some_and(|interval| {
+            controlling.has_broker_returned(now) || is_due(controlling.balanced_at, interval)
+        });
         let unclean = is_due(controlling.unclean_at, controller_options.unclean_interval);
         if balance {
             controlling.balanced_at = now;
@@ -355,6 +379,7 @@ impl Quorum {
             since: self.env.elapsed(),
             meta_is_formed: false,
             balanced_at: self.env.elapsed(),
+            returning: BTreeMap::new(),
             unclean_at: self.env.elapsed(),
             tokens_at: self.env.elapsed(),
         });

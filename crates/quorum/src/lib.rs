@@ -282,6 +282,11 @@ impl Quorum {
         self.state.lock().controlling.is_some()
     }
 
+    /// Whether this node is one of the voters, with its current directory.
+    pub fn is_voter(&self) -> bool {
+        self.state.lock().raft.is_voter()
+    }
+
     /// Whether the image has all records that this node knows the current leader to have committed.
     pub fn is_up_to_date(&self) -> bool {
         let state = self.state.lock();

@@ -1,6 +1,6 @@
 //! The node's HTTP endpoints: `/metrics` in Prometheus' text format (OpenMetrics, or the older format on request),
 //! `/healthz` for health, `/livez` for liveness, and `/readyz` for readiness, which also says what the node is waiting
-//! for. All other paths belong to the console.
+//! for. A rolling restart asks `/readyz/in-sync` and `/can-stop`, and a bug report needs `/logs`. All other paths belong to the console.
 //!
 //! Anybody may read the node's metrics, but those that name topics, groups or clients are omitted unless
 //! `http_access.rs` allows them.
@@ -44,6 +44,9 @@ pub(crate) async fn serve(listener: TcpListener, node: Arc<Node>, console: Route
         .route("/healthz", get(healthz))
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
+        .route("/readyz/in-sync", get(in_sync))
+        .route("/can-stop", get(can_stop))
+        .route("/logs", get(logs))
         .with_state(node)
         .merge(console);
     let pages = pages.into_make_service_with_connect_info::<Address>();
@@ -111,13 +114,18 @@ fn plain(page: &str) -> String {
 /// The most replicas that a health endpoint names.
 const NAMED_MAX: usize = 20;
 
+/// Runs `work` that grows with the number of replicas. Anybody may ask for it, so it runs for one request at a time,
+/// and without blocking other tasks on this thread.
+async fn in_turn<T>(work: impl FnOnce() -> T) -> T {
+    static TURN: Mutex<()> = Mutex::const_new(());
+    let _turn = TURN.lock().await;
+    tokio::task::block_in_place(work)
+}
+
 /// Returns a line for each replica that the node cannot serve, or only their number if the request may not see names.
 async fn unserved(node: &Node, request: &Parts, from: IpAddr) -> String {
-    // Anybody may ask, so long lists are made one at a time, and without blocking other tasks on this thread.
-    static TURN: Mutex<()> = Mutex::const_new(());
     let unserved = if node.may_have_many_unserved() {
-        let _turn = TURN.lock().await;
-        tokio::task::block_in_place(|| node.unserved_replicas())
+        in_turn(|| node.unserved_replicas()).await
     } else {
         node.unserved_replicas()
     };
@@ -162,6 +170,45 @@ async fn readyz(
     let state = node.waits_for().unwrap_or_else(|| "ready".to_owned());
     let unserved = unserved(&node, &request, from.ip()).await;
     (status, format!("{state}\n{unserved}"))
+}
+
+async fn in_sync(State(node): State<Arc<Node>>) -> impl IntoResponse {
+    match in_turn(|| node.lags_behind()).await {
+        None => (StatusCode::OK, "in sync\n".to_owned()),
+        Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
+    }
+}
+
+async fn can_stop(
+    State(node): State<Arc<Node>>,
+    ConnectInfo(Address(from)): ConnectInfo<Address>,
+    request: Parts,
+) -> impl IntoResponse {
+    let voters = node.voters().await;
+    let obstacles = in_turn(|| node.obstacles_to_stop(&voters)).await;
+    if obstacles.is_empty() {
+        return (StatusCode::OK, "yes\n".to_owned());
+    }
+    let sentences = obstacles.sentences(may_see_names(&node, &request, from.ip()));
+    (StatusCode::SERVICE_UNAVAILABLE, format!("no\n{}\n", sentences.join("\n")))
+}
+
+/// Returns the latest lines of the log. They name users and clients, so the address must also be one that may use the
+/// console.
+async fn logs(
+    State(node): State<Arc<Node>>,
+    ConnectInfo(Address(from)): ConnectInfo<Address>,
+    request: Parts,
+) -> impl IntoResponse {
+    let from = from.ip().to_canonical();
+    let is_near =
+        from.is_loopback() || node.options().console_networks.iter().any(|near| near.contains(from));
+    if is_near && may_see_names(&node, &request, from) {
+        return (StatusCode::OK, super::logging::recent());
+    }
+    let refusal = "the log is shown only to addresses in chronik.console.networks and, with logins or ACLs, also in \
+                   chronik.metrics.networks\n";
+    (StatusCode::FORBIDDEN, refusal.to_owned())
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Runs a real node: its sockets, signal handling, HTTP endpoints and the tokio runtime.
 
 mod audit;
+mod broker_state;
 pub mod config;
 mod connection;
 mod descriptors;
@@ -37,8 +38,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use arc_swap::ArcSwap;
+use chronik_broker::storage::{Format, format_directories};
 use chronik_broker::{Node, NodeOptions, check_may_format, in_force};
 use chronik_config::{BrokerConfig, Endpoint, NodeConfig};
+use chronik_log::Files;
 use chronik_log::disk::real::RealDisk;
 use chronik_runtime::env::Env;
 use chronik_wire::Listener;
@@ -108,7 +111,15 @@ pub fn run(launch: Launch, supervisor: &Supervisor) -> anyhow::Result<()> {
         tokio::pin!(stop);
         let starting = on_worker(async move {
             let shared: Arc<dyn Env> = Arc::<TokioEnv>::clone(&env);
-            check_may_format(&shared, &RealDisk, &launch.config).await?;
+            if let Some(voters) = check_may_format(&shared, &RealDisk, &launch.config).await? {
+                let format = Format::at_start(&launch.config, voters);
+                format_directories(
+                    &Files::new(RealDisk::shared(), 16),
+                    &format,
+                    shared.now(),
+                    &mut rand::random,
+                )?;
+            }
             start(env, launch, in_force, descriptors).await
         });
         let started = tokio::select! {
@@ -195,6 +206,7 @@ async fn start(
         },
         None => None,
     };
+    let broker_state = broker_state::Page::bind(&config, &now)?;
     if let Err(error) = RealDisk::restrict_metadata(&config.metadata_log_dir) {
         tracing::warn!(
             dir = %config.metadata_log_dir.display(), %error,
@@ -217,6 +229,9 @@ async fn start(
         tracing::info!(address = %page.local_addr()?, "console at /, metrics page at /metrics");
         let page = TcpListener::from_std(page)?;
         node.tasks().spawn(http::serve(page, Arc::clone(&node), console(&node)));
+    }
+    if let Some(page) = broker_state {
+        node.tasks().spawn(page.serve(Arc::clone(&node)));
     }
     node.tasks().spawn(warn_until_serving(Arc::clone(&node)));
     // Serve the controller listeners first: the quorum may need this node before it can join the cluster as a broker.

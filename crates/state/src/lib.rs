@@ -11,4 +11,5 @@ pub mod image;
 pub mod leader;
 pub mod machine;
 pub mod records;
+pub mod stop;
 pub mod why;

@@ -34,7 +34,9 @@ pub fn write_root(root: &Path, contents: &Contents) -> Result<()> {
         .with_context(what)?;
     }
     let data = root.join(DATA);
-    if let Err(error) = chown(&data, Some(USER as u32), Some(USER as u32)) {
+    if contents.contains_key(DATA)
+        && let Err(error) = chown(&data, Some(USER as u32), Some(USER as u32))
+    {
         eprintln!("note: {} keeps its owner, since only root can change that ({error})", data.display());
     }
     Ok(())

@@ -17,6 +17,8 @@ pub enum Kind {
     Plain,
     /// The image for Testcontainers' Kafka modules. A container of it also starts without any settings.
     ForTests,
+    /// The image that takes the place of Kafka's under Strimzi's operator.
+    ForStrimzi,
 }
 
 /// The image's variant, name and version.
@@ -68,6 +70,15 @@ pub fn config(layer: &str, kind: Kind, version: &str) -> Value {
             // The Python module writes ZooKeeper files to the working directory, which therefore must not be the data
             // directory.
             config["WorkingDir"] = "/tmp".into();
+        }
+        // The operator passes the script as the container's arguments, so there is no entry point. `log.dirs` is in its
+        // file, which a variable would override.
+        Kind::ForStrimzi => {
+            config["User"] = "1001".into();
+            config["Env"] = json!(["KAFKA_HOME=/opt/kafka", "PATH=/"]);
+            config["WorkingDir"] = "/opt/kafka".into();
+            config["Cmd"] = json!(["/opt/kafka/kafka_run.sh"]);
+            config["Healthcheck"] = json!({ "Test": ["NONE"] });
         }
     }
     json!({

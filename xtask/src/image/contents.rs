@@ -55,6 +55,16 @@ pub fn plain(program: Vec<u8>) -> Contents {
     contents
 }
 
+/// Returns the contents of the image for Strimzi: the program, and the scripts that it interprets.
+pub fn for_strimzi(program: Vec<u8>) -> Contents {
+    let mut contents = Contents::from([(PROGRAM.to_owned(), Entry::Program(program))]);
+    for name in ["run", "liveness", "readiness"] {
+        let script = format!("#!/{PROGRAM} strimzi\n").into_bytes();
+        add(&mut contents, &format!("opt/kafka/kafka_{name}.sh"), Entry::Program(script));
+    }
+    contents
+}
+
 /// Returns the contents of the test image. `busybox` is the path of a statically linked busybox.
 ///
 /// # Errors

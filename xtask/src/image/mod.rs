@@ -2,7 +2,7 @@
 //!
 //! It builds the static binary, lays out the root file system (only the binary and an empty data directory), and writes
 //! an archive that `docker load`, `podman load` and any OCI tool can read. The output is reproducible. `--for-tests`
-//! builds the variant that Testcontainers can start.
+//! builds the variant that Testcontainers can start, and `--for-strimzi` the one for Strimzi's operator.
 
 pub mod archive;
 pub mod build;
@@ -26,12 +26,15 @@ pub struct Options {
     /// Use this static binary instead of building one
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
-    /// Name of the image [default: chronik, or chronik-test]
+    /// Name of the image [default: chronik, chronik-test or chronik-strimzi]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
     /// Include a shell and the start scripts that Testcontainers' Kafka modules expect
     #[arg(long)]
     for_tests: bool,
+    /// Include the three programs that Strimzi's operator runs in a Kafka pod
+    #[arg(long, conflicts_with = "for_tests")]
+    for_strimzi: bool,
     /// A static busybox to use as the test image's shell
     #[arg(long, value_name = "FILE", default_value = "/bin/busybox")]
     busybox: PathBuf,
@@ -49,11 +52,13 @@ pub fn run(options: &Options) -> Result<()> {
     build::check_static(&program).with_context(|| format!("{}", binary.display()))?;
     let (kind, file, contents) = if options.for_tests {
         (Kind::ForTests, "chronik-test", contents::for_tests(program, &options.busybox)?)
+    } else if options.for_strimzi {
+        (Kind::ForStrimzi, "chronik-strimzi", contents::for_strimzi(program))
     } else {
         (Kind::Plain, "chronik", contents::plain(program))
     };
     fs::create_dir_all(&out).with_context(|| format!("create {}", out.display()))?;
-    let root = out.join(if options.for_tests { "rootfs-test" } else { "rootfs" });
+    let root = out.join(file.replace("chronik", "rootfs"));
     archive::write_root(&root, &contents)?;
     let version = repo.packages()?.remove("chronik").context("there is a package chronik")?.version;
     let label = Label { kind, name: options.name.clone().unwrap_or_else(|| file.to_owned()), version };

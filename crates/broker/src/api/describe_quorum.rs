@@ -4,6 +4,7 @@
 //! answer, so brokers forward the request; any other controller returns NOT_LEADER_OR_FOLLOWER for the partition. A
 //! request for anything but the metadata partition alone gets UNKNOWN_TOPIC_OR_PARTITION for every partition.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_raft::{QuorumDescription, ReplicaDescription};
@@ -14,7 +15,7 @@ use chronik_wire::messages::describe_quorum_response::{
 };
 use chronik_wire::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, ControllerRequest};
 use crate::context::RequestContext;
 
 const METADATA: &str = "__cluster_metadata";
@@ -22,7 +23,16 @@ const METADATA: &str = "__cluster_metadata";
 super::serve!(DescribeQuorumRequest => handle);
 
 fn handle(context: &RequestContext, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
-    let (cluster, version) = (context.cluster(), context.header.version);
+    answer(context.cluster(), context.header.version, request)
+}
+
+impl ControllerRequest for DescribeQuorumRequest {
+    fn decide(self, cluster: Arc<Cluster>) -> impl Future<Output = DescribeQuorumResponse> + Send {
+        std::future::ready(answer(&cluster, 2, self))
+    }
+}
+
+fn answer(cluster: &Cluster, version: i16, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
     let response = DescribeQuorumResponse::default();
     if !asks_for_metadata(&request) {
         return DescribeQuorumResponse { topics: unknown(request), ..response };

@@ -9,6 +9,7 @@
 mod boot;
 mod inspect;
 mod metrics;
+mod restart;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -111,7 +111,8 @@ pub enum StorageError {
     /// The configuration does not say whether the node starts a new cluster or joins one.
     #[error(
         "the data directories are empty, and controller.quorum.bootstrap.servers does not say whether this controller \
-         begins a cluster: run `chronik format` with --standalone, --initial-controllers or --no-initial-controllers"
+         begins a cluster: run `chronik format` with --standalone, --initial-controllers or --no-initial-controllers, \
+         or set cluster.id and controller.quorum.auto.join.enable=true"
     )]
     Undecided,
     /// `format` found a directory that is formatted.

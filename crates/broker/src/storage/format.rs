@@ -138,14 +138,7 @@ pub(super) fn format_empty(
     random: &mut dyn FnMut() -> u128,
 ) -> Result<Uuid, StorageError> {
     let voters = if holds_metadata { initial_voters(config)? } else { InitialVoters::Elsewhere };
-    let format = Format {
-        config,
-        cluster_id: Some(cluster_id),
-        voters,
-        levels: InitialLevels::default(),
-        users: Vec::new(),
-        ignore_formatted: false,
-    };
+    let format = Format::at_start(config, voters);
     let own = new_id(random);
     format.write(log_dir, own, cluster_id, holds_metadata, now)?;
     Ok(own)
@@ -177,6 +170,18 @@ fn initial_voters(config: &NodeConfig) -> Result<InitialVoters, StorageError> {
 }
 
 impl Format<'_> {
+    /// Returns the options of a node that formats its own directories.
+    pub fn at_start(config: &NodeConfig, voters: InitialVoters) -> Format<'_> {
+        Format {
+            config,
+            cluster_id: config.cluster_id.as_deref(),
+            voters,
+            levels: InitialLevels::default(),
+            users: Vec::new(),
+            ignore_formatted: false,
+        }
+    }
+
     /// Whether the cluster begins with this node alone, so that no other node needs to know its id yet.
     fn begins_cluster(&self) -> bool {
         match self.voters {

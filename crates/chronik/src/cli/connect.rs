@@ -110,9 +110,16 @@ impl Connect {
 
     /// Fetches the cluster's brokers, quorum, topics and log directories.
     pub fn facts(&self) -> Result<Facts, Error> {
-        let mut options = self.options();
-        options.timeout = options.timeout.min(CONTROLLER_TIMEOUT);
-        Facts::ask(&mut self.client(), Client::new(options))
+        Facts::ask(&mut self.client(), self.quorum_client())
+    }
+
+    /// Like [`Connect::facts`], but does not ask each broker for its log directories.
+    pub fn facts_without_disks(&self) -> Result<Facts, Error> {
+        Facts::without_disks(&mut self.client(), self.quorum_client())
+    }
+
+    fn quorum_client(&self) -> Client {
+        Client::new(ClientOptions { timeout: self.timeout.min(CONTROLLER_TIMEOUT), ..self.options() })
     }
 
     /// Returns whether an option, a profile or the environment names a cluster.

@@ -6,6 +6,7 @@
 
 mod acl;
 mod adopt;
+mod apply;
 mod candidates;
 mod cluster;
 mod completions;
@@ -13,6 +14,7 @@ mod config;
 mod connect;
 mod consume;
 mod control_record;
+mod debug;
 mod dev;
 mod doctor;
 mod each;
@@ -31,6 +33,7 @@ mod metadata_source;
 #[cfg(test)]
 mod pages;
 mod partition_name;
+mod password;
 mod preflight;
 mod print;
 mod produce;
@@ -41,6 +44,8 @@ mod registry;
 mod schema;
 mod show;
 mod start;
+mod status;
+mod strimzi;
 mod tier;
 mod top;
 mod topic;
@@ -84,6 +89,8 @@ enum Command {
     RandomUuid,
     /// Create, list, describe, alter and delete topics
     Topic(topic::Arguments),
+    /// Create and change topics, users and ACLs until they are as a file declares them
+    Apply(apply::Arguments),
     /// Write lines from stdin or a file to a topic
     Produce(produce::Arguments),
     /// Read records of a topic and print them
@@ -109,6 +116,8 @@ enum Command {
     /// Check this machine, a configuration and the cluster for problems, and say how to fix them; exit code 0
     /// if there are none
     Doctor(doctor::Arguments),
+    /// Collect what a bug report needs
+    Debug(debug::Arguments),
     /// Inspect the cluster's metadata log
     Metadata(metadata::Arguments),
     /// Inspect the files of a data directory or replay its journal, without a broker
@@ -124,6 +133,9 @@ enum Command {
     Config(config::Arguments),
     /// Print a completion script for a shell
     Completions(completions::Arguments),
+    /// Act as one of the scripts that Strimzi's operator runs
+    #[command(hide = true)]
+    Strimzi(strimzi::Arguments),
 }
 
 /// Parses the command line, runs the command, and prints any error.
@@ -170,6 +182,9 @@ fn run(cli: Cli, console: Pages) -> Result<ExitCode> {
         Command::Format(arguments) => format::run(&arguments, &mut printer)?,
         Command::RandomUuid => format::random_uuid(&mut printer)?,
         Command::Topic(arguments) => topic::run(&arguments, &mut printer)?,
+        Command::Apply(arguments) => apply::run(&arguments, &mut printer)?,
+        Command::Debug(arguments) => debug::run(&arguments, &mut printer)?,
+        Command::Strimzi(arguments) => strimzi::run(&arguments)?,
         Command::Produce(arguments) => produce::run(&arguments, &mut printer)?,
         Command::Consume(arguments) => consume::run(&arguments, &mut printer)?,
         Command::Schema(arguments) => schema::run(&arguments, &mut printer)?,

@@ -63,7 +63,20 @@ pub struct Facts {
 impl Facts {
     /// Fetches the cluster state. `quorum_client` has a short timeout and is used for the quorum only: brokers and
     /// partitions come from the broker's own metadata, and matter most when no controller responds.
-    pub fn ask(client: &mut Client, mut quorum_client: Client) -> Result<Facts, Error> {
+    pub fn ask(client: &mut Client, quorum_client: Client) -> Result<Facts, Error> {
+        let mut facts = Facts::without_disks(client, quorum_client)?;
+        for (id, _) in facts.brokers.iter().filter(|(_, broker)| !broker.fenced) {
+            let storage = client.storage(Some(*id)).map(|storage| {
+                facts.unserved.insert(*id, storage.unserved);
+                storage.dirs
+            });
+            facts.dirs.insert(*id, storage);
+        }
+        Ok(facts)
+    }
+
+    /// Like [`Facts::ask`], but leaves `dirs` and `unserved` empty, so that one broker's answers are enough.
+    pub fn without_disks(client: &mut Client, mut quorum_client: Client) -> Result<Facts, Error> {
         let Brokers { cluster, all: brokers, is_all_allowed } = client.retry(brokers)?;
         let quorum = match describe(&mut quorum_client) {
             Ok(quorum) => QuorumStatus::Quorum(quorum),
@@ -73,15 +86,7 @@ impl Facts {
             Err(error) => return Err(error),
         };
         let topics = client.retry(Client::all_topics)?;
-        let live = brokers.iter().filter(|(_, broker)| !broker.fenced).map(|(id, _)| *id);
-        let (mut dirs, mut unserved) = (BTreeMap::new(), BTreeMap::new());
-        for id in live {
-            let storage = client.storage(Some(id)).map(|storage| {
-                unserved.insert(id, storage.unserved);
-                storage.dirs
-            });
-            dirs.insert(id, storage);
-        }
+        let (dirs, unserved) = (BTreeMap::new(), BTreeMap::new());
         Ok(Facts { cluster, brokers, quorum, topics, dirs, unserved, is_all_allowed })
     }
 

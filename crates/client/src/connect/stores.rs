@@ -20,6 +20,9 @@ const OF_THE_SYSTEM: &[&str] = &[
     "/etc/ssl/cert.pem",
 ];
 
+/// The files of a key store that is a directory, as Kubernetes mounts a Secret of the type `kubernetes.io/tls`.
+const IN_A_DIRECTORY: [&str; 2] = ["tls.key", "tls.crt"];
+
 /// The stores of one listener or client; `None` where the configuration names none.
 pub struct Stores {
     /// The key store: this side's private key and certificate chain.
@@ -128,10 +131,15 @@ pub fn tls_of_client(config: &TlsConfig) -> Result<Arc<ClientConfig>> {
 
 /// Returns the paths of the store files that `config` uses.
 pub fn files(config: &TlsConfig) -> impl Iterator<Item = Arc<str>> {
-    [config.keystore.clone(), trust_source(config)].into_iter().flatten().filter_map(|source| match source {
-        StoreSource::File { path, .. } => Some(path),
-        StoreSource::Inline { .. } => None,
+    [config.keystore.clone(), trust_source(config)].into_iter().flatten().flat_map(|source| match source {
+        StoreSource::File { path, .. } => files_at(&path),
+        StoreSource::Inline { .. } => Vec::new(),
     })
+}
+
+fn files_at(path: &Arc<str>) -> Vec<Arc<str>> {
+    let within = IN_A_DIRECTORY.map(|name| Arc::<str>::from(format!("{path}/{name}")));
+    if Path::new(&*within[0]).exists() { within.into() } else { vec![Arc::clone(path)] }
 }
 
 fn trust_source(config: &TlsConfig) -> Option<StoreSource> {
@@ -146,9 +154,18 @@ fn read(
     match source {
         StoreSource::File { path, password } => {
             let action = || format!("read {path} ({name}.location)");
-            // Reading a pipe or a device might never end.
-            ensure!(fs::metadata(&**path).with_context(action)?.is_file(), "{}: it is not a file", action());
-            let bytes = fs::read(&**path).with_context(action)?;
+            let mut parts = Vec::new();
+            for file in files_at(path) {
+                let action = || format!("read {file} ({name}.location)");
+                // Reading a pipe or a device might never end.
+                ensure!(
+                    fs::metadata(&*file).with_context(action)?.is_file(),
+                    "{}: it is not a file",
+                    action()
+                );
+                parts.push(fs::read(&*file).with_context(action)?);
+            }
+            let bytes = parts.join(&b'\n');
             parse(&bytes, password.as_ref().map(Secret::reveal)).with_context(action)
         }
         StoreSource::Inline { key, certificates } => {

@@ -146,6 +146,19 @@ impl Security {
         })
     }
 
+    /// Returns the same protocol and stores, with the login of a SCRAM user.
+    ///
+    /// # Errors
+    /// The stores cannot be read.
+    pub fn as_scram_user(&self, mechanism: &str, user: &str, password: &str) -> Result<Security> {
+        let [user, password] = [user, password].map(|text| text.replace('\\', "\\\\").replace('"', "\\\""));
+        let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
+        let jaas = format!("{module} required username=\"{user}\" password=\"{password}\";");
+        let properties = BTreeMap::from([("sasl.jaas.config", jaas.as_str())]);
+        let sasl = ListenerSecurity::of_client(&properties, self.protocol, mechanism).sasl;
+        Security::of_listener(ListenerSecurity { sasl, ..(*self.listener).clone() })
+    }
+
     /// Returns the same credentials and stores for a listener with another protocol. Returns `None` if they do not fit
     /// that protocol, or if a password or token configured for TLS would be sent in plaintext.
     pub fn for_protocol(&self, protocol: SecurityProtocol) -> Option<Security> {

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use chronik_state::acl::{Acl, CLUSTER_NAME, WILDCARD};
+use chronik_types::Network;
 use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
 
 /// A user argument: `alice`, `User:alice`, or `*` for all users.
@@ -57,6 +58,32 @@ impl FromStr for Resource {
             }),
         }
     }
+}
+
+impl Resource {
+    /// Returns the ACL that allows or denies `operation` on this resource, for clients at `from` or anywhere.
+    pub fn acl(&self, user: &User, operation: Operation, deny: bool, from: Option<Network>) -> Acl {
+        Acl {
+            resource: self.kind,
+            pattern: self.pattern,
+            name: self.name.as_str().into(),
+            principal: user.0.as_str().into(),
+            host: from.map_or_else(|| WILDCARD.into(), |address| address.to_string().into()),
+            operation,
+            permission: if deny { Permission::Deny } else { Permission::Allow },
+        }
+    }
+}
+
+/// Formats an ACL as a sentence: `User:alice may read topic:orders`.
+pub fn sentence(acl: &Acl) -> String {
+    let may = if acl.permission == Permission::Allow { "may" } else { "must not" };
+    let from = if &*acl.host == WILDCARD { String::new() } else { format!(" from {}", acl.host) };
+    let operation = match acl.operation {
+        Operation::All => "do anything to".to_owned(),
+        operation => word(operation.word()),
+    };
+    format!("{} {may} {operation} {}{from}", acl.principal, resource(acl))
 }
 
 /// Formats an ACL's resource in command-line syntax.

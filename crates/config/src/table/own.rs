@@ -7,6 +7,8 @@ keys! { OWN, Broker;
         "The cluster id used to format empty directories; a directory with a different cluster id is refused.";
     "chronik.http.listener", String = null, Any, Medium, ReadOnly, public, Acts,
         "host:port of the console, /metrics, /healthz and /readyz; unset serves none of them.";
+    "chronik.broker.state.listener", String = null, Any, Low, ReadOnly, public, Acts,
+        "host:port of the page /v1/broker-state/, which Strimzi's operator reads over TLS; unset does not serve it.";
     "chronik.metrics.kafka.names", Boolean = "false", Any, Low, ReadOnly, public, Acts,
         "Whether /metrics also exports the names of the Prometheus JMX exporter, which Kafka dashboards use.";
     "chronik.console.hosts", List = "", Texts, Medium, ReadOnly, public, Acts,

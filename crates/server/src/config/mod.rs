@@ -8,6 +8,7 @@ mod builtin;
 mod environment;
 mod hosts;
 mod jaas;
+mod kubernetes;
 mod providers;
 mod review;
 pub mod validate;

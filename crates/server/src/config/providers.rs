@@ -1,6 +1,7 @@
 //! Kafka's built-in config providers (KIP-297, KIP-421, KIP-993), configured with the same keys and class names. They
 //! resolve references such as
-//! `${file:/run/secrets/tls.properties:password}`, `${directory:/run/secrets:password}` and `${env:PASSWORD}`.
+//! `${file:/run/secrets/tls.properties:password}`, `${directory:/run/secrets:password}` and `${env:PASSWORD}`. Strimzi's
+//! provider for Secrets is here too, and one of our own for the labels of Kubernetes nodes.
 //!
 //! References are resolved once, at startup. A value that a configured provider does not have is an error, where Kafka
 //! would leave the reference unresolved. A reference to an unknown provider stays as it is.
@@ -13,6 +14,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use chronik_types::properties;
 use regex::{Captures, Regex};
 
+use super::kubernetes::Kubernetes;
 use super::{Origin, Settings};
 
 const KEY: &str = "config.providers";
@@ -23,6 +25,8 @@ enum Kind {
     File,
     Directory,
     Environment,
+    Secret(Kubernetes),
+    NodeLabel(Kubernetes),
 }
 
 struct Provider {
@@ -72,8 +76,11 @@ fn provider(name: &str, configured: &BTreeMap<String, (String, Origin)>) -> Resu
         Some("FileConfigProvider") => (Kind::File, "param.allowed.paths"),
         Some("DirectoryConfigProvider") => (Kind::Directory, "param.allowed.paths"),
         Some("EnvVarConfigProvider") => (Kind::Environment, "param.allowlist.pattern"),
+        Some("KubernetesSecretConfigProvider") => (Kind::Secret(Kubernetes::default()), ""),
+        Some("KubernetesNodeLabelConfigProvider") => (Kind::NodeLabel(Kubernetes::default()), ""),
         _ => bail!(
-            "{origin}: {KEY}.{name}.class={class} must be one of FileConfigProvider, DirectoryConfigProvider, EnvVarConfigProvider"
+            "{origin}: {KEY}.{name}.class={class} must be one of FileConfigProvider, DirectoryConfigProvider, \
+             EnvVarConfigProvider, KubernetesSecretConfigProvider, KubernetesNodeLabelConfigProvider"
         ),
     };
     Ok(Provider { kind, allowed: get(allowed).map(|(value, _)| value.clone()) })
@@ -81,7 +88,9 @@ fn provider(name: &str, configured: &BTreeMap<String, (String, Origin)>) -> Resu
 
 impl Provider {
     fn get(&self, path: &str, key: &str, environment: &[(String, String)]) -> Result<String> {
-        match self.kind {
+        match &self.kind {
+            Kind::Secret(kubernetes) => kubernetes.secret(path, key, environment),
+            Kind::NodeLabel(kubernetes) => kubernetes.node_label(path, key, environment),
             Kind::File => {
                 self.check_path(path)?;
                 let bytes = fs::read(path).with_context(|| format!("read {path}"))?;

@@ -6,6 +6,7 @@
 
 mod levels;
 
+use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 use std::{mem, thread};
@@ -20,6 +21,8 @@ use tracing_subscriber::{EnvFilter, fmt, reload};
 
 /// The most bytes that may be queued for writing.
 const BYTES_MAX: usize = 4 << 20;
+/// The most bytes of the latest lines that are kept for a bug report.
+const RECENT_BYTES: usize = 256 << 10;
 /// How long process exit waits for the queued lines to be written.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -113,6 +116,11 @@ pub fn set_level(part: &str, level: Option<&str>) {
     }
 }
 
+/// Returns the latest lines, up to 256 KiB of them.
+pub(crate) fn recent() -> String {
+    String::from_utf8_lossy(LINES.recent.lock().make_contiguous()).into_owned()
+}
+
 /// Waits until all queued lines are written, or until a short timeout.
 pub fn flush() {
     LINES.flush(FLUSH_TIMEOUT);
@@ -122,6 +130,8 @@ pub fn flush() {
 struct Lines {
     queue: Mutex<Queue>,
     changed: Condvar,
+    /// The lines that were last taken from the queue.
+    recent: Mutex<VecDeque<u8>>,
     bytes_max: usize,
 }
 
@@ -135,7 +145,23 @@ struct Queue {
 impl Lines {
     const fn new(bytes_max: usize) -> Lines {
         let queue = Queue { text: Vec::new(), dropped: 0, is_writing: false };
-        Lines { queue: Mutex::new(queue), changed: Condvar::new(), bytes_max }
+        Lines {
+            queue: Mutex::new(queue),
+            changed: Condvar::new(),
+            recent: Mutex::new(VecDeque::new()),
+            bytes_max,
+        }
+    }
+
+    fn remember(&self, text: &[u8]) {
+        let (mut recent, text) = (self.recent.lock(), &text[text.len().saturating_sub(RECENT_BYTES)..]);
+        if let Some(last) = (recent.len() + text.len()).checked_sub(RECENT_BYTES + 1) {
+            // Forget whole lines.
+            let end =
+                recent.range(last..).position(|byte| *byte == b'\n').map_or(recent.len(), |at| last + at + 1);
+            recent.drain(..end);
+        }
+        recent.extend(text);
     }
 
     fn write_to(&self, mut to: impl Write, format: Format) {
@@ -149,6 +175,7 @@ impl Lines {
             dropped += mem::take(&mut queue.dropped);
             queue.is_writing = true;
             MutexGuard::unlocked(&mut queue, || {
+                self.remember(&text);
                 // If the write fails, because the reader has exited (`| head`) or the disk is full, the node continues
                 // without a log.
                 if to.write_all(&text).is_err() {
@@ -235,6 +262,15 @@ mod tests {
         for bad in ["loud", "", "info,chronik_broker"] {
             assert!(check(bad).unwrap_err().to_string().contains("must be one of error, warn"), "{bad}");
         }
+    }
+
+    #[test]
+    fn the_latest_whole_lines_are_remembered() {
+        let lines = Lines::new(0);
+        (0..50_000).for_each(|number| lines.remember(format!("line {number}\n").as_bytes()));
+        let recent = String::from_utf8(lines.recent.into_inner().into()).unwrap();
+        assert!(recent.starts_with("line ") && recent.ends_with("line 49999\n"));
+        assert!((RECENT_BYTES - 20..=RECENT_BYTES).contains(&recent.len()));
     }
 
     #[test]

@@ -2,11 +2,11 @@
 
 use anyhow::{Result, bail};
 use chronik_client::admin::credentials;
-use chronik_client::text::acl::{Resource, User, operation, resource, word};
+use chronik_client::text::acl::{Resource, User, operation, sentence};
 use chronik_client::{Client, Error};
 use chronik_state::acl::{Acl, WILDCARD};
 use chronik_types::Network;
-use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
+use chronik_types::acl::{Operation, PatternType, ResourceType};
 use serde_json::json;
 
 use crate::cli::Printer;
@@ -35,28 +35,9 @@ pub struct Arguments {
 
 impl Arguments {
     fn acls(&self) -> Vec<Acl> {
-        let Resource { kind, pattern, name } = &self.resource;
-        let acl = |&operation| Acl {
-            resource: *kind,
-            pattern: *pattern,
-            name: name.as_str().into(),
-            principal: self.user.0.as_str().into(),
-            host: self.from.map_or_else(|| WILDCARD.into(), |address| address.to_string().into()),
-            operation,
-            permission: if self.deny { Permission::Deny } else { Permission::Allow },
-        };
+        let acl = |operation: &Operation| self.resource.acl(&self.user, *operation, self.deny, self.from);
         self.operations.iter().map(acl).collect()
     }
-}
-
-fn describe_acl(acl: &Acl) -> String {
-    let may = if acl.permission == Permission::Allow { "may" } else { "must not" };
-    let from = if &*acl.host == WILDCARD { String::new() } else { format!(" from {}", acl.host) };
-    let operation = match acl.operation {
-        Operation::All => "do anything to".to_owned(),
-        operation => word(operation.word()),
-    };
-    format!("{} {may} {operation} {}{from}", acl.principal, resource(acl))
 }
 
 /// Runs `chronik acl add`.
@@ -75,7 +56,7 @@ pub fn add(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     for acl in &acls {
         client.add_acl(acl)?;
         if !printer.is_json() {
-            printer.line(describe_acl(acl))?;
+            printer.line(sentence(acl))?;
         }
     }
     for note in unknown_names(&mut client, arguments) {
@@ -84,7 +65,7 @@ pub fn add(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     if !arguments.deny {
         let all = client.acls().unwrap_or_default();
         for denying in acls.iter().filter_map(|acl| super::why::denied_by(&all, acl)) {
-            eprintln!("warning: another ACL takes precedence: {}", printable(&describe_acl(&denying)));
+            eprintln!("warning: another ACL takes precedence: {}", printable(&sentence(&denying)));
         }
     }
     let added: Vec<String> = acls.iter().map(ToString::to_string).collect();
@@ -102,7 +83,7 @@ fn unknown_names(client: &mut Client, arguments: &Arguments) -> Vec<String> {
         && !name.contains('=')
         && !users.iter().any(|user| user.name == name)
     {
-        notes.push(format!("there is no SCRAM user {name}; see `chronik user list`"));
+        notes.push(format!("there is no SCRAM user {name} (`chronik user list`); it may log in otherwise"));
     }
     let Resource { kind, pattern, name } = &arguments.resource;
     if *kind == ResourceType::Topic
@@ -124,10 +105,10 @@ pub fn delete(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut client = arguments.connect.client();
     for acl in &acls {
         if !client.delete_acl(acl)? {
-            bail!("there is no ACL \"{}\"; see `chronik acl list`", describe_acl(acl));
+            bail!("there is no ACL \"{}\"; see `chronik acl list`", sentence(acl));
         }
         if !printer.is_json() {
-            printer.line(format!("deleted: {}", describe_acl(acl)))?;
+            printer.line(format!("deleted: {}", sentence(acl)))?;
         }
     }
     let deleted: Vec<String> = acls.iter().map(ToString::to_string).collect();

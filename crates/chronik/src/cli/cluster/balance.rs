@@ -85,18 +85,25 @@ impl Plan {
 }
 
 pub fn drain(arguments: &Drain, printer: &mut Printer) -> Result<()> {
-    if let Some(path) = &arguments.dir {
-        return disks::drain(arguments.node, path, &arguments.execution, printer);
+    match &arguments.dir {
+        Some(path) => disks::drain(arguments.node, path, &arguments.execution, printer),
+        None => drain_node(arguments.node, &[], &arguments.execution, printer),
     }
-    let (node, mut client) = (arguments.node, arguments.execution.connect.client());
+}
+
+/// Moves everything off a broker, and to none of those that are `leaving` too.
+pub fn drain_node(node: i32, leaving: &[i32], execution: &Execution, printer: &mut Printer) -> Result<()> {
+    let mut client = execution.connect.client();
     let observed = observe(&mut client)?;
     check_known(&observed, node)?;
-    let plan = plan_drain(node, &observed, &open_brokers(&mut client, &observed))?;
+    let mut open = open_brokers(&mut client, &observed);
+    open.0.retain(|id, _| *id == node || !leaving.contains(id));
+    let plan = plan_drain(node, &observed, &open)?;
     let mut is_cordoned = false;
     // Kafka's controller does not reorder a replica list that has a cordoned broker, so the leaderships go first.
     let cordon = |client: &mut Client| is_cordoned = cordon::cordon(client, node, None);
-    run(&arguments.execution, &mut client, printer, (&observed, &plan), cordon)?;
-    if !arguments.execution.execute {
+    run(execution, &mut client, printer, (&observed, &plan), cordon)?;
+    if !execution.execute {
         return Ok(());
     }
     // Topics created meanwhile may have replicas on the node.
@@ -188,7 +195,12 @@ pub fn rebalance(arguments: &Rebalance, printer: &mut Printer) -> Result<()> {
     if arguments.disks {
         return disks::rebalance(&arguments.execution, printer);
     }
-    let mut client = arguments.execution.connect.client();
+    spread(&arguments.execution, printer)
+}
+
+/// Spreads replicas and leaderships evenly over the live brokers that are not cordoned.
+pub fn spread(execution: &Execution, printer: &mut Printer) -> Result<()> {
+    let mut client = execution.connect.client();
     let observed = observe(&mut client)?;
     let open = open_brokers(&mut client, &observed);
     for id in observed.brokers.0.keys().filter(|id| !open.0.contains_key(id)) {
@@ -199,7 +211,7 @@ pub fn rebalance(arguments: &Rebalance, printer: &mut Printer) -> Result<()> {
     let planned = plan::rebalance(&open, &observed.partitions);
     let (moves, hand_over) = planned.into_iter().partition(|one| one.added().next().is_some());
     let plan = Plan::new(&observed, hand_over, moves);
-    let is_done = run(&arguments.execution, &mut client, printer, (&observed, &plan), |_| ())?;
+    let is_done = run(execution, &mut client, printer, (&observed, &plan), |_| ())?;
     if is_done && !printer.is_json() {
         printer.line("replicas and leaderships are spread evenly")?;
     }

@@ -29,13 +29,17 @@ pub struct Uncordon {
 }
 
 pub fn uncordon(arguments: &Uncordon, printer: &mut Printer) -> Result<()> {
-    let (node, client) = (arguments.node, &mut arguments.connect.client());
+    lift(&mut arguments.connect.client(), arguments.node, arguments.dir.as_deref(), printer)
+}
+
+/// Lets all of a broker's directories take replicas again, or only `dir`.
+pub fn lift(client: &mut Client, node: i32, dir: Option<&str>, printer: &mut Printer) -> Result<()> {
     let (known, live) = client.retry(brokers)?;
     if !known.contains(&node) {
         bail!("there is no broker {node}");
     }
     let mut kept = Vec::new();
-    if let Some(path) = &arguments.dir {
+    if let Some(path) = dir {
         let dirs = dirs_of(client, node)?;
         let lifted = find(&dirs, node, path)?;
         kept = paths(&dirs, |at, dir| dir.is_cordoned && at != lifted);
@@ -56,7 +60,7 @@ pub fn uncordon(arguments: &Uncordon, printer: &mut Printer) -> Result<()> {
     if printer.is_json() {
         return printer.document(&serde_json::json!({ "node": node, "cordoned": kept }));
     }
-    let subject = arguments.dir.as_ref().map_or(String::new(), |path| format!("{path} of "));
+    let subject = dir.map_or(String::new(), |path| format!("{path} of "));
     printer.line(format!("{subject}node {node} takes new replicas again"))
 }
 

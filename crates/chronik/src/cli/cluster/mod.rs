@@ -1,12 +1,14 @@
 //! `chronik cluster`: its nodes, its voters, the history of partitions, and moving partitions between nodes.
 
 mod balance;
+mod can_stop;
 mod cordon;
 mod disks;
 mod execute;
 mod features;
 mod observe;
 mod plan;
+mod resize;
 mod status;
 mod throttle;
 mod unregister;
@@ -28,6 +30,8 @@ pub struct Arguments {
 enum Command {
     /// Show nodes, quorum and partitions, and any problems with them; exit code 1 if there are any
     Status(status::Arguments),
+    /// Check whether a node can be stopped without an outage; exit code 1 if not, with what to wait for
+    CanStop(can_stop::Arguments),
     /// Promote a controller from observer to voter
     AddVoter(voters::Add),
     /// Remove a voter from the quorum; the node may continue as an observer
@@ -38,6 +42,8 @@ enum Command {
     Uncordon(cordon::Uncordon),
     /// Spread replicas and leaderships evenly over the nodes, or over each node's disks, with as few moves as possible
     Rebalance(balance::Rebalance),
+    /// Make the listed nodes the whole cluster: drain, remove and unregister the others, and rebalance
+    Resize(resize::Arguments),
     /// Move one partition to other brokers, or change its preferred leader
     Move(balance::MoveOne),
     /// Unregister a broker or a controller that will not come back
@@ -51,6 +57,8 @@ enum Command {
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     match &arguments.command {
         Command::Status(arguments) => status::run(arguments, printer),
+        Command::CanStop(arguments) => can_stop::run(arguments, printer),
+        Command::Resize(arguments) => resize::run(arguments, printer),
         Command::AddVoter(arguments) => voters::add(arguments, printer),
         Command::RemoveVoter(arguments) => voters::remove(arguments, printer),
         Command::Drain(arguments) => balance::drain(arguments, printer),

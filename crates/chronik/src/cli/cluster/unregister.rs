@@ -63,7 +63,7 @@ fn unregister_controller(client: &mut Client, id: NodeId) -> Result<()> {
     Ok(())
 }
 
-fn unregister_broker(client: &mut Client, id: NodeId, force: bool) -> Result<()> {
+pub fn unregister_broker(client: &mut Client, id: NodeId, force: bool) -> Result<()> {
     match client.retry(brokers)?.all.get(&id) {
         None => bail!("there is no broker {id}; see `chronik cluster status`"),
         Some(broker) if !broker.fenced => {
@@ -81,7 +81,7 @@ fn unregister_broker(client: &mut Client, id: NodeId, force: bool) -> Result<()>
         match held.iter().filter(|partition| partition.leader.is_none()).count() {
             0 => bail!(
                 "{replicas} on broker {id}: other brokers have their records, so `chronik cluster drain {id} --execute` \
-                 replaces them. With --force their partitions stay under-replicated"
+                 replaces them, if a broker is there to take them. With --force their partitions stay under-replicated"
             ),
             offline => bail!(
                 "{replicas} on broker {id}, and no other in-sync replica for {offline} of them: start the broker and \

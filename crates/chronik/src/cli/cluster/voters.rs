@@ -96,16 +96,21 @@ pub fn remove(arguments: &Remove, printer: &mut Printer) -> Result<()> {
     if arguments.directory_id.is_some_and(|other| other != directory) {
         bail!("node {id} votes with the directory {}", uuid_to_text(directory));
     }
-    change(&mut client, &format!("remove voter {id}"), ErrorCode::VoterNotFound, |client| {
+    remove_voter(&mut client, id, directory)?;
+    let voters = quorum.voters.iter().map(|voter| voter.id).filter(|voter| *voter != id);
+    report(printer, id, directory, "removed", voters.collect())
+}
+
+/// Removes the voter with this id and directory.
+pub fn remove_voter(client: &mut Client, id: NodeId, directory: Uuid) -> Result<(), Error> {
+    change(client, &format!("remove voter {id}"), ErrorCode::VoterNotFound, |client| {
         let response = client.call_any(VERSION_MAX, |_| RemoveRaftVoterRequest {
             cluster_id: None,
             voter_id: id,
             voter_directory_id: directory,
         })?;
         Ok((response.error_code, response.error_message))
-    })?;
-    let voters = quorum.voters.iter().map(|voter| voter.id).filter(|voter| *voter != id);
-    report(printer, id, directory, "removed", voters.collect())
+    })
 }
 
 /// Retries a voter change until it succeeds. The response may be lost when the leader removes itself, so a retry that

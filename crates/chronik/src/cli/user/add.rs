@@ -1,9 +1,8 @@
 //! `chronik user add`. The password is salted and hashed locally, so it is never sent to a broker.
 
-use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chronik_client::admin::credentials::{self, shown};
@@ -12,8 +11,8 @@ use chronik_security::sasl::Mechanism;
 use chronik_security::sasl::scram::{Hash, ITERATIONS};
 use serde_json::json;
 
-use crate::cli::Printer;
 use crate::cli::connect::Connect;
+use crate::cli::{Printer, password};
 
 /// The number of random bytes in a generated password.
 const PASSWORD_BYTES: usize = 18;
@@ -59,7 +58,7 @@ fn mechanism(name: &str) -> Result<Hash, String> {
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let name = &arguments.name;
-    let given = arguments.password_file.as_deref().map(read_password).transpose()?;
+    let given = arguments.password_file.as_deref().map(password::read).transpose()?;
     let made = given.is_none().then(|| URL_SAFE_NO_PAD.encode(rand::random::<[u8; PASSWORD_BYTES]>()));
     let password = given.or_else(|| made.clone()).unwrap_or_default();
     let mut client = arguments.connect.client();
@@ -76,17 +75,4 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
     printer.line(format!("user {name} can log in with {}", mechanisms.join(" and ")))?;
     made.map_or(Ok(()), |password| printer.line(format!("password: {password}")))
-}
-
-fn read_password(path: &Path) -> Result<String> {
-    let mut text = String::new();
-    if path == Path::new("-") {
-        std::io::stdin().read_to_string(&mut text).context("read the password from stdin")?;
-    } else {
-        text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
-    }
-    match text.lines().next() {
-        Some(password) if !password.is_empty() => Ok(password.to_owned()),
-        _ => bail!("--password-file {}: there is no password on its first line", path.display()),
-    }
 }

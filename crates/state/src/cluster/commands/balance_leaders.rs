@@ -2,8 +2,8 @@
 //! (`ReplicationControlManager.maybeBalancePartitionLeaders`).
 //!
 //! While `auto.leader.rebalance.enable` is on, the shell submits this command every
-//! `leader.imbalance.check.interval.seconds`, and again without that wait if work remains. As in Kafka's quorum
-//! controller, there is no per-broker imbalance threshold.
+//! `leader.imbalance.check.interval.seconds`, again without that wait if work remains, and when a restarted broker is
+//! in sync. As in Kafka's quorum controller, there is no per-broker imbalance threshold.
 
 use super::elect_leaders::{Election, elect};
 use super::{Change, Context, Decision};

@@ -180,6 +180,16 @@ impl ClusterState {
         self.partitions_of_any(&[broker], FIRST_KEY)
     }
 
+    /// The partitions in which a broker has yet to catch up with the leader, other than those that are being moved to
+    /// it.
+    pub fn lagging_replicas_of(&self, broker: NodeId) -> impl Iterator<Item = Located<'_>> {
+        self.partitions_of(broker).filter(move |(_, _, partition)| {
+            partition.has_leader()
+                && !partition.isr.contains(&broker)
+                && !partition.rare.adding_replicas.contains(&broker)
+        })
+    }
+
     /// The partitions from `first` on that any of the brokers has a replica of, sorted by topic id and index.
     pub(crate) fn partitions_of_any<'a>(
         &'a self,

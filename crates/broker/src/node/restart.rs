@@ -1,0 +1,88 @@
+//! What a rolling restart asks a node: whether it is in sync again, and whether it may be stopped.
+
+use std::time::Duration;
+
+use chronik_config::{Lookup, NoOverrides, TopicConfig};
+use chronik_runtime::peers::Purpose;
+use chronik_state::cluster::ConfigResource;
+use chronik_state::stop::{Obstacles, Voter};
+use chronik_types::NodeId;
+use chronik_wire::messages::DescribeQuorumRequest;
+use chronik_wire::messages::describe_quorum_request::{PartitionData, TopicData};
+use chronik_wire::messages::describe_quorum_response::ReplicaState;
+
+use super::Node;
+use crate::readiness::Stage;
+use crate::replicas::settings::with_layers;
+
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Node {
+    /// Describes what the node has yet to catch up with; `None` if it is in sync. Takes time in proportion to its
+    /// replicas.
+    ///
+    /// Partitions without a leader do not count, and a leader of the quorum is needed only to get here. So the nodes of
+    /// a cluster that starts as a whole do not wait for each other's readiness.
+    pub fn lags_behind(&self) -> Option<String> {
+        let cluster = &self.services.cluster;
+        if !self.is_serving() && cluster.options.is_broker || self.is_leaving() || !cluster.has_caught_up() {
+            return self.waits_for().or_else(|| Some("the cluster's metadata is being read".to_owned()));
+        }
+        if cluster.options.is_controller && cluster.options.quorum.auto_join && !cluster.quorum.is_voter() {
+            return Some("this controller is not a voter yet".to_owned());
+        }
+        let lagging = cluster.image().state.lagging_replicas_of(self.id()).count();
+        (lagging > 0).then(|| format!("replicas that are not in sync: {lagging}"))
+    }
+
+    /// Returns the node's stage as the number of Kafka's `BrokerState`.
+    pub fn broker_state(&self) -> u8 {
+        match self.lifecycle.readiness.stage() {
+            Stage::Registering(_) | Stage::CatchingUp => 1,
+            Stage::Opening => 2,
+            Stage::Serving => 3,
+            Stage::Leaving => 6,
+        }
+    }
+
+    /// Asks the active controller for the voters. Returns none if it does not answer.
+    pub async fn voters(&self) -> Vec<Voter> {
+        let cluster = &self.services.cluster;
+        let topic =
+            TopicData { topic_name: "__cluster_metadata".into(), partitions: vec![PartitionData::default()] };
+        let request = DescribeQuorumRequest { topics: vec![topic] };
+        let answer =
+            cluster.ask_controller(Purpose::Forwarding, QUORUM_TIMEOUT, request).await.unwrap_or_default();
+        let image = cluster.image();
+        let voter = |voter: &ReplicaState| Voter {
+            id: voter.replica_id,
+            last_caught_up: voter.last_caught_up_timestamp,
+            is_fenced: image.state.broker(voter.replica_id).is_some_and(|broker| broker.fenced),
+        };
+        let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        partitions.flat_map(|partition| &partition.current_voters).map(voter).collect()
+    }
+
+    /// Returns what speaks against stopping this node now. Takes time in proportion to its replicas.
+    pub fn obstacles_to_stop(&self, voters: &[Voter]) -> Obstacles {
+        let (cluster, mut obstacles) = (&self.services.cluster, Obstacles::new(self.id()));
+        obstacles.check_quorum(voters);
+        let image = cluster.image();
+        with_layers(&image, self.id(), &cluster.file, |layers| {
+            let min_isr =
+                |overrides: &dyn Lookup| TopicConfig::resolve(overrides, layers).min_insync_replicas as usize;
+            let (usual, mut last) = (min_isr(&NoOverrides), None);
+            let ids = |nodes: &[NodeId]| nodes.iter().map(|id| id.0).collect::<Vec<_>>();
+            for (topic, index, partition) in image.state.partitions_of(self.id()) {
+                last.take_if(|(id, _)| *id != topic.id);
+                let (_, needed) = *last.get_or_insert_with(|| {
+                    let overrides = image.state.config(&ConfigResource::topic(topic.name.clone()));
+                    (topic.id, overrides.map_or(usual, |overrides| min_isr(overrides)))
+                });
+                let name = || format!("{}-{index}", topic.name);
+                obstacles.check_partition(&ids(&partition.replicas), &ids(&partition.isr), needed, name);
+            }
+        });
+        obstacles
+    }
+}

@@ -1,0 +1,63 @@
+//! The three programs that Strimzi's operator runs in a Kafka pod. In the image they are scripts whose interpreter is
+//! `chronik strimzi`, so the image needs no shell.
+
+use std::fs;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, bail, ensure};
+use chronik_client::connect::url::{self, Body};
+use chronik_config::NoOverrides;
+
+/// The port on which Strimzi expects metrics. It is also the one that the probes ask.
+const HTTP_PORT: u16 = 9404;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The script that was run: kafka_run.sh, kafka_liveness.sh or kafka_readiness.sh in /opt/kafka
+    script: PathBuf,
+}
+
+pub fn run(Arguments { script }: &Arguments) -> Result<()> {
+    match script.file_name().and_then(|name| name.to_str()) {
+        Some("kafka_run.sh") => start(&script.with_file_name("custom-config")),
+        Some("kafka_liveness.sh") => probe("livez"),
+        Some("kafka_readiness.sh") => probe("readyz"),
+        _ => bail!("{} is not one of Strimzi's scripts", script.display()),
+    }
+}
+
+/// Formats what is empty and starts the node, with the files that the operator has put into `dir`.
+fn start(dir: &Path) -> Result<()> {
+    let read = |name: &str| {
+        let text =
+            fs::read_to_string(dir.join(name)).with_context(|| format!("read {}", dir.join(name).display()));
+        text.map(|text| text.trim().to_owned())
+    };
+    let program = std::env::current_exe().unwrap_or_else(|_| "/chronik".into());
+    let chronik = |subcommand: &str| {
+        let mut command = Command::new(&program);
+        command.args([subcommand, "--config"]).arg(dir.join("server.config"));
+        command
+    };
+    let (cluster_id, version) = (read("cluster.id")?, read("metadata.version")?);
+    let mut format = chronik("format");
+    format.args(["--ignore-formatted", &format!("--cluster-id={cluster_id}"), "--release-version", &version]);
+    ensure!(
+        format.status().context("run chronik format")?.success(),
+        "the directories could not be formatted"
+    );
+    let mut start = chronik("start");
+    start.args(["--set", &format!("chronik.http.listener=:{HTTP_PORT}")]);
+    start.args(["--set", "chronik.broker.state.listener=:8443"]);
+    Err(start.exec()).context("run chronik start")
+}
+
+fn probe(page: &str) -> Result<()> {
+    let body = Body { authorization: None, content_type: "text/plain", content: "".into() };
+    let (status, text) =
+        url::exchange("GET", &format!("http://127.0.0.1:{HTTP_PORT}/{page}"), body, &NoOverrides)?;
+    ensure!(status == 200, "{}", String::from_utf8_lossy(&text).trim());
+    Ok(())
+}

@@ -1,0 +1,93 @@
+//! The page `/v1/broker-state/`, which Strimzi's operator reads from a pod that is not ready. It does not restart a
+//! broker that is recovering its logs.
+//!
+//! The port has the TLS keys of the controller listener, or else of the inter-broker listener, and requires a client
+//! certificate if that does.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use axum::Router;
+use axum::http::header::CONTENT_TYPE;
+use axum::routing::get;
+use chronik_broker::Node;
+use chronik_config::{BrokerConfig, Endpoint, NodeConfig};
+use hyper::server::conn::http1;
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+
+use super::guard::{Admitted, Guard};
+use super::listener;
+use super::registry_listener::Stream;
+
+const KEY: &str = "chronik.broker.state.listener";
+const CONNECTIONS_MAX: usize = 8;
+const CONNECTION_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// The bound port.
+pub(crate) struct Page {
+    socket: TcpListener,
+    guard: Guard,
+    /// The listener whose keys it has.
+    lender: Endpoint,
+}
+
+impl Page {
+    /// Binds the port, if one is configured.
+    pub(crate) fn bind(node: &NodeConfig, now: &BrokerConfig) -> Result<Option<Page>> {
+        let Some((host, port)) = &node.broker_state_listener else { return Ok(None) };
+        let between_brokers =
+            node.listeners.broker.iter().find(|own| own.listener == node.listeners.inter_broker);
+        let lender = node.listeners.controller.first().or(between_brokers).context(KEY)?.clone();
+        ensure!(
+            lender.protocol.has_tls(),
+            "{KEY} takes its keys from the listener {}, which has no TLS",
+            lender.listener
+        );
+        let socket = TcpListener::from_std(listener::open(host, *port, &now.network, KEY)?)?;
+        Ok(Some(Page { socket, guard: Guard::new(&lender, &now.security)?, lender }))
+    }
+
+    pub(crate) async fn serve(self, node: Arc<Node>) {
+        let (page, turns) = (Arc::new(self), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
+        while let Ok(turn) = Arc::clone(&turns).acquire_owned().await {
+            let Ok((stream, _)) = page.socket.accept().await else {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+                continue;
+            };
+            let (page, here) = (Arc::clone(&page), Arc::clone(&node));
+            node.tasks().spawn(async move {
+                if let Ok(Err(error)) =
+                    tokio::time::timeout(CONNECTION_TIME_MAX, page.answer(stream, here)).await
+                {
+                    tracing::debug!(%error, "the broker's state was not delivered");
+                }
+                drop(turn);
+            });
+        }
+    }
+
+    async fn answer(&self, stream: TcpStream, node: Arc<Node>) -> Result<()> {
+        let config = node.config();
+        let admitted = self.guard.admit(stream, config.security.listener(&self.lender.listener)).await?;
+        let Admitted::Tls(tls, _) = admitted else { return Ok(()) };
+        let state =
+            get(move || async move { ([(CONTENT_TYPE, "application/json")], document(node.broker_state())) });
+        let routes = Router::new().route("/v1/broker-state", state.clone()).route("/v1/broker-state/", state);
+        let (stream, service) = (TokioIo::new(Stream::new(*tls)), TowerToHyperService::new(routes));
+        Ok(http1::Builder::new().keep_alive(false).serve_connection(stream, service).await?)
+    }
+}
+
+fn document(state: u8) -> String {
+    let mut document = serde_json::json!({ "brokerState": state });
+    // The operator logs these counts. The node does not keep them.
+    if state == 2 {
+        document["recoveryState"] =
+            serde_json::json!({ "remainingLogsToRecover": -1, "remainingSegmentsToRecover": -1 });
+    }
+    document.to_string()
+}
