@@ -12,13 +12,14 @@ import random
 
 import pytest
 
-pytest.register_assert_rewrite("harness", "auth", "compat", "faults", "migration", "scale", "schemas", "tiered")
+pytest.register_assert_rewrite("harness", "auth", "compat", "faults", "kubernetes", "migration", "scale", "schemas",
+                               "tiered")
 
 from harness import install, proc  # noqa: E402
 from harness.options import options, sized  # noqa: E402
 
 # Parallel runs start these suites first, so that no worker ends long after the others.
-SLOWEST_FIRST = ["franz-go", "console", "kafka-tools", "transactions", "live-takeover", "live-takeover-kafka3",
+SLOWEST_FIRST = ["helm", "franz-go", "console", "kafka-tools", "transactions", "live-takeover", "live-takeover-kafka3",
                  "tiered-takeover", "rights", "security", "chaos", "streams", "takeover", "origins",
                  "security-cluster", "mixed", "groups", "testing", "quickstart", "replication"]
 SECONDS = collections.defaultdict(lambda: [0.0, 0.0])

@@ -30,6 +30,7 @@ PLAYWRIGHT = "playwright==1.66.1"
 SEAWEEDFS, AZURITE = "seaweedfs=4.18", "azurite@3.37.0"
 SERIALIZER_PACKAGES = ["attrs==26.1.0", "authlib==1.10.0", "cachetools==8.0.5", "certifi", "fastavro==1.14.0",
                        "googleapis-common-protos==1.76.0", "httpx2==2.18.2", "jsonschema==4.26.0", "protobuf==7.37.1"]
+KUBERNETES = ["etcd=3.4.16", "kubernetes-server=1.34.3", "kubernetes-client=1.34.3", "kubernetes-helm=4.2.0"]
 STREAMS_TESTS_VERSION = "4.2.0"
 RDKAFKA_SYS_VERSION = "4.10.0+2.12.1"
 RDKAFKA_HEADERS = {"openssl/ssl.h": "libssl-dev", "zlib.h": "zlib1g-dev", "zstd.h": "libzstd-dev",
@@ -136,9 +137,9 @@ def example(package, name):
     return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / "debug/examples" / name
 
 
-def xtask(*args):
-    """Runs an xtask command that packages the static binary, which it builds unless CHRONIK_STATIC_BIN names one."""
-    program, binary = os.environ.get("CHRONIK_XTASK"), os.environ.get("CHRONIK_STATIC_BIN")
+def xtask(*args, binary=None):
+    """Runs an xtask command that packages the static binary: `binary`, CHRONIK_STATIC_BIN, or one that it builds."""
+    program, binary = os.environ.get("CHRONIK_XTASK"), binary or os.environ.get("CHRONIK_STATIC_BIN")
     command = [os.path.abspath(program)] if program else ["cargo", "xtask"]
     return _run([*command, *args, *(["--binary", os.path.abspath(binary)] if binary else [])], cwd=ROOT)
 
@@ -253,10 +254,19 @@ def local_tiered_storage():
     return folder / f"kafka-storage-{KAFKA_VERSION}-test-fixtures.jar"
 
 
+def _conda(name, *packages):
+    """Returns the folder with the programs of these packages."""
+    assert shutil.which("micromamba"), f"install micromamba, which gets {name} from conda-forge"
+    command = ["micromamba", "create", "-qy", "-c", "conda-forge", *packages, "-p"]
+    return once(name, packages, lambda folder: _run([*command, folder / "env"])) / "env/bin"
+
+
 def seaweedfs():
-    assert shutil.which("micromamba"), "install micromamba, which gets SeaweedFS from conda-forge"
-    command = ["micromamba", "create", "-qy", "-c", "conda-forge", SEAWEEDFS, "-p"]
-    return once("seaweedfs", [SEAWEEDFS], lambda folder: _run([*command, folder / "env"])) / "env/bin/weed"
+    return _conda("seaweedfs", SEAWEEDFS) / "weed"
+
+
+def kubernetes():
+    return _conda("kubernetes", *KUBERNETES)
 
 
 def azurite():

@@ -1,0 +1,285 @@
+"""A stand-in for the scheduler, the kubelets and the cluster's DNS. A real kubelet would change the machine's kernel.
+
+It runs the one container of each pod as the spec says: the image's root (read-only), user, command, environment,
+volumes, probes, preStop hook and grace period. Each pod has a network namespace with an address that no pod had before.
+Names are in a hosts file that all pods share, where a Service's name stands for its ready pods. There are no cgroups,
+no capabilities to drop, no liveness probes and no network policies.
+"""
+
+import base64
+import contextlib
+import dataclasses
+import http.client
+import itertools
+import json
+import os
+import pathlib
+import re
+import shlex
+import shutil
+import signal
+import tarfile
+import threading
+import time
+
+from harness import install, proc
+from harness.load import Background
+from kubernetes.control_plane import HOST, MACHINES, PORT, PREFIX
+
+HOSTS_BYTES = 16 << 10
+
+
+@dataclasses.dataclass
+class Image:
+    root: pathlib.Path
+    config: dict
+    # Folders of this machine that the container sees too.
+    shared: tuple = ()
+
+
+def chronik_image(folder, *options):
+    """Returns an image of `cargo xtask image` with the binary under test, and its libraries, for the static one."""
+    install.xtask("image", *options, "--out", folder, binary="/sbin/ldconfig")
+    [root], [archive] = folder.glob("rootfs*"), folder.glob("*.tar")
+    shutil.copy(install.chronik_binary(), root / "chronik")
+    for library in re.findall(r"/\S+", proc.run(["ldd", root / "chronik"], expect=None)):
+        (root / library[1:]).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(library, root / library[1:])
+    with tarfile.open(archive) as opened:
+        [manifest] = json.load(opened.extractfile("manifest.json"))
+        return Image(root, json.load(opened.extractfile(manifest["Config"]))["config"])
+
+
+def matches(selector, pod):
+    return selector and selector.items() <= pod["metadata"].get("labels", {}).items()
+
+
+class Kubelet(Background):
+    def __init__(self, servers, plane, images):
+        self.plane, self.images, self.folder = plane, images, servers.directory / "pods"
+        self.folder.mkdir()
+        self.pods, self.addresses = {}, itertools.count(2)
+        self.hosts = self.folder / "hosts"
+        self.hosts.write_text("")
+        super().__init__(servers)
+        servers.defer(self.close)
+
+    def step(self):
+        listed = {pod["metadata"]["uid"]: pod for pod in self.plane.call("GET", "/api/v1/pods")["items"]}
+        for uid, spec in listed.items():
+            if uid not in self.pods:
+                self.pods[uid] = Pod(self, spec)
+            self.pods[uid].latest = spec
+        for uid, pod in list(self.pods.items()):
+            pod.is_gone = uid not in listed
+            if pod.failure:
+                raise pod.failure
+        self.write_hosts([pod for pod in self.pods.values() if pod.address and not pod.is_gone])
+        time.sleep(0.2)
+
+    def write_hosts(self, pods):
+        lines = ["127.0.0.1 localhost"]
+        for service in self.plane.call("GET", "/api/v1/services")["items"]:
+            meta, spec = service["metadata"], service["spec"]
+            short = f"{meta['name']}.{meta['namespace']}.svc"
+            for pod in (pod for pod in pods if pod.namespace == meta["namespace"]):
+                is_published = spec.get("publishNotReadyAddresses") or pod.is_ready and not pod.is_terminating
+                if is_published and matches(spec.get("selector"), pod.latest):
+                    name = f"{pod.name}.{short}" if spec["clusterIP"] == "None" else f"{meta['name']} {short}"
+                    lines.append(f"{pod.address} {name} {name.split()[-1]}.cluster.local")
+        # One write of a fixed size, so that no reader finds the file empty.
+        with open(self.hosts, "r+b", buffering=0) as file:
+            file.write("\n".join(lines).encode().ljust(HOSTS_BYTES, b"\n"))
+
+    def close(self):
+        self.abort()
+        for pod in self.pods.values():
+            pod.is_gone = True
+        for pod in self.pods.values():
+            pod.join()
+
+    def pod(self, name):
+        """Returns the latest pod of that name, if there was one."""
+        return next((pod for pod in reversed(list(self.pods.values())) if pod.name == name), None)
+
+    def client(self, command):
+        """Wraps a command of this machine, so that it resolves the cluster's names."""
+        return ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', self.hosts, *command]
+
+
+class Pod(threading.Thread):
+    def __init__(self, kubelet, spec):
+        super().__init__(daemon=True)
+        self.kubelet, self.plane, self.latest, self.spec = kubelet, kubelet.plane, spec, spec["spec"]
+        self.name, self.namespace, self.uid = (spec["metadata"][key] for key in ("name", "namespace", "uid"))
+        self.path, self.number = f"/api/v1/namespaces/{self.namespace}/pods/{self.name}", next(kubelet.addresses)
+        self.folder = kubelet.folder / f"{self.name}.{self.number}"
+        self.machine = MACHINES[int(spec["metadata"]["labels"].get("apps.kubernetes.io/pod-index", 0)) % len(MACHINES)]
+        [self.container] = self.spec["containers"]
+        self.image = kubelet.images[self.container["image"].partition(":")[0]]
+        self.address = self.failure = self.program = self.token = None
+        self.is_ready = self.is_gone = False
+        self.restarts, self.written = 0, {}
+        self.start()
+
+    @property
+    def is_terminating(self):
+        return "deletionTimestamp" in self.latest["metadata"]
+
+    def run(self):
+        try:
+            with contextlib.ExitStack() as self.cleanup:
+                self.plane.send("POST", f"{self.path}/binding", {"metadata": {"name": self.name},
+                                                                 "target": {"name": self.machine}})
+                self.folder.mkdir()
+                self.until_ended(self.write_volumes)
+                if not self.is_gone and not self.is_terminating:
+                    self.prepare()
+                    self.supervise()
+            self.address = None
+            self.until_ended(lambda: False)
+            self.plane.send("DELETE", self.path, {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}})
+        except Exception as error:
+            self.failure = error
+
+    def until_ended(self, condition):
+        while not (self.is_gone or self.is_terminating or condition()):
+            time.sleep(0.2)
+
+    def files(self, source):
+        """Returns the files of a volume or of one source of a projected one; None if an object is missing."""
+        if projected := source.get("projected"):
+            parts = [self.files(part) for part in projected["sources"]]
+            return None if None in parts else {name: data for part in parts for name, data in part.items()}
+        if "serviceAccountToken" in source:
+            path = f"/api/v1/namespaces/{self.namespace}/serviceaccounts/{self.spec['serviceAccountName']}/token"
+            self.token = self.token or self.plane.call("POST", path, {"spec": {}})["status"]["token"]
+            return {"token": self.token.encode()}
+        if "downwardAPI" in source:
+            return {item["path"]: self.field(item).encode() for item in source["downwardAPI"]["items"]}
+        kind, decode = ("secret", base64.b64decode) if "secret" in source else ("configMap", str.encode)
+        named = source[kind]
+        found = self.plane.find(self.namespace, f"{kind.lower()}s/{named.get('secretName') or named['name']}")
+        items = found and named.get("items", [{"key": key, "path": key} for key in found["data"]])
+        return found and {item["path"]: decode(found["data"][item["key"]]) for item in items}
+
+    def write_volumes(self):
+        """Updates each volume at once, by the kubelet's `..data` link. Returns whether all objects exist."""
+        self.volumes = {}
+        for volume in self.spec.get("volumes", []):
+            folder = self.volumes[volume["name"]] = self.folder / volume["name"]
+            if claim := volume.get("persistentVolumeClaim"):
+                if not (claim := self.plane.find(self.namespace, f"persistentvolumeclaims/{claim['claimName']}")):
+                    return False
+                folder = self.volumes[volume["name"]] = self.kubelet.folder / claim["metadata"]["uid"]
+                folder.mkdir(mode=0o770, exist_ok=True)
+                os.chown(folder, 0, self.spec["securityContext"]["fsGroup"])
+            elif (files := self.files(volume)) is None:
+                return False
+            elif files != self.written.get(folder):
+                (version := folder / f"..{time.time_ns()}").mkdir(parents=True)
+                for name, data in files.items():
+                    (version / name).write_bytes(data)
+                    with contextlib.suppress(FileExistsError):
+                        (folder / name).symlink_to(f"..data/{name}")
+                (folder / "..next").symlink_to(version.name)
+                (folder / "..next").replace(folder / "..data")
+                self.written[folder] = files
+        return True
+
+    def field(self, reference):
+        path = reference["fieldRef"]["fieldPath"]
+        if label := re.fullmatch(r"metadata\.labels\['(.*)'\]", path):
+            return self.latest["metadata"]["labels"][label[1]]
+        return {"metadata.namespace": self.namespace, "spec.nodeName": self.machine, "status.hostIP": HOST}[path]
+
+    def prepare(self):
+        netns, root, security = f"k8s{os.getpid()}p{self.number}", self.folder / "root", self.spec["securityContext"]
+        self.cleanup.callback(proc.run, ["ip", "netns", "del", netns], expect=None)
+        proc.run(["ip", "-batch", "-"], stdin=f"netns add {netns}\n"
+                 f"link add p{self.number} type veth peer eth0 netns {netns}\nlink set p{self.number} master pods up\n")
+        proc.run(["ip", "-n", netns, "-batch", "-"],
+                 stdin=f"addr add {PREFIX}.{self.number}/24 dev eth0\nlink set eth0 up\nlink set lo up\n")
+        self.address = f"{PREFIX}.{self.number}"
+
+        proc.run(["cp", "-al", self.image.root, root])
+        mounts = [(path, path, "--rbind") for path in ("/dev", "/proc", *self.image.shared)]
+        mounts += [(self.volumes[one["name"]], one["mountPath"], "-o bind,ro" if one.get("readOnly") else "--bind")
+                   for one in self.container.get("volumeMounts", [])]
+        for inside in "/etc", *(inside for _, inside, _ in mounts):
+            (root / str(inside)[1:]).mkdir(parents=True, exist_ok=True)
+        os.link(self.kubelet.hosts, root / "etc/hosts")
+        if self.container.get("securityContext", {}).get("readOnlyRootFilesystem"):
+            mounts.insert(0, (root, "", "-o bind,ro"))
+        script = [f"mount {how} {shlex.quote(str(outside))} {root}{inside}" for outside, inside, how in mounts]
+
+        self.env = dict(pair.split("=", 1) for pair in self.image.config["Env"])
+        self.env |= {"KUBERNETES_SERVICE_HOST": HOST, "KUBERNETES_SERVICE_PORT": str(PORT)}
+        self.env |= {one["name"]: one.get("value") or self.field(one["valueFrom"]) for one in self.container["env"]}
+        user = f"{security.get('runAsUser', self.image.config['User'])}:{security.get('runAsGroup', 0)}"
+        self.inside = ["nsenter", f"--net=/run/netns/{netns}", "unshare", "--mount", "--uts", "sh", "-c",
+                       " && ".join([f"hostname {self.name}", *script, 'exec "$@"']), "sh",
+                       "env", "-i", *(f"{name}={value}" for name, value in self.env.items()),
+                       shutil.which("chroot"), f"--userspec={user}", f"--groups={security['fsGroup']}", root]
+        command = self.container.get("command") or self.image.config.get("Entrypoint", [])
+        command = [re.sub(r"\$\((\w+)\)", lambda found: self.env[found[1]], word)
+                   for word in (*command, *self.container["args"])]
+        self.program = proc.Program([*self.inside, *command], self.folder / "log")
+        self.cleanup.callback(self.program.kill)
+
+    def exec(self, *command, **process):
+        """Like `kubectl exec`, which needs a real kubelet."""
+        return proc.run([*self.inside, *command], **process)
+
+    def get(self, path, port=9404):
+        """Returns the status and the text of a page."""
+        with contextlib.closing(http.client.HTTPConnection(self.address, port, timeout=10)) as connection:
+            connection.request("GET", path)
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+
+    def passes(self, probe):
+        if "exec" in probe:
+            with contextlib.suppress(proc.Failed):
+                return self.exec(*probe["exec"]["command"]) is not None
+            return False
+        port = next(one["containerPort"] for one in self.container["ports"] if one["name"] == probe["httpGet"]["port"])
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            return self.get(probe["httpGet"]["path"], port)[0] == 200
+        return False
+
+    def report(self, phase, is_ready):
+        self.is_ready, now = is_ready, time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+        status = {"phase": phase, "podIP": self.address, "hostIP": HOST,
+                  "conditions": [{"type": "Ready", "status": str(is_ready), "lastTransitionTime": now}]}
+        self.plane.send("PATCH", f"{self.path}/status", {"metadata": {"uid": self.uid}, "status": status})
+
+    def supervise(self):
+        self.program.start()
+        self.report("Running", False)
+        probe, failures = self.container.get("readinessProbe"), 0
+        while not (self.is_gone or self.is_terminating):
+            if not self.program.alive:
+                if self.spec["restartPolicy"] == "Never":
+                    return self.report("Failed" if self.program.process.returncode else "Succeeded", False)
+                self.report("Running", False)
+                self.restarts += 1
+                self.program.restart(pause=1)
+            failures = 0 if not probe or self.passes(probe) else failures + 1
+            if self.is_ready != (is_ready := failures == 0 or self.is_ready and failures < probe["failureThreshold"]):
+                self.report("Running", is_ready)
+            self.write_volumes()
+            time.sleep(probe["periodSeconds"] if probe else 0.2)
+        deadline = time.monotonic() + self.spec["terminationGracePeriodSeconds"]
+        if hook := self.container.get("lifecycle", {}).get("preStop"):
+            hook = proc.Program([*self.inside, *hook["exec"]["command"]], self.folder / "preStop.log").start()
+            self.cleanup.callback(hook.kill)
+            self.wait_for_exit(hook, deadline)
+        if not self.is_gone:
+            self.program.process.send_signal(signal.SIGTERM)
+        self.wait_for_exit(self.program, deadline)
+        self.report("Failed" if self.program.process.returncode != 0 else "Succeeded", False)
+
+    def wait_for_exit(self, program, deadline):
+        while program.alive and not self.is_gone and time.monotonic() < deadline:
+            time.sleep(0.05)

@@ -1,0 +1,236 @@
+"""The Helm chart, on a real control plane with a stand-in for the kubelets.
+
+The commands and values are those of docs/operate/kubernetes.md. The short form installs, upgrades, evicts, scales and
+loses a volume on one cluster. The long form adds the secured cluster, separate controllers and a single node.
+"""
+
+import base64
+import io
+import json
+import os
+import re
+import signal
+import socket
+import ssl
+import tarfile
+
+import pytest
+
+from harness import install, proc
+from kubernetes import chart_values
+from kubernetes.control_plane import certificate
+
+pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
+CHART = install.ROOT / "deploy/helm/chronik"
+GUIDE = (install.ROOT / "docs/operate/kubernetes.md").read_text()
+VALUES = dict(re.findall(r"(?s)```yaml\n# (\S+\.yaml)\n(.*?)```", GUIDE))
+PODS = ["kafka-0", "kafka-1", "kafka-2"]
+STUBS = {"cert-manager.io": ["Certificate"], "monitoring.coreos.com": ["ServiceMonitor", "PrometheusRule"]}
+
+
+class Release:
+    """The release `kafka` in a namespace of its own."""
+
+    def __init__(self, servers, kubelet, namespace):
+        self.plane, self.kubelet, self.namespace, self.folder = kubelet.plane, kubelet, namespace, servers.directory
+        self.bootstrap = f"kafka.{namespace}.svc.cluster.local:9092"
+        (self.folder / "deploy").symlink_to(install.ROOT / "deploy")
+        for name, text in VALUES.items():
+            (self.folder / name).write_text(text)
+        self.run(f"kubectl create namespace {namespace} && kubectl config set-context test --namespace {namespace}")
+        servers.defer(self.remove)
+
+    def remove(self):
+        self.run("helm uninstall kafka --no-hooks --ignore-not-found")
+        self.run("kubectl delete pods,jobs --all --force --wait=false")
+        self.wait("no pod is left", lambda: not self.plane.find(self.namespace, "pods")["items"])
+
+    def run(self, script, **process):
+        return self.plane.shell(script, cwd=self.folder, **process)
+
+    def follow(self, words, **process):
+        """Runs the one line of the guide that has these words."""
+        [line] = {line.partition("  #")[0].strip() for line in GUIDE.splitlines()
+                  if words in line and line.startswith(("helm ", "kubectl "))}
+        if inside := re.fullmatch(r"kubectl exec (\S+) -- (.*)", line):
+            return self.kubelet.pod(inside[1]).exec(*inside[2].split(), **process)
+        return self.run(line, **process)
+
+    def wait(self, what, condition):
+        def attempt():
+            self.kubelet.check()
+            return condition()
+
+        return proc.wait_until(what, attempt, every=0.2, timeout=2 * proc.DEADLINE)
+
+    def chronik(self, *args, pod="kafka-0", **process):
+        return self.kubelet.pod(pod).exec("/chronik", *args, **process)
+
+    def status(self):
+        return json.loads(proc.eventually(lambda: self.chronik("cluster", "status", "-o", "json")))
+
+    def settled(self, brokers, voters=3):
+        """Waits for the rollout, and returns the status of the healthy cluster."""
+        self.run("kubectl get statefulsets -o name | xargs -n1 kubectl rollout status --timeout=240s")
+
+        def has_members():
+            status = self.status()
+            members = [member for member in status["quorum"]["members"] if member["role"] != "observer"]
+            return len(members) == voters and len(status["brokers"]) == brokers and status
+
+        return self.wait(f"{brokers} brokers and {voters} voters", has_members)
+
+    def resized(self, brokers):
+        self.run("kubectl wait --for=condition=complete --timeout=240s jobs --all")
+        status = self.settled(brokers)
+        assert {id_ for one in status["partitions"] for id_ in one["replicas"]} == set(range(brokers))
+
+    def replaced(self, action, *names):
+        """Calls `action`, and waits until these pods have ready successors."""
+        before = [self.kubelet.pod(name) for name in names]
+        action()
+        self.wait(f"{names} are replaced", lambda: all(
+            (now := self.kubelet.pod(pod.name)) is not pod and now.is_ready for pod in before))
+
+    def evict(self, name):
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+        return self.plane.send("POST", f"/api/v1/namespaces/{self.namespace}/pods/{name}/eviction", eviction)[0]
+
+
+@pytest.fixture
+def release(servers, kubelet, request):
+    return Release(servers, kubelet, request.node.name.replace("_", "-")[5:25].strip("-"))
+
+
+def test_generated_files_are_current(plane):
+    defaults = plane.shell(f"mkdir -p chart/templates && cp {CHART}/{{Chart,values}}.yaml chart"
+                           " && echo '{{ toJson .Values }}' > chart/templates/values.yaml"
+                           " && helm template chart --kube-version 1.34", cwd=plane.folder)
+    texts = chart_values.generate((CHART / "values.yaml").read_text(), json.loads(defaults[defaults.index("{"):]))
+    for path, text in zip([CHART / "values.schema.json", install.ROOT / "docs/reference/helm-values.md"], texts):
+        if os.environ.get("UPDATE_EXPECT"):
+            path.write_text(text)
+        assert path.read_text() == text, "run this with UPDATE_EXPECT=1"
+
+
+def test_examples_are_accepted(release):
+    for group, kinds in STUBS.items():
+        for kind in kinds:
+            schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+            release.plane.call("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", {
+                "metadata": {"name": f"{kind.lower()}s.{group}"},
+                "spec": {"group": group, "scope": "Namespaced", "names": {"kind": kind, "plural": f"{kind.lower()}s"},
+                         "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}]}})
+    release.run("kubectl wait --for=condition=established crd --all")
+    for name in VALUES:
+        release.run(f"helm lint --strict {CHART} -f {name} && helm template kafka {CHART} -f {name} --kube-version 1.34"
+                    " | kubectl apply --dry-run=server --validate=strict -f -")
+    assert "replica" in release.run(f"helm lint {CHART} --set replica=5", expect="failure")
+
+
+def test_a_cluster_lives_through_its_operations(release, kubelet, load):
+    release.follow("helm install kafka deploy/helm/chronik  #")
+    release.settled(3)
+    release.follow("-f topics.yaml")
+    assert "node 1 can be stopped" in release.follow("can-stop 1")
+    clients = load({"bootstrap.servers": release.bootstrap})
+
+    release.replaced(lambda: release.follow("retention"), *PODS)
+    assert "log.retention.hours" in release.chronik("config", "describe", "2")
+    release.wait("the leaderships are back", lambda: all(
+        one["leader"] == one["replicas"][0] for one in release.status()["partitions"]))
+
+    # While one broker hangs, no other may go.
+    stuck = kubelet.pod("kafka-2")
+    stuck.program.process.send_signal(signal.SIGSTOP)
+    release.run("kubectl wait --for=jsonpath={.status.disruptionsAllowed}=0 pdb/kafka --timeout=120s")
+    assert release.evict("kafka-1") == 429
+    assert "wait for voter 2" in kubelet.pod("kafka-1").get("/can-stop")[1]
+    # A deletion ignores the budget, so the pod's hook waits.
+    leaving = kubelet.pod("kafka-1")
+    release.run("kubectl delete pod kafka-1 --wait=false")
+    hook = leaving.folder / "preStop.log"
+    release.wait("the hook waits", lambda: hook.exists() and "wait for broker 2" in hook.read_text())
+    clients.goes_on()
+    release.replaced(lambda: stuck.program.process.send_signal(signal.SIGCONT), "kafka-1")
+    assert "node 1 can be stopped" in hook.read_text()
+
+    release.follow("replicas=5")
+    release.resized(5)
+    release.follow("replicas=3")
+    release.resized(3)
+    assert "cannot shrink" in release.run(f"helm upgrade kafka {CHART} --set replicas=2", expect="failure")
+
+    # The first pod is the one that began the cluster.
+    release.replaced(lambda: release.follow("delete pvc"), "kafka-0")
+    assert "begins it" not in kubelet.pod("kafka-0").program.output()
+    release.settled(3)
+    release.replaced(lambda: release.run("kubectl delete pod kafka-{0,1,2} --wait=false"), *PODS)
+    clients.finish("upgrade, hanging broker, 3-5-3 brokers, lost volume, all pods deleted")
+
+    packed = kubelet.pod("kafka-0").exec("/chronik", "debug", "bundle", "/var/lib/chronik/data-0/report.tar.gz")
+    assert "could not be collected" in packed, "pods are not in console.networks, so they get no logs"
+    with tarfile.open(kubelet.pod("kafka-0").volumes["data-0"] / "report.tar.gz") as archive:
+        assert b"chronik_" in archive.extractfile("chronik-debug/node-2/metrics.txt").read()
+    assert [pod.folder for pod in kubelet.pods.values() if pod.restarts] == []
+
+
+@pytest.mark.long
+def test_a_rolling_upgrade_alone(release, load):
+    release.run(f"helm install kafka {CHART} -f topics.yaml")
+    release.settled(3)
+    clients = load({"bootstrap.servers": release.bootstrap})
+    release.replaced(lambda: release.follow("retention"), *PODS)
+    clients.finish("rolling upgrade")
+
+
+@pytest.mark.long
+def test_secured_cluster_renews_its_certificate(release, kubelet, load):
+    def issue():
+        hosts = [f"DNS:{name}.{release.namespace}.svc.cluster.local" for name in ("kafka", "*.kafka-nodes")]
+        certificate(release.folder, "tls", "/CN=kafka", *hosts)
+        release.run("kubectl create secret generic kafka-tls --from-file=tls.key --from-file=tls.crt --from-file=ca.crt"
+                    " --dry-run=client -o json | kubectl apply -f -")
+        return ssl.PEM_cert_to_DER_cert((release.folder / "tls.crt").read_text())
+
+    def served(pod):
+        with socket.create_connection((pod.address, 9092)) as plain, ssl._create_unverified_context().wrap_socket(
+                plain) as secured:
+            return secured.getpeercert(binary_form=True)
+
+    certificate(release.folder, "ca", "/CN=ca", ca=None)
+    issue()
+    release.follow("create secret generic alice")
+    release.run(f"helm install kafka {CHART} -f secure.yaml -f topics.yaml -f racks.yaml --set storage.volumes=2"
+                " --set registry.enabled=true --set 'console.networks={10.0.0.0/8},metrics.networks={10.0.0.0/8}'")
+    assert [broker["rack"] for broker in release.settled(3)["brokers"]] == ["zone-a", "zone-b", "zone-c"]
+    password = base64.b64decode(release.plane.find(release.namespace, "secrets/alice")["data"]["password"]).decode()
+    clients = load({"bootstrap.servers": release.bootstrap, "security.protocol": "SASL_SSL", "sasl.username": "alice",
+                    "sasl.mechanism": "SCRAM-SHA-512", "sasl.password": password,
+                    "ssl.ca.location": str(release.folder / "ca.crt")})
+    pods, renewed = [kubelet.pod(name) for name in PODS], issue()
+    release.wait("the new certificate is served", lambda: all(served(pod) == renewed for pod in pods))
+    release.run(f"helm upgrade kafka {CHART} --reuse-values")
+    job = [pod for pod in kubelet.pods.values() if pod.name.startswith("kafka-apply")][-1]
+    assert job.program.output().strip() == "nothing to change"
+    assert all(pod.program.alive and not pod.restarts for pod in pods)
+    assert "no subjects" in release.chronik("schema", "list")
+    clients.finish("certificate renewed")
+
+    release.chronik("debug", "bundle", "/var/lib/chronik/data-0/report.tar.gz")
+    with tarfile.open(fileobj=io.BytesIO((pods[0].volumes["data-0"] / "report.tar.gz").read_bytes())) as archive:
+        files = {member.name: archive.extractfile(member).read() for member in archive}
+    assert files["chronik-debug/missing.txt"] == b"" and b"ready" in files["chronik-debug/node-2/log.txt"]
+    for secret in ("password", "node-password"):
+        assert not any((pods[0].volumes["admin"] / secret).read_bytes() in content for content in files.values())
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("name", "brokers", "voters"), [("one", 1, 1), ("separate", 4, 3)])
+def test_shape(release, load, name, brokers, voters):
+    release.run(f"helm install kafka {CHART} -f {name}.yaml -f topics.yaml")
+    release.settled(brokers, voters)
+    clients = load({"bootstrap.servers": release.bootstrap})
+    release.follow("retention")
+    release.settled(brokers, voters)
+    clients.finish(f"{name}.yaml, upgraded")

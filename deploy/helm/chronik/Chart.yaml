@@ -1,0 +1,7 @@
+apiVersion: v2
+name: chronik
+description: Apache Kafka, node for node, in one small binary
+type: application
+version: 0.1.0
+appVersion: 0.1.0
+kubeVersion: ">=1.31.0-0"

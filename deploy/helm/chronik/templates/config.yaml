@@ -1,0 +1,80 @@
+{{- $name := include "chronik.name" . }}
+{{- $voters := include "chronik.voters" . }}
+{{- with dig "data" dict (lookup "v1" "ConfigMap" .Release.Namespace $name) }}
+{{- if lt (int $voters) (int .voters) }}
+{{- fail (printf "the quorum has %s voters and cannot shrink to %s: keep replicas and controllers.replicas at %s or more" .voters $voters .voters) }}
+{{- end }}
+{{- if ne .separate (toString $.Values.controllers.separate) }}
+{{- fail "controllers.separate cannot change: the voters would be replaced by empty ones" }}
+{{- end }}
+{{- end }}
+{{- if and (or .Values.users .Values.acls) (not .Values.auth.enabled) }}
+{{- fail "users and acls need auth.enabled" }}
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  labels: {{- include "chronik.labels" . | nindent 4 }}
+data:
+  voters: {{ quote $voters }}
+  separate: {{ quote .Values.controllers.separate }}
+  {{- range $pool := (include "chronik.pools" . | fromJson).pools }}
+  {{- range until (int $pool.replicas) }}
+  {{- $id := add $pool.first . }}
+  node-{{ $id }}.properties: |
+    {{- include "chronik.properties" (dict "root" $ "pool" $pool "id" $id) | trim | nindent 4 }}
+  {{- end }}
+  {{- end }}
+  {{- $users := list }}
+  {{- range $at, $user := .Values.users }}
+  {{- $users = append $users (dict "name" $user.name "passwordFile" (printf "password-%d" $at)) }}
+  {{- end }}
+  declared.json: {{ dict "topics" .Values.topics "users" $users "acls" .Values.acls | toJson | quote }}
+---
+{{- $kept := dig "data" dict (lookup "v1" "Secret" .Release.Namespace (print $name "-admin")) }}
+{{- $admin := .Values.auth.adminPassword | default (get $kept "password" | b64dec) | default (randAlphaNum 32) }}
+{{- $node := .Values.auth.nodePassword | default (get $kept "node-password" | b64dec) | default (randAlphaNum 32) }}
+{{- $client := list (print "security.protocol=" (include "chronik.protocol" .)) }}
+{{- if .Values.tls.enabled }}
+{{- $client = concat $client (list "ssl.truststore.type=PEM" "ssl.truststore.location=/etc/chronik/tls/ca.crt") }}
+{{- end }}
+{{- if .Values.auth.enabled }}
+{{- if regexMatch "[\"\\\\\n]" (print $admin $node) }}
+{{- fail "auth.adminPassword and auth.nodePassword must not contain quotes, backslashes or line breaks" }}
+{{- end }}
+{{- $login := printf "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"admin\" password=\"%s\";" $admin }}
+{{- $client = concat $client (list "sasl.mechanism=PLAIN" (print "sasl.jaas.config=" $login)) }}
+{{- end }}
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}-admin
+  labels: {{- include "chronik.labels" . | nindent 4 }}
+data:
+  client.properties: {{ print (join "\n" $client) "\n" | b64enc }}
+  {{- if .Values.auth.enabled }}
+  password: {{ b64enc $admin }}
+  node-password: {{ b64enc $node }}
+  {{- end }}
+{{- if and .Values.tls.enabled .Values.tls.issuerRef }}
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  name: {{ $name }}
+  labels: {{- include "chronik.labels" . | nindent 4 }}
+spec:
+  secretName: {{ include "chronik.tlsSecret" . }}
+  issuerRef: {{ toJson .Values.tls.issuerRef }}
+  privateKey: {algorithm: ECDSA, encoding: PKCS8}
+  usages: [digital signature, server auth]
+  {{- $service := print $name "." .Release.Namespace }}
+  {{- $names := list $name $service (print $service ".svc") (print $service ".svc." .Values.clusterDomain) }}
+  {{- $addresses := list }}
+  {{- range .Values.external.hosts }}
+  {{- if regexMatch "^[0-9.]+$" . }}{{ $addresses = append $addresses . }}{{ else }}{{ $names = append $names . }}{{ end }}
+  {{- end }}
+  dnsNames: {{ append $names (print "*." (include "chronik.domain" .)) | toJson }}
+  ipAddresses: {{ toJson $addresses }}
+{{- end }}

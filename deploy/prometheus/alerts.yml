@@ -1,0 +1,1 @@
+../helm/chronik/files/alerts.yml
