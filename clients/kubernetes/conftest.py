@@ -3,7 +3,7 @@ import sys
 
 import pytest
 
-from harness import install, proc
+from harness import client, install, proc
 from kubernetes.control_plane import ControlPlane, own_network
 from kubernetes.kubelet import Kubelet, chronik_image
 
@@ -30,7 +30,7 @@ class Load:
 
     def __init__(self, servers, kubelet, config):
         command = [sys.executable, install.PROGRAMS / "python/steady.py", json.dumps(config), "orders", "copies"]
-        self.program = servers.program("steady", kubelet.client(command))
+        self.program = servers.program(client.unique("steady"), kubelet.client(command))
         self.goes_on()
 
     def goes_on(self):

@@ -172,7 +172,8 @@ class Pod(threading.Thread):
                 if not (claim := self.plane.find(self.namespace, f"persistentvolumeclaims/{claim['claimName']}")):
                     return False
                 folder = self.volumes[volume["name"]] = self.kubelet.folder / claim["metadata"]["uid"]
-                folder.mkdir(mode=0o770, exist_ok=True)
+                folder.mkdir(exist_ok=True)
+                folder.chmod(0o2770)
                 os.chown(folder, 0, self.spec["securityContext"]["fsGroup"])
             elif (files := self.files(volume)) is None:
                 return False
@@ -192,6 +193,9 @@ class Pod(threading.Thread):
         if label := re.fullmatch(r"metadata\.labels\['(.*)'\]", path):
             return self.latest["metadata"]["labels"][label[1]]
         return {"metadata.namespace": self.namespace, "spec.nodeName": self.machine, "status.hostIP": HOST}[path]
+
+    def expand(self, text):
+        return re.sub(r"\$\((\w+)\)", lambda found: self.env[found[1]], text)
 
     def prepare(self):
         netns, root, security = f"k8s{os.getpid()}p{self.number}", self.folder / "root", self.spec["securityContext"]
@@ -215,15 +219,15 @@ class Pod(threading.Thread):
 
         self.env = dict(pair.split("=", 1) for pair in self.image.config["Env"])
         self.env |= {"KUBERNETES_SERVICE_HOST": HOST, "KUBERNETES_SERVICE_PORT": str(PORT)}
-        self.env |= {one["name"]: one.get("value") or self.field(one["valueFrom"]) for one in self.container["env"]}
+        for one in self.container["env"]:
+            self.env[one["name"]] = self.expand(one["value"]) if "value" in one else self.field(one["valueFrom"])
         user = f"{security.get('runAsUser', self.image.config['User'])}:{security.get('runAsGroup', 0)}"
         self.inside = ["nsenter", f"--net=/run/netns/{netns}", "unshare", "--mount", "--uts", "sh", "-c",
                        " && ".join([f"hostname {self.name}", *script, 'exec "$@"']), "sh",
                        "env", "-i", *(f"{name}={value}" for name, value in self.env.items()),
                        shutil.which("chroot"), f"--userspec={user}", f"--groups={security['fsGroup']}", root]
         command = self.container.get("command") or self.image.config.get("Entrypoint", [])
-        command = [re.sub(r"\$\((\w+)\)", lambda found: self.env[found[1]], word)
-                   for word in (*command, *self.container["args"])]
+        command = [self.expand(word) for word in (*command, *self.container["args"])]
         self.program = proc.Program([*self.inside, *command], self.folder / "log")
         self.cleanup.callback(self.program.kill)
 

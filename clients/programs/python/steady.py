@@ -14,8 +14,10 @@ from confluent_kafka import Consumer, KafkaException, Producer
 
 config, source, sink = json.loads(sys.argv[1]), *sys.argv[2:]
 config |= {"reconnect.backoff.max.ms": 200, "retry.backoff.max.ms": 200, "broker.address.ttl": 0, "log_level": 0,
-           "socket.connection.setup.timeout.ms": 1000}
-stopping = threading.Event()
+           "socket.connection.setup.timeout.ms": 1000, "socket.timeout.ms": 5000, "request.timeout.ms": 5000}
+# Numbers start here, so that those of an earlier run can be told apart.
+BASE = time.time_ns()
+stopping, written = threading.Event(), threading.Event()
 signal.signal(signal.SIGTERM, lambda *_: stopping.set())
 acknowledged, last, silence = [], {}, {}
 
@@ -31,7 +33,7 @@ def delivered(error, message):
 
 
 def write():
-    producer, number = Producer({**config, "enable.idempotence": True}), 0
+    producer, number = Producer({**config, "enable.idempotence": True}), BASE
     partitions = len(producer.list_topics(source, timeout=120).topics[source].partitions)
     while not stopping.is_set():
         for partition in range(partitions):
@@ -39,6 +41,7 @@ def write():
         time.sleep(0.02)
         producer.poll(0)
     producer.flush()
+    written.set()
 
 
 def retried(call, *args):
@@ -78,9 +81,12 @@ while writer.is_alive() or copied < len(acknowledged):
         progressed("commit")
         print("progress", copied := copied + len(numbers), flush=True)
 
+assert written.is_set(), "the producer has failed"
+reader.close()
 checker, found = consumer("steady-check", sink), []
 while len(found) < copied:
-    found += values(checker.consume(10_000, 0.2))
-assert sorted(found) == sorted(acknowledged) == list(range(1, len(found) + 1)), "records are lost or repeated"
+    found += (number for number in values(checker.consume(10_000, 0.2)) if number > BASE)
+assert sorted(found) == sorted(acknowledged) == [BASE + 1 + at for at in range(len(found))], "records are lost or repeated"
+checker.close()
 print(json.dumps({"records": len(found), "longest silence of a partition": round(max(
     seconds for what, seconds in silence.items() if what != "commit"), 2), "of commits": round(silence["commit"], 2)}))

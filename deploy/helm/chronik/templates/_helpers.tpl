@@ -76,7 +76,7 @@ securityContext:
 
 {{/* With these three, `chronik` in a pod reaches the cluster as its administrator. */}}
 {{- define "chronik.adminEnv" -}}
-- {name: CHRONIK_BOOTSTRAP_SERVER, value: {{ include "chronik.bootstrap" . | quote }}}
+- {name: CHRONIK_BOOTSTRAP_SERVER, value: {{ quote . }}}
 - {name: CHRONIK_COMMAND_CONFIG, value: /etc/chronik/admin/client.properties}
 {{- end }}
 
@@ -120,7 +120,7 @@ spec:
       containers:
         - {{- include "chronik.container" .root | nindent 10 }}
           args: {{ toJson .args }}
-          env: {{- include "chronik.adminEnv" .root | nindent 12 }}
+          env: {{- include "chronik.bootstrap" .root | include "chronik.adminEnv" | nindent 12 }}
           resources: {requests: {cpu: 50m, memory: 64Mi}}
           volumeMounts:
             {{- include "chronik.adminMounts" .root | nindent 12 }}

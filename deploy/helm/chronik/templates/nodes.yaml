@@ -61,7 +61,9 @@ spec:
             - {name: MACHINE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
             - {name: KAFKA_LOG_DIRS, value: {{ join "," $dirs | quote }}}
-            {{- include "chronik.adminEnv" $ | nindent 12 }}
+            {{- /* A broker asks itself, so that its hook gets an answer while no other pod is ready. */}}
+            {{- $own := printf "%s-$(CHRONIK_NODE).%s:9092" $name (include "chronik.domain" $) }}
+            {{- ternary $own (include "chronik.bootstrap" $) $isBroker | include "chronik.adminEnv" | nindent 12 }}
             {{- with $v.env }}{{ toYaml . | nindent 12 }}{{ end }}
           {{- with $v.tier.secretName }}
           envFrom: [{secretRef: {name: {{ . }}}}]
