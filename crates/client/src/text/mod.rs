@@ -24,6 +24,18 @@ pub fn counted(number: usize, what: &str) -> String {
     format!("{number} {}", plural(number, what))
 }
 
+/// Formats a byte count in binary units: `512 B`, `1.5 KiB`, `150 MiB`.
+pub fn size(bytes: u64) -> String {
+    const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+    let (mut value, mut unit) = (bytes as f64, 0);
+    while value >= 1023.5 && unit + 1 < UNITS.len() {
+        value /= 1024.0;
+        unit += 1;
+    }
+    let places = usize::from(unit > 0 && value < 99.95);
+    format!("{value:.places$} {}", UNITS[unit])
+}
+
 /// Formats the first few of `names`, and the number of the others: `a, b, c and 2 more`.
 pub fn named(names: &[String]) -> String {
     const NAMED_MAX: usize = 3;
@@ -60,6 +72,12 @@ mod tests {
         assert_eq!(setting("a=").unwrap(), ("a".into(), String::new()));
         assert!(setting("a").is_err());
         assert!(setting("=b").is_err());
+    }
+
+    #[test]
+    fn sizes_have_binary_units() {
+        let sizes = [0, 1023, 1536, (1 << 20) - 1, 150 << 20].map(super::size);
+        assert_eq!(sizes, ["0 B", "1023 B", "1.5 KiB", "1.0 MiB", "150 MiB"]);
     }
 
     #[test]
