@@ -7,3 +7,4 @@ pub mod quorum;
 pub mod scram;
 pub mod sizes;
 pub mod tier;
+pub mod transactions;

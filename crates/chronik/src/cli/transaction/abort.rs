@@ -6,6 +6,7 @@
 //! Kafka's tool does not check.
 
 use anyhow::{Context, Result, bail};
+use chronik_client::admin::transactions::{self, ONGOING};
 use chronik_client::{Client, CoordinatorType, Error, OpenTransaction};
 use chronik_log::batch::EndTxnMarker;
 use chronik_types::Offset;
@@ -13,7 +14,6 @@ use chronik_wire::messages::InitProducerIdRequest;
 use serde_json::json;
 
 use super::open::{self, Open};
-use super::{ONGOING, state};
 use crate::cli::Printer;
 use crate::cli::connect::Connect;
 use crate::cli::partition_name::PartitionName;
@@ -54,7 +54,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 }
 
 fn by_coordinator(client: &mut Client, id: &str) -> Result<()> {
-    let state = state(client, id)?;
+    let state = transactions::describe(client, id)?;
     if &*state.transaction_state != ONGOING {
         bail!("{id} has no open transaction: it is in state {}", &*state.transaction_state);
     }

@@ -6,11 +6,9 @@ mod open;
 mod why;
 
 use anyhow::Result;
+use chronik_client::admin::transactions::{self, Listed, ONGOING, TransactionState, partitions};
 use chronik_client::text::time;
-use chronik_client::{Client, CoordinatorType, Error};
-use chronik_types::{Millis, NodeId};
-use chronik_wire::messages::describe_transactions_response::TransactionState;
-use chronik_wire::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
+use chronik_types::Millis;
 use clap::Subcommand;
 use serde_json::json;
 
@@ -53,9 +51,6 @@ pub struct One {
     connect: Connect,
 }
 
-/// The state of an open transaction, which blocks `read_committed` consumers.
-const ONGOING: &str = "Ongoing";
-
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     match &arguments.command {
         Command::List(arguments) => list(arguments, printer),
@@ -65,31 +60,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
 }
 
-struct Listed {
-    id: String,
-    state: String,
-    producer: i64,
-    coordinator: NodeId,
-}
-
-fn every(client: &mut Client) -> Result<Vec<Listed>, Error> {
-    let mut all = Vec::new();
-    for node in client.brokers()? {
-        let listed = client.call_node(node, 2, |_| ListTransactionsRequest::default())?;
-        Error::check(format!("transactions of broker {node}"), listed.error_code, None)?;
-        all.extend(listed.transaction_states.into_iter().map(|transaction| Listed {
-            id: transaction.transactional_id.to_string(),
-            state: transaction.transaction_state.to_string(),
-            producer: transaction.producer_id.0,
-            coordinator: node,
-        }));
-    }
-    all.sort_by(|one, other| one.id.cmp(&other.id));
-    Ok(all)
-}
-
 fn list(arguments: &List, printer: &mut Printer) -> Result<()> {
-    let mut all = arguments.connect.client().retry(every)?;
+    let mut all = arguments.connect.client().retry(transactions::list)?;
     all.retain(|listed| !arguments.open || listed.state == ONGOING);
     if printer.is_json() {
         let json = |listed: &Listed| {
@@ -112,32 +84,14 @@ fn list(arguments: &List, printer: &mut Printer) -> Result<()> {
     )
 }
 
-fn state(client: &mut Client, id: &str) -> Result<TransactionState, Error> {
-    client.retry(|client| {
-        let node = client.coordinator(CoordinatorType::TransactionalId, id)?;
-        let request = DescribeTransactionsRequest { transactional_ids: vec![id.into()] };
-        let described = client.call_node(node, 0, |_| request)?;
-        let state = described.transaction_states.into_iter().next().unwrap_or_default();
-        Error::check(format!("transactional id {id}"), state.error_code, None)?;
-        Ok(state)
-    })
-}
-
 /// Returns the formatted start time of the open transaction, if there is one.
 fn open_since(state: &TransactionState) -> Option<String> {
     let began = Some(state.transaction_start_time_ms).filter(|began| *began >= 0)?;
     Some(time::format(Millis(began)))
 }
 
-fn partitions(state: &TransactionState) -> Vec<String> {
-    let of_topic = |topic: &chronik_wire::messages::describe_transactions_response::TopicData| {
-        topic.partitions.iter().map(|partition| format!("{}-{partition}", &*topic.topic)).collect::<Vec<_>>()
-    };
-    state.topics.iter().flat_map(of_topic).collect()
-}
-
 fn describe(arguments: &One, printer: &mut Printer) -> Result<()> {
-    let state = state(&mut arguments.connect.client(), &arguments.id)?;
+    let state = transactions::describe(&mut arguments.connect.client(), &arguments.id)?;
     let (open, partitions) = (open_since(&state), partitions(&state));
     if printer.is_json() {
         return printer.document(&json!({

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use chronik_client::admin::transactions;
 use chronik_client::{Client, Error, OpenTransaction, Topic};
 use chronik_types::NodeId;
 use chronik_wire::messages::describe_producers_response::ProducerState;
@@ -43,10 +44,10 @@ pub(super) fn find(client: &mut Client, topics: &[Topic]) -> Result<Vec<Open>, E
     for open in found.values_mut() {
         by_producer.entry(open.producer.producer_id.0).or_default().push(open);
     }
-    for listed in client.retry(super::every)? {
+    for listed in client.retry(transactions::list)? {
         let Some(its_own) = by_producer.get_mut(&listed.producer) else { continue };
-        let state = Rc::new(super::state(client, &listed.id)?);
-        let partitions: BTreeSet<String> = super::partitions(&state).into_iter().collect();
+        let state = Rc::new(transactions::describe(client, &listed.id)?);
+        let partitions: BTreeSet<String> = transactions::partitions(&state).into_iter().collect();
         for open in its_own {
             open.coordinated = partitions.contains(&open.partition.to_string()).then(|| Rc::clone(&state));
         }
