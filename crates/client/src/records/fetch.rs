@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use chronik_log::batch::{
-    Batch, BatchError, EndTxnMarker, Entries, Record, Records, TimestampType, decompress,
+    Batch, BatchError, EndTxnMarker, Entries, Header, Record, Records, TimestampType, decompress,
 };
 use chronik_types::{NodeId, Offset, PartitionIndex};
 use chronik_wire::messages::FetchRequest;
@@ -28,7 +28,7 @@ const PARTITION_BYTES_MAX: i32 = 4 << 20;
 /// How long a broker may take to get records from its object store.
 const REMOTE_WAIT_MS: i32 = 3000;
 /// A batch that decompresses to more than this is rejected.
-const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
+pub(super) const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 
 /// The data fetched from one partition.
 #[derive(Debug)]
@@ -36,7 +36,9 @@ pub struct Fetched {
     pub partition: i32,
     pub records: Bytes,
     /// The (producer id, first offset) of each aborted transaction, sorted by first offset.
-    aborted: Vec<(i64, i64)>,
+    pub(super) aborted: Vec<(i64, i64)>,
+    pub(super) last_stable: i64,
+    pub(super) high_watermark: i64,
 }
 
 /// Fetches from one leader, starting at `positions`. The broker waits up to `wait_ms` if there is no data.
@@ -109,13 +111,19 @@ fn fetched(topic: &str, data: PartitionData) -> Result<Fetched, Error> {
     let mut aborted: Vec<(i64, i64)> =
         aborted.iter().map(|txn| (txn.producer_id.0, txn.first_offset.0)).collect();
     aborted.sort_by_key(|(_, first_offset)| *first_offset);
-    Ok(Fetched { partition: data.partition_index.0, records: data.records.unwrap_or_default(), aborted })
+    Ok(Fetched {
+        partition: data.partition_index.0,
+        records: data.records.unwrap_or_default(),
+        aborted,
+        last_stable: data.last_stable_offset.0,
+        high_watermark: data.high_watermark.0,
+    })
 }
 
 impl Fetched {
     /// Wraps batches that are to be read whether or not their transactions were aborted.
     pub fn new(partition: i32, records: Bytes) -> Fetched {
-        Fetched { partition, records, aborted: Vec::new() }
+        Fetched { partition, records, aborted: Vec::new(), last_stable: 0, high_watermark: 0 }
     }
 
     /// Returns the offsets of the transaction markers.
@@ -137,6 +145,15 @@ impl Fetched {
         &self,
         position: &mut Position,
         mut each: impl FnMut(TimestampType, &Record<'_>) -> Result<bool>,
+    ) -> Result<()> {
+        self.read_with_headers(position, |header, record| each(header.timestamp_type(), record))
+    }
+
+    /// Like [`Fetched::read`], but passes the header of each record's batch.
+    pub fn read_with_headers(
+        &self,
+        position: &mut Position,
+        mut each: impl FnMut(Header<'_>, &Record<'_>) -> Result<bool>,
     ) -> Result<()> {
         let mut aborting = BTreeSet::new();
         let mut aborted = self.aborted.iter().peekable();
@@ -170,7 +187,7 @@ impl Fetched {
                         continue;
                     }
                     position.next = record.offset.0;
-                    if !each(header.timestamp_type(), &record)? {
+                    if !each(header, &record)? {
                         return Ok(());
                     }
                     position.next += 1;
@@ -189,7 +206,7 @@ impl Fetched {
     }
 }
 
-fn is_abort(batch: Batch<'_>) -> Result<bool> {
+pub(super) fn is_abort(batch: Batch<'_>) -> Result<bool> {
     for record in Records::new(batch.header(), batch.body()) {
         if let Some(marker) = EndTxnMarker::of(&record?)? {
             return Ok(!marker.commit);
@@ -199,14 +216,19 @@ fn is_abort(batch: Batch<'_>) -> Result<bool> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use bytes::Bytes;
     use chronik_log::batch::{BatchBuilder, Compression, EndTxnMarker, NewRecord};
     use chronik_types::{Offset, ProducerEpoch, ProducerId};
 
     use super::{Fetched, Position};
 
-    fn batch(offset: i64, producer: Option<i64>, values: &[&str], codec: Compression) -> Bytes {
+    pub(in crate::records) fn batch(
+        offset: i64,
+        producer: Option<i64>,
+        values: &[&str],
+        codec: Compression,
+    ) -> Bytes {
         let mut builder = BatchBuilder::new(codec).base_offset(Offset(offset));
         if let Some(producer) = producer {
             builder = builder.producer(ProducerId(producer), ProducerEpoch(0), 0).transactional();
@@ -217,7 +239,7 @@ mod tests {
         builder.build()
     }
 
-    fn marker(offset: i64, producer: i64, commit: bool) -> Bytes {
+    pub(in crate::records) fn marker(offset: i64, producer: i64, commit: bool) -> Bytes {
         let marker = EndTxnMarker { commit, coordinator_epoch: 0 };
         let builder = BatchBuilder::new(Compression::None).base_offset(Offset(offset));
         let mut builder =
@@ -247,7 +269,7 @@ mod tests {
             batch(4, Some(7), &["later"], Compression::None),
             marker(5, 8, true),
         ];
-        let fetched = Fetched { partition: 0, records: batches.concat().into(), aborted: vec![(7, 0)] };
+        let fetched = Fetched { aborted: vec![(7, 0)], ..Fetched::new(0, batches.concat().into()) };
         let (seen, next) = read(&fetched, 0);
         assert_eq!(seen, ["1:kept", "2:kept", "4:later"]);
         assert_eq!(next, 6);
@@ -258,7 +280,7 @@ mod tests {
         let whole = batch(10, None, &["a", "b", "c"], Compression::Lz4);
         let cut = batch(13, None, &["d"], Compression::None);
         let records = [&whole[..], &cut[..cut.len() - 1]].concat().into();
-        let fetched = Fetched { partition: 0, records, aborted: Vec::new() };
+        let fetched = Fetched::new(0, records);
         assert_eq!(read(&fetched, 11), (vec!["11:b".into(), "12:c".into()], 13));
     }
 
@@ -267,7 +289,7 @@ mod tests {
         let mut bytes = batch(0, None, &["a"], Compression::None).to_vec();
         let last = bytes.len() - 1;
         bytes[last] ^= 1;
-        let fetched = Fetched { partition: 3, records: bytes.into(), aborted: Vec::new() };
+        let fetched = Fetched::new(3, bytes.into());
         let mut position = Position { partition: 3, next: 0, end: 1 };
         let error = fetched.read(&mut position, |_, _| Ok(true)).unwrap_err();
         assert!(

@@ -2,6 +2,8 @@
 
 mod catalog;
 mod fetch;
+mod internal;
+mod outcome;
 mod partitioner;
 mod position;
 mod sender;
@@ -9,6 +11,8 @@ mod sender;
 pub use catalog::CatalogReader;
 pub(crate) use fetch::fetch_one;
 pub use fetch::{Fetched, fetch};
+pub use internal::InternalRecord;
+pub use outcome::{Outcome, Outcomes};
 pub use partitioner::Partitioner;
 pub use position::{From, Position, Span, positions};
 pub use sender::{Sender, SenderOptions};
