@@ -3,14 +3,14 @@
 //! The offsets of a share group are its start offsets. Setting one also forgets which later records were finished, and
 //! their delivery counts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail};
 use jiff::{Span, SpanRelativeTo};
 
 use super::{Kind, check_empty, coordinator, share};
 use crate::text::time;
-use crate::{At, Client, Error, FoundOffsets, Topic, Wanted};
+use crate::{At, Client, Error, FoundOffsets, Wanted};
 
 /// The target of a reset. Exactly one option must be given.
 #[derive(clap::Args, Default)]
@@ -72,7 +72,8 @@ impl Kind {
 type Current = BTreeMap<(String, i32), i64>;
 
 /// Computes the offsets that a reset would commit, without changing anything. An empty `topics` means all topics with
-/// offsets, except the repartition topics of a streams group: their records would be processed twice.
+/// offsets, except the repartition topics of a streams group: their records would be processed twice. As in Kafka's
+/// tool, `orders:0,2` names only some partitions of a topic.
 ///
 /// # Errors
 /// A topic does not exist, the time or duration is malformed, or the reset needs a committed offset and there is none.
@@ -100,10 +101,36 @@ pub fn plan(client: &mut Client, group: &str, kind: Kind, topics: &[String], to:
     if topics.is_empty() {
         bail!("group {group} has no committed offsets: name the topics with --topic");
     }
-    let names: BTreeSet<&str> = topics.iter().map(String::as_str).collect();
-    let topics = client.existing_topics(&names.into_iter().collect::<Vec<_>>())?;
-    let indexes = |topic: &Topic| topic.partitions.iter().map(|partition| partition.index).collect();
-    moves_in(client, &topics.iter().map(|topic| (topic.name.clone(), indexes(topic))).collect(), to, &current)
+    let wanted = partitions_named(client, topics)?;
+    moves_in(client, &wanted, to, &current)
+}
+
+/// Resolves names of the form `orders` and `orders:0,2`.
+fn partitions_named(client: &mut Client, names: &[String]) -> Result<Wanted> {
+    let split: Vec<_> = names
+        .iter()
+        .map(|name| name.split_once(':').map_or((&**name, None), |(topic, list)| (topic, Some(list))))
+        .collect();
+    let topics = client.existing_topics(&split.iter().map(|(topic, _)| *topic).collect::<Vec<_>>())?;
+    let mut wanted = Wanted::new();
+    for (topic, (_, list)) in topics.iter().zip(split) {
+        let indexes = wanted.entry(topic.name.clone()).or_default();
+        if list.is_none() {
+            indexes.extend(topic.partitions.iter().map(|partition| partition.index));
+        }
+        for index in list.into_iter().flat_map(|list| list.split(',')) {
+            let partition =
+                index.trim().parse().ok().with_context(|| format!("`{index}` is not a partition"))?;
+            if topic.partition(partition).is_none() {
+                let (topic, count) = (topic.name.clone(), topic.partitions.len());
+                bail!(Error::MissingPartition { topic, partition, count });
+            }
+            indexes.push(partition);
+        }
+        indexes.sort_unstable();
+        indexes.dedup();
+    }
+    Ok(wanted)
 }
 
 /// Commits the new offsets. A group that does not exist is created.
