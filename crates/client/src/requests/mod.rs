@@ -44,7 +44,7 @@ pub use features::Feature;
 pub use log_dirs::{LogDir, Replica, Storage, Unserved};
 pub use metadata::{Partition, Topic};
 pub use offsets::{At, FoundOffset, Isolation};
-pub use partitions::OpenTransaction;
+pub use partitions::{OpenTransaction, PartitionProducer};
 pub use quotas::{Entity, Quota};
 pub use security::Security;
 pub use topics::{Created, NewTopic};

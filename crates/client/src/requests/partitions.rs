@@ -13,8 +13,11 @@ use chronik_wire::messages::{DeleteRecordsRequest, DescribeProducersRequest, Wri
 
 use super::{Client, Error, Topic, in_requests, led_partitions};
 
-/// A transaction that is open in one partition.
-pub struct OpenTransaction {
+/// A producer whose transaction is open in the partition.
+pub type OpenTransaction = PartitionProducer;
+
+/// A producer's state in one partition.
+pub struct PartitionProducer {
     pub topic: String,
     pub partition: i32,
     pub leader: NodeId,
@@ -24,6 +27,16 @@ pub struct OpenTransaction {
 impl Client {
     /// Returns the open transactions in `topics`. Partitions without a leader are skipped.
     pub fn open_transactions(&mut self, topics: &[Topic]) -> Result<Vec<OpenTransaction>, Error> {
+        self.producers(topics, |producer| producer.current_txn_start_offset >= Offset(0))
+    }
+
+    /// Returns the idempotent and transactional producers that each partition of `topics` remembers, and that `keep`
+    /// accepts. Partitions without a leader are skipped.
+    pub fn producers(
+        &mut self,
+        topics: &[Topic],
+        keep: impl Fn(&ProducerState) -> bool,
+    ) -> Result<Vec<PartitionProducer>, Error> {
         let (led, mut found) = (led_partitions(topics), Vec::new());
         for (leader, part) in
             led.iter().flat_map(|(leader, wanted)| in_requests(wanted).map(|part| (*leader, part)))
@@ -38,9 +51,8 @@ impl Client {
                 for answer in topic.partitions {
                     let (topic, partition) = (&*topic.name, answer.partition_index.0);
                     Error::check(format!("producers of {topic}-{partition}"), answer.error_code, None)?;
-                    let producers = answer.active_producers.into_iter();
-                    let open = producers.filter(|one| one.current_txn_start_offset >= Offset(0));
-                    found.extend(open.map(|producer| OpenTransaction {
+                    let kept = answer.active_producers.into_iter().filter(&keep);
+                    found.extend(kept.map(|producer| PartitionProducer {
                         topic: topic.into(),
                         partition,
                         leader,

@@ -13,6 +13,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use bytes::Bytes;
 use chronik_config::{ListenerSecurity, Secret, SecurityProtocol};
 use chronik_security::sasl::JaasEntry;
+use chronik_security::sasl::kerberos::Name;
 use chronik_types::properties;
 use rustls::ClientConfig;
 
@@ -172,6 +173,11 @@ impl Security {
             self.tickets.keep_fresh(Arc::new(move || Some(Arc::clone(&settings))))?;
         }
         Login::begin(sasl, None, Some(&self.tickets.get(sasl, self.target(address))?), CLIENT_ID)
+    }
+
+    /// Returns the name in the ticket with which the client logs in to the node in its own process, once it has one.
+    pub fn local_kerberos_name(&self) -> Option<Name> {
+        Some(self.tickets.held(self.local_service.as_deref()?)?.client)
     }
 
     /// Notes that the node at `address` has refused a login, so that a later one does not use the same ticket.
