@@ -3,7 +3,8 @@
 //! The console is a client of its own node and shares the CLI's client code. Pages get their data through the Kafka
 //! protocol with the visitor's credentials, so the node's authorizer decides what the visitor may see and do. If
 //! clients must log in, so must visitors. Other brokers are reached over the network, as by any client. Only the node's
-//! byte rates and, for a partition's history, its metadata log are read directly.
+//! byte rates and, for a partition's history, its metadata log are read directly. The schema registry is called inside
+//! the process, with the visitor's principal.
 //!
 //! Pages are rendered on the server and work without scripts; htmx refreshes them. `guard.rs` decides which requests
 //! are accepted at all.
@@ -20,8 +21,14 @@ mod page;
 mod parts;
 mod rates;
 mod records;
+mod registry;
+mod schemas;
 mod session;
+mod settings;
+mod table;
 mod topics;
+mod transactions;
+mod trends;
 mod visit;
 
 use std::sync::Arc;
@@ -39,6 +46,7 @@ use tokio::sync::Semaphore;
 use guard::Guard;
 use rates::Rates;
 use session::Sessions;
+use trends::Trends;
 use visit::{Answer, Visit};
 
 /// The most pages rendered concurrently. Further requests wait.
@@ -56,19 +64,25 @@ type Page = fn(&Visit) -> Result<Answer>;
 
 const PAGES: &[(&str, Page)] = &[
     ("/", cluster::show),
+    ("/broker", cluster::broker),
     ("/rates", rates::show),
     ("/topics", topics::list),
     ("/topics/new", topics::ask_new),
     ("/topic", topics::show),
     ("/topic/set", topics::ask_set),
+    ("/topic/empty", topics::ask_empty),
     ("/topic/delete", topics::ask_delete),
     ("/records", records::show),
     ("/records/new", records::follow),
+    ("/records/write", records::ask_write),
     ("/record", records::one),
     ("/groups", groups::list),
     ("/group", groups::show),
     ("/group/reset", groups::ask_reset),
     ("/group/delete", groups::ask_delete),
+    ("/transactions", transactions::list),
+    ("/schemas", schemas::list),
+    ("/schema", schemas::show),
     ("/history", history::show),
     ("/history/why", history::why),
     ("/users", access::users),
@@ -82,7 +96,9 @@ const ACTIONS: &[(&str, Page)] = &[
     ("/logout", session::log_out),
     ("/topics/new", topics::create),
     ("/topic/set", topics::set),
+    ("/topic/empty", topics::empty),
     ("/topic/delete", topics::delete),
+    ("/records/write", records::write),
     ("/group/reset", groups::reset),
     ("/group/delete", groups::delete),
     ("/users", access::add_user),
@@ -99,6 +115,7 @@ pub struct Console {
     guard: Guard,
     sessions: Sessions,
     rates: Rates,
+    trends: Trends,
     page_permits: Arc<Semaphore>,
     login_permits: Arc<Semaphore>,
 }
@@ -118,6 +135,7 @@ impl Console {
             guard: Guard::new(options.console_hosts.clone(), options.console_networks.clone()),
             sessions: Sessions::new(&node),
             rates: Rates::default(),
+            trends: Trends::default(),
             page_permits: Arc::new(Semaphore::new(CONCURRENT_PAGES_MAX)),
             login_permits: Arc::new(Semaphore::new(CONCURRENT_LOGINS_MAX)),
             node,
@@ -125,10 +143,11 @@ impl Console {
         Arc::new(console)
     }
 
-    /// Samples the node's byte counters for the chart, until the node stops.
+    /// Samples the node's byte counters for the chart and frees old trends, until the node stops.
     async fn count(self: Arc<Console>) {
         loop {
             self.rates.sample(&self.node.metrics);
+            self.trends.expire();
             tokio::time::sleep(rates::INTERVAL).await;
         }
     }

@@ -5,13 +5,15 @@ use axum::response::{Html, IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
 
 use super::assets;
-use super::visit::Visit;
+use super::visit::{Answer, Visit};
 
 /// The navigation sections: the link target, the label, and the path prefixes that belong to the section.
 const SECTIONS: &[(&str, &str, &[&str])] = &[
-    ("/", "Cluster", &["/"]),
+    ("/", "Cluster", &["/", "/broker"]),
     ("/topics", "Topics", &["/topic", "/record"]),
     ("/groups", "Groups", &["/group"]),
+    ("/transactions", "Transactions", &["/transactions"]),
+    ("/schemas", "Schemas", &["/schema"]),
     ("/history", "History", &["/history"]),
     ("/users", "Access", &["/users", "/rules", "/quotas"]),
 ];
@@ -21,7 +23,7 @@ const HTMX: &str = r#"{"includeIndicatorStyles":false,"allowEval":false,"selfReq
 
 /// Wraps `body` in a full page with the header and navigation.
 pub(crate) fn frame(visit: &Visit, title: &str, body: &Markup) -> Markup {
-    let path = visit.here.split('?').next().unwrap_or_default();
+    let path = visit.path();
     let is_here = |pages: &[&str]| {
         pages.iter().any(|page| if *page == "/" { path == "/" } else { path.starts_with(page) })
     };
@@ -62,6 +64,11 @@ pub(crate) fn frame(visit: &Visit, title: &str, body: &Markup) -> Markup {
             }
         }
     }
+}
+
+/// Answers a request for something that does not exist.
+pub(crate) fn not_found(visit: &Visit, reason: &str) -> Answer {
+    Answer::Other(refusal(visit, StatusCode::NOT_FOUND, reason))
 }
 
 /// Renders an error page.

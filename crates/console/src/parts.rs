@@ -1,23 +1,31 @@
 //! Formatting helpers and HTML fragments shared by the pages.
 
-use chronik_client::text::plural;
+use std::time::Duration;
+
+use chronik_client::text::{plural, size};
+use chronik_types::NodeId;
 use maud::{Markup, html};
 
 use super::visit::{Visit, link};
 
-/// The number of rows per page of a long list.
-pub(crate) const PAGE_ROWS: usize = 50;
+/// The shortest time between two reloads of a live part.
+const RELOAD_MIN: Duration = Duration::from_secs(5);
+/// A live part waits at least this many times as long as it took to render, so that an open page costs little.
+const RELOAD_FACTOR: u32 = 20;
 
-/// Formats a byte count in binary units, such as `1.5 GiB`.
+/// Formats a byte count as the commands do, such as `1.5 GiB`.
 pub(crate) fn bytes(count: i64) -> String {
-    let (mut value, mut unit) = (count.max(0) as f64, 0);
-    let units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
-    while value >= 1024.0 && unit + 1 < units.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    let places = usize::from(unit > 0 && value < 100.0);
-    format!("{value:.places$} {}", units[unit])
+    size(count.max(0) as u64)
+}
+
+/// Returns what stands for an unknown value.
+pub(crate) fn unknown() -> String {
+    "–".to_owned()
+}
+
+/// Formats a number, or a dash if it is unknown.
+pub(crate) fn count_if_known(number: Option<i64>) -> String {
+    number.map_or_else(unknown, count)
 }
 
 /// Formats a number as `1 234 567`, with non-breaking spaces.
@@ -41,6 +49,7 @@ pub(crate) fn counted(number: usize, what: &str) -> String {
 /// The status that a badge's colour conveys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
+    Neutral,
     Good,
     Warning,
     Bad,
@@ -49,6 +58,7 @@ pub(crate) enum State {
 /// Renders a coloured label. The text must make sense without the colour.
 pub(crate) fn badge(state: State, text: &str) -> Markup {
     let class = match state {
+        State::Neutral => "badge",
         State::Good => "badge good",
         State::Warning => "badge odd",
         State::Bad => "badge bad",
@@ -84,6 +94,18 @@ pub(crate) fn confirm(
     }
 }
 
+/// Renders a form that posts a topic's `name` to `path`, together with that name as the visitor has typed it (`sure`).
+pub(crate) fn confirm_by_name(visit: &Visit, path: &str, name: &str, label: &str) -> Markup {
+    html! {
+        form method="post" action=(path) {
+            input type="hidden" name="token" value=(visit.token());
+            input type="hidden" name="name" value=(name);
+            label { "Type its name to confirm" input name="sure" required autocomplete="off" autofocus; }
+            button.danger { (label) }
+        }
+    }
+}
+
 /// Quotes `text` for a shell, if necessary.
 pub(crate) fn quoted(text: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.:=,/@".contains(letter);
@@ -98,42 +120,22 @@ pub(crate) fn ids(ids: &[i32]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// One page of a long list.
-pub(crate) struct Paged<T> {
-    pub rows: Vec<T>,
-    /// The page number, counted from 0.
-    page: usize,
-    all: usize,
+pub(crate) fn topic_link(name: &str) -> Markup {
+    html! { a href=(link("/topic", &[("name", name)])) { (name) } }
 }
 
-impl<T> Paged<T> {
-    /// Keeps the rows of the page that the request asks for.
-    pub(crate) fn new(visit: &Visit, rows: Vec<T>) -> Paged<T> {
-        let all = rows.len();
-        let last = all.saturating_sub(1) / PAGE_ROWS;
-        let page = visit.number::<usize>("page").ok().flatten().unwrap_or(0).min(last);
-        Paged { rows: rows.into_iter().skip(page * PAGE_ROWS).take(PAGE_ROWS).collect(), page, all }
-    }
+pub(crate) fn group_link(id: &str) -> Markup {
+    html! { a href=(link("/group", &[("id", id)])) { @if id.is_empty() { "(without a name)" } @else { (id) } } }
+}
 
-    /// Renders links to the previous and next page, if there is more than one.
-    pub(crate) fn links(&self, path: &str, fields: &[(&str, &str)]) -> Markup {
-        let to = |page: usize| {
-            let page = page.to_string();
-            link(path, &[fields, &[("page", &*page)]].concat())
-        };
-        let first = self.page * PAGE_ROWS;
-        html! {
-            @if self.all > PAGE_ROWS {
-                nav.pages aria-label="Pages" {
-                    @if self.page > 0 { a href=(to(self.page - 1)) rel="prev" { "← Previous" } }
-                    span {
-                        (count(first as i64 + 1)) "–" (count((first + self.rows.len()) as i64)) " of " (count(self.all as i64))
-                    }
-                    @if first + self.rows.len() < self.all { a href=(to(self.page + 1)) rel="next" { "Next →" } }
-                }
-            }
-        }
-    }
+pub(crate) fn broker_link(id: NodeId) -> Markup {
+    html! { a href=(link("/broker", &[("id", &id.to_string())])) { (id) } }
+}
+
+/// Wraps the part of a page that htmx reloads. A page has at most one.
+pub(crate) fn live(visit: &Visit, content: &Markup) -> Markup {
+    let seconds = (visit.began.elapsed() * RELOAD_FACTOR).max(RELOAD_MIN).as_secs();
+    html! { div #live hx-get=(visit.here) hx-trigger={ "every " (seconds) "s" } hx-select="#live" hx-swap="outerHTML" { (content) } }
 }
 
 #[cfg(test)]
@@ -142,10 +144,6 @@ mod tests {
 
     #[test]
     fn numbers_are_short_and_readable() {
-        assert_eq!(
-            [bytes(0), bytes(1023), bytes(1536), bytes(150 << 20)],
-            ["0 B", "1023 B", "1.5 KiB", "150 MiB"]
-        );
         assert_eq!(count(-1_234_567), "-1\u{202f}234\u{202f}567");
         assert_eq!([count(999), counted(1, "topic"), counted(2, "topic")], ["999", "1 topic", "2 topics"]);
         assert_eq!([quoted("a-b"), quoted("it's"), quoted("")], ["a-b", r"'it'\''s'", "''"]);

@@ -18,7 +18,8 @@ use chronik_broker::Node;
 use chronik_client::connect::kerberos;
 use chronik_client::{Error, Security};
 use chronik_config::{Endpoint, ListenerSecurity, Secret};
-use chronik_security::sasl::kerberos::{Krb5Entry, Name};
+use chronik_security::Principal;
+use chronik_security::sasl::kerberos::{Krb5Entry, Name, NameRules};
 use chronik_security::sasl::{JaasEntry, Mechanism};
 use maud::html;
 use parking_lot::Mutex;
@@ -48,6 +49,25 @@ pub(crate) struct Session {
     /// The CSRF token that the visitor's forms must contain.
     pub token: Arc<str>,
     pub security: Security,
+    mechanism: Mechanism,
+}
+
+impl Session {
+    /// Returns the principal that a login with the session's credentials gets on `listener`.
+    ///
+    /// With PLAIN and SCRAM it is the user's name, since the console never logs in with a delegation token. With
+    /// Kerberos, the listener's rules map the name in the ticket, which the KDC may spell unlike the typed one.
+    pub(crate) fn principal(&self, listener: &ListenerSecurity) -> Option<Principal> {
+        match self.mechanism {
+            Mechanism::Plain | Mechanism::Scram(_) => Some(Principal::user(&self.user)),
+            Mechanism::Gssapi => {
+                let (krb5, _) = kerberos::settings(&listener.sasl).ok()?;
+                let rules = NameRules::parse(&listener.sasl.kerberos.rules, krb5.default_realm()).ok()?;
+                Some(Principal::user(&rules.apply(&self.security.local_kerberos_name()?)?))
+            }
+            Mechanism::OauthBearer => None,
+        }
+    }
 }
 
 /// Returns a random string for use as a session id or token.
@@ -90,9 +110,10 @@ impl Sessions {
         }
     }
 
-    fn begin(&self, user: &str, security: Security) -> Arc<str> {
+    fn begin(&self, user: &str, mechanism: Mechanism, security: Security) -> Arc<str> {
         let id: Arc<str> = secret().into();
-        let session = Session { id: Arc::clone(&id), user: user.into(), token: secret().into(), security };
+        let session =
+            Session { id: Arc::clone(&id), user: user.into(), token: secret().into(), security, mechanism };
         let mut by_id = self.by_id.lock();
         by_id.retain(|_, (used, _)| used.elapsed() <= IDLE_MAX);
         if by_id.len() >= SESSIONS_MAX {
@@ -153,7 +174,7 @@ pub(crate) fn log_in(visit: &Visit) -> Result<Answer> {
         match visit.client_as(Some(security.clone())).brokers() {
             Ok(_) => {
                 let sessions = &visit.console.sessions;
-                let id = sessions.begin(user, security);
+                let id = sessions.begin(user, mechanism, security);
                 let cookie = format!("{}={id}; Path=/; HttpOnly; SameSite=Strict", sessions.cookie);
                 let next =
                     Redirect::to(Some(visit.field("next")).filter(|next| is_own_path(next)).unwrap_or("/"));

@@ -2,12 +2,14 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
+use chronik_client::schemas::Refusal;
 use chronik_client::{Client, ClientOptions, Error, InProcess, Security};
+use chronik_security::Principal;
 use chronik_security::sasl::is_same_secret;
 use maud::Markup;
 
@@ -33,13 +35,14 @@ pub(crate) enum Answer {
 pub(crate) struct Visit {
     pub console: Arc<Console>,
     pub entrance: AccessMode,
-    address: IpAddr,
+    pub address: IpAddr,
     session: Option<Session>,
     /// The query parameters, followed by the form fields.
     fields: Vec<(String, String)>,
     method: Method,
     /// The request's path and query.
     pub here: String,
+    pub began: Instant,
 }
 
 impl Visit {
@@ -57,6 +60,7 @@ impl Visit {
             fields,
             method: asked.method.clone(),
             here,
+            began: Instant::now(),
         }
     }
 
@@ -69,6 +73,21 @@ impl Visit {
     pub(crate) fn raw_field(&self, name: &str) -> &str {
         let found = self.fields.iter().rev().find(|(known, _)| known == name);
         found.map_or("", |(_, value)| value)
+    }
+
+    pub(crate) fn path(&self) -> &str {
+        self.here.split('?').next().unwrap_or_default()
+    }
+
+    /// Returns the parameters of the URL. There are none for a form submission, whose fields may be secret.
+    pub(crate) fn query(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.fields.iter().filter(|_| !self.is_form()).map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// Returns this page's URL with some parameters replaced. An empty value removes its parameter.
+    pub(crate) fn here_with(&self, changes: &[(&str, &str)]) -> String {
+        let kept = self.query().filter(|(name, _)| changes.iter().all(|(changed, _)| changed != name));
+        link(self.path(), &kept.chain(changes.iter().copied()).collect::<Vec<_>>())
     }
 
     /// Parses a field as a number. Returns `None` if the field is empty.
@@ -91,6 +110,18 @@ impl Visit {
     /// Returns the name of the logged-in user, if any.
     pub(crate) fn user(&self) -> Option<&str> {
         self.session.as_ref().map(|session| &*session.user)
+    }
+
+    /// Returns the principal that the visitor's Kafka requests have; `None` if it cannot be determined.
+    pub(crate) fn principal(&self) -> Option<Principal> {
+        match &self.entrance {
+            AccessMode::Open(_) => Some(Principal::anonymous()),
+            AccessMode::Login(endpoint) => self
+                .session
+                .as_ref()?
+                .principal(self.console.node.config().security.listener(&endpoint.listener)?),
+            AccessMode::Closed(_) => None,
+        }
     }
 
     /// Returns the CSRF token that every form that changes something must contain.
@@ -157,7 +188,7 @@ impl Visit {
             return page::refusal(
                 self,
                 StatusCode::SERVICE_UNAVAILABLE,
-                &format!("The node does not serve yet: {reason}"),
+                &format!("The node is not serving yet: {reason}"),
             );
         }
         match make(self) {
@@ -187,7 +218,12 @@ impl Visit {
             Some(error) if error.is_denied() => StatusCode::FORBIDDEN,
             Some(Error::Refused { .. }) => StatusCode::BAD_REQUEST,
             Some(_) => StatusCode::BAD_GATEWAY,
-            None => StatusCode::BAD_REQUEST,
+            None => {
+                let of_registry = error.downcast_ref::<Refusal>().map(|refusal| refusal.status);
+                of_registry
+                    .and_then(|status| StatusCode::from_u16(status).ok())
+                    .unwrap_or(StatusCode::BAD_REQUEST)
+            }
         };
         page::refusal(self, status, &chronik_client::text::format_error(error))
     }

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use crate::node::{Node, data_dir, wait_until};
+use crate::node::{Node, data_dir, free_ports, wait_until};
 
 /// A minimal browser: keeps the cookie, and the CSRF token of the last page.
 #[derive(Default)]
@@ -95,7 +95,7 @@ fn a_topic_is_made_read_changed_and_deleted() {
     visitor.see("/topics").says("No topics found");
     visitor.see("/topics/new");
     visitor
-        .send("/topics/new", "name=orders&partitions=2&copies=&settings=retention.ms%3D1000000")
+        .send("/topics/new", "name=orders&partitions=2&replication-factor=&settings=retention.ms%3D1000000")
         .says("1000000");
     node.run(&["produce", "orders", "--key-separator", ":"], "alice:{\"a\": 1}\nbob:<b>bold</b>\n");
     visitor.see("/topics?q=ORD").says("/topic?name=orders");
@@ -164,6 +164,115 @@ fn offsets_are_reset_after_a_preview() {
     assert!(lag().contains("\"lag\": 3"));
     visitor.see("/group/delete?id=billing").says("1 partition");
     visitor.send("/group/delete", "id=billing").says("0 groups");
+}
+
+#[test]
+fn groups_are_sorted_by_lag_and_reset_by_partition() {
+    let (_dir, data) = data_dir();
+    let node = Node::start(&data, &["offsets.topic.num.partitions=1"]);
+    node.run(&["topic", "create", "orders", "--partitions", "2"], "");
+    node.run(&["produce", "orders", "--partition", "0"], "one\n");
+    node.run(&["produce", "orders", "--partition", "1"], "one\ntwo\nthree\n");
+    for group in ["audit", "billing"] {
+        node.run(&["group", "reset", group, "--topic", "orders", "--to-latest", "--execute"], "");
+    }
+    let mut visitor = Visitor::of(&node);
+    let form = "id=billing&to=earliest&topic=orders&partitions=1";
+    visitor.see(&format!("/group/reset?{form}")).says("--topic orders:1 --to-earliest");
+    visitor.send("/group/reset", form).says("<dt>Lag</dt><dd>3</dd>");
+    assert_eq!(visitor.send("/group/reset", "id=billing&to=latest&topic=orders&partitions=2").status, 404);
+    let mut groups = |path| {
+        let body = visitor.see(path).body;
+        body.split("/group?id=")
+            .skip(1)
+            .map(|rest| rest[..rest.find('"').unwrap()].to_owned())
+            .collect::<Vec<_>>()
+    };
+    for path in ["/groups", "/groups?by=topic", "/groups?sort=-group", "/topic?name=orders"] {
+        assert_eq!(groups(path), ["billing", "audit"], "{path}");
+    }
+    assert_eq!(groups("/groups?sort=lag"), ["audit", "billing"]);
+    assert_eq!(groups("/groups?q=AUD"), ["audit"]);
+    visitor.see("/records?topic=__consumer_offsets").says("&quot;group&quot;: &quot;billing&quot;");
+    let cluster = visitor.see("/");
+    cluster.says("<dt>Partitions</dt><dd>2</dd>");
+    cluster.says("internal topics");
+    visitor.see("/broker?id=1").says("<dt>Replicas</dt><dd>2</dd>");
+    assert_eq!(visitor.ask("GET", "/broker?id=9", &[], "").status, 404);
+}
+
+#[test]
+fn a_record_is_written_and_shown_for_what_it_is() {
+    let (_dir, data) = data_dir();
+    let node = Node::start(&data, &[]);
+    node.run(&["topic", "create", "counts"], "");
+    let mut visitor = Visitor::of(&node);
+    visitor.see("/schemas").says("no schema registry");
+    visitor.see("/records/write?topic=counts");
+    visitor
+        .send("/records/write", "topic=counts&key=k&value=42&value-as=int64&headers=a%3Db")
+        .says("at offset 0");
+    let record = visitor.see("/record?topic=counts&partition=0&offset=0");
+    record.says("a 64-bit integer, which is a guess</span></h3><pre>42</pre>");
+    assert!(!record.body.contains("with schema"), "{}", record.body);
+    visitor.see("/records?topic=counts&value-as=hex").says("00 00 00 00 00 00 00 2a");
+    let refused = visitor.send("/records/write", "topic=counts&value=forty&value-as=int32");
+    assert_eq!(refused.status, 400);
+    refused.says("forty</textarea>");
+    visitor.send("/records/write", "topic=counts&value=00+00000007+0202&value-as=hex");
+    node.run(&["produce", "counts"], &"x".repeat(900_000));
+    let records = visitor.see("/records?topic=counts");
+    records.says("schema 7 (a guess), but this node has no schema registry");
+    records.says("879 KiB");
+    visitor.see("/topic/empty?name=counts").says("about <strong>3 records");
+    assert_eq!(visitor.send("/topic/empty", "name=counts&sure=count").status, 400);
+    visitor.send("/topic/empty", "name=counts&sure=counts");
+    visitor.see("/records?topic=counts").says("No records");
+}
+
+#[test]
+fn a_visitor_sees_only_the_schemas_of_topics_that_the_user_may_describe() {
+    let (dir, data) = data_dir();
+    let registry = format!("localhost:{}", free_ports(1)[0]);
+    let node = node_with_users(&data, &format!("chronik.registry.listener={registry}"));
+    node.run(&["topic", "create", "secret", "open"], "");
+    node.run(&["acl", "add", "alice", "read", "topic:open"], "");
+    let log_in = |form| {
+        let mut visitor = Visitor::of(&node);
+        assert_eq!(visitor.ask("POST", "/login", &[], form).status, 303);
+        visitor.see("/schemas");
+        visitor
+    };
+    let settings = dir.path().join("root.properties");
+    std::fs::write(&settings, "basic.auth.user.info=root:its\nsecurity.protocol=PLAINTEXT\n").unwrap();
+    for topic in ["open", "secret"] {
+        let file = dir.path().join("schema.avsc");
+        let schema =
+            format!(r#"{{"type":"record","name":"R","fields":[{{"name":"{topic}_field","type":"int"}}]}}"#);
+        std::fs::write(&file, schema).unwrap();
+        let (subject, file, settings) =
+            (format!("{topic}-value"), file.to_str().unwrap(), settings.to_str().unwrap());
+        node.run(
+            &["schema", "register", &subject, file, "--registry", &registry, "--command-config", settings],
+            "",
+        );
+    }
+    let (mut root, mut alice) = (log_in("user=root&password=its"), log_in("user=alice&password=hers"));
+    root.send("/records/write", "topic=open&value-as=schema&value=%7B%22open_field%22%3A1%7D")
+        .says("offset 0");
+    // This record names the schema of the other topic.
+    root.send("/records/write", "topic=open&value-as=hex&value=00+00000002+02").says("offset 1");
+    root.see("/records?topic=open").says("secret_field");
+    for path in ["/schemas", "/schema?subject=open-value", "/records?topic=open", "/records/write?topic=open"]
+    {
+        let page = alice.see(path);
+        page.says("open-value");
+        assert!(!page.body.contains("secret"), "{path}: {}", page.body);
+    }
+    assert_eq!(alice.ask("GET", "/schema?subject=secret-value", &[], "").status, 403);
+    assert_eq!(alice.send("/records/write", "topic=open&value=x").status, 403);
+    assert_eq!(alice.send("/topic/empty", "name=open&sure=open").status, 403);
+    alice.see("/broker").says("not authorized to see the settings");
 }
 
 #[test]
@@ -275,12 +384,11 @@ fn passwords_in_the_metadata_log_stay_private() {
     assert_eq!(mode(&folder), 0o700);
 }
 
-#[test]
-fn a_visitor_sees_what_the_user_may_see() {
-    let (_dir, data) = data_dir();
+/// Starts a node on which visitors log in as alice, eve or the super user root.
+fn node_with_users(data: &std::path::Path, setting: &str) -> Node {
     let users = "listener.name.login.plain.sasl.jaas.config=x.PlainLoginModule required user_alice=\"hers\" user_root=\"its\" user_eve=\"none\";";
-    let node = Node::start(
-        &data,
+    Node::start(
+        data,
         &[
             "listeners=PLAINTEXT://localhost:0,LOGIN://localhost:0,CONTROLLER://localhost:0",
             "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,LOGIN:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
@@ -289,10 +397,16 @@ fn a_visitor_sees_what_the_user_may_see() {
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users=User:ANONYMOUS;User:root",
             "connection.failed.authentication.delay.ms=0",
-            "chronik.metrics.networks=127.0.0.0/8,::1",
+            setting,
             users,
         ],
-    );
+    )
+}
+
+#[test]
+fn a_visitor_sees_what_the_user_may_see() {
+    let (_dir, data) = data_dir();
+    let node = node_with_users(&data, "chronik.metrics.networks=127.0.0.0/8,::1");
     node.run(&["topic", "create", "secret", "open"], "");
     node.run(&["acl", "add", "alice", "read", "topic:open"], "");
     let mut visitor = Visitor::of(&node);

@@ -18,7 +18,7 @@ use super::visit::Visit;
 
 /// Renders the navigation between the three pages.
 fn parts(visit: &Visit) -> Markup {
-    let path = visit.here.split('?').next().unwrap_or_default();
+    let path = visit.path();
     html! {
         nav.parts aria-label="Access" {
             @for (to, name) in [("/users", "Users"), ("/rules", "ACLs"), ("/quotas", "Quotas")] {

@@ -8,6 +8,7 @@ use maud::html;
 use super::parts;
 use crate::page;
 use crate::parts::{bytes, command, confirm, count};
+use crate::table::Table;
 use crate::visit::{Answer, Visit};
 
 /// The quota entity types.
@@ -27,18 +28,23 @@ fn limit(quota: &Quota) -> String {
 /// Renders the quotas, and a form to set one.
 pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let quotas = visit.client().quotas()?;
+    let table = Table::new(visit, "")
+        .text("Entity", |quota: &&Quota| whom(&quota.entity))
+        .text("Quota", |quota| quota.key.to_string())
+        .number("Limit", |quota| quota.value as i64)
+        .plain("")
+        .sorted_by("entity")
+        .page(quotas.iter().collect());
     let body = html! {
         div.title { h1 { "Quotas" } (parts(visit)) }
         @if quotas.is_empty() { p.quiet { "No quotas." } } @else {
-            div.scroll { table {
-                thead { tr { th { "Entity" } th { "Quota" } th.number { "Limit" } th {} } }
-                tbody { @for quota in &quotas { tr {
-                    th scope="row" { (whom(&quota.entity)) }
-                    td { (KEYS.iter().find(|(key, _)| *key == quota.key).map_or(&*quota.key, |(_, words)| words)) }
-                    td.number { (limit(quota)) }
-                    td { (remove(visit, quota)) }
-                } } }
-            } }
+            (table.filter("Entity or quota"))
+            (table.render(|quota| html! {
+                th scope="row" { (whom(&quota.entity)) }
+                td { code { (quota.key) } }
+                td.number { (limit(quota)) }
+                td { (remove(visit, quota)) }
+            }))
         }
         section.card {
             h2 { "Set a quota" }
@@ -46,7 +52,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
                 input type="hidden" name="token" value=(visit.token());
                 label { "Entity type" select name="kind" { @for kind in KINDS { option { (kind) } } } }
                 label { "Name" input name="name" placeholder="empty for the default" size="26"; }
-                label { "Quota" select name="key" { @for (key, words) in KEYS { option value=(key) { (words) } } } }
+                label { "Quota" select name="key" { @for (key, words) in KEYS { option value=(key) title=(words) { (key) } } } }
                 label { "Limit" input name="value" type="number" min="0" step="any" required; }
                 button.main { "Set" }
             }

@@ -10,7 +10,8 @@ use maud::{Markup, html};
 
 use super::parts;
 use crate::page;
-use crate::parts::{Paged, State, badge, command, confirm, counted};
+use crate::parts::{State, badge, command, confirm, counted};
+use crate::table::{Table, search};
 use crate::visit::{Answer, Visit, link};
 
 /// Returns the form fields that identify an ACL.
@@ -54,25 +55,24 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         }
         acls => acls?,
     };
-    let search = visit.field("q").to_lowercase();
-    acls.retain(|acl| words::command("add", acl).to_lowercase().contains(&search));
     acls.sort_by_cached_key(|acl| (acl.principal.clone(), words::resource(acl), acl.operation));
-    let found = acls.len();
-    let acls = Paged::new(visit, acls);
+    let acls = Table::new(visit, "")
+        .text("Principal", |acl: &Acl| acl.principal.to_string())
+        .text("Permission", |acl| {
+            if acl.permission == Permission::Allow { "allow" } else { "deny" }.to_owned()
+        })
+        .text("Operation", |acl| words::word(acl.operation.word()))
+        .text("Resource", words::resource)
+        .text("Host", |acl| acl.host.to_string())
+        .plain("")
+        .sorted_by("principal")
+        .page(acls);
     let body = html! {
         div.title { h1 { "ACLs" } (parts(visit)) }
-        form.filter action="/rules" role="search" hx-get="/rules" hx-target="#found" hx-select="#found" hx-swap="outerHTML"
-            hx-replace-url="true" hx-trigger="submit, input changed delay:150ms from:#search" {
-            input #search type="search" name="q" value=(visit.field("q")) placeholder="User, topic, operation" aria-label="User, topic or operation";
-            noscript { button { "Search" } }
-        }
+        (search(visit, "Principal, resource or operation", None))
         div #found {
-            p.quiet { (counted(found, "ACL")) }
-            @if found > 0 { div.scroll { table {
-                thead { tr { th { "Principal" } th { "Permission" } th { "Operation" } th { "Resource" } th { "Host" } th {} } }
-                tbody { @for acl in &acls.rows { (row(acl)) } }
-            } } }
-            (acls.links("/rules", &[("q", visit.field("q"))]))
+            p.quiet { (counted(acls.found, "ACL")) }
+            @if acls.found > 0 { (acls.render(cells)) }
         }
         section.card {
             h2 { "Add an ACL" }
@@ -94,17 +94,17 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     Ok(Answer::Page(page::frame(visit, "ACLs", &body)))
 }
 
-fn row(acl: &Acl) -> Markup {
+fn cells(acl: &Acl) -> Markup {
     let fields = fields(acl);
     let fields = fields.each_ref().map(|(name, value)| (*name, value.as_str()));
-    html! { tr {
+    html! {
         th scope="row" { (acl.principal) }
         td { @if acl.permission == Permission::Allow { (badge(State::Good, "allow")) } @else { (badge(State::Bad, "deny")) } }
         td { (words::word(acl.operation.word())) }
         td { code { (words::resource(acl)) } }
         td { @if &*acl.host == WILDCARD { span.quiet { "anywhere" } } @else { (acl.host) } }
         td { a href=(link("/rules/delete", &fields)) { "Delete…" } }
-    } }
+    }
 }
 
 fn no_authorizer_page(visit: &Visit) -> Answer {
@@ -130,7 +130,7 @@ pub(crate) fn ask_delete(visit: &Visit) -> Result<Answer> {
     let body = html! {
         section.narrow.card {
             h1 { "Delete this ACL?" }
-            div.scroll { table { tbody { (row(&acl)) } } }
+            div.scroll { table { tbody { tr { (cells(&acl)) } } } }
             p { "This takes effect at once, also for open connections." }
             (confirm(visit, "/rules/delete", &fields, "Delete ACL", true))
             p { a href="/rules" { "Cancel" } }

@@ -10,24 +10,31 @@ use maud::html;
 use super::parts;
 use crate::page;
 use crate::parts::{command, confirm, counted, quoted};
+use crate::table::Table;
 use crate::visit::{Answer, Visit, link};
 
 /// Renders the users, and a form to add one.
 pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let users = credentials::find(&mut visit.client(), None)?.unwrap_or_default();
+    let rows = users.iter().map(|user| {
+        let mechanisms = user.credentials.iter().map(|(hash, _)| Mechanism::Scram(*hash).name());
+        (user.name.clone(), mechanisms.collect::<Vec<_>>().join(", "))
+    });
+    let table = Table::new(visit, "")
+        .text("User", |(name, _): &(String, String)| name.clone())
+        .text("Mechanisms", |(_, mechanisms)| mechanisms.clone())
+        .plain("")
+        .sorted_by("user")
+        .page(rows.collect());
     let body = html! {
         div.title { h1 { "Users" } (parts(visit)) }
         p.quiet { (counted(users.len(), "user")) " can log in with SCRAM. Users of PLAIN and certificates are set in the brokers' configuration." }
-        @if !users.is_empty() {
-            div.scroll { table {
-                thead { tr { th { "User" } th { "Mechanisms" } th {} } }
-                tbody { @for user in &users { tr {
-                    th scope="row" { a href=(link("/rules", &[("q", &user.name)])) { (user.name) } }
-                    td { (user.credentials.iter().map(|(hash, _)| Mechanism::Scram(*hash).name()).collect::<Vec<_>>().join(", ")) }
-                    td { a href=(link("/users/delete", &[("name", &user.name)])) { "Delete…" } }
-                } } }
-            } }
-        }
+        (table.filter("User"))
+        @if !users.is_empty() { (table.render(|(name, mechanisms)| html! {
+            th scope="row" { a href=(link("/rules", &[("q", name)])) { (name) } }
+            td { (mechanisms) }
+            td { a href=(link("/users/delete", &[("name", name)])) { "Delete…" } }
+        })) }
         section.card {
             h2 { "Add a user, or change a password" }
             form.filter method="post" action="/users" {

@@ -18,6 +18,30 @@ pub(crate) struct Problem {
     pub remedy: String,
 }
 
+/// The partitions that share a problem.
+#[derive(Default)]
+struct Affected {
+    names: Vec<String>,
+    /// How many of them belong to internal topics.
+    internal: usize,
+}
+
+impl Affected {
+    fn counted(&self) -> String {
+        counted_apart(self.names.len() - self.internal, self.internal, "partition")
+    }
+}
+
+/// Formats a count that keeps internal topics apart: `3 partitions and 50 internal partitions`.
+fn counted_apart(own: usize, internal: usize, what: &str) -> String {
+    let of_internal = counted(internal, &format!("internal {what}"));
+    match (own, internal) {
+        (_, 0) => counted(own, what),
+        (0, _) => of_internal,
+        _ => format!("{} and {of_internal}", counted(own, what)),
+    }
+}
+
 /// A disk is nearly full when its free space is less than its size divided by this.
 const NEARLY_FULL: u64 = 100;
 /// How many problems of partitions are shown. With many nodes down, each combination of them is one.
@@ -28,7 +52,7 @@ pub(crate) fn problems(cluster: &Facts) -> Vec<Problem> {
     let mut problems = Vec::new();
     if matches!(cluster.quorum, QuorumStatus::Unavailable) {
         problems.push(Problem {
-            what: "The cluster has no controller".to_owned(),
+            what: "The cluster has no active controller".to_owned(),
             why: "The voters that can reach each other are not a majority. Partitions that have a leader keep working, but topics, ACLs and leaders cannot \
                   change, and a leader that fails is not replaced."
                 .to_owned(),
@@ -38,20 +62,20 @@ pub(crate) fn problems(cluster: &Facts) -> Vec<Problem> {
     for (id, reason, names) in cluster.unserved() {
         let (why, remedy) = reason.split_once("; ").unwrap_or((reason, "see the broker's log"));
         problems.push(Problem {
-            what: format!("Node {id} cannot serve {}", counted(names.len(), "partition")),
+            what: format!("Broker {id} cannot serve {}", counted(names.len(), "partition")),
             why: format!("{}: {why}.", named(names)),
             remedy: format!("{remedy}."),
         });
     }
     problems.extend(of_partitions(cluster));
-    let loads = loads(cluster);
+    let loads = loads(&cluster.topics);
     for (id, broker) in cluster.brokers.iter().filter(|(_, broker)| broker.fenced) {
-        let (replicas, _) = loads.get(id).copied().unwrap_or_default();
+        let load = loads.get(id).copied().unwrap_or_default();
         problems.push(Problem {
-            what: format!("Node {id} is down"),
+            what: format!("Broker {id} is fenced"),
             why: format!(
-                "The broker is fenced: the controller gets no heartbeats from it. It hosts {}. Its partitions have new leaders where another replica is in sync.",
-                counted(replicas as usize, "replica")
+                "The controller gets no heartbeats from it. It hosts {}. Its partitions have new leaders where the ISR has another replica.",
+                counted_apart(load.replicas, load.internal_replicas, "replica")
             ),
             remedy: format!("start it again at {}, or check the end of its log.", broker.address),
         });
@@ -65,7 +89,7 @@ pub(crate) fn problems(cluster: &Facts) -> Vec<Problem> {
             }
             Err(Error::Refused { .. }) => {}
             Err(error) => problems.push(Problem {
-                what: format!("Node {id} cannot be reached from here"),
+                what: format!("Broker {id} cannot be reached from here"),
                 why: error.to_string(),
                 remedy: "clients will not reach it at this address either: check the network and its advertised.listeners."
                     .to_owned(),
@@ -79,15 +103,15 @@ fn of_dir(id: chronik_types::NodeId, dir: &chronik_client::LogDir) -> Option<Pro
     let path = &dir.path;
     if let Some(trouble) = dir.trouble() {
         return Some(Problem {
-            what: format!("A log directory of node {id} is not writable"),
+            what: format!("A log directory of broker {id} is not writable"),
             why: format!("{path} {trouble}."),
-            remedy: "free disk space, or repair or replace the disk; after a failure, restart the node."
+            remedy: "free disk space, or repair or replace the disk; after a failure, restart the broker."
                 .to_owned(),
         });
     }
     let (all, free) = dir.bytes.filter(|(all, free)| free.saturating_mul(NEARLY_FULL) < *all)?;
     Some(Problem {
-        what: format!("A disk of node {id} is nearly full"),
+        what: format!("A disk of broker {id} is nearly full"),
         why: format!("{path} has {} left of {}.", bytes(free as i64), bytes(all as i64)),
         remedy:
             "shorten retention (retention.ms, retention.bytes), delete unused topics, or use a larger disk."
@@ -99,45 +123,62 @@ fn of_dir(id: chronik_types::NodeId, dir: &chronik_client::LogDir) -> Option<Pro
 /// of sync.
 fn of_partitions(cluster: &Facts) -> Vec<Problem> {
     let is_down = |id: &i32| cluster.brokers.iter().any(|(known, broker)| known.0 == *id && broker.fenced);
-    let mut leaderless: BTreeMap<Vec<i32>, Vec<String>> = BTreeMap::new();
-    let mut lacking: BTreeMap<Vec<i32>, Vec<String>> = BTreeMap::new();
-    for topic in &cluster.topics {
+    let mut leaderless: BTreeMap<Vec<i32>, Affected> = BTreeMap::new();
+    let mut lacking: BTreeMap<Vec<i32>, Affected> = BTreeMap::new();
+    // Internal topics come last, so that the names in a message are those of the user's topics.
+    let (internal, own): (Vec<_>, Vec<_>) = cluster.topics.iter().partition(|topic| topic.is_internal);
+    for topic in own.into_iter().chain(internal) {
         for partition in &topic.partitions {
-            let name = || format!("{}-{}", topic.name, partition.index);
-            if partition.leader.is_none() {
-                leaderless.entry(partition.isr.clone()).or_default().push(name());
+            let affected = if partition.leader.is_none() {
+                leaderless.entry(partition.isr.clone()).or_default()
             } else if partition.isr.len() < partition.replicas.len() {
-                lacking.entry(missing(partition)).or_default().push(name());
-            }
+                lacking.entry(missing(partition)).or_default()
+            } else {
+                continue;
+            };
+            affected.names.push(format!("{}-{}", topic.name, partition.index));
+            affected.internal += usize::from(topic.is_internal);
         }
     }
     let more = (leaderless.len() + lacking.len()).saturating_sub(CAUSES_MAX);
-    let leaderless = leaderless.into_iter().map(|(last, names)| Problem {
-        what: format!("{} without a leader", counted(names.len(), "partition")),
-        why: format!(
-            "{} cannot be written or read: only node {} has all of its records, and it is down.",
-            named(&names),
-            ids(&last)
-        ),
-        remedy: format!("start node {} again.", ids(&last)),
+    let leaderless = leaderless.into_iter().map(|(isr, affected)| {
+        let (reason, remedy) = if isr.is_empty() {
+            ("the ISR is empty".to_owned(), "start the brokers that are down.".to_owned())
+        } else {
+            (
+                format!("no broker of the ISR ({}) is available", ids(&isr)),
+                format!("start broker {} again.", ids(&isr)),
+            )
+        };
+        Problem {
+            what: format!("{} offline", affected.counted()),
+            why: format!("{}: no leader, so no reads or writes, because {reason}.", named(&affected.names)),
+            remedy,
+        }
     });
-    let lacking = lacking.into_iter().map(|(nodes, names)| {
+    let lacking = lacking.into_iter().map(|(nodes, affected)| {
         let (reason, remedy) = if nodes.iter().all(is_down) {
-            ("down", "start it again; its replicas will catch up.")
+            ("fenced", "start it again; its replicas will catch up.")
         } else {
             ("lagging", "wait if it has just started; otherwise check its disk, its network and its log.")
         };
         Problem {
-            what: format!("{} under-replicated", counted(names.len(), "partition")),
-            why: format!("{}: not in sync on node {}, which is {reason}.", named(&names), ids(&nodes)),
+            what: format!("{} under-replicated", affected.counted()),
+            why: format!(
+                "{}: the ISR lacks broker {}, which is {reason}.",
+                named(&affected.names),
+                ids(&nodes)
+            ),
             remedy: remedy.to_owned(),
         }
     });
     let rest = (more > 0).then(|| Problem {
         what: format!("{} of partitions", counted(more, "more problem")),
-        why: "Further partitions lack a leader or replicas, on other combinations of nodes.".to_owned(),
-        remedy: "start the nodes that are down; `chronik cluster status --partitions` lists all partitions."
+        why: "Further partitions are offline or under-replicated, on other combinations of brokers."
             .to_owned(),
+        remedy:
+            "start the brokers that are down; `chronik cluster status --partitions` lists all partitions."
+                .to_owned(),
     });
     leaderless.chain(lacking).take(CAUSES_MAX).chain(rest).collect()
 }
@@ -204,13 +245,13 @@ mod tests {
         assert_eq!(
             titles,
             [
-                "1 partition without a leader",
+                "1 partition offline",
                 "2 partitions under-replicated",
-                "Node 2 is down",
-                "A disk of node 1 is nearly full"
+                "Broker 2 is fenced",
+                "A disk of broker 1 is nearly full"
             ]
         );
-        assert_eq!(problems[0].remedy, "start node 2 again.");
-        assert_eq!(problems[1].why, "t-0, t-1: not in sync on node 2, which is down.");
+        assert_eq!(problems[0].remedy, "start broker 2 again.");
+        assert_eq!(problems[1].why, "t-0, t-1: the ISR lacks broker 2, which is fenced.");
     }
 }

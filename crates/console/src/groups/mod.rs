@@ -2,6 +2,7 @@
 //! tasks and topology of a streams group, resetting its offsets, and deleting it.
 
 mod delete;
+mod lag;
 mod list;
 mod queue;
 mod reset;
@@ -9,22 +10,35 @@ mod show;
 mod streams;
 
 pub(crate) use delete::{ask as ask_delete, delete};
+pub(crate) use lag::Lag;
 pub(crate) use list::list;
 pub(crate) use reset::{ask as ask_reset, reset};
 pub(crate) use show::show;
 
-use super::parts::{State, count};
+use maud::{Markup, html};
 
-/// Formats a number, or a dash if it is unknown.
-fn shown(number: Option<i64>) -> String {
-    number.map_or_else(|| "–".to_owned(), count)
-}
+use super::parts::{State, count};
+use super::visit::link;
 
 /// Maps the name of a group state to a badge colour.
-fn state(name: &str) -> State {
+pub(crate) fn state(name: &str) -> State {
     match name {
         "Stable" => State::Good,
+        "Empty" => State::Neutral,
         "Dead" => State::Bad,
         _ => State::Warning,
     }
+}
+
+/// Renders a group's offset as a link to the records from there on.
+fn offset_link(topic: &str, partition: i32, offset: Option<i64>) -> Markup {
+    let Some(offset) = offset else { return html! { span.quiet { "none" } } };
+    let (partition, at) = (partition.to_string(), offset.to_string());
+    html! { a href=(link("/records", &[("topic", topic), ("partition", &partition), ("from", "at"), ("at", &at)])) { (count(offset)) } }
+}
+
+/// Renders a link to the form that resets a group's offsets in a topic, or in one of its partitions.
+fn reset_link(group: &str, topic: &str, partition: Option<i32>) -> Markup {
+    let partition = partition.map(|partition| partition.to_string()).unwrap_or_default();
+    html! { a href=(link("/group/reset", &[("id", group), ("topic", topic), ("partitions", &partition)])) { "Reset…" } }
 }

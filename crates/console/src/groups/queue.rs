@@ -5,14 +5,29 @@ use chronik_client::queue::{Counts, Dead, Row, Status};
 use chronik_client::text::time;
 use maud::{Markup, html};
 
-use super::shown;
-use crate::parts::{Paged, count, quoted};
+use super::{offset_link, reset_link};
+use crate::parts::{count_if_known, quoted, topic_link, unknown};
+use crate::table::Table;
 use crate::visit::{Visit, link};
+
+/// Reads one number of a partition's or a group's counts.
+type Count = fn(&Counts) -> Option<i64>;
+
+/// The counts that only a share group has, with their headings.
+const COUNTS: [(&str, Count); 5] = [
+    ("Waiting", |counts| counts.waiting),
+    ("In flight", |counts| counts.in_flight),
+    ("Redelivered", |counts| counts.redelivered),
+    ("Archiving", |counts| counts.archiving),
+    ("Dead", |counts| counts.dead),
+];
 
 /// Renders the totals, as items of the page's list of facts.
 pub(super) fn facts(status: &Status) -> Markup {
+    let total = status.total();
     html! { @if !status.rows.is_empty() {
-        @for (name, value) in cells(status.total()) { div { dt { (name) } dd { (value) } } }
+        @for (name, count) in COUNTS { div { dt { (name) } dd { (count_if_known(count(&total))) } } }
+        div { dt { "Oldest" } dd { (oldest(&total)) } }
     } }
 }
 
@@ -21,20 +36,23 @@ pub(super) fn partitions(visit: &Visit, id: &str, status: &Status) -> Markup {
     if status.rows.is_empty() {
         return html! { p.quiet { "The group has no partitions yet." } };
     }
-    let page = Paged::new(visit, status.rows.iter().collect());
+    let mut table = Table::new(visit, "")
+        .text("Topic", |row: &&Row| row.topic.clone())
+        .number("Partition", |row| i64::from(row.partition))
+        .number("Start offset", |row| row.start)
+        .number("Lag", |row| row.counts.lag);
+    for (name, count) in COUNTS {
+        table = table.number(name, move |row| count(&row.counts));
+    }
+    let table = table.number("Oldest", |row| row.counts.oldest.map(|oldest| !oldest.0)).plain("");
+    let table = table.sorted_by("topic").page(status.rows.iter().collect());
     html! {
         @for blocked in &status.blocked { div.trouble role="alert" {
             p { (blocked) }
             p.quiet { "The records wait. " code { (visit.command("doctor")) } " says what to do." }
         } }
-        div.scroll { table {
-            thead { tr {
-                th { "Topic" } th.number { "Partition" } th.number { "Start offset" }
-                @for (name, _) in cells(Counts::default()) { th.number { (name) } }
-            } }
-            tbody { @for each in &page.rows { (row(each)) } }
-        } }
-        (page.links("/group", &[("id", id)]))
+        (table.filter("Topic"))
+        (table.render(|row| row_cells(id, row)))
         p.quiet { (status.notes().join(" ")) }
         @if let Dead::Letters { topic, .. } = &status.dead {
             p {
@@ -45,31 +63,18 @@ pub(super) fn partitions(visit: &Visit, id: &str, status: &Status) -> Markup {
     }
 }
 
-fn row(row: &Row) -> Markup {
-    let partition = row.partition.to_string();
-    html! { tr {
-        th scope="row" { a href=(link("/topic", &[("name", &row.topic)])) { (row.topic) } }
-        td.number { (partition) }
-        td.number { @match row.start {
-            Some(offset) => {
-                a href=(link("/records", &[("topic", &row.topic), ("partition", &partition), ("from", "at"), ("at", &offset.to_string())])) {
-                    (count(offset))
-                }
-            }
-            None => { span.quiet { "none" } }
-        } }
-        @for (_, value) in cells(row.counts) { td.number { (value) } }
-    } }
+fn row_cells(id: &str, row: &Row) -> Markup {
+    html! {
+        th scope="row" { (topic_link(&row.topic)) }
+        td.number { (row.partition) }
+        td.number { (offset_link(&row.topic, row.partition, row.start)) }
+        td.number { (count_if_known(row.counts.lag)) }
+        @for (_, count) in COUNTS { td.number { (count_if_known(count(&row.counts))) } }
+        td.number { (oldest(&row.counts)) }
+        td.number { (reset_link(id, &row.topic, Some(row.partition))) }
+    }
 }
 
-fn cells(counts: Counts) -> [(&'static str, String); 7] {
-    [
-        ("Lag", shown(counts.lag)),
-        ("Waiting", shown(counts.waiting)),
-        ("In flight", shown(counts.in_flight)),
-        ("Redelivered", shown(counts.redelivered)),
-        ("Archiving", shown(counts.archiving)),
-        ("Dead", shown(counts.dead)),
-        ("Oldest", counts.oldest.map_or_else(|| shown(None), |oldest| time::age(oldest, clock::now()))),
-    ]
+fn oldest(counts: &Counts) -> String {
+    counts.oldest.map_or_else(unknown, |oldest| time::age(oldest, clock::now()))
 }

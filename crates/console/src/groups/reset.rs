@@ -1,21 +1,22 @@
-//! `/group/reset`: resets a group's offsets. The page shows each partition's old and new offset before anything is
-//! committed.
+//! `/group/reset`: resets a group's offsets, in all or some partitions. The page shows each partition's old and new
+//! offset before anything is committed.
 
 use anyhow::{Context, Result, bail};
 use chronik_client::admin::group::{self, Kind, Move, To};
 use maud::{Markup, html};
 
 use crate::page;
-use crate::parts::{Paged, command, confirm, count, quoted};
+use crate::parts::{command, confirm, count, count_if_known, counted, quoted};
+use crate::table::Table;
 use crate::visit::{Answer, Visit, link};
 
 /// The reset strategies: the form value, the label, and whether the strategy needs an argument.
 const STRATEGIES: &[(&str, &str, bool)] = &[
-    ("earliest", "to the first record", false),
-    ("latest", "to the end", false),
+    ("earliest", "to earliest", false),
+    ("latest", "to latest", false),
     ("datetime", "to a time (UTC):", true),
     ("offset", "to an offset:", true),
-    ("shift", "by this many records (negative: back):", true),
+    ("shift", "shift by (negative: back):", true),
 ];
 
 /// Parses the reset target from the form. Also returns the equivalent command-line option.
@@ -36,8 +37,16 @@ fn to(visit: &Visit) -> Result<(To, String)> {
     Ok(to)
 }
 
-fn topics(visit: &Visit) -> Vec<String> {
-    visit.field("topic").split([',', ' ']).filter(|topic| !topic.is_empty()).map(str::to_owned).collect()
+/// Returns the form's topics, each followed by its partitions as in `orders:0,2`.
+fn topics(visit: &Visit) -> Result<Vec<String>> {
+    let words =
+        |name| visit.field(name).split([',', ' ']).filter(|word| !word.is_empty()).collect::<Vec<_>>();
+    let (topics, partitions) = (words("topic"), words("partitions").join(","));
+    if topics.is_empty() && !partitions.is_empty() {
+        bail!("Name the topic whose partitions are to be reset.");
+    }
+    let separator = if partitions.is_empty() { "" } else { ":" };
+    Ok(topics.iter().map(|topic| format!("{topic}{separator}{partitions}")).collect())
 }
 
 /// Renders the reset form and, once it has been submitted, a preview of the new offsets.
@@ -54,6 +63,7 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
             } } }
             label { "Time, offset or number" input name="value" value=(visit.field("value")) placeholder="2026-03-01T12:00"; }
             label { "Topics" input name="topic" value=(visit.field("topic")) placeholder="all with committed offsets"; }
+            label { "Partitions" input name="partitions" value=(visit.field("partitions")) placeholder="all, or 0,2" size="12"; }
             button.main { "Preview" }
         }
         @if let Some(planned) = planned { (planned) } @else { p.quiet { "Nothing changes until you confirm." } }
@@ -63,26 +73,29 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
 
 fn plan(visit: &Visit, id: &str) -> Result<Markup> {
     let mut client = visit.client();
-    let (to, words) = to(visit)?;
+    let ((to, words), topics) = (to(visit)?, topics(visit)?);
     let found = group::describe_if_exists(&mut client, id)?;
     let (kind, members) = found.map_or((Kind::Classic, 0), |group| (group.kind, group.members.len()));
-    let moves = group::plan(&mut client, id, kind, &topics(visit), &to)?;
+    let moves = group::plan(&mut client, id, kind, &topics, &to)?;
     let again: i64 = moves.iter().filter_map(|one| Some((one.from? - one.to).max(0))).sum();
     let skipped: i64 = moves.iter().filter_map(|one| Some((one.to - one.from?).max(0))).sum();
     let fields =
-        [&[("id", id)], &["to", "value", "topic"].map(|name| (name, visit.field(name)))[..]].concat();
-    let page = Paged::new(visit, moves);
-    let only = topics(visit).iter().fold(String::new(), |only, topic| only + " --topic " + &quoted(topic));
+        [&[("id", id)], &["to", "value", "topic", "partitions"].map(|name| (name, visit.field(name)))[..]]
+            .concat();
+    let table = Table::new(visit, "")
+        .text("Topic", |one: &Move| one.topic.clone())
+        .number("Partition", |one| i64::from(one.partition))
+        .number("Current offset", |one| one.from)
+        .number("New offset", |one| one.to)
+        .plain("")
+        .page(moves);
+    let only = topics.iter().fold(String::new(), |only, topic| only + " --topic " + &quoted(topic));
     Ok(html! {
         p { "About " strong { (count(again)) } " records will be read again, and " strong { (count(skipped)) } " skipped." }
         @if let Some(warning) = kind.reset_warning() { p { (warning) } }
-        div.scroll { table {
-            thead { tr { th { "Topic" } th.number { "Partition" } th.number { "Current offset" } th.number { "New offset" } th {} } }
-            tbody { @for one in &page.rows { (row(one)) } }
-        } }
-        (page.links("/group/reset", &fields))
+        (table.render(cells))
         @if members > 0 {
-            p.bad role="alert" { "The group has " (members) " members. Stop them first: they would keep reading from their current positions." }
+            p.bad role="alert" { "The group has " (counted(members, "member")) ". Stop them first: they would keep reading from their current positions." }
         } @else {
             section { (confirm(visit, "/group/reset", &fields, "Reset offsets", true)) }
         }
@@ -90,12 +103,12 @@ fn plan(visit: &Visit, id: &str) -> Result<Markup> {
     })
 }
 
-fn row(one: &Move) -> Markup {
-    html! { tr {
+fn cells(one: &Move) -> Markup {
+    html! {
         th scope="row" { (one.topic) } td.number { (one.partition) }
-        td.number { (one.from.map_or_else(|| "–".to_owned(), count)) } td.number { (count(one.to)) }
+        td.number { (count_if_known(one.from)) } td.number { (count(one.to)) }
         td { @if let Some(beyond) = &one.beyond { span.quiet { (count(beyond.wanted)) " is not in the log" } } }
-    } }
+    }
 }
 
 /// Commits the new offsets.
@@ -103,7 +116,7 @@ pub(crate) fn reset(visit: &Visit) -> Result<Answer> {
     let id = visit.raw_field("id");
     let mut client = visit.client();
     let kind = group::describe_if_exists(&mut client, id)?.map_or(Kind::Classic, |group| group.kind);
-    let moves = group::plan(&mut client, id, kind, &topics(visit), &to(visit)?.0)?;
+    let moves = group::plan(&mut client, id, kind, &topics(visit)?, &to(visit)?.0)?;
     group::execute(&mut client, id, kind, &moves)?;
     Ok(Answer::Redirect(link("/group", &[("id", id)])))
 }

@@ -27,9 +27,12 @@ pub(crate) fn describe(record: &Value, names: &mut Names) -> Event {
         "REGISTER_BROKER_RECORD" => format!("broker {} registered", number("brokerId")),
         "UNREGISTER_BROKER_RECORD" => format!("broker {} was unregistered", number("brokerId")),
         "BROKER_REGISTRATION_CHANGE_RECORD" => match (number("fenced"), number("inControlledShutdown")) {
-            (1, _) => format!("broker {} was fenced: it is down or cannot be reached", number("brokerId")),
+            (1, _) => format!(
+                "broker {} was fenced: it has shut down, or its heartbeats have stopped",
+                number("brokerId")
+            ),
             (-1, _) => format!("broker {} was unfenced", number("brokerId")),
-            (_, 1) => format!("broker {} is shutting down", number("brokerId")),
+            (_, 1) => format!("broker {} began a controlled shutdown", number("brokerId")),
             _ => format!("the log directories of broker {} changed", number("brokerId")),
         },
         "REGISTER_CONTROLLER_RECORD" => format!("controller {} registered", number("controllerId")),
@@ -87,11 +90,11 @@ fn change(data: &Value) -> String {
     };
     let leader = data["leader"].as_i64().map(|leader| match leader {
         -1 => "no leader".to_owned(),
-        leader => format!("node {leader} leads"),
+        leader => format!("leader: {leader}"),
     });
     let replicas = ids("replicas").map(|ids| format!("replicas: {ids}"));
-    let isr = ids("isr")
-        .map(|ids| if ids.is_empty() { "none in sync".to_owned() } else { format!("in sync: {ids}") });
+    let isr =
+        ids("isr").map(|ids| if ids.is_empty() { "ISR: empty".to_owned() } else { format!("ISR: {ids}") });
     [leader, replicas, isr].into_iter().flatten().collect::<Vec<_>>().join("; ")
 }
 
@@ -119,7 +122,7 @@ mod tests {
             isr: Some(vec![NodeId(2), NodeId(1)]),
             ..PartitionChangeRecord::default()
         };
-        let how = "node 2 leads; in sync: 2, 1".to_owned();
+        let how = "leader: 2; ISR: 2, 1".to_owned();
         assert_eq!(event_of(Change::new(partition)), Event::Partition("orders".into(), 3, how));
         let fenced = BrokerRegistrationChangeRecord {
             broker_id: NodeId(1),

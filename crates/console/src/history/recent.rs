@@ -10,7 +10,7 @@ use maud::{Markup, html};
 use super::describe::{Event, Names, describe};
 use crate::page;
 use crate::parts::{command, counted};
-use crate::records::{Filter, Reading, places_from};
+use crate::records::{Content, Decoder, Filter, Reading, places_from};
 use crate::topics::find;
 use crate::visit::{Answer, Visit, link};
 
@@ -69,13 +69,14 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     };
     let mut places = places_from(&mut client, &feed, &[0], From::BeforeEnd(READ as i64))?;
     let filter = Filter::default();
-    let reading =
-        Reading { topic: &feed, filter: &filter, each: READ, keeps_last: true, shown_bytes: RECORD_BYTES };
+    let decoder = Decoder::new(visit, FEED, RECORD_BYTES);
+    let reading = Reading { topic: &feed, filter: &filter, each: READ, keeps_last: true, decoder };
     let (found, _) = reading.run(&mut client, &mut places)?;
     let topics = client.retry(Client::all_topics)?;
     let mut names: Names = topics.into_iter().map(|topic| (topic.id.to_string(), topic.name)).collect();
     let records = found.iter().filter_map(|record| {
-        Some((record.timestamp.0, serde_json::from_slice(record.value.as_deref()?).ok()?))
+        let Content::Text(json) = &record.value.content else { return None };
+        Some((record.timestamp.0, serde_json::from_str(json).ok()?))
     });
     let moments = moments(records, &mut names);
     let body = html! {
@@ -124,6 +125,6 @@ mod tests {
         let counts: Vec<_> =
             moments.iter().map(|one| (one.timestamp, one.events.len(), one.partitions.len())).collect();
         assert_eq!(counts, [(900, 1, 0), (10, 1, 1)]);
-        assert_eq!(moments[1].partitions[0], ("orders".into(), 0, "node 2 leads".into()));
+        assert_eq!(moments[1].partitions[0], ("orders".into(), 0, "leader: 2".into()));
     }
 }

@@ -36,7 +36,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let leads = match history.now() {
         None => "The partition has been deleted".to_owned(),
         Some(now) if now.leader == NodeId::NONE => "The partition has had no leader".to_owned(),
-        Some(now) => format!("Node {} has been the leader", now.leader),
+        Some(now) => format!("Broker {} has been the leader", now.leader),
     };
     let body = html! {
         div.title { h1 { "History of " a href=(link("/topic", &[("name", name)])) { (name) } "-" (index) } }
@@ -53,8 +53,8 @@ fn shown(step: &Step) -> Markup {
     let ids = |ids: &[NodeId]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let now = |now: &Partition| {
         html! {
-            @if now.leader == NodeId::NONE { (badge(State::Bad, "no leader")) } @else { "node " (now.leader) " leads" }
-            span.quiet { " in epoch " (now.leader_epoch) "; replicas: " (ids(&now.replicas)) "; in sync: " (ids(&now.isr)) }
+            @if now.leader == NodeId::NONE { (badge(State::Bad, "no leader")) } @else { "leader: " (now.leader) }
+            span.quiet { "; leader epoch: " (now.leader_epoch) "; replicas: " (ids(&now.replicas)) "; ISR: " (ids(&now.isr)) }
         }
     };
     html! { li {

@@ -4,8 +4,11 @@
 //! The offsets to continue from are in the URL of the next page (`0:1500,1:1498`), so the server keeps no state per
 //! visitor.
 
+mod decode;
+mod format;
 mod read;
-mod value;
+mod view;
+mod write;
 
 use std::collections::BTreeMap;
 
@@ -14,14 +17,18 @@ use chronik_client::admin::group::Offsets;
 use chronik_client::records::{From, Position, Span, positions};
 use chronik_client::text::time;
 use chronik_client::{Client, Error, Isolation, Topic};
+use chronik_registry::framing::Part;
 use maud::{Markup, html};
 
 use super::page;
-use super::parts::{bytes, command, count, quoted};
+use super::parts::{command, count, quoted};
 use super::topics::find;
 use super::visit::{Answer, Visit, link};
+pub(crate) use decode::{Content, Decoder};
+use format::Format;
 use read::Found;
 pub(crate) use read::{Filter, Reading};
+pub(crate) use write::{ask as ask_write, write};
 
 /// The most records taken from one partition for a page, and the most shown on a newest-first page.
 const ROWS: usize = 50;
@@ -164,9 +171,10 @@ pub(crate) fn places_from(
     positions(client, topic, partitions, &span, Isolation::ReadUncommitted)
 }
 
-/// Returns a URL for `path` with the current topic, partition and filters, plus the fields in `more`.
+/// Returns a URL for `path` with the current topic, partition, filters and formats, plus the fields in `more`.
 fn same(visit: &Visit, path: &str, more: &[(&str, &str)]) -> String {
-    let fields = ["topic", "partition", "key", "text"].map(|name| (name, visit.field(name)));
+    let fields = ["topic", "partition", "key", "text", Format::field(Part::Key), Format::field(Part::Value)]
+        .map(|name| (name, visit.field(name)));
     link(path, &[&fields[..], more].concat())
 }
 
@@ -217,7 +225,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         filter: &wanted.filter,
         each: wanted.each(),
         keeps_last: is_newest,
-        shown_bytes: LISTED_BYTES,
+        decoder: Decoder::new(visit, &wanted.topic.name, LISTED_BYTES),
     };
     let begun = places.clone();
     let (mut found, seen) = reading.run(&mut client, &mut places)?;
@@ -239,8 +247,9 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         div.title {
             h1 { a href=(link("/topic", &[("name", name)])) { (name) } " records" }
             a.button href=(live) { @if is_live { "Stop" } @else { "Follow live" } }
+            @if !wanted.topic.is_internal { a.button href=(link("/records/write", &[("topic", name)])) { "Write a record…" } }
         }
-        (form(&wanted))
+        (form(visit, &wanted))
         @if wanted.one.is_none() && wanted.topic.partitions.len() > PARTITIONS_MAX {
             p role="note" {
                 "Only the first " (count(PARTITIONS_MAX as i64)) " of " (count(wanted.topic.partitions.len() as i64))
@@ -258,7 +267,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         }
         ol.records {
             @if is_live { (poller(visit, &places)) }
-            @for record in &found { (row(&wanted.topic, record)) }
+            @for record in &found { (view::row(visit, record)) }
         }
         @if let Some(before) = before.filter(|_| !is_live) {
             nav.pages { a href=(same(visit, "/records", &[("before", &before)])) rel="next" { "Older →" } }
@@ -278,13 +287,13 @@ pub(crate) fn follow(visit: &Visit) -> Result<Answer> {
         filter: &wanted.filter,
         each: ROWS,
         keeps_last: true,
-        shown_bytes: LISTED_BYTES,
+        decoder: Decoder::new(visit, &wanted.topic.name, LISTED_BYTES),
     };
     let (mut found, _) = reading.run(&mut client, &mut places)?;
     found.sort_by_key(|record| std::cmp::Reverse((record.timestamp, record.partition, record.offset)));
     Ok(Answer::Part(html! {
         (poller(visit, &places))
-        @for record in &found { (row(&wanted.topic, record)) }
+        @for record in &found { (view::row(visit, record)) }
     }))
 }
 
@@ -294,7 +303,7 @@ fn poller(visit: &Visit, places: &[Position]) -> Markup {
     html! { li.poller hx-get=(next) hx-trigger="load delay:1s" hx-swap="outerHTML" aria-hidden="true" {} }
 }
 
-fn form(wanted: &Wanted) -> Markup {
+fn form(visit: &Visit, wanted: &Wanted) -> Markup {
     let order =
         |value: &str, is_it: bool, text: &str| html! { option value=(value) selected[is_it] { (text) } };
     html! {
@@ -318,47 +327,22 @@ fn form(wanted: &Wanted) -> Markup {
                     }
                 }
             } }
-            label { "Key" input name="key" value=(wanted.filter.key) placeholder="whole key" size="14"; }
+            label { "Key" input name="key" value=(wanted.filter.key) placeholder="whole key" size="10"; }
             label { "Text" input #search type="search" name="text" value=(wanted.filter.text) placeholder="in key, value, headers" size="18"; }
+            (formats(visit))
             button.main { "Read" }
         }
     }
 }
 
-fn row(topic: &Topic, record: &Found) -> Markup {
-    html! {
-        li { details {
-            summary {
-                span.place { (record.partition) span.quiet { ":" } (record.offset) }
-                time datetime=(time::format(record.timestamp)) { (time::format(record.timestamp)) }
-                span.key { (value::short(record.key.as_deref(), topic.is_internal)) }
-                span.value { (value::short(record.value.as_deref(), topic.is_internal)) }
-            }
-            (whole(topic, record, record.is_cut))
+/// Renders the fields that choose how keys and values are decoded.
+fn formats(visit: &Visit) -> Markup {
+    html! { @for part in [Part::Key, Part::Value] {
+        label { (part.of("Key as", "Value as")) select name=(Format::field(part)) {
+            option value="" { (Format::Auto.name()) }
+            (Format::options(visit.field(Format::field(part))))
         } }
-    }
-}
-
-fn whole(topic: &Topic, record: &Found, is_cut: bool) -> Markup {
-    let (partition, offset) = (record.partition.to_string(), record.offset.to_string());
-    let own = link("/record", &[("topic", &topic.name), ("partition", &partition), ("offset", &offset)]);
-    html! {
-        div.record {
-            h3 { "Key" } (value::whole(record.key.as_deref(), topic.is_internal))
-            h3 { "Value" } (value::whole(record.value.as_deref(), topic.is_internal))
-            @if record.value.is_none() { p.quiet { "Compaction removes earlier records with this key." } }
-            @if !record.headers.is_empty() {
-                h3 { "Headers" }
-                table.headers { tbody { @for (name, value) in &record.headers {
-                    tr { th scope="row" { code { (name) } } td { (value::short(value.as_deref(), topic.is_internal)) } }
-                } } }
-            }
-            p.quiet {
-                (bytes(record.bytes as i64)) ", " (record.timestamp_type.name()) " · "
-                a href=(own) { @if is_cut { "Truncated: show the full record" } @else { "Link to this record" } }
-            }
-        }
-    }
+    } }
 }
 
 /// Renders a single record's own page.
@@ -375,7 +359,7 @@ pub(crate) fn one(visit: &Visit) -> Result<Answer> {
         filter: &filter,
         each: 1,
         keeps_last: false,
-        shown_bytes: SHOWN_BYTES,
+        decoder: Decoder::new(visit, &wanted.topic.name, SHOWN_BYTES),
     };
     let (found, _) = reading.run(&mut client, &mut places)?;
     let name = &*wanted.topic.name;
@@ -384,9 +368,9 @@ pub(crate) fn one(visit: &Visit) -> Result<Answer> {
         format!("{name}-{partition} has no record at offset {offset}: it was deleted or compacted, or has not been written yet")
     })?;
     let body = html! {
-        div.title { h1 { a href=(link("/records", &[("topic", name)])) { (name) } " " (partition) ":" (offset) } }
+        div.title { h1 { a href=(link("/records", &[("topic", name)])) { (name) } " " (partition) ":" (offset) } (view::mark(record.outcome)) }
         p { time datetime=(time::format(record.timestamp)) { (time::format(record.timestamp)) } }
-        section.card { (whole(&wanted.topic, record, false)) }
+        section.card { (view::whole(visit, record, false)) }
         (command(visit, &format!("consume {} --partition {partition} --from {offset} -n 1 -o json", quoted(name))))
     };
     Ok(Answer::Page(page::frame(visit, &format!("{name} {partition}:{offset}"), &body)))
@@ -412,11 +396,11 @@ mod tests {
             offset,
             timestamp: chronik_types::Millis(offset),
             timestamp_type: chronik_log::batch::TimestampType::CreateTime,
-            key: None,
-            value: None,
+            outcome: None,
+            key: decode::Decoded::default(),
+            value: decode::Decoded::default(),
             headers: Vec::new(),
-            bytes: 0,
-            is_cut: false,
+            lacks_headers: false,
         };
         let place = |partition, next, end| Position { partition, next, end };
         // Newest first. With two records shown, one of partition 0 and both of partition 1 do not fit on the page.

@@ -1,12 +1,17 @@
 //! Reads records for a page, with limits on their number, the time taken and the memory used.
+//!
+//! It reads with `read_uncommitted`, so that records of aborted and open transactions are found too, and marks those.
 
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use chronik_client::records::{Position, fetch};
+use chronik_client::records::{Outcome, Outcomes, Position, fetch};
 use chronik_client::{Client, Isolation, Topic};
-use chronik_log::batch::{Record, TimestampType};
+use chronik_log::batch::{Header, Record, TimestampType};
 use chronik_types::Millis;
+
+use super::decode::{Decoded, Decoder};
+use super::format::Format;
 
 /// How long one page may search.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -14,19 +19,19 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 /// How many headers of a record are kept.
 const HEADERS_MAX: usize = 100;
 
-/// A record, truncated to the size that is shown.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A record, decoded and truncated to the size that is shown.
+#[derive(Debug, Clone)]
 pub(crate) struct Found {
     pub partition: i32,
     pub offset: i64,
     pub timestamp: Millis,
     pub timestamp_type: TimestampType,
-    pub key: Option<Vec<u8>>,
-    pub value: Option<Vec<u8>>,
-    pub headers: Vec<(String, Option<Vec<u8>>)>,
-    /// The combined size of key and value before truncation.
-    pub bytes: usize,
-    pub is_cut: bool,
+    /// `None` if it was written without a transaction.
+    pub outcome: Option<Outcome>,
+    pub key: Decoded,
+    pub value: Decoded,
+    pub headers: Vec<(String, Decoded)>,
+    pub lacks_headers: bool,
 }
 
 /// A record filter. An empty field matches everything.
@@ -64,7 +69,7 @@ pub(crate) struct Reading<'a> {
     pub each: usize,
     /// Whether to keep the last `each` matching records instead of the first.
     pub keeps_last: bool,
-    pub shown_bytes: usize,
+    pub decoder: Decoder<'a>,
 }
 
 impl Reading<'_> {
@@ -110,14 +115,15 @@ impl Reading<'_> {
         })?;
         for data in fetched {
             let (end, mut stopped) = (at.end, None);
-            data.read(at, |timestamp_type, record| {
+            let outcomes = Outcomes::find(client, topic, *at, &data)?;
+            data.read_with_headers(at, |batch, record| {
                 if record.offset.0 >= end || self.is_enough(found) || Instant::now() >= until {
                     stopped = Some(record.offset.0);
                     return Ok(false);
                 }
                 *seen += 1;
                 if self.filter.takes(record) {
-                    found.push(self.keep(partition, timestamp_type, record));
+                    found.push(self.keep(partition, batch, record, &outcomes));
                     if self.keeps_last && found.len() >= 2 * self.each {
                         found.drain(..self.each);
                     }
@@ -133,30 +139,31 @@ impl Reading<'_> {
         Ok(())
     }
 
-    fn keep(&self, partition: i32, timestamp_type: TimestampType, record: &Record<'_>) -> Found {
-        let cut = |bytes: &[u8]| bytes[..bytes.len().min(self.shown_bytes)].to_vec();
-        let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+    fn keep(&self, partition: i32, batch: Header<'_>, record: &Record<'_>, outcomes: &Outcomes) -> Found {
         // All headers together share the same size limit as the value.
-        let mut room = self.shown_bytes;
+        let limit = self.decoder.limit;
+        let mut room = limit;
         let headers = record.headers.iter().take(HEADERS_MAX).take_while(|header| {
             let has_room = room > 0;
-            room = room.saturating_sub(header.key.len() + length(header.value));
+            room = room.saturating_sub(header.key.len() + header.value.map_or(0, <[u8]>::len));
             has_room
         });
-        let headers: Vec<_> = headers
-            .map(|header| (String::from_utf8_lossy(&cut(header.key)).into_owned(), header.value.map(cut)))
-            .collect();
-        let lacks_headers = headers.len() < record.headers.iter().count();
+        let headers = headers.map(|header| {
+            let name = String::from_utf8_lossy(&header.key[..header.key.len().min(limit)]);
+            (name.into_owned(), Decoded::plain(header.value, Format::Auto, limit))
+        });
+        let headers: Vec<_> = headers.collect();
+        let [key, value] = self.decoder.decode(record);
         Found {
             partition,
             offset: record.offset.0,
             timestamp: record.timestamp,
-            timestamp_type,
-            key: record.key.map(cut),
-            value: record.value.map(cut),
+            timestamp_type: batch.timestamp_type(),
+            outcome: outcomes.of(batch),
+            key,
+            value,
+            lacks_headers: headers.len() < record.headers.len(),
             headers,
-            bytes: length(record.key) + length(record.value),
-            is_cut: lacks_headers || length(record.key).max(length(record.value)) > self.shown_bytes,
         }
     }
 }

@@ -17,7 +17,7 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
                 input type="hidden" name="token" value=(visit.token());
                 label { "Name" input name="name" required autofocus maxlength="249" pattern="[a-zA-Z0-9._\\-]+" title="Letters, digits, . _ -"; }
                 label { "Partitions" input name="partitions" type="number" min="1" placeholder="the brokers' default"; }
-                label { "Replication factor" input name="copies" type="number" min="1" placeholder="the brokers' default"; }
+                label { "Replication factor" input name="replication-factor" type="number" min="1" placeholder="the brokers' default"; }
                 label { "Settings, one per line" textarea name="settings" rows="3" cols="40" placeholder="retention.ms=86400000" {} }
                 button.main { "Create" }
             }
@@ -36,7 +36,7 @@ pub(crate) fn create(visit: &Visit) -> Result<Answer> {
     let topic = NewTopic {
         name: visit.field("name").to_owned(),
         partitions: visit.number("partitions")?,
-        replication_factor: visit.number("copies")?,
+        replication_factor: visit.number("replication-factor")?,
         settings,
     };
     visit.client().create_topic(&topic, false)?;

@@ -5,7 +5,7 @@ use maud::html;
 
 use super::show::{find, offsets, sizes};
 use crate::page;
-use crate::parts::{bytes, command, count, counted, quoted};
+use crate::parts::{bytes, command, confirm_by_name, count, counted, quoted};
 use crate::visit::{Answer, Visit, link};
 
 /// Shows what would be lost and asks for confirmation.
@@ -22,12 +22,7 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
                 "This deletes its " (counted(topic.partitions.len(), "partition")) " with about " strong { (count(records)) " records" }
                 " (" (bytes(size)) " per replica), its settings, and the offsets that groups have committed for it. This cannot be undone."
             }
-            form method="post" action="/topic/delete" {
-                input type="hidden" name="token" value=(visit.token());
-                input type="hidden" name="name" value=(name);
-                label { "Type its name to confirm" input name="sure" required autocomplete="off" autofocus; }
-                button.danger { "Delete topic" }
-            }
+            (confirm_by_name(visit, "/topic/delete", name, "Delete topic"))
             p { a href=(link("/topic", &[("name", name)])) { "Cancel" } }
             (command(visit, &format!("topic delete {}", quoted(name))))
         }

@@ -1,16 +1,20 @@
-//! `/topic`: a topic's partitions with their leaders, offsets and sizes, and its settings with their sources.
+//! `/topic`: who consumes and produces a topic and how fast, its partitions, and its settings.
 
 use std::collections::BTreeMap;
 
 use anyhow::Result;
 use chronik_client::admin::sizes::of_partitions;
-use chronik_client::{At, Client, Error, Isolation, Owner, Partition, Setting, Source, Topic};
+use chronik_client::{At, Client, Error, Isolation, Owner, Partition, Topic};
 use maud::{Markup, html};
 
-use super::{state, tiering};
-use crate::page;
-use crate::parts::{Paged, State, badge, bytes, command, count, ids, quoted};
+use super::{replication_factor, state, tiering, traffic};
+use crate::parts::{
+    State, badge, broker_link, bytes, command, count, count_if_known, ids, live, quoted, unknown,
+};
+use crate::table::Table;
+use crate::trends::rate;
 use crate::visit::{Answer, Visit, link};
+use crate::{page, settings};
 
 /// Fetches a topic's metadata.
 ///
@@ -58,87 +62,91 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     };
     let offsets = offsets(&mut client, &topic);
     let sizes = sizes(&mut client, &topic);
-    let page = Paged::new(visit, topic.partitions.iter().collect());
-    let records: i64 = offsets.values().map(|(first, end)| end - first).sum();
-    let tiering = tiering::section(&mut client, &topic, settings.as_deref().unwrap_or_default(), &page.rows);
-    let (how, words) = state(&topic);
-    let body = html! {
-        div.title {
-            h1 { (topic.name) } (badge(how, &words))
-            a.button.main href=(link("/records", &[("topic", name)])) { "Browse records" }
-            a.button href=(link("/topic/delete", &[("name", name)])) { "Delete…" }
-        }
-        dl.facts {
-            div { dt { "Partitions" } dd { (count(topic.partitions.len() as i64)) } }
-            div { dt title="Estimated from offsets; compaction and transactions leave gaps" { "Records (approx.)" } dd { (count(records)) } }
-            div { dt { "Size per replica" } dd { (bytes(sizes.values().sum())) } }
-            div { dt { "Id" } dd { code { (topic.id) } } }
-        }
+    let start = |partition: &Partition| offsets.get(&partition.index).map(|(start, _)| *start);
+    let end = |partition: &Partition| offsets.get(&partition.index).map(|(_, end)| *end);
+    let size = |partition: &Partition| sizes.get(&partition.index).copied();
+    let table = Table::new(visit, "")
+        .number("Partition", |partition: &&Partition| i64::from(partition.index))
+        .number("Leader", |partition| partition.leader.map(|leader| i64::from(leader.0)))
+        .number("Leader epoch", |partition| i64::from(partition.leader_epoch))
+        .text("Replicas", |partition| ids(&partition.replicas))
+        .text("ISR", |partition| {
+            format!("{} {}", trouble(partition).map_or("", |(_, words)| words), ids(&partition.isr))
+        })
+        .number("Start offset", |partition| start(partition))
+        .number("End offset", |partition| end(partition))
+        .number("Size", |partition| size(partition))
+        .sorted_by("partition")
+        .page(topic.partitions.iter().collect());
+    let content = html! {
+        (title(&topic))
+        (facts(visit, &topic, &offsets, sizes.values().sum()))
+        (traffic::consumers(visit, &mut client, &topic))
+        (traffic::producers(visit, &mut client, &topic))
         section { h2 { "Partitions" }
-            div.scroll { table {
-                thead { tr {
-                    th.number { "Partition" } th.number { "Leader" } th.number { "Epoch" } th { "Replicas" } th { "In sync" }
-                    th.number { "First offset" } th.number { "End offset" } th.number { "Size" }
-                } }
-                tbody { @for partition in &page.rows {
-                    (row(name, partition, offsets.get(&partition.index), sizes.get(&partition.index)))
-                } }
-            } }
-            (page.links("/topic", &[("name", name)]))
+            (table.filter("Broker, or under-replicated"))
+            (table.render(|partition| html! {
+                (replication(name, partition))
+                td.number { (count_if_known(start(partition))) }
+                td.number { (count_if_known(end(partition))) }
+                td.number { (size(partition).map_or_else(unknown, bytes)) }
+            }))
         }
-        (tiering)
-        @match &settings {
-            Some(settings) => { (shown(name, settings)) }
-            None => { p.quiet { "You are not authorized to see this topic's settings." } }
-        }
+        (tiering::section(&mut client, &topic, settings.as_deref().unwrap_or_default(), &table.rows))
+    };
+    let body = html! {
+        (live(visit, &content))
+        (settings::section(visit, settings.as_deref(), Some(name)))
         (command(visit, &format!("topic describe {}", quoted(name))))
     };
     Ok(Answer::Page(page::frame(visit, name, &body)))
 }
 
-fn row(topic: &str, partition: &Partition, offsets: Option<&(i64, i64)>, size: Option<&i64>) -> Markup {
-    let index = partition.index.to_string();
-    html! { tr {
-        th.number scope="row" { a href=(link("/records", &[("topic", topic), ("partition", &index)])) { (index) } }
-        td.number { @match partition.leader { Some(leader) => (leader), None => { (badge(State::Bad, "none")) } }
-            " " a href=(link("/history/why", &[("topic", topic), ("partition", &index)])) { "why" } }
-        td.number { (partition.leader_epoch) }
-        td { (ids(&partition.replicas)) }
-        td { (ids(&partition.isr))
-            @if partition.isr.len() < partition.replicas.len() { " " (badge(State::Warning, "under-replicated")) } }
-        td.number { (offsets.map_or_else(|| "–".to_owned(), |(first, _)| count(*first))) }
-        td.number { (offsets.map_or_else(|| "–".to_owned(), |(_, end)| count(*end))) }
-        td.number { (size.map_or_else(|| "–".to_owned(), |size| bytes(*size))) }
+fn title(topic: &Topic) -> Markup {
+    let (name, (how, words)) = (&*topic.name, state(topic));
+    html! { div.title {
+        h1 { (name) } (badge(how, &words))
+        @if topic.is_internal { (badge(State::Neutral, "internal")) }
+        a.button.main href=(link("/records", &[("topic", name)])) { "Browse records" }
+        @if !topic.is_internal {
+            a.button href=(link("/records/write", &[("topic", name)])) { "Write a record…" }
+            a.button href=(link("/topic/empty", &[("name", name)])) { "Empty…" }
+        }
+        a.button href=(link("/topic/delete", &[("name", name)])) { "Delete…" }
     } }
 }
 
-/// Renders a topic's settings, with the non-default ones first.
-fn shown(topic: &str, settings: &[Setting]) -> Markup {
-    let (others, own): (Vec<_>, Vec<_>) =
-        settings.iter().partition(|setting| setting.source == Source::Default);
-    let table = |settings: &[&Setting]| {
-        html! { div.scroll { table.settings {
-            thead { tr { th { "Setting" } th { "Value" } th { "Set by" } th {} } }
-            tbody { @for setting in settings { tr {
-                th scope="row" { code { (setting.name) } }
-                td { @match setting.value.as_deref() {
-                    Some("") => { span.quiet { "empty" } }
-                    Some(value) => { code { (value) } }
-                    None => { span.quiet { "not set" } }
-                } }
-                td { (match setting.source {
-                    Source::Topic => "this topic",
-                    Source::Broker => "its broker",
-                    Source::AllBrokers => "the cluster",
-                    Source::File => "the broker's file",
-                    Source::Default | Source::Group | Source::Other => "default",
-                }) }
-                td { a href=(link("/topic/set", &[("name", topic), ("key", &setting.name)])) aria-label=(format!("Change {}", setting.name)) { "Change" } }
-            } } }
-        } } }
-    };
-    html! { section { h2 { "Settings" }
-        @if own.is_empty() { p.quiet { "All settings have their default values." } } @else { (table(&own)) }
-        details { summary { "Defaults (" (others.len()) ")" } (table(&others)) }
+fn facts(visit: &Visit, topic: &Topic, offsets: &BTreeMap<i32, (i64, i64)>, size: i64) -> Markup {
+    let records: i64 = offsets.values().map(|(start, end)| end - start).sum();
+    let produced = (offsets.len() == topic.partitions.len()).then(|| {
+        visit.console.trends.add(("topic", topic.id), 0, offsets.values().map(|(_, end)| end).sum())
+    });
+    html! { dl.facts {
+        div { dt { "Partitions" } dd { (count(topic.partitions.len() as i64)) } }
+        div { dt { "Replication factor" } dd { (replication_factor(topic)) } }
+        div { dt title="Estimated from offsets; compaction and transactions leave gaps" { "Records (approx.)" } dd { (count(records)) } }
+        div { dt title="Records per second, by the end offsets" { "Produced" } dd { (rate(produced.as_ref())) } }
+        div { dt title="Of the leaders' replicas" { "Size" } dd { (bytes(size)) } }
+        div { dt { "Topic id" } dd { code { (topic.id) } } }
     } }
+}
+
+fn trouble(partition: &Partition) -> Option<(State, &'static str)> {
+    if partition.leader.is_none() {
+        return Some((State::Bad, "offline"));
+    }
+    (partition.isr.len() < partition.replicas.len()).then_some((State::Warning, "under-replicated"))
+}
+
+/// Renders the cells from the partition's index to its ISR.
+fn replication(topic: &str, partition: &Partition) -> Markup {
+    let index = partition.index.to_string();
+    let fields = [("topic", topic), ("partition", &index)];
+    html! {
+        th.number scope="row" { a href=(link("/records", &fields)) { (index) } }
+        td.number { @match partition.leader { Some(leader) => (broker_link(leader)), None => "none" } }
+        td.number { (partition.leader_epoch) " " a href=(link("/history/why", &fields)) { "history" } }
+        td { (ids(&partition.replicas)) }
+        td { (ids(&partition.isr)) @if let Some((how, words)) = trouble(partition) { " " (badge(how, words)) } }
+    }
 }

@@ -27,7 +27,7 @@ pub(super) fn section(
     html! { section { h2 { "Tiered storage" }
         @if is_set(READ_ONLY_KEY, "0") { p { (badge(State::Warning, "read-only")) " This topic follows a bucket, or is being restored." } }
         @for (id, state) in states.filter(|(_, state)| !state.failure.is_empty()) {
-            p { (badge(State::Bad, "store fails")) " Broker " (id) ": " (&*state.failure) }
+            p { (badge(State::Bad, "store failing")) " Broker " (id) ": " (&*state.failure) }
         }
         @if all().next().is_none() {
             p.quiet { "No leader reports its state. Only Chronik brokers do, to users who may describe the cluster." }
@@ -39,7 +39,7 @@ pub(super) fn section(
             }
             div.scroll { table {
                 thead { tr {
-                    @for heading in ["Partition", "First local offset", "Uploaded to", "Remote size", "Segments", "Upload lag"] { th.number { (heading) } }
+                    @for heading in ["Partition", "Local start offset", "Remote end offset", "Remote size", "Segments", "Upload lag"] { th.number { (heading) } }
                 } }
                 tbody { @for one in shown.iter().filter_map(|partition| status.partition(&topic.name, partition.index)) { tr {
                     th.number scope="row" { (one.partition_index) }

@@ -7,9 +7,11 @@ mod lag;
 mod reset;
 pub mod share;
 pub mod streams;
+mod totals;
 
 pub use coordinator::{Committed, Listed, Offsets, commit, commit_all, committed, committed_by, list};
 pub use delete::delete;
 pub use describe::{Described, Kind, Member, check_empty, describe, describe_if_exists, own_settings};
 pub use lag::{Row, rows_of};
 pub use reset::{Move, OutOfRange, To, execute, plan};
+pub use totals::{Total, Totals, sum_by_topic, totals};

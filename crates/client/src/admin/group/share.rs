@@ -111,20 +111,17 @@ pub fn starts_at_leaders(client: &mut Client, group: &str, wanted: &Wanted) -> R
     Ok(all)
 }
 
-/// Returns the total lag of several share groups with one coordinator. Omits those for which it is not known.
-pub fn lags(
+/// Returns the stored state of several groups that share a coordinator. Groups with an error are omitted.
+pub(super) fn starts_by(
     client: &mut Client,
     coordinator: NodeId,
     groups: &[&str],
-) -> Result<BTreeMap<String, i64>, Error> {
+) -> Result<BTreeMap<String, Starts>, Error> {
     let groups = groups.iter().map(|group| request_for(group, None)).collect();
     let request = DescribeShareGroupOffsetsRequest { groups, ..Default::default() };
     let answer = client.call_node(coordinator, OFFSETS_VERSION_MAX, |_| request)?;
-    let total = |group: &DescribeShareGroupOffsetsResponseGroup| {
-        let lag = starts_in(group).values().map(|start| start.lag).sum::<Option<i64>>()?;
-        Some((group.group_id.to_string(), lag))
-    };
-    Ok(answer.groups.iter().filter(|group| !group.topics.is_empty()).filter_map(total).collect())
+    let known = answer.groups.iter().filter(|group| group.error_code.is_none());
+    Ok(known.map(|group| (group.group_id.to_string(), starts_in(group))).collect())
 }
 
 /// Sets start offsets of a share group without members. A group that does not exist is created.

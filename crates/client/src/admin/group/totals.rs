@@ -1,0 +1,140 @@
+//! The lag of many groups at once, summed by topic.
+//!
+//! Groups are asked for in batches, and the end offset of a partition is fetched once. Only the sums are kept, so the
+//! memory does not grow with groups times partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use chronik_types::NodeId;
+
+use super::{Kind, Listed, Offsets, committed_by, share};
+use crate::{Client, Error, by_topic};
+
+/// The most groups in one request.
+const GROUPS_MAX: usize = 250;
+
+/// The sums over some partitions of a group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Total {
+    pub partitions: usize,
+    /// The number of partitions whose lag is unknown, and so missing from `lag`.
+    pub unknown: usize,
+    pub lag: i64,
+    /// The sum of the committed offsets, or of a share group's start offsets. It grows with each record consumed.
+    pub position: i64,
+}
+
+impl Total {
+    /// Returns the total of one partition.
+    pub fn of_partition(position: Option<i64>, lag: Option<i64>) -> Total {
+        Total {
+            partitions: 1,
+            unknown: usize::from(lag.is_none()),
+            lag: lag.unwrap_or(0),
+            position: position.unwrap_or(0),
+        }
+    }
+
+    pub fn add(&mut self, other: Total) {
+        self.partitions += other.partitions;
+        self.unknown += other.unknown;
+        // A client can commit any number.
+        self.lag = self.lag.saturating_add(other.lag);
+        self.position = self.position.saturating_add(other.position);
+    }
+
+    /// Returns the lag, unless it is unknown for every partition.
+    pub fn known_lag(&self) -> Option<i64> {
+        (self.unknown < self.partitions).then_some(self.lag)
+    }
+}
+
+/// A group's totals, by topic.
+pub type Totals = BTreeMap<String, Total>;
+
+/// Returns the totals of `groups`, by name; with `topic`, only those for that topic. A group is missing if its
+/// coordinator refuses or does not answer, or if its turn came after `deadline`.
+///
+/// # Errors
+/// The cluster does not respond.
+pub fn totals(
+    client: &mut Client,
+    groups: &[Listed],
+    topic: Option<&str>,
+    deadline: Instant,
+) -> Result<BTreeMap<String, Totals>, Error> {
+    let mut by_coordinator: BTreeMap<(NodeId, bool), Vec<&str>> = BTreeMap::new();
+    for group in groups {
+        let is_share = group.kind == Kind::Share.name();
+        by_coordinator.entry((group.coordinator, is_share)).or_default().push(&group.group);
+    }
+    let is_wanted = |name: &str| topic.is_none_or(|topic| topic == name);
+    let (mut all, mut ends) = (BTreeMap::new(), Ends::new());
+    for ((coordinator, is_share), groups) in by_coordinator {
+        for batch in groups.chunks(GROUPS_MAX).take_while(|_| Instant::now() < deadline) {
+            if is_share {
+                for (group, starts) in share::starts_by(client, coordinator, batch).unwrap_or_default() {
+                    let starts = starts.into_iter().filter(|((name, _), _)| is_wanted(name));
+                    let each =
+                        starts.map(|((name, _), start)| (name, Total::of_partition(start.offset, start.lag)));
+                    all.insert(group, sum_by_topic(each));
+                }
+                continue;
+            }
+            let mut committed = committed_by(client, coordinator, batch).unwrap_or_default();
+            committed.values_mut().for_each(|offsets| offsets.retain(|(name, _), _| is_wanted(name)));
+            fetch_missing_ends(client, &committed, &mut ends)?;
+            all.extend(committed.into_iter().map(|(group, offsets)| (group, against(offsets, &ends))));
+        }
+    }
+    Ok(all)
+}
+
+/// Adds up the totals of partitions, each given with its topic.
+pub fn sum_by_topic(partitions: impl Iterator<Item = (String, Total)>) -> Totals {
+    let mut totals = Totals::new();
+    for (topic, total) in partitions {
+        totals.entry(topic).or_default().add(total);
+    }
+    totals
+}
+
+/// End offsets by topic and partition; `None` if the leader did not tell it.
+type Ends = BTreeMap<(String, i32), Option<i64>>;
+
+fn fetch_missing_ends(
+    client: &mut Client,
+    committed: &BTreeMap<String, Offsets>,
+    ends: &mut Ends,
+) -> Result<(), Error> {
+    let missing: BTreeSet<_> =
+        committed.values().flat_map(BTreeMap::keys).filter(|key| !ends.contains_key(*key)).collect();
+    let found =
+        client.end_offsets(&by_topic(missing.iter().map(|(topic, index)| (topic.as_str(), *index))))?;
+    ends.extend(missing.into_iter().map(|key| (key.clone(), found.get(key).copied())));
+    Ok(())
+}
+
+fn against(offsets: Offsets, ends: &Ends) -> Totals {
+    sum_by_topic(offsets.into_iter().map(|(key, committed)| {
+        let lag = ends.get(&key).copied().flatten().map(|end| end.saturating_sub(committed.offset).max(0));
+        (key.0, Total::of_partition(Some(committed.offset), lag))
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Committed;
+    use super::*;
+
+    #[test]
+    fn a_partition_without_an_end_offset_is_counted_as_unknown() {
+        let key = |topic: &str, index| (topic.to_owned(), index);
+        let at = |offset| Committed { offset, leader_epoch: -1, metadata: String::new() };
+        let offsets = Offsets::from([(key("a", 0), at(4)), (key("a", 1), at(1)), (key("b", 0), at(9))]);
+        let totals = against(offsets, &Ends::from([(key("a", 0), Some(10)), (key("a", 1), None)]));
+        assert_eq!(totals["a"], Total { partitions: 2, unknown: 1, lag: 6, position: 5 });
+        assert_eq!((totals["a"].known_lag(), totals["b"].known_lag()), (Some(6), None));
+    }
+}

@@ -1,0 +1,203 @@
+//! Turns the bytes of keys and values into something readable, and keeps track of how certain that is.
+//!
+//! Unless the visitor has chosen a format, the first of these applies: a record of an internal topic; a schema that the
+//! registry has and that the payload matches to the last byte; text; a number, which is only a guess; binary.
+
+use std::cell::OnceCell;
+use std::sync::Arc;
+
+use chronik_broker::Schemas;
+use chronik_client::records::InternalRecord;
+use chronik_client::schemas::framed;
+use chronik_log::batch::Record;
+use chronik_registry::Version;
+use chronik_registry::framing::{Framed, Identifier, Part};
+use chronik_schema::Schema;
+
+use super::format::Format;
+use crate::registry::Registry;
+use crate::visit::Visit;
+
+/// Bytes that seem to name a larger schema id are taken for something else, unless the registry has the id.
+const LIKELY_ID_MAX: i32 = 1_000_000;
+
+/// A key, a value or the value of a header, decoded and truncated.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Decoded {
+    pub content: Content,
+    pub basis: Basis,
+    /// Why it was not decoded as its first bytes suggest, or as the visitor has asked.
+    pub note: Option<String>,
+    /// Its size in the record.
+    pub bytes: usize,
+    pub is_cut: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Content {
+    #[default]
+    Null,
+    Text(String),
+    Binary(Vec<u8>),
+}
+
+/// What the content rests on.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum Basis {
+    /// The bytes themselves, as text or as a hex dump.
+    #[default]
+    Bytes,
+    Schema(Arc<Version>),
+    Internal,
+    Guess(Format),
+    Choice(Format),
+}
+
+impl Decoded {
+    fn text(mut text: String, basis: Basis, bytes: usize, limit: usize) -> Decoded {
+        let is_cut = text.len() > limit;
+        text.truncate(text.floor_char_boundary(limit));
+        text.shrink_to_fit();
+        Decoded { content: Content::Text(text), basis, note: None, bytes, is_cut }
+    }
+
+    fn binary(bytes: &[u8], limit: usize) -> Decoded {
+        let content = Content::Binary(bytes[..bytes.len().min(limit)].to_vec());
+        Decoded { content, bytes: bytes.len(), is_cut: bytes.len() > limit, ..Decoded::default() }
+    }
+
+    /// Decodes bytes that have no schema. At most `limit` bytes of the result are kept.
+    pub(super) fn plain(bytes: Option<&[u8]>, format: Format, limit: usize) -> Decoded {
+        let Some(bytes) = bytes else { return Decoded::default() };
+        let text = |text, basis| Decoded::text(text, basis, bytes.len(), limit);
+        match format {
+            Format::Hex => Decoded::binary(bytes, limit),
+            Format::Auto => match (
+                str::from_utf8(bytes).ok().filter(|text| is_readable(text, limit)),
+                Format::guess(bytes),
+            ) {
+                (Some(readable), _) => text(readable.to_owned(), Basis::Bytes),
+                (None, Some((format, number))) => text(number, Basis::Guess(format)),
+                (None, None) => Decoded::binary(bytes, limit),
+            },
+            _ => match format.decode(bytes) {
+                Some(decoded) => text(decoded, Basis::Choice(format)),
+                None => Decoded {
+                    note: Some(format!("These bytes are not {}.", format.noun())),
+                    ..Decoded::binary(bytes, limit)
+                },
+            },
+        }
+    }
+}
+
+fn is_readable(text: &str, limit: usize) -> bool {
+    !text.chars().take(limit).any(|letter| letter.is_control() && !letter.is_whitespace())
+}
+
+/// Decodes the records of one page.
+pub(crate) struct Decoder<'a> {
+    visit: &'a Visit,
+    topic: &'a str,
+    key_format: Format,
+    value_format: Format,
+    /// The most bytes that are kept of a key, of a value, and of the headers together.
+    pub limit: usize,
+    /// Loaded for the first record that seems to name a schema. The error says why there are none.
+    schemas: OnceCell<Result<Schemas, String>>,
+}
+
+impl<'a> Decoder<'a> {
+    /// Creates a decoder with the formats that the request has chosen.
+    pub(crate) fn new(visit: &'a Visit, topic: &'a str, limit: usize) -> Decoder<'a> {
+        let [key_format, value_format] = [Part::Key, Part::Value].map(|part| Format::chosen(visit, part));
+        Decoder { visit, topic, key_format, value_format, limit, schemas: OnceCell::new() }
+    }
+
+    /// Returns a record's key and value.
+    pub(super) fn decode(&self, record: &Record<'_>) -> [Decoded; 2] {
+        let internal = InternalRecord::decode(self.topic, record.key, record.value);
+        let (key, value) = internal.map_or((None, None), |internal| (Some(internal.key), internal.value));
+        [(Part::Key, key), (Part::Value, value)].map(|(part, internal)| {
+            let (bytes, format) =
+                (part.of(record.key, record.value), part.of(self.key_format, self.value_format));
+            let text = |text, basis| Decoded::text(text, basis, bytes.map_or(0, <[u8]>::len), self.limit);
+            let plain = || Decoded::plain(bytes, format, self.limit);
+            match (format, internal, framed(record, part)) {
+                (Format::Auto, Some(internal), _) => text(internal, Basis::Internal),
+                (Format::Auto, None, Some(framed)) => match self.with_schema(part, &framed) {
+                    Ok((json, version)) => text(json, Basis::Schema(version)),
+                    Err(note) => Decoded { note, ..plain() },
+                },
+                _ => plain(),
+            }
+        })
+    }
+
+    /// Returns the JSON and its schema, or else a note if the bytes probably do name a schema.
+    fn with_schema(&self, part: Part, framed: &Framed<'_>) -> Result<(String, Arc<Version>), Option<String>> {
+        let identifier = framed.identifier;
+        let is_likely = match identifier {
+            // Every small 64-bit number begins like this.
+            Identifier::Id(id) if id.0 <= 0 => return Err(None),
+            Identifier::Id(id) => id.0 <= LIKELY_ID_MAX,
+            Identifier::Guid(_) => true,
+        };
+        let note = |reason: &str| {
+            format!("It may have been written with schema {identifier} (a guess), but {reason}.")
+        };
+        let schemas = self.schemas.get_or_init(|| self.load());
+        let schemas = schemas.as_ref().map_err(|reason| is_likely.then(|| note(reason)))?;
+        let (version, schema) = schemas
+            .of_record((self.topic, part), identifier)
+            .ok_or_else(|| is_likely.then(|| note("the registry has no such schema that you may read")))?;
+        match framed.read_with(&schema, Schema::decode) {
+            Ok(json) => Ok((json.to_string(), version)),
+            Err(error) => Err(Some(note(&format!("it does not match that schema: {error}")))),
+        }
+    }
+
+    fn load(&self) -> Result<Schemas, String> {
+        if !Registry::is_enabled(self.visit) {
+            return Err("this node has no schema registry".to_owned());
+        }
+        let schemas =
+            Registry::open(self.visit, &mut self.visit.client()).and_then(|registry| registry.schemas());
+        schemas.map_err(|error| format!("the schemas are not available ({error})"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn auto(bytes: &[u8]) -> Decoded {
+        Decoded::plain(Some(bytes), Format::Auto, 16)
+    }
+
+    #[test]
+    fn a_number_is_a_guess_and_text_is_not() {
+        let count = auto(&42_i64.to_be_bytes());
+        assert_eq!(count.content, Content::Text("42".into()));
+        assert!(matches!(count.basis, Basis::Guess(Format::Int64)));
+        assert!(matches!(auto(b"12345678").basis, Basis::Bytes));
+        assert_eq!(auto(b"a\0b").content, Content::Binary(b"a\0b".into()));
+    }
+
+    #[test]
+    fn truncation_keeps_the_size_and_whole_characters() {
+        let long = auto(format!("x{}", "ä".repeat(100)).as_bytes());
+        assert_eq!(
+            (long.content, long.bytes, long.is_cut),
+            (Content::Text(format!("x{}", "ä".repeat(7))), 201, true)
+        );
+        assert_eq!(auto(&[0xff; 900]).bytes, 900);
+    }
+
+    #[test]
+    fn a_chosen_format_that_does_not_fit_is_not_forced() {
+        let decoded = Decoded::plain(Some(b"abc"), Format::Int32, 16);
+        assert_eq!(decoded.content, Content::Binary(b"abc".into()));
+        assert_eq!(decoded.note.unwrap(), "These bytes are not a 32-bit integer.");
+    }
+}

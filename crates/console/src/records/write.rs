@@ -1,0 +1,218 @@
+//! `/records/write`: writes one record. Its key and value are text, numbers or bytes, or JSON that is encoded with the
+//! latest schema of the topic's subject, as Confluent's serializers would.
+
+use anyhow::{Context, Result, anyhow, bail};
+use axum::http::StatusCode;
+use axum::response::{Html, IntoResponse};
+use chronik_broker::ParsedVersion;
+use chronik_client::records::{Partitioner, Sender, SenderOptions};
+use chronik_client::schemas::pretty;
+use chronik_client::text::format_error;
+use chronik_client::{Client, Error, Topic, clock};
+use chronik_log::batch::{Compression, NewRecord};
+use chronik_registry::framing::{Identifier, Part};
+use chronik_schema::Json;
+use maud::{Markup, html};
+
+use super::format::Format;
+use crate::parts::{command, quoted, topic_link};
+use crate::registry::Registry;
+use crate::topics::find;
+use crate::visit::{Answer, Visit, link};
+use crate::{REQUEST_TIMEOUT, page};
+
+/// The values of a format's field besides those of [`Format`].
+const WITH_SCHEMA: &str = "schema";
+const NULL: &str = "null";
+
+/// A topic, and the latest schemas of its subjects.
+struct Target {
+    topic: Topic,
+    key_schema: Option<ParsedVersion>,
+    value_schema: Option<ParsedVersion>,
+    /// Why a schema is missing although there may be one.
+    schema_problem: Option<String>,
+}
+
+impl Target {
+    fn find(visit: &Visit, client: &mut Client) -> Result<Target> {
+        let topic = find(client, visit.field("topic"))?;
+        let mut target = Target { topic, key_schema: None, value_schema: None, schema_problem: None };
+        if Registry::is_enabled(visit) {
+            target.schema_problem =
+                target.find_schemas(visit, client).err().map(|error| format_error(&error));
+        }
+        Ok(target)
+    }
+
+    fn find_schemas(&mut self, visit: &Visit, client: &mut Client) -> Result<()> {
+        let schemas = Registry::open(visit, client)?.schemas()?;
+        let latest = |part: Part| {
+            schemas.pick(|state| state.live(&state.unaliased(part.subject(&self.topic.name))).next_back())
+        };
+        self.value_schema = latest(Part::Value)?;
+        self.key_schema = latest(Part::Key)?;
+        Ok(())
+    }
+
+    fn schema(&self, part: Part) -> Option<&ParsedVersion> {
+        part.of(&self.key_schema, &self.value_schema).as_ref()
+    }
+
+    /// Returns the bytes of the key or the value in the form; `None` for a null.
+    fn encode(&self, visit: &Visit, part: Part) -> Result<Option<Vec<u8>>> {
+        // Browsers send every line break of a text area as CR LF.
+        let (name, text) = (part.name(), visit.raw_field(part.name()).replace("\r\n", "\n"));
+        let chosen = visit.field(Format::field(part));
+        if chosen == NULL || (part == Part::Key && text.is_empty()) {
+            return Ok(None);
+        }
+        if chosen != WITH_SCHEMA {
+            let format = Format::chosen(visit, part);
+            return format
+                .encode(&text)
+                .map(Some)
+                .with_context(|| format!("The {name} is not {}.", format.noun()));
+        }
+        let (version, schema) = self.schema(part).with_context(|| format!("The {name} has no schema."))?;
+        let json = Json::parse(&text).map_err(|error| anyhow!("The {name} is not JSON: {error}."))?;
+        let message = match visit.field(part.of("key-message", "value-message")) {
+            "" => vec![0],
+            message => schema
+                .message_indexes(message)
+                .with_context(|| format!("The schema has no message {message}."))?,
+        };
+        let mut bytes = Vec::new();
+        Identifier::Id(version.id).write(schema.format(), &message, &mut bytes);
+        let encoded = schema.encode(&message, &json, &mut bytes);
+        encoded.map_err(|error| anyhow!("The {name} does not match its schema: {error}"))?;
+        Ok(Some(bytes))
+    }
+
+    /// Writes the record in the form. Returns its partition and, if the broker tells it, its offset.
+    fn send(&self, visit: &Visit, client: Client) -> Result<(i32, Option<i64>)> {
+        let (key, value) = (self.encode(visit, Part::Key)?, self.encode(visit, Part::Value)?);
+        let mut headers = Vec::new();
+        for line in visit.field("headers").lines().filter(|line| !line.trim().is_empty()) {
+            let Some((name, value)) = line.split_once('=') else {
+                bail!("Write the header {line:?} as name=value.")
+            };
+            headers.push((name.trim().as_bytes(), Some(value.as_bytes())));
+        }
+        let count = self.topic.partitions.len() as i32;
+        let fixed =
+            visit.number("partition")?.or_else(|| key.is_none().then(|| rand::random_range(0..count)));
+        let partition = Partitioner::new(count, fixed).partition(key.as_deref());
+        self.topic.by_leader(&[partition])?;
+        let timeout_ms = REQUEST_TIMEOUT.as_millis() as i32 / 2;
+        let options =
+            SenderOptions { acks: -1, compression: Compression::None, batch_bytes_max: 0, timeout_ms };
+        let mut sender = Sender::open(client, &self.topic.name, options)?;
+        let record = NewRecord {
+            timestamp: clock::now(),
+            key: key.as_deref(),
+            value: value.as_deref(),
+            headers: &headers,
+        };
+        sender.push(partition, record);
+        sender.flush()?;
+        Ok((partition, sender.written.get(&partition).and_then(|written| Some(written.offsets?.0))))
+    }
+}
+
+/// Renders the form, below a link to the record that it has just written.
+pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
+    let target = Target::find(visit, &mut visit.client())?;
+    let (partition, offset) = (visit.number::<i32>("written-to")?, visit.number::<i64>("offset")?);
+    let notice = html! { @if let Some(partition) = partition { p.done role="status" {
+        "The record was written to partition " (partition)
+        @if let Some(offset) = offset {
+            @let fields = [("topic", &*target.topic.name), ("partition", &partition.to_string()), ("offset", &offset.to_string())];
+            " at offset " (offset) ". " a href=(link("/record", &fields)) { "Show the record" }
+        }
+    } } };
+    Ok(Answer::Page(form(visit, &target, &notice)))
+}
+
+/// Writes the record. After a failure, the form is shown again with what was typed.
+pub(crate) fn write(visit: &Visit) -> Result<Answer> {
+    let mut client = visit.client();
+    let target = Target::find(visit, &mut client)?;
+    match target.send(visit, client) {
+        Ok((partition, offset)) => {
+            let (partition, offset) =
+                (partition.to_string(), offset.map(|offset| offset.to_string()).unwrap_or_default());
+            let fields = [("topic", &*target.topic.name), ("written-to", &partition), ("offset", &offset)];
+            Ok(Answer::Redirect(link("/records/write", &fields)))
+        }
+        Err(error) => {
+            let cause = error.downcast_ref::<Error>();
+            let notice = html! { p.bad role="alert" {
+                (format_error(&error))
+                @if cause.is_some_and(Error::is_outcome_unknown) { " The record may have been written nevertheless." }
+            } };
+            let status = if cause.is_some_and(Error::is_denied) {
+                StatusCode::FORBIDDEN
+            } else {
+                StatusCode::BAD_REQUEST
+            };
+            Ok(Answer::Other((status, Html(form(visit, &target, &notice).into_string())).into_response()))
+        }
+    }
+}
+
+fn form(visit: &Visit, target: &Target, notice: &Markup) -> Markup {
+    let name = &*target.topic.name;
+    let schemas =
+        [Part::Key, Part::Value].into_iter().filter_map(|part| Some((part, &target.schema(part)?.0)));
+    let options = schemas
+        .clone()
+        .fold(String::new(), |options, (part, _)| options + " --" + part.name() + "-schema latest");
+    let body = html! {
+        div.title { h1 { "Write a record to " (topic_link(name)) } a.button href=(link("/records", &[("topic", name)])) { "Browse records" } }
+        (notice)
+        @if let Some(problem) = &target.schema_problem { p.quiet role="note" { "The topic's schemas are not available: " (problem) } }
+        div.columns {
+            div.card { form.write method="post" action="/records/write" {
+                input type="hidden" name="token" value=(visit.token());
+                input type="hidden" name="topic" value=(name);
+                (fields(visit, target, Part::Key))
+                (fields(visit, target, Part::Value))
+                label { "Headers, one per line" textarea name="headers" rows="2" placeholder="name=value" { (visit.field("headers")) } }
+                label { "Partition" input type="number" name="partition" min="0" max=(target.topic.partitions.len().saturating_sub(1))
+                    value=(visit.field("partition")) placeholder="by the key"; }
+                button.main { "Write record" }
+            } }
+            div { @for (part, version) in schemas {
+                h3 { "Schema of the " (part.name()) ": " a href=(link("/schema", &[("subject", &version.subject)])) { (&*version.subject) } ", version " (version.number.0) }
+                pre.schema { (pretty(version.content.format, &version.content.text)) }
+            } }
+        }
+        (command(visit, &format!("produce {}{options}", quoted(name))))
+    };
+    page::frame(visit, &format!("Write to {name}"), &body)
+}
+
+/// Renders the fields of the key or the value.
+fn fields(visit: &Visit, target: &Target, part: Part) -> Markup {
+    let format = target.schema(part).map(|(_, schema)| schema.format());
+    let (chosen, message) = (visit.field(Format::field(part)), part.of("key-message", "value-message"));
+    html! {
+        label { (part.of("Key", "Value"))
+            // Browsers drop the first line break of a text area.
+            textarea name=(part.name()) rows=(part.of(1, 8)) placeholder=(part.of("empty for a null key", "")) autofocus[part == Part::Value] {
+                "\n" (visit.raw_field(part.name()))
+            }
+        }
+        div.filter {
+            label { (part.of("Key format", "Value format")) select name=(Format::field(part)) {
+                @if let Some(format) = format { option value=(WITH_SCHEMA) { "JSON, encoded with the " (format.name()) " schema" } }
+                (Format::options(chosen))
+                @if part == Part::Value { option value=(NULL) selected[chosen == NULL] { "null (tombstone)" } }
+            } }
+            @if format == Some(chronik_schema::Format::Protobuf) {
+                label { "Message" input name=(message) value=(visit.field(message)) placeholder="the first one"; }
+            }
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! `/schema`: one version of a subject, as its text or as the differences from another version.
+
+use anyhow::{Context, Result};
+use chronik_client::schemas::{Stored, differences, escape, pretty};
+use chronik_client::text::time;
+use chronik_registry::model::name;
+use chronik_schema::Json;
+use chronik_types::Millis;
+use maud::{Markup, html};
+
+use super::no_registry_page;
+use crate::page;
+use crate::parts::{State, badge, command, quoted};
+use crate::registry::Registry;
+use crate::topics::find;
+use crate::visit::{Answer, Visit, link};
+
+/// The most versions that are offered in the lists, besides the selected ones.
+const VERSIONS_MAX: usize = 200;
+
+/// Renders a subject's page.
+pub(crate) fn show(visit: &Visit) -> Result<Answer> {
+    if !Registry::is_enabled(visit) {
+        return Ok(no_registry_page(visit));
+    }
+    let (subject, mut client) = (visit.raw_field("subject"), visit.client());
+    let (registry, escaped) = (Registry::open(visit, &mut client)?, escape(subject));
+    let numbers =
+        registry.get(&format!("/subjects/{escaped}/versions?deleted=true&deletedAsNegative=true"))?;
+    let numbers: Vec<i64> = numbers.as_array().unwrap_or_default().iter().filter_map(Json::as_i64).collect();
+    let latest = numbers.iter().rfind(|number| **number > 0).or(numbers.last());
+    let number =
+        visit.number("version")?.or(latest.map(|number| number.abs())).context("it has no versions")?;
+    let version = |number: i64| {
+        Stored::new(registry.get(&format!("/subjects/{escaped}/versions/{number}?deleted=true"))?)
+    };
+    let (shown, other) = (version(number)?, visit.number("from")?.map(version).transpose()?);
+    let config = registry.get(&format!("/config/{escaped}?defaultToGlobal=true"))?;
+    let topic = find(&mut client, name::topic_of(subject)).ok();
+    let previous = numbers.iter().map(|number| number.abs()).filter(|other| *other < number).max();
+    let body = html! {
+        div.title {
+            h1 { (subject) }
+            @if numbers.contains(&-number) { (badge(State::Warning, "soft-deleted")) }
+            @if let Some(previous) = previous.filter(|_| other.is_none()) {
+                a.button href=(visit.here_with(&[("version", &number.to_string()), ("from", &previous.to_string())])) {
+                    "Compare with version " (previous)
+                }
+            }
+            @if let Some(topic) = &topic { a.button href=(link("/topic", &[("name", &topic.name)])) { "Topic " (topic.name) } }
+        }
+        (facts(&shown, &config))
+        form.filter action="/schema" {
+            input type="hidden" name="subject" value=(subject);
+            label { "Version" select name="version" { (options(&numbers, Some(number))) } }
+            label { "Differences from" select name="from" {
+                option value="" { "none" } (options(&numbers, other.as_ref().map(|other| other.version)))
+            } }
+            button { "Show" }
+        }
+        (text(&shown, other.as_ref()))
+        (references(&shown))
+        (command(visit, &match &other {
+            Some(other) => format!("schema diff {} --from {} --to {number}", quoted(subject), other.version),
+            None => format!("schema get {} --version {number}", quoted(subject)),
+        }))
+    };
+    Ok(Answer::Page(page::frame(visit, subject, &body)))
+}
+
+fn facts(shown: &Stored, config: &Json) -> Markup {
+    html! { dl.facts {
+        div { dt { "Version" } dd { (shown.version) } }
+        div { dt { "Schema id" } dd { (shown.id.0) } }
+        div { dt { "Format" } dd { (shown.content.format.name()) } }
+        @if let Some(level) = config.get("compatibilityLevel").and_then(Json::as_str) {
+            div { dt { "Compatibility" } dd { (level) } }
+        }
+        @if let Some(registered) = shown.json.get("ts").and_then(Json::as_i64) {
+            div { dt { "Registered" } dd { code { (time::format(Millis(registered))) } } }
+        }
+        div { dt { "GUID" } dd { code { (shown.content.guid()) } } }
+    } }
+}
+
+/// Renders the newest versions as options. A negative number stands for a soft-deleted version.
+fn options(numbers: &[i64], selected: Option<i64>) -> Markup {
+    let is_selected = |number: i64| selected == Some(number.abs());
+    let offered =
+        numbers.iter().rev().enumerate().filter(|(at, number)| *at < VERSIONS_MAX || is_selected(**number));
+    html! { @for (_, number) in offered {
+        option value=(number.abs()) selected[is_selected(*number)] { (number.abs()) @if *number < 0 { " (soft-deleted)" } }
+    } }
+}
+
+fn text(shown: &Stored, other: Option<&Stored>) -> Markup {
+    let text_of = |stored: &Stored| pretty(stored.content.format, &stored.content.text);
+    let new = text_of(shown);
+    let Some(old) = other.map(text_of) else { return html! { pre.schema { (new) } } };
+    html! {
+        @if old == new { p.quiet { "The two versions have the same text." } }
+        pre.schema { @for (mark, line) in differences(&old, &new) { @match mark {
+            '+' => { ins { "+ " (line) "\n" } }
+            '-' => { del { "- " (line) "\n" } }
+            _ => { "  " (line) "\n" }
+        } } }
+    }
+}
+
+fn references(shown: &Stored) -> Markup {
+    html! { @if !shown.content.references.is_empty() { section { h2 { "References" }
+        ul { @for reference in &shown.content.references {
+            @let subject = name::within(name::split(&shown.subject).0, &reference.subject);
+            @let version = reference.version.to_string();
+            li {
+                code { (reference.name) } ": "
+                a href=(link("/schema", &[("subject", &subject), ("version", &version)])) { (subject) ", version " (version) }
+            }
+        } }
+    } } }
+}

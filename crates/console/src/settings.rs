@@ -1,0 +1,64 @@
+//! The settings of a topic or a broker, each with the place where it was set.
+
+use chronik_client::{Setting, Source};
+use maud::{Markup, html};
+
+use super::table::Table;
+use super::visit::{Visit, link};
+
+/// The prefix of the URL parameters of the table of defaults.
+const DEFAULTS: &str = "defaults-";
+
+/// Renders the settings, those that are not defaults first. With a `topic`, each has a link that changes it.
+/// `None` stands for settings that the visitor may not see.
+pub(crate) fn section(visit: &Visit, settings: Option<&[Setting]>, topic: Option<&str>) -> Markup {
+    let Some(settings) = settings else {
+        return html! { section { h2 { "Settings" } p.quiet { "You are not authorized to see the settings." } } };
+    };
+    let (defaults, own): (Vec<_>, Vec<_>) =
+        settings.iter().partition(|setting| setting.source == Source::Default);
+    let is_open = visit.query().any(|(name, _)| name.starts_with(DEFAULTS));
+    html! { section.settings { h2 { "Settings" }
+        @if own.is_empty() { p.quiet { "All settings have their default values." } }
+        @else { (table(visit, "settings-", own, topic)) }
+        details open[is_open] { summary { "Defaults (" (defaults.len()) ")" } (table(visit, DEFAULTS, defaults, topic)) }
+    } }
+}
+
+fn table(visit: &Visit, prefix: &'static str, settings: Vec<&Setting>, topic: Option<&str>) -> Markup {
+    let table = Table::new(visit, prefix)
+        .text("Setting", |setting: &&Setting| setting.name.clone())
+        .text("Value", |setting| setting.value.clone().unwrap_or_default())
+        .text("Source", |setting| source(setting.source).to_owned())
+        .plain("")
+        .sorted_by("setting")
+        .page(settings);
+    html! {
+        (table.filter("Setting or value"))
+        (table.render(|setting| html! {
+            th scope="row" { code { (setting.name) } }
+            td { @match setting.value.as_deref() {
+                Some("") => { span.quiet { "empty" } }
+                Some(value) => { code { (value) } }
+                None => { span.quiet { "not set, or secret" } }
+            } }
+            td.whole { (source(setting.source)) }
+            td { @if let Some(topic) = topic {
+                a href=(link("/topic/set", &[("name", topic), ("key", &setting.name)])) aria-label={ "Change " (setting.name) } { "Change" }
+            } }
+        }))
+    }
+}
+
+/// Returns the name of a source, after Kafka's `ConfigSource`.
+fn source(source: Source) -> &'static str {
+    match source {
+        Source::Topic => "topic config",
+        Source::Group => "group config",
+        Source::Broker => "dynamic broker config",
+        Source::AllBrokers => "cluster-wide default",
+        Source::File => "static broker config",
+        Source::Default => "default",
+        Source::Other => "unknown",
+    }
+}

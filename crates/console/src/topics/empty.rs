@@ -1,0 +1,58 @@
+//! `/topic/empty`: deletes all records of a topic, after its name was typed. The topic, its settings and the offsets
+//! of groups stay.
+
+use anyhow::{Result, bail};
+use chronik_client::Owner;
+use chronik_types::Offset;
+use maud::html;
+
+use super::show::{find, offsets};
+use crate::page;
+use crate::parts::{confirm_by_name, count, counted};
+use crate::visit::{Answer, Visit, link};
+
+/// In DeleteRecords, this offset stands for the high watermark.
+const HIGH_WATERMARK: Offset = Offset(-1);
+/// The most partitions in one request.
+const PARTITIONS_MAX: usize = 1000;
+
+/// Shows what would be lost and asks for confirmation.
+pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
+    let name = visit.field("name");
+    let mut client = visit.client();
+    let topic = find(&mut client, name)?;
+    let records: i64 = offsets(&mut client, &topic).values().map(|(first, end)| end - first).sum();
+    let policy = client.setting(Owner::Topic(name.to_owned()), "cleanup.policy").ok().flatten();
+    let body = html! {
+        section.narrow.card {
+            h1 { "Empty " (name) "?" }
+            @if policy.is_some_and(|policy| !policy.contains("delete")) {
+                p.bad role="alert" { "Records can be deleted only from a topic whose " code { "cleanup.policy" } " includes " code { "delete" } "." }
+            } @else {
+                p {
+                    "This deletes about " strong { (count(records)) " records" } " in " (counted(topic.partitions.len(), "partition"))
+                    ", and those that are written until you confirm. This cannot be undone."
+                }
+                p { "The topic and its settings stay, and offsets continue from the end. Consumers that lag continue according to their auto.offset.reset." }
+                (confirm_by_name(visit, "/topic/empty", name, "Delete all records"))
+            }
+            p { a href=(link("/topic", &[("name", name)])) { "Cancel" } }
+        }
+    };
+    Ok(Answer::Page(page::frame(visit, &format!("Empty {name}"), &body)))
+}
+
+/// Deletes the records, if the typed name matches.
+pub(crate) fn empty(visit: &Visit) -> Result<Answer> {
+    let name = visit.field("name");
+    if visit.field("sure") != name {
+        bail!("Nothing was deleted: the name that you typed is not {name}.");
+    }
+    let mut client = visit.client();
+    // This waits until every partition has a leader, so that the topic is not left half emptied.
+    let topic = client.topic(name, false)?;
+    for partitions in topic.partitions.chunks(PARTITIONS_MAX) {
+        client.delete_records(&topic, &partitions.iter().map(|one| (one.index, HIGH_WATERMARK)).collect())?;
+    }
+    Ok(Answer::Redirect(link("/topic", &[("name", name)])))
+}

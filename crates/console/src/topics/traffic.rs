@@ -1,0 +1,152 @@
+//! The part of `/topic` about its clients: the groups that consume it, and the producers that write to it.
+//!
+//! Kafka's protocol names only idempotent and transactional producers, and only by their ids. A producer's rate is the
+//! growth of its sequence numbers.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use chronik_client::admin::group::{self, Listed};
+use chronik_client::admin::transactions;
+use chronik_client::text::time;
+use chronik_client::{Client, Error, Topic, clock};
+use chronik_types::Millis;
+use maud::{Markup, html};
+
+use crate::groups::{self, Lag};
+use crate::parts::{State, badge, count, group_link, unknown};
+use crate::table::Table;
+use crate::trends::rate;
+use crate::visit::Visit;
+
+/// How long the page keeps asking for the offsets of further groups.
+const GROUPS_TIMEOUT: Duration = Duration::from_secs(1);
+/// The most partitions whose producers are fetched.
+const PARTITIONS_MAX: usize = 200;
+
+/// Renders the groups that have offsets for the topic.
+pub(super) fn consumers(visit: &Visit, client: &mut Client, topic: &Topic) -> Markup {
+    let deadline = Instant::now() + GROUPS_TIMEOUT;
+    let found = group::list(client)
+        .and_then(|groups| Ok((group::totals(client, &groups, Some(&topic.name), deadline)?, groups)));
+    let (totals, groups) = match found {
+        Ok(found) => found,
+        Err(error) => return failed("Consumer groups", &error),
+    };
+    let rows = groups
+        .iter()
+        .filter_map(|group| Some((group, Lag::by_topic(&group.group, totals.get(&group.group)?).pop()?)));
+    let rows: Vec<_> = rows.collect();
+    let is_empty = rows.is_empty();
+    let table = Table::new(visit, "groups-")
+        .text("Group", |(group, _): &(&Listed, Lag)| group.group.clone())
+        .number("Lag", |(_, lag)| lag.total.known_lag())
+        .plain("Trend")
+        .plain_number("Consumed")
+        .text("State", |(group, _)| group.state.clone())
+        .text("Type", |(group, _)| group.kind.clone())
+        .sorted_by("-lag")
+        .short()
+        .page(rows);
+    html! { section { h2 { "Consumer groups" }
+        (table.filter("Group or state"))
+        @if is_empty { p.quiet { "No group that you may describe has committed offsets for this topic." } }
+        @else { (table.render(|(group, lag)| html! {
+            th scope="row" { (group_link(&group.group)) }
+            (lag.cells(visit))
+            td { (badge(groups::state(&group.state), &group.state)) }
+            td { (group.kind) }
+        })) }
+        @if totals.len() < groups.len() {
+            p.quiet role="note" { "Only " (count(totals.len() as i64)) " of " (count(groups.len() as i64)) " groups could be checked." }
+        }
+    } }
+}
+
+/// One producer's writes to the topic.
+#[derive(Default)]
+struct Producer {
+    id: i64,
+    epoch: i32,
+    transactional_id: Option<String>,
+    partitions: i64,
+    /// The sum of the next sequence numbers in the newest epoch.
+    sequences: i64,
+    last_timestamp: i64,
+    has_open_transaction: bool,
+}
+
+fn find_producers(client: &mut Client, topic: &Topic) -> Result<Vec<Producer>, Error> {
+    let partitions = topic.partitions.iter().take(PARTITIONS_MAX).cloned().collect();
+    let first = Topic { name: topic.name.clone(), partitions, ..*topic };
+    let mut states = client.producers(&[first], |_| true)?;
+    states.sort_by_key(|one| one.producer.producer_epoch);
+    let mut by_id: BTreeMap<i64, Producer> = BTreeMap::new();
+    for state in states.into_iter().map(|one| one.producer) {
+        let producer = by_id.entry(state.producer_id.0).or_default();
+        if producer.epoch != state.producer_epoch {
+            producer.sequences = 0;
+        }
+        (producer.id, producer.epoch) = (state.producer_id.0, state.producer_epoch);
+        producer.partitions += 1;
+        producer.sequences += i64::from(state.last_sequence) + 1;
+        producer.last_timestamp = producer.last_timestamp.max(state.last_timestamp);
+        producer.has_open_transaction |= state.current_txn_start_offset.0 >= 0;
+    }
+    if !by_id.is_empty() {
+        for listed in transactions::list(client).unwrap_or_default() {
+            by_id.entry(listed.producer).and_modify(|producer| producer.transactional_id = Some(listed.id));
+        }
+    }
+    Ok(by_id.into_values().collect())
+}
+
+/// Renders the producers that the topic's partitions remember.
+pub(super) fn producers(visit: &Visit, client: &mut Client, topic: &Topic) -> Markup {
+    let rows = match find_producers(client, topic) {
+        Ok(rows) => rows,
+        Err(error) => return failed("Producers", &error),
+    };
+    let is_empty = rows.is_empty();
+    let table = Table::new(visit, "producers-")
+        .text("Transactional id", |producer: &Producer| producer.transactional_id.clone().unwrap_or_default())
+        .number("Producer id", |producer| producer.id)
+        .number("Epoch", |producer| i64::from(producer.epoch))
+        .number("Partitions", |producer| producer.partitions)
+        .plain_number("Produced")
+        .number("Last record", |producer| producer.last_timestamp)
+        .sorted_by("-last-record")
+        .short()
+        .page(rows);
+    let cells = |producer: &Producer| {
+        let name = ("producer", topic.id, producer.id, producer.epoch);
+        html! {
+            th scope="row" {
+                @match &producer.transactional_id { Some(id) => (id), None => { span.quiet { (unknown()) } } }
+                @if producer.has_open_transaction { " " (badge(State::Warning, "open transaction")) }
+            }
+            td.number { (producer.id) }
+            td.number { (producer.epoch) }
+            td.number { (count(producer.partitions)) }
+            td.number { (rate(Some(&visit.console.trends.add(name, 0, producer.sequences)))) }
+            td.number {
+                @if producer.last_timestamp > 0 { (time::age(Millis(producer.last_timestamp), clock::now())) " ago" } @else { (unknown()) }
+            }
+        }
+    };
+    html! { section { h2 { "Producers" }
+        (table.filter("Transactional id"))
+        @if !is_empty { (table.render(cells)) }
+        p.quiet {
+            @if is_empty { "None are known. " }
+            "Brokers keep track only of idempotent and transactional producers."
+            @if topic.partitions.len() > PARTITIONS_MAX { " Only the first " (PARTITIONS_MAX) " partitions were asked." }
+        }
+    } }
+}
+
+fn failed(heading: &str, error: &Error) -> Markup {
+    html! { section { h2 { (heading) }
+        p.quiet { @if error.is_denied() { "You are not authorized to see them." } @else { "They are unknown at the moment: " (error) } }
+    } }
+}
