@@ -15,12 +15,15 @@ const PAGE_ROWS: usize = 50;
 /// A table within a page gets its filter only if it has more rows than this.
 const UNFILTERED_ROWS_MAX: usize = 12;
 
+/// Computes a value from a row.
+type OfRow<'a, T, V> = Box<dyn Fn(&T) -> V + 'a>;
+
 /// What a column is sorted by.
 enum Key<'a, T> {
     None,
-    Text(Box<dyn Fn(&T) -> String + 'a>),
+    Text(OfRow<'a, T, String>),
     /// Rows without a number come last in either direction.
-    Number(Box<dyn Fn(&T) -> Option<i64> + 'a>),
+    Number(OfRow<'a, T, Option<i64>>),
 }
 
 struct Column<'a, T> {

@@ -30,7 +30,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let quotas = visit.client().quotas()?;
     let table = Table::new(visit, "")
         .text("Entity", |quota: &&Quota| whom(&quota.entity))
-        .text("Quota", |quota| quota.key.to_string())
+        .text("Quota", |quota| quota.key.clone())
         .number("Limit", |quota| quota.value as i64)
         .plain("")
         .sorted_by("entity")

@@ -19,7 +19,9 @@ impl Lag {
     /// Adds up a group's topics.
     pub(crate) fn of_group(group: &str, totals: &Totals) -> Lag {
         let mut total = Total::default();
-        totals.values().for_each(|one| total.add(*one));
+        for one in totals.values() {
+            total.add(*one);
+        }
         Lag { group: group.to_owned(), topics: totals.keys().cloned().collect(), total }
     }
 

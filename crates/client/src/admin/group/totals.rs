@@ -83,7 +83,9 @@ pub fn totals(
                 continue;
             }
             let mut committed = committed_by(client, coordinator, batch).unwrap_or_default();
-            committed.values_mut().for_each(|offsets| offsets.retain(|(name, _), _| is_wanted(name)));
+            for offsets in committed.values_mut() {
+                offsets.retain(|(name, _), _| is_wanted(name));
+            }
             fetch_missing_ends(client, &committed, &mut ends)?;
             all.extend(committed.into_iter().map(|(group, offsets)| (group, against(offsets, &ends))));
         }
