@@ -54,7 +54,8 @@ def kdc(module_servers):
 
 @pytest.fixture(scope="module")
 def broker(module_servers, kdc):
-    console = {"chronik.http.listener": f"127.0.0.1:{proc.free_ports(1)[0]}"} if options.kind == "chronik" else {}
+    listeners = ("chronik.http.listener", "chronik.registry.listener") if options.kind == "chronik" else ()
+    console = {key: f"127.0.0.1:{proc.free_ports(1)[0]}" for key in listeners}
     return start_broker(module_servers, kdc, kdc.env["KRB5_CONFIG"], **console)
 
 
@@ -188,6 +189,9 @@ def test_the_console_takes_a_kerberos_password(broker, kdc, etype):
     with pytest.raises(urllib.error.HTTPError, match="401"):
         log_in("", f"x\n useKeyTab=true keyTab='{kdc.keytab}' principal='{SERVICE}'; //")
     assert topic in log_in("s\u00e9same")
+    # Only the name that the rules make of the principal may describe this subject. Others get 403.
+    with pytest.raises(urllib.error.HTTPError, match="404"):
+        browser.open(f"{site}/schema?subject=absent-value")
 
 
 @pytest.mark.long
