@@ -141,6 +141,12 @@ mod tests {
     }
 
     #[test]
+    fn sizes_have_binary_units() {
+        let sizes = [0, 1023, 1536, (1 << 20) - 1, 150 << 20].map(super::size);
+        assert_eq!(sizes, ["0 B", "1023 B", "1.5 KiB", "1.0 MiB", "150 MiB"]);
+    }
+
+    #[test]
     fn a_cause_is_printed_once() {
         let source = std::io::Error::other("no such file");
         let error = anyhow::Error::from(source).context("make /proc/nope: no such file").context("start");

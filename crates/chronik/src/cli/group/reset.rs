@@ -16,7 +16,8 @@ pub struct Arguments {
     /// The group
     #[arg(add = groups())]
     group: String,
-    /// The topics [default: every topic for which the group has offsets, except repartition topics]
+    /// The topics, or some partitions as orders:0,2 [default: every topic for which the group has offsets, except
+    /// repartition topics]
     #[arg(long = "topic", value_name = "TOPIC", add = topics())]
     topics: Vec<String>,
     #[command(flatten)]
