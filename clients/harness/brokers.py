@@ -32,6 +32,8 @@ BASE_PROPERTIES = {
     "transaction.state.log.replication.factor": 1, "transaction.state.log.min.isr": 1,
     "share.coordinator.state.topic.replication.factor": 1, "share.coordinator.state.topic.min.isr": 1,
     "log.retention.check.interval.ms": 1000, "log.initial.task.delay.ms": 1000, "log.segment.delete.delay.ms": 1000,
+    # Leaders move only when a test makes them.
+    "auto.leader.rebalance.enable": "false",
 }
 # For three nodes that must survive the loss of one.
 REPLICATED = {

@@ -49,6 +49,8 @@ impl Node {
         let mut command = Command::new(BINARY);
         command.arg("start").args(["--set", "listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0"]);
         command.args(["--set", "chronik.http.listener=localhost:0"]);
+        // Leaders move only when a test makes them.
+        command.args(["--set", "auto.leader.rebalance.enable=false"]);
         command.arg("--set").arg(format!("log.dirs={}", dir.display()));
         for setting in settings {
             command.args(["--set", setting]);

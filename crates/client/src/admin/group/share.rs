@@ -124,19 +124,6 @@ pub(super) fn starts_by(
     Ok(known.map(|group| (group.group_id.to_string(), starts_in(group))).collect())
 }
 
-/// Returns the stored state of several groups that share a coordinator. Groups with an error are omitted.
-pub(super) fn starts_by(
-    client: &mut Client,
-    coordinator: NodeId,
-    groups: &[&str],
-) -> Result<BTreeMap<String, Starts>, Error> {
-    let groups = groups.iter().map(|group| request_for(group, None)).collect();
-    let request = DescribeShareGroupOffsetsRequest { groups, ..Default::default() };
-    let answer = client.call_node(coordinator, OFFSETS_VERSION_MAX, |_| request)?;
-    let known = answer.groups.iter().filter(|group| group.error_code.is_none());
-    Ok(known.map(|group| (group.group_id.to_string(), starts_in(group))).collect())
-}
-
 /// Sets start offsets of a share group without members. A group that does not exist is created.
 pub fn alter(client: &mut Client, group: &str, offsets: &BTreeMap<(String, i32), i64>) -> Result<(), Error> {
     let mut topics: BTreeMap<&str, Vec<AlterShareGroupOffsetsRequestPartition>> = BTreeMap::new();
