@@ -86,7 +86,8 @@ reader.close()
 checker, found = consumer("steady-check", sink), []
 while len(found) < copied:
     found += (number for number in values(checker.consume(10_000, 0.2)) if number > BASE)
-assert sorted(found) == sorted(acknowledged) == [BASE + 1 + at for at in range(len(found))], "records are lost or repeated"
+expected = [BASE + 1 + at for at in range(len(found))]
+assert sorted(found) == sorted(acknowledged) == expected, "records are lost or repeated"
 checker.close()
 print(json.dumps({"records": len(found), "longest silence of a partition": round(max(
     seconds for what, seconds in silence.items() if what != "commit"), 2), "of commits": round(silence["commit"], 2)}))

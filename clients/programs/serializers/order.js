@@ -12,7 +12,8 @@ const SCHEMAS = {
 }
 
 async function main() {
-  const registry = new SchemaRegistry({ host })
+  // Go's serializer names draft 2020-12, whose meta-schema this library's validator does not have.
+  const registry = new SchemaRegistry({ host }, { [SchemaType.JSON]: { validateSchema: false, strict: false } })
   if (hex) return JSON.stringify(await registry.decode(Buffer.from(hex, 'hex')))
   const schema = { type: SchemaType[format.toUpperCase()], schema: SCHEMAS[format] }
   const { id } = await registry.register(schema, { subject: `${topic}-value` })

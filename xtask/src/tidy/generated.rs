@@ -12,6 +12,7 @@ const PAGES: &[(&str, &str)] = &[
     ("docs/reference/levels.md", "crates/chronik/src/cli/pages.rs"),
     ("docs/reference/commands.md", "crates/chronik/src/cli/pages.rs"),
     ("docs/reference/configuration.md", "crates/config/tests/it/reference.rs"),
+    ("docs/reference/helm-values.md", "clients/kubernetes/test_helm.py"),
 ];
 
 pub fn is_generated(file: &str) -> bool {
