@@ -41,6 +41,7 @@ const OTHERS: &[&str] = &[
     "chronik.console.networks",
     "chronik.metrics.networks",
     "chronik.http.listener",
+    "chronik.broker.state.listener",
     "chronik.metrics.kafka.names",
     "chronik.ssl.allow.weak.certificates",
     "chronik.telemetry.max.series",
