@@ -71,10 +71,9 @@ fn a_reference_can_be_read_but_cannot_be_used_to_gain_access() {
 fn an_alias_gives_no_rights_on_its_target() {
     let (mut registry, owner) = (Registry::default(), OnOrders(&[Right::Describe, Right::AlterConfigs]));
     registry.register("salaries-value", SECRET);
-    assert_eq!(
-        registry.send(&owner, "PUT", "/config/orders-value", r#"{"alias":"salaries-value"}"#).status,
-        200
-    );
+    let alias = r#"{"alias":"salaries-value"}"#;
+    assert_eq!(registry.send(&owner, "PUT", "/config/orders-value", alias).status, 403);
+    registry.ask("PUT /config/orders-value", alias);
     assert_eq!(registry.send(&owner, "GET", "/subjects/orders-value/versions/1", "").status, 403);
     assert_eq!(registry.send(&owner, "GET", "/schemas?aliases=true&subjectPrefix=orders", "").body, "[]");
 }

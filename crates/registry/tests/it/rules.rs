@@ -65,7 +65,14 @@ fn references_in_a_circle_are_refused() {
     registry.register("a", r#""int""#);
     registry.ask("POST /subjects/b/versions", &refers("a", ""));
     registry.ask("PUT /mode/a?force=true", r#"{"mode":"IMPORT"}"#);
-    registry.ask("POST /subjects/a/versions", &refers("b", r#","id":9,"version":1"#));
+    let replaced = registry.ask("POST /subjects/a/versions", &refers("b", r#","id":9,"version":1"#));
+    assert!(replaced.contains("cannot be replaced"));
+    // Another registry may have allowed it.
+    let mut other = Registry::default();
+    other.register("b", r#""int""#);
+    other.ask("PUT /mode/a?force=true", r#"{"mode":"IMPORT"}"#);
+    other.ask("POST /subjects/a/versions", &refers("b", r#","id":9,"version":1"#));
+    let mut registry = Registry::load(registry.topic.into_iter().chain(other.topic.pop()));
     assert!(registry.ask("POST /subjects/c/versions", &refers("b", "")).contains("circle"));
 }
 
