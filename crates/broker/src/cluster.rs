@@ -22,7 +22,9 @@ use chronik_state::cluster::{Ask, ConfigResource, ResourceKind, SHARE_VERSION};
 use chronik_state::image::MetadataImage;
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId, Offset, PartitionIndex, TopicId};
 use chronik_wire::client::PeerVersions;
-use chronik_wire::messages::{DescribeQuorumRequest, RequestMessage, describe_quorum_request};
+use chronik_wire::messages::{
+    DescribeQuorumRequest, RequestMessage, describe_quorum_request, describe_quorum_response,
+};
 use futures_util::future::{Either, select};
 use uuid::Uuid;
 
@@ -211,27 +213,36 @@ impl Cluster {
         })
     }
 
+    /// Asks the active controller for the state of the quorum.
+    ///
+    /// # Errors
+    /// As [`Cluster::ask_controller`]. A node that no longer leads counts as `NOT_CONTROLLER`.
+    pub(crate) async fn describe_quorum(
+        self: &Arc<Cluster>,
+        timeout: Duration,
+    ) -> Result<describe_quorum_response::PartitionData, ErrorCode> {
+        let partitions = vec![describe_quorum_request::PartitionData::default()];
+        let topic =
+            describe_quorum_request::TopicData { topic_name: "__cluster_metadata".into(), partitions };
+        let request = DescribeQuorumRequest { topics: vec![topic] };
+        let response = self.ask_controller(Purpose::Forwarding, timeout, request).await?;
+        let answer = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
+        answer.ok_or(response.error_code).and_then(|answer| match answer.error_code {
+            ErrorCode::None => Ok(answer),
+            _ => Err(ErrorCode::NotController),
+        })
+    }
+
     /// Returns an image that has everything that the controller had committed when this was called.
     ///
     /// # Errors
     /// As [`Cluster::ask_controller`]; `REQUEST_TIMED_OUT` if this node does not catch up.
     pub(crate) async fn current_image(self: &Arc<Cluster>) -> Result<Arc<MetadataImage>, ErrorCode> {
-        let end = if let Some(quorum) = self.quorum.describe().filter(|_| self.quorum.is_controlling()) {
-            Some(quorum.high_watermark)
-        } else {
-            let to = self.quorum.leadership().address.ok_or(ErrorCode::NotController)?;
-            let partitions = vec![describe_quorum_request::PartitionData::default()];
-            let topic =
-                describe_quorum_request::TopicData { topic_name: "__cluster_metadata".into(), partitions };
-            let channel = self.peers.channel(&to.host, to.port, Purpose::Forwarding);
-            let asked = channel.ask(CATCH_UP_TIMEOUT, move |_| DescribeQuorumRequest { topics: vec![topic] });
-            let response = asked.await.map_err(|error| error.code())?;
-            let answer = response.topics.first().and_then(|topic| topic.partitions.first());
-            let answer = answer.ok_or(response.error_code)?;
-            (answer.error_code == ErrorCode::None).then_some(answer.high_watermark)
-        };
-        let (end, mut deadline) =
-            (end.filter(|end| end.0 > 0).ok_or(ErrorCode::NotController)?, self.env.sleep(CATCH_UP_TIMEOUT));
+        let end = self.describe_quorum(CATCH_UP_TIMEOUT).await?.high_watermark;
+        if end.0 <= 0 {
+            return Err(ErrorCode::NotController);
+        }
+        let mut deadline = self.env.sleep(CATCH_UP_TIMEOUT);
         loop {
             let (changed, image) = (self.quorum.image_changed(), self.image());
             if image.end >= end {

@@ -3,12 +3,9 @@
 use std::time::Duration;
 
 use chronik_config::{Lookup, NoOverrides, TopicConfig};
-use chronik_runtime::peers::Purpose;
 use chronik_state::cluster::ConfigResource;
 use chronik_state::stop::{Obstacles, Voter};
 use chronik_types::NodeId;
-use chronik_wire::messages::DescribeQuorumRequest;
-use chronik_wire::messages::describe_quorum_request::{PartitionData, TopicData};
 use chronik_wire::messages::describe_quorum_response::ReplicaState;
 
 use super::Node;
@@ -21,8 +18,8 @@ impl Node {
     /// Describes what the node has yet to catch up with; `None` if it is in sync. Takes time in proportion to its
     /// replicas.
     ///
-    /// Partitions without a leader do not count, and a leader of the quorum is needed only to get here. So the nodes of
-    /// a cluster that starts as a whole do not wait for each other's readiness.
+    /// Partitions without a leader do not count, so a whole cluster can start at once. A node that has joined stays in
+    /// sync when the quorum loses its leader.
     pub fn lags_behind(&self) -> Option<String> {
         let cluster = &self.services.cluster;
         if !self.is_serving() && cluster.options.is_broker || self.is_leaving() || !cluster.has_caught_up() {
@@ -48,19 +45,14 @@ impl Node {
     /// Asks the active controller for the voters. Returns none if it does not answer.
     pub async fn voters(&self) -> Vec<Voter> {
         let cluster = &self.services.cluster;
-        let topic =
-            TopicData { topic_name: "__cluster_metadata".into(), partitions: vec![PartitionData::default()] };
-        let request = DescribeQuorumRequest { topics: vec![topic] };
-        let answer =
-            cluster.ask_controller(Purpose::Forwarding, QUORUM_TIMEOUT, request).await.unwrap_or_default();
+        let quorum = cluster.describe_quorum(QUORUM_TIMEOUT).await.unwrap_or_default();
         let image = cluster.image();
         let voter = |voter: &ReplicaState| Voter {
             id: voter.replica_id,
             last_caught_up: voter.last_caught_up_timestamp,
             is_fenced: image.state.broker(voter.replica_id).is_some_and(|broker| broker.fenced),
         };
-        let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        partitions.flat_map(|partition| &partition.current_voters).map(voter).collect()
+        quorum.current_voters.iter().map(voter).collect()
     }
 
     /// Returns what speaks against stopping this node now. Takes time in proportion to its replicas.
