@@ -135,7 +135,7 @@ fn settings(client: &mut Client, owners: &[Owner]) -> Result<Vec<u8>> {
 fn read_pages(id: NodeId, address: Option<Address>, files: &mut Files) {
     for (page, file) in PAGES {
         let address = address.as_ref().context("no broker has chronik.http.listener");
-        let body = Body { authorization: None, content_type: "text/plain", content: "".into() };
+        let body = Body::empty(None);
         let answer =
             address.and_then(|at| url::exchange("GET", &format!("http://{at}/{page}"), body, &NoOverrides));
         let is_silent = answer.is_err();

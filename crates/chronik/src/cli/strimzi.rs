@@ -55,7 +55,7 @@ fn start(dir: &Path) -> Result<()> {
 }
 
 fn probe(page: &str) -> Result<()> {
-    let body = Body { authorization: None, content_type: "text/plain", content: "".into() };
+    let body = Body::empty(None);
     let (status, text) =
         url::exchange("GET", &format!("http://127.0.0.1:{HTTP_PORT}/{page}"), body, &NoOverrides)?;
     ensure!(status == 200, "{}", String::from_utf8_lossy(&text).trim());

@@ -48,6 +48,11 @@ pub struct Body<'a> {
 }
 
 impl Body<'_> {
+    /// Creates what a GET sends: no content.
+    pub fn empty(authorization: Option<&str>) -> Body<'_> {
+        Body { authorization, content_type: JSON, content: Bytes::new() }
+    }
+
     /// Creates the body of an HTML form.
     pub fn form(authorization: &str, form: String) -> Body<'_> {
         Body { authorization: Some(authorization), content_type: FORM, content: form.into() }

@@ -89,10 +89,22 @@ impl Client {
         Error::check(format!("{verb} the transaction in {}-{}", open.topic, open.partition), code, None)
     }
 
-    /// Raises the log start offsets of a topic's partitions.
+    /// Raises the log start offsets of a topic's partitions. Thousands of them take several requests, so a failure may
+    /// leave only some of them raised.
     pub fn delete_records(&mut self, topic: &Topic, starts: &BTreeMap<i32, Offset>) -> Result<(), Error> {
-        let (indexes, timeout_ms) = (starts.keys().copied().collect::<Vec<_>>(), self.timeout_ms());
-        self.retry_at_leaders(topic, &indexes, |client, leaders| {
+        const PARTITIONS_MAX: usize = 1000;
+        let indexes: Vec<i32> = starts.keys().copied().collect();
+        indexes.chunks(PARTITIONS_MAX).try_for_each(|part| self.delete_at_once(topic, part, starts))
+    }
+
+    fn delete_at_once(
+        &mut self,
+        topic: &Topic,
+        part: &[i32],
+        starts: &BTreeMap<i32, Offset>,
+    ) -> Result<(), Error> {
+        let timeout_ms = self.timeout_ms();
+        self.retry_at_leaders(topic, part, |client, leaders| {
             for (leader, led) in leaders {
                 let partition = |index: &i32| DeleteRecordsPartition {
                     partition_index: PartitionIndex(*index),

@@ -13,8 +13,6 @@ use crate::visit::{Answer, Visit, link};
 
 /// In DeleteRecords, this offset stands for the high watermark.
 const HIGH_WATERMARK: Offset = Offset(-1);
-/// The most partitions in one request.
-const PARTITIONS_MAX: usize = 1000;
 
 /// Shows what would be lost and asks for confirmation.
 pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
@@ -51,8 +49,7 @@ pub(crate) fn empty(visit: &Visit) -> Result<Answer> {
     let mut client = visit.client();
     // This waits until every partition has a leader, so that the topic is not left half emptied.
     let topic = client.topic(name, false)?;
-    for partitions in topic.partitions.chunks(PARTITIONS_MAX) {
-        client.delete_records(&topic, &partitions.iter().map(|one| (one.index, HIGH_WATERMARK)).collect())?;
-    }
+    client
+        .delete_records(&topic, &topic.partitions.iter().map(|one| (one.index, HIGH_WATERMARK)).collect())?;
     Ok(Answer::Redirect(link("/topic", &[("name", name)])))
 }

@@ -65,7 +65,7 @@ impl Kubernetes {
         let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
         let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
         let (token, ca) = (format!("Bearer {}", of_account("token")?), format!("{ACCOUNT}/ca.crt"));
-        let body = Body { authorization: Some(&token), content_type: "application/json", content: "".into() };
+        let body = Body::empty(Some(&token));
         let trust = BTreeMap::from([("ssl.truststore.location", ca.as_str())]);
         let (status, answer) =
             url::exchange("GET", &format!("https://{host}:{port}/api/v1/{path}"), body, &trust)?;
