@@ -159,6 +159,11 @@ pub fn move_one(arguments: &MoveOne, printer: &mut Printer) -> Result<()> {
     }
     let one = Move { name: name.clone(), from: placed.replicas.clone(), to: to.clone() };
     let mut plan = Plan::new(&observed, Vec::new(), Vec::from_iter((one.from != one.to).then_some(one)));
+    if execution.throttle.is_some() && plan.in_progress.iter().any(|other| *other != name) {
+        bail!(
+            "other partitions are being moved, and the end of this move would lift their throttle: wait for them"
+        );
+    }
     plan.in_progress.retain(|other| *other == name);
     plan.only = Some(name);
     let is_done = run(execution, &mut client, printer, (&observed, &plan), |_| ())?;
