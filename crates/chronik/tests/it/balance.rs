@@ -80,6 +80,10 @@ fn a_node_that_others_cannot_replace_is_not_drained() {
 
 /// Starts broker `id` of a cluster whose only controller, node 1, listens on `port`.
 fn member(root: &Path, id: i32, port: u16) -> Node {
+    member_with(root, id, port, &[])
+}
+
+fn member_with(root: &Path, id: i32, port: u16, more: &[&str]) -> Node {
     let (roles, listeners) = match id {
         1 => ("broker,controller", format!("PLAINTEXT://localhost:0,CONTROLLER://localhost:{port}")),
         _ => ("broker", "PLAINTEXT://localhost:0".to_owned()),
@@ -96,7 +100,7 @@ fn member(root: &Path, id: i32, port: u16) -> Node {
         // Small fetches, so that the throttle takes effect from the second fetch on.
         "replica.fetch.max.bytes=1000",
     ];
-    Node::start(&root.join(id.to_string()), &settings)
+    Node::start(&root.join(id.to_string()), &[&settings, more].concat())
 }
 
 #[test]
@@ -186,4 +190,23 @@ fn one_partition_moves_and_a_stopped_broker_is_unregistered() {
     wait_until("the refusal", || said("cluster unregister 2").contains("other brokers have their records"));
     assert!(run("cluster move orders-0 --to 1 --execute").status.success());
     assert_eq!(one.run(&["consume", "orders"], ""), "a\n");
+}
+
+#[test]
+fn a_restarted_broker_is_in_sync_and_leads_again_long_before_the_periodic_check() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(1)[0]);
+    let one = member_with(dir.path(), 1, port, &["auto.leader.rebalance.enable=true"]);
+    let two = member(dir.path(), 2, port);
+    let leader = || {
+        let described = one.run(&["topic", "describe", "orders", "-o", "json"], "");
+        serde_json::from_str::<Value>(&described).unwrap()[0]["partitions"][0]["leader"].clone()
+    };
+    one.run(&["topic", "create", "orders", "-r", "2"], "");
+    one.run(&["cluster", "move", "orders-0", "--to", "2,1", "--execute"], "");
+    two.stop();
+    wait_until("the other broker leads", || leader() == 1);
+    assert!(one.page("/can-stop").contains("would go offline: wait for broker 2"));
+    let two = member(dir.path(), 2, port);
+    wait_until("it is in sync", || two.page("/readyz/in-sync").ends_with("in sync\n"));
+    wait_until("it leads again", || leader() == 2);
 }
