@@ -1,6 +1,6 @@
 //! `chronik cluster can-stop`: whether the quorum and every partition can do without a node.
 //!
-//! It asks only what any client can, so it works for Kafka's nodes too.
+//! It uses only Kafka's own requests.
 
 use std::time::{Duration, Instant};
 
