@@ -17,7 +17,7 @@ from harness.options import sized
 pytestmark = pytest.mark.chronik_only
 PAGE = install.ROOT / "docs/operate/tiered-storage.md"
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.M | re.S)
-SIZE = re.compile(r"\d+ segments?, [\d.]+ kB")
+SIZE = re.compile(r"\d+ segments?, [\d.]+ KiB")
 
 
 def test_a_topic_is_uploaded_read_restored_and_recalled(servers):
