@@ -99,7 +99,7 @@ class Release:
 
 @pytest.fixture
 def release(servers, kubelet, request):
-    return Release(servers, kubelet, request.node.name.replace("_", "-")[5:25].strip("-"))
+    return Release(servers, kubelet, re.sub(r"[\W_]+", "-", request.node.name)[5:25].strip("-"))
 
 
 def test_generated_files_are_current(plane):
