@@ -15,6 +15,8 @@ from confluent_kafka import Consumer, KafkaException, Producer
 config, source, sink = json.loads(sys.argv[1]), *sys.argv[2:]
 config |= {"reconnect.backoff.max.ms": 200, "retry.backoff.max.ms": 200, "broker.address.ttl": 0, "log_level": 0,
            "socket.connection.setup.timeout.ms": 1000, "socket.timeout.ms": 5000, "request.timeout.ms": 5000}
+# With its default, librdkafka 2.16 can hang in a transaction, with Kafka too.
+config["metadata.recovery.strategy"] = "none"
 # Numbers start here, so that those of an earlier run can be told apart.
 BASE = time.time_ns()
 stopping, written = threading.Event(), threading.Event()
