@@ -14,9 +14,14 @@ pub(super) fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)
 }
 
+/// CRC-32C of bytes that come in pieces.
+pub(crate) fn crc_digest() -> crc_fast::Digest {
+    crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi)
+}
+
 /// CRC-32C of `a ++ b`.
 pub(super) fn crc32c_of_both(a: &[u8], b: &[u8]) -> u32 {
-    let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
+    let mut digest = crc_digest();
     digest.update(a);
     digest.update(b);
     digest.finalize() as u32

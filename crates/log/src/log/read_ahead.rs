@@ -1,7 +1,7 @@
 //! Reads ahead of a reader that goes through a segment which is not cached, so that the disk works while a response is
 //! being sent.
 //!
-//! The job leaves the batches in the page cache, with their checksums verified, and holds one batch at a time. It reads
+//! The job leaves the batches in the page cache, with their checksums verified, and holds one chunk at a time. It reads
 //! in order and waits for each read. Asking the kernel for the whole range at once would fill the disk's queue, and
 //! every sync would wait behind it.
 
@@ -12,12 +12,12 @@ use super::read::{Plan, ReadSlice, Start};
 use crate::files::Files;
 use crate::segment::{BatchScan, SegmentFiles};
 
-/// How many reads of the current size the job gets ahead.
-const READS_AHEAD: usize = 2;
-/// The limits of that distance, in bytes.
+/// How many reads of the current size a job covers. The next job begins when the reader gets to them.
+const READS_AHEAD: usize = 4;
+/// The limits of that size, in bytes.
 const AHEAD_MIN: usize = 256 << 10;
 const AHEAD_MAX: usize = 8 << 20;
-/// How much is read at a time, unless a batch is larger.
+/// How much is read at a time. It fits into the processor's cache, where it is verified.
 const CHUNK: usize = 128 << 10;
 
 /// A job that brings batches into the page cache and verifies them.
@@ -45,8 +45,8 @@ impl ReadSlice {
         let plan = self.plan.as_ref()?;
         let prepared = plan.prepared()?;
         let ahead = (READS_AHEAD * self.size_hint()).clamp(AHEAD_MIN, AHEAD_MAX);
-        let end = (prepared.start as usize + self.size_hint() + ahead).min(plan.end as usize) as u32;
-        let is_due = prepared.len() < self.size_hint() + ahead * 3 / 4 && prepared.end < end;
+        let end = (prepared.end as usize + ahead.max(self.size_hint())).min(plan.end as usize) as u32;
+        let is_due = prepared.len() < self.size_hint() + ahead && prepared.end < end;
         is_due.then(|| ReadAhead {
             files: Arc::clone(&plan.files),
             segment: Arc::clone(&plan.segment),
@@ -75,10 +75,9 @@ impl ReadAhead {
         let mut scan = BatchScan::new(&*log, start, self.size).in_chunks_of(CHUNK);
         let mut verified = start;
         while verified < end
-            && let Ok(Some((_, batch))) = scan.next()
-            && batch.verify_crc().is_ok()
+            && let Some(next) = scan.skip_intact()
         {
-            verified += batch.as_bytes().len() as u32;
+            verified = next;
         }
         readers.note_verified(start..verified, self.truncations);
     }
@@ -129,6 +128,21 @@ mod tests {
             plan(&log, from).load().unwrap();
         }
         assert!((2..8).contains(&jobs), "{jobs}");
+    }
+
+    #[test]
+    fn a_batch_is_verified_in_chunks_of_any_size() {
+        let (disk, log) = filled();
+        let size = plan(&log, 0).load().unwrap().len();
+        disk.flip(&log.file_of(Offset(0)), 3 * size - 1, 0);
+        let file = log.segments[0].files.log(&log.files).unwrap();
+        for chunk in [1, 100, size - 1, size, size + 1, 5 * size] {
+            let mut scan = BatchScan::new(&*file, 0, log.segments[0].size).in_chunks_of(chunk);
+            assert_eq!(
+                [(); 3].map(|()| scan.skip_intact()),
+                [Some(size as u32), Some(2 * size as u32), None]
+            );
+        }
     }
 
     #[test]

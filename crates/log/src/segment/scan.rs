@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::batch::{BatchError, Entry, HEADER_LEN, Header, Message, OwnedHeader};
+use crate::batch::{ATTRIBUTES_AT, BatchError, Entry, HEADER_LEN, Header, Message, OwnedHeader, crc_digest};
 use crate::disk::File;
 
 /// How much is read at a time when only headers are wanted, in bytes: several small batches, and not much of a large
@@ -145,6 +145,28 @@ impl<'a> BatchScan<'a> {
         let from = (position - self.buffer_at) as usize;
         let entry = Entry::parse(&self.buffer[from..]).map_err(bad)?;
         Ok(Some((position, entry)))
+    }
+
+    /// Verifies the next batch a chunk at a time, and returns the position after it. Returns `None` at the end, or if the
+    /// batch is damaged or cannot be read. The scan cannot go on then.
+    pub(crate) fn skip_intact(&mut self) -> Option<u32> {
+        let available = self.end.saturating_sub(self.position) as usize;
+        self.fill(HEADER_LEN.min(available)).ok()?;
+        let Some(header) = Header::parse(self.rest()).ok().filter(|header| header.size() > self.rest().len())
+        else {
+            self.next().ok()??.1.verify_crc().ok()?;
+            return Some(self.position);
+        };
+        let (stored, mut digest) = (header.crc(), crc_digest());
+        let end = (header.size() <= available).then(|| self.position + header.size() as u32)?;
+        self.position += ATTRIBUTES_AT as u32;
+        while self.position < end {
+            self.fill(1).ok()?;
+            let piece = self.rest().chunks((end - self.position) as usize).next()?;
+            digest.update(piece);
+            self.position += piece.len() as u32;
+        }
+        (digest.finalize() as u32 == stored).then_some(end)
     }
 
     fn rest(&self) -> &[u8] {
