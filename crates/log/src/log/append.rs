@@ -137,7 +137,7 @@ impl Log {
     /// Checks a batch against the producer state (`UnifiedLog.analyzeAndValidateProducerState`). Returns `Some` if it
     /// is a duplicate.
     fn check_producer(
-        &self,
+        &mut self,
         header: Header<'_>,
         marker: Option<EndTxnMarker>,
         origin: Origin,
@@ -151,7 +151,10 @@ impl Log {
             return Ok(None);
         }
         match origin {
-            Origin::Client => Ok(self.producers.check(header, self.end)?),
+            Origin::Client => self.producers.check(header, self.end).or_else(|_| {
+                self.reload_retried(header)?;
+                Ok(self.producers.check(header, self.end)?)
+            }),
             Origin::Coordinator => Ok(self.producers.check_coordinator(header, self.end).map(|()| None)?),
         }
     }

@@ -30,6 +30,7 @@ mod read;
 mod read_ahead;
 mod recover;
 mod retention;
+mod retries;
 mod roll;
 mod small_files;
 mod sync;

@@ -25,10 +25,6 @@ use crate::error::LogError;
 use crate::producers::{Producers, marker_of};
 use crate::segment::{BatchScan, HeaderScan, Kind, MemoryIndex, ScanError};
 
-/// How many bytes below a snapshot are scanned to rebuild duplicate detection: about what a few producers can have in
-/// flight.
-const DUPLICATES_WINDOW: u32 = 4 << 20;
-
 /// The number of bytes rewritten at a time.
 const REWRITE_CHUNK: usize = 1 << 20;
 
@@ -83,7 +79,6 @@ impl Log {
         self.end = from;
         self.epochs.truncate_from_end(from);
         self.load_producers(&listing.snapshots, from, open.now)?;
-        self.remember_duplicates(&listing.snapshots, from)?;
         for at in first.. {
             if at >= self.segments.len() {
                 break;
@@ -393,28 +388,6 @@ impl Log {
             // Use the file length: during recovery, a segment's size covers only its trusted prefix.
             let len = log.len().context("get the size of", &path)?.min(i32::MAX as u64) as u32;
             replay_batches(&mut self.producers, &*log, floor..len, from..to).context("read", &path)?;
-        }
-        Ok(())
-    }
-
-    /// Reloads the batches just below the producer snapshot for duplicate detection. A snapshot holds only each
-    /// producer's last batch, but a producer may retry up to five.
-    fn remember_duplicates(&mut self, snapshots: &[Offset], end: Offset) -> Result<(), LogError> {
-        let Some(&snapshot) = snapshots.iter().filter(|&&offset| offset <= end).max() else { return Ok(()) };
-        let files = self.files.clone();
-        let before = self.segments.partition_point(|segment| segment.base() < snapshot);
-        let Some(segment) = before.checked_sub(1).and_then(|at| self.segments.get(at)) else { return Ok(()) };
-        if self.producers.is_empty() {
-            return Ok(());
-        }
-        let path = segment.files.path(Kind::Log);
-        let log = segment.files.log(&files).context("open", &path)?;
-        let len = log.len().context("get the size of", &path)?.min(i32::MAX as u64) as u32;
-        let position = segment.floor_near(&files, snapshot, DUPLICATES_WINDOW).context("read", &path)?;
-        let headers = HeaderScan::new(&*log, position, len).map_while(|found| Some(found.ok()?.1));
-        let headers: Vec<_> = headers.take_while(|header| header.view().base_offset() < snapshot).collect();
-        for header in headers.iter().rev() {
-            self.producers.remember_older(header.view());
         }
         Ok(())
     }

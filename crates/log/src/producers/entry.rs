@@ -34,6 +34,10 @@ impl AppendedBatch {
         }
     }
 
+    fn first_offset(&self) -> Offset {
+        self.last_offset.plus(-i64::from(self.offset_delta))
+    }
+
     fn first_sequence(&self) -> i32 {
         (i64::from(self.last_sequence) - i64::from(self.offset_delta)).rem_euclid(1 << 31) as i32
     }
@@ -44,6 +48,8 @@ pub(super) struct Producer {
     pub(super) epoch: ProducerEpoch,
     /// The producer's last batches in the current epoch, oldest first.
     pub(super) batches: VecDeque<AppendedBatch>,
+    /// Whether it was loaded from a file, and the log has not been searched for its earlier batches since.
+    pub(super) may_lack_batches: bool,
     pub(super) last_timestamp: Millis,
     pub(super) coordinator_epoch: i32,
     pub(super) txn_first_offset: Option<Offset>,
@@ -58,6 +64,7 @@ impl Producer {
         Producer {
             epoch,
             batches: VecDeque::new(),
+            may_lack_batches: false,
             last_timestamp: Millis::NONE,
             coordinator_epoch: -1,
             txn_first_offset: None,
@@ -79,7 +86,7 @@ impl Producer {
         let (first, last) = (header.base_sequence(), header.last_sequence());
         let same = |batch: &&AppendedBatch| batch.first_sequence() == first && batch.last_sequence == last;
         self.batches.iter().find(same).map(|batch| Duplicate {
-            first_offset: batch.last_offset.plus(-i64::from(batch.offset_delta)),
+            first_offset: batch.first_offset(),
             last_offset: batch.last_offset,
             timestamp: batch.timestamp,
         })
@@ -125,6 +132,7 @@ impl Producer {
     fn enter_epoch(&mut self, epoch: ProducerEpoch) {
         if epoch != self.epoch {
             self.batches.clear();
+            self.may_lack_batches = false;
             self.epoch = epoch;
         }
     }
@@ -151,6 +159,14 @@ impl Producer {
         self.coordinator_epoch = coordinator_epoch;
         self.last_timestamp = header.max_timestamp();
         self.txn_first_offset.take()
+    }
+
+    /// Returns the first offset of the oldest known batch, if `header` may repeat an earlier one that is to be known.
+    pub(super) fn omitted_before(&self, header: Header<'_>) -> Option<Offset> {
+        let oldest = self.batches.front()?;
+        let has_room = self.may_lack_batches && self.batches.len() < BATCHES_MAX;
+        let is_earlier = oldest.first_sequence().wrapping_sub(header.base_sequence()) & i32::MAX < 1 << 30;
+        (has_room && is_earlier && header.producer_epoch() == self.epoch).then(|| oldest.first_offset())
     }
 
     pub(super) fn remember_older(&mut self, header: Header<'_>) {

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use chronik_types::{Millis, Offset, ProducerEpoch, ProducerId, Sparse};
 
-use crate::batch::{EndTxnMarker, Entry, Header};
+use crate::batch::{EndTxnMarker, Entry, Header, OwnedHeader};
 use crate::index::AbortedTxn;
 use entry::Producer;
 pub use error::ProducerError;
@@ -63,10 +63,6 @@ pub(crate) struct Producers {
 }
 
 impl Producers {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.entries.is_empty()
-    }
-
     pub(crate) fn contains(&self, id: ProducerId) -> bool {
         self.entries.contains_key(&id)
     }
@@ -132,14 +128,18 @@ impl Producers {
         (!marker.commit).then_some(aborted)
     }
 
-    /// Adds a batch from below the loaded snapshot to its producer's duplicate detection window. Call this for the
-    /// newest batch first.
-    pub(crate) fn remember_older(&mut self, header: Header<'_>) {
-        if !header.is_control()
-            && let Some(entry) =
-                self.entries.get_mut().and_then(|entries| entries.get_mut(&header.producer_id()))
-        {
-            entry.remember_older(header);
+    /// Returns the offset before which the original of this batch would be, if a snapshot may have left it out.
+    pub(crate) fn omitted_before(&self, header: Header<'_>) -> Option<Offset> {
+        self.entries.get(&header.producer_id())?.omitted_before(header)
+    }
+
+    /// Completes a producer's duplicate detection window with its earlier data batches, given newest first.
+    pub(crate) fn remember_older(&mut self, id: ProducerId, headers: &[OwnedHeader]) {
+        if let Some(entry) = self.entries.get_mut().and_then(|entries| entries.get_mut(&id)) {
+            for header in headers {
+                entry.remember_older(header.view());
+            }
+            entry.may_lack_batches = false;
         }
     }
 

@@ -86,7 +86,15 @@ fn decode_entry(mut bytes: &[u8]) -> Option<(ProducerId, Box<Producer>)> {
     let batch = AppendedBatch { last_sequence, last_offset, offset_delta, timestamp: last_timestamp };
     let batches = if last_offset.0 >= 0 { VecDeque::from([batch]) } else { VecDeque::new() };
     let txn_first_offset = (txn_first_offset.0 >= 0).then_some(txn_first_offset);
-    Some((id, Box::new(Producer { epoch, batches, last_timestamp, coordinator_epoch, txn_first_offset })))
+    let producer = Producer {
+        epoch,
+        batches,
+        may_lack_batches: true,
+        last_timestamp,
+        coordinator_epoch,
+        txn_first_offset,
+    };
+    Some((id, Box::new(producer)))
 }
 
 fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {

@@ -46,6 +46,8 @@ fn read_producer(from: &mut &[u8]) -> Result<(ProducerId, Producer), TryGetError
     let mut producer = Producer::new(ProducerEpoch(from.try_get_i16()?));
     producer.last_timestamp = Millis(from.try_get_i64()?);
     producer.coordinator_epoch = from.try_get_i32()?;
+    // The state may have come from a snapshot before it was summarized.
+    producer.may_lack_batches = true;
     let count = from.try_get_u8()?;
     producer.batches.reserve_exact(count.into());
     for _ in 0..count {

@@ -197,7 +197,7 @@ fn a_snapshot_keeps_everything_but_older_batches() {
     assert!(check(&restored, &spec(7, 2, 2, 3).txn()).unwrap().is_some());
     // The batch before can be learned again from the log.
     assert_eq!(check(&restored, &spec(7, 3, 2, 0)), Err(ErrorCode::OutOfOrderSequenceNumber));
-    restored.remember_older(Header::parse(&spec(0, 3, 2, 0).bytes()).unwrap());
+    restored.remember_older(ProducerId(7), &[Header::parse(&spec(0, 3, 2, 0).bytes()).unwrap().into()]);
     assert!(check(&restored, &spec(7, 3, 2, 0)).unwrap().is_some());
     // An open transaction keeps its producer from expiring.
     let late = Producers::from_snapshot(&bytes, Millis(9000), 500).unwrap();

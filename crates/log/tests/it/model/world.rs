@@ -266,10 +266,6 @@ impl World {
     fn retry(&mut self, producer: i64, back: usize) {
         let of = |batch: &&Vec<u8>| header(batch).producer_id().0 == producer && !header(batch).is_control();
         let Some(batch) = self.batches.iter().rev().filter(of).nth(back).cloned() else { return };
-        // Only a producer's last batch is guaranteed to be remembered across a clean shutdown.
-        if back > 0 {
-            return;
-        }
         let original = header(&batch).base_offset();
         let mut again = revalidated(&batch);
         let epoch = self.epoch;
@@ -513,7 +509,7 @@ impl World {
             if let Some(sequence) = self.next_sequence(producer).checked_sub(1).filter(|&last| last >= 0) {
                 assert_eq!(known.map(|known| known.last_sequence), Some(sequence), "producer {producer}");
             }
-            self.retry(producer, 0);
+            (0..5).for_each(|back| self.retry(producer, back));
         }
     }
 

@@ -1,0 +1,102 @@
+//! Recognizes the retries of batches that were appended before the producer state was last loaded.
+//!
+//! A producer may retry its last five batches, but Kafka's producer snapshot holds only the last one. The others are
+//! looked up in the log when such a retry arrives, so that a start or a truncation reads nothing for them. This can wait
+//! for the disk, once for each producer that had several requests in flight at that time.
+
+use chronik_types::{Offset, ProducerId};
+
+use super::{Context, Log};
+use crate::batch::{Header, OwnedHeader};
+use crate::error::LogError;
+use crate::segment::{HeaderScan, Kind, ScanError};
+
+/// How many bytes before a producer's oldest known batch are searched: more than four batches of the default maximum
+/// size.
+const SEARCHED_BYTES: u32 = 5 << 20;
+
+impl Log {
+    /// Reloads the earlier batches of `header`'s producer, if it may be a retry of one that a snapshot has left out.
+    pub(super) fn reload_retried(&mut self, header: Header<'_>) -> Result<(), LogError> {
+        if let Some(end) = self.producers.omitted_before(header) {
+            let older = self.batches_before(header.producer_id(), end)?;
+            self.producers.remember_older(header.producer_id(), &older);
+        }
+        Ok(())
+    }
+
+    /// Returns the headers of a producer's data batches shortly before `end`, newest first.
+    fn batches_before(&self, producer: ProducerId, end: Offset) -> Result<Vec<OwnedHeader>, LogError> {
+        let (mut headers, mut left) = (Vec::new(), SEARCHED_BYTES);
+        for segment in self.segments.iter().rev().filter(|segment| segment.base() < end) {
+            let path = segment.files.path(Kind::Log);
+            let log = segment.files.log(&self.files).context("open", &path)?;
+            let from = segment.floor_near(&self.files, end, left).context("read the index of", &path)?;
+            let newer = headers.len();
+            for found in HeaderScan::new(&*log, from, segment.size) {
+                let header = match found {
+                    Ok((_, header)) if header.view().base_offset() < end => header,
+                    // Damage is reported by the read that meets it.
+                    Ok(_) | Err(ScanError::Bad { .. }) => break,
+                    Err(ScanError::Io(error)) => return Err(LogError::io("read", &path, error)),
+                };
+                left = left.saturating_sub(header.view().size() as u32);
+                if header.view().producer_id() == producer && !header.view().is_control() {
+                    headers.push(header);
+                }
+            }
+            headers[newer..].reverse();
+            if from > 0 || left == 0 {
+                break;
+            }
+        }
+        Ok(headers)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use chronik_types::{ErrorCode, LeaderEpoch, Millis, ProducerEpoch};
+
+    use super::*;
+    use crate::LogOptions;
+    use crate::batch::{BatchBuilder, Codec, Compression, NewRecord, Origin};
+    use crate::disk::memory::MemoryDisk;
+    use crate::files::Files;
+    use crate::log::tests::opening;
+
+    fn send(log: &mut Log, producer: i64, sequence: i32) -> Result<i64, ErrorCode> {
+        let builder = BatchBuilder::new(Compression::of(Codec::None));
+        let mut builder = builder.producer(ProducerId(producer), ProducerEpoch(0), sequence);
+        builder.push(NewRecord { timestamp: Millis(5), key: None, value: Some(&[1; 90]), headers: &[] });
+        let appended = log.append(&mut builder.build_validated(), LeaderEpoch(0), Origin::Client, Millis(5));
+        appended.map(|appended| appended.first_offset.0).map_err(|error| error.code())
+    }
+
+    #[test]
+    fn the_last_five_batches_can_be_retried_after_a_restart_and_after_a_truncation() {
+        let options = LogOptions { segment_bytes: 1000, index_interval_bytes: 100, ..LogOptions::default() };
+        for is_clean in [true, false] {
+            let disk = MemoryDisk::new(1);
+            let files = Files::new(Arc::new(disk.clone()), 8);
+            let mut log = Log::open(&files, opening(options.clone(), 0, 0, false)).unwrap().0;
+            for offset in 0..20 {
+                assert_eq!(send(&mut log, offset % 2, offset as i32 / 2), Ok(offset));
+            }
+            log.close().unwrap();
+            let mut log = Log::open(&files, opening(options.clone(), 0, 20, is_clean)).unwrap().0;
+            assert_eq!(
+                [5, 6, 7, 8, 9].map(|sequence| send(&mut log, 0, sequence)),
+                [10, 12, 14, 16, 18].map(Ok)
+            );
+            log.truncate_to(Offset(18), Millis(5)).unwrap();
+            assert_eq!(send(&mut log, 1, 4), Ok(9));
+
+            let before = disk.operations();
+            assert_eq!(send(&mut log, 1, 3), Err(ErrorCode::OutOfOrderSequenceNumber));
+            assert_eq!((disk.operations(), log.end_offset()), (before, Offset(18)));
+        }
+    }
+}
