@@ -61,7 +61,10 @@ impl Coordinator for Groups {
                 producer: Some(producer),
                 verification: Some(verification),
                 ..
-            }) if !partition.is_verified(producer.id, *verification) => Err(ErrorCode::InvalidTxnState),
+            }) => match partition.check_verified(producer.id, *verification) {
+                Err(ErrorCode::NotLeaderOrFollower) => Err(ErrorCode::NotCoordinator),
+                checked => checked,
+            },
             GroupRequest::EndTransaction(ending) => {
                 partition.end_verification(ending.producer.id, ending.below());
                 Ok(())

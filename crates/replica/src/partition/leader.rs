@@ -227,8 +227,8 @@ impl Partition {
             if header.is_control() && is_open && is_of_former_epoch {
                 return Err(Refusal::Code(ErrorCode::InvalidProducerEpoch));
             }
-            if !header.is_control() && !is_open && !state.may_begin(producer, verified) {
-                return Err(Refusal::Code(ErrorCode::InvalidTxnState));
+            if !header.is_control() && !is_open {
+                state.check_begin(producer, verified).map_err(Refusal::Code)?;
             }
             if origin == Origin::Client
                 && !is_open

@@ -5,6 +5,7 @@ mod marks;
 mod syncs;
 mod tiered;
 mod truncation;
+mod verification;
 
 use std::sync::Arc;
 use std::time::Duration;

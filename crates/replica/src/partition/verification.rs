@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use chronik_log::batch::Origin;
-use chronik_types::{LeaderEpoch, ProducerEpoch, ProducerId};
+use chronik_types::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId};
 
 use super::{Fence, Partition, State};
 
@@ -114,12 +114,17 @@ impl Partition {
         Some(verification)
     }
 
-    /// Whether a verification is still valid, that is, the transaction has not ended since the coordinator was asked.
-    pub fn is_verified(&self, producer: ProducerId, verification: Verification) -> bool {
+    /// Checks that a verification is still valid.
+    ///
+    /// # Errors
+    /// `INVALID_TXN_STATE` if the transaction has ended since the coordinator was asked, and `NOT_LEADER_OR_FOLLOWER` if
+    /// the leader epoch has changed.
+    pub fn check_verified(&self, producer: ProducerId, verification: Verification) -> Result<(), ErrorCode> {
         let state = self.state.lock();
-        let log = state.log.as_ref();
-        log.is_some_and(|log| log.has_transaction(producer, verification.producer_epoch))
-            || state.may_begin(producer, Some(Verified::ByCoordinator(verification)))
+        if state.log.as_ref().is_some_and(|log| log.has_transaction(producer, verification.producer_epoch)) {
+            return Ok(());
+        }
+        state.check_begin(producer, Some(Verified::ByCoordinator(verification)))
     }
 
     /// Invalidates the producer's verification if its epoch is below `below`, because the transaction is ending or the
@@ -150,20 +155,22 @@ impl State {
             && self.log.as_ref().is_some_and(|log| !log.has_producer(producer))
     }
 
-    /// Whether a batch with this verification may begin a transaction.
-    pub(super) fn may_begin(&self, producer: ProducerId, verified: Option<Verified>) -> bool {
+    /// Checks that a batch with this verification may begin a transaction.
+    pub(super) fn check_begin(
+        &self,
+        producer: ProducerId,
+        verified: Option<Verified>,
+    ) -> Result<(), ErrorCode> {
+        let pending = self.rare.verifications.under_way.get(&producer).map(|pending| pending.verification);
         match verified {
-            None => false,
-            Some(Verified::Disabled) => true,
-            Some(Verified::ByCoordinator(verification)) => {
-                verification.epoch == self.leader_epoch
-                    && self
-                        .rare
-                        .verifications
-                        .under_way
-                        .get(&producer)
-                        .is_some_and(|pending| pending.verification == verification)
+            Some(Verified::Disabled) => Ok(()),
+            // Another leader may have taken the marker. More often a reassignment has only raised the epoch, and the
+            // transaction is intact, so the producer is to retry.
+            Some(Verified::ByCoordinator(own)) if own.epoch != self.leader_epoch => {
+                Err(ErrorCode::NotLeaderOrFollower)
             }
+            Some(Verified::ByCoordinator(own)) if pending == Some(own) => Ok(()),
+            _ => Err(ErrorCode::InvalidTxnState),
         }
     }
 
