@@ -107,7 +107,7 @@ impl ActiveController {
         let waiting = self.returning.len();
         self.returning.retain(|id, since| {
             let is_active = state.broker(*id).is_some_and(|broker| broker.is_active());
-            let is_in_sync = is_active && state.lagging_replicas_of(*id).next().is_none();
+            let is_in_sync = is_active && state.load_of(*id).lagging == 0;
             *since = is_in_sync.then(|| since.unwrap_or(now));
             since.is_none_or(|since| now.saturating_sub(since) < RETURN_DELAY)
         });
@@ -369,6 +369,9 @@ impl Quorum {
         let timeout_ms = i64::try_from(state.controller_options.session_timeout_ms).unwrap_or(i64::MAX);
         let sessions = Sessions::start(machine.state(), timeout_ms, self.millis());
         let unfenced: Vec<_> = machine.state().brokers().filter(|broker| !broker.fenced).cloned().collect();
+        // The previous controller may have been waiting to give these brokers their leaderships back.
+        let idle = machine.state().brokers().filter(|broker| !machine.state().leads(broker.id));
+        let returning = idle.map(|broker| (broker.id, None)).collect();
         let leader = Leader::new(machine, elected.epoch, state.raft.log_end(), state.builder.end());
         state.controlling = Some(ActiveController {
             leader,
@@ -379,7 +382,7 @@ impl Quorum {
             since: self.env.elapsed(),
             meta_is_formed: false,
             balanced_at: self.env.elapsed(),
-            returning: BTreeMap::new(),
+            returning,
             unclean_at: self.env.elapsed(),
             tokens_at: self.env.elapsed(),
         });

@@ -173,7 +173,7 @@ async fn readyz(
 }
 
 async fn in_sync(State(node): State<Arc<Node>>) -> impl IntoResponse {
-    match in_turn(|| node.lags_behind()).await {
+    match node.lags_behind() {
         None => (StatusCode::OK, "in sync\n".to_owned()),
         Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }

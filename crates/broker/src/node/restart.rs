@@ -15,8 +15,7 @@ use crate::replicas::settings::with_layers;
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Node {
-    /// Describes what the node has yet to catch up with; `None` if it is in sync. Takes time in proportion to its
-    /// replicas.
+    /// Describes what the node has yet to catch up with; `None` if it is in sync.
     ///
     /// Partitions without a leader do not count, so a whole cluster can start at once. A node that has joined stays in
     /// sync when the quorum loses its leader.
@@ -28,7 +27,7 @@ impl Node {
         if cluster.options.is_controller && cluster.options.quorum.auto_join && !cluster.quorum.is_voter() {
             return Some("this controller is not a voter yet".to_owned());
         }
-        let lagging = cluster.image().state.lagging_replicas_of(self.id()).count();
+        let lagging = cluster.image().state.load_of(self.id()).lagging;
         (lagging > 0).then(|| format!("replicas that are not in sync: {lagging}"))
     }
 

@@ -177,6 +177,10 @@ fn check(state: &ClusterState) {
             replicas: all().filter(|p| p.replicas.contains(&id)).count(),
             led: led().count(),
             under_replicated: led().filter(|p| p.isr.len() < p.replicas.len()).count(),
+            lagging: all()
+                .filter(|p| p.has_leader() && p.replicas.contains(&id) && !p.isr.contains(&id))
+                .filter(|p| !p.rare.adding_replicas.contains(&id))
+                .count(),
         };
         assert_eq!(state.load_of(id), load);
     }

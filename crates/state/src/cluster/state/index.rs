@@ -25,6 +25,8 @@ pub struct BrokerLoad {
     pub led: usize,
     /// The partitions that it leads and whose ISR lacks a replica.
     pub under_replicated: usize,
+    /// The partitions in which it has yet to catch up with the leader, other than those that are being moved to it.
+    pub lagging: usize,
 }
 
 /// The secondary indexes of partitions.
@@ -44,6 +46,7 @@ struct OfBroker {
     replicas: PartitionSet,
     led: usize,
     under_replicated: usize,
+    lagging: usize,
 }
 
 /// The partitions of one word that enter a set, and those that leave it.
@@ -66,6 +69,7 @@ struct BrokerUpdate {
     replicas: Moves,
     led: isize,
     under_replicated: isize,
+    lagging: isize,
 }
 
 /// The effect on the indexes of changes to neighbouring partitions, which then share their lookups.
@@ -99,6 +103,10 @@ impl IndexUpdate {
                 let broker = self.broker(led.leader);
                 broker.led += sign;
                 broker.under_replicated += sign * isize::from(led.isr.len() < led.replicas.len());
+                for node in led.replicas.iter().filter(|node| !led.isr.contains(node)) {
+                    self.broker(*node).lagging +=
+                        sign * isize::from(!led.rare.adding_replicas.contains(node));
+                }
             }
         }
         let note = |moves: &mut Moves, belongs: fn(&Partition) -> bool| {
@@ -135,6 +143,7 @@ impl Index {
             apply(&mut broker.replicas, change.replicas);
             broker.led = broker.led.strict_add_signed(change.led);
             broker.under_replicated = broker.under_replicated.strict_add_signed(change.under_replicated);
+            broker.lagging = broker.lagging.strict_add_signed(change.lagging);
             if broker.replicas.is_empty() && broker.led == 0 {
                 self.by_broker.remove(id);
             }
@@ -167,6 +176,7 @@ impl ClusterState {
             replicas: broker.replicas.len(),
             led: broker.led,
             under_replicated: broker.under_replicated,
+            lagging: broker.lagging,
         })
     }
 
@@ -178,16 +188,6 @@ impl ClusterState {
     /// The partitions that a broker has a replica of, sorted by topic id and index.
     pub fn partitions_of(&self, broker: NodeId) -> impl Iterator<Item = Located<'_>> {
         self.partitions_of_any(&[broker], FIRST_KEY)
-    }
-
-    /// The partitions in which a broker has yet to catch up with the leader, other than those that are being moved to
-    /// it.
-    pub fn lagging_replicas_of(&self, broker: NodeId) -> impl Iterator<Item = Located<'_>> {
-        self.partitions_of(broker).filter(move |(_, _, partition)| {
-            partition.has_leader()
-                && !partition.isr.contains(&broker)
-                && !partition.rare.adding_replicas.contains(&broker)
-        })
     }
 
     /// The partitions from `first` on that any of the brokers has a replica of, sorted by topic id and index.
