@@ -77,6 +77,22 @@ def test_librdkafka_commits_aborts_and_sends_offsets(broker):
     assert [message.value() for message in read_committed(broker.bootstrap, topic)] == [b"0", b"2"]
 
 
+@pytest.mark.long
+@pytest.mark.chronik_only
+def test_a_stopping_coordinator_gives_librdkafka_time_to_find_the_next(servers):
+    cluster = servers.cluster({**REPLICATED, "broker.heartbeat.interval.ms": 2000}).start()
+    topic = create_topic(cluster.bootstrap, "moved", replicas=3)
+    coordinator = cluster.nodes[client.coordinator_of(cluster.bootstrap, topic)]
+    client.wait_in_sync(cluster)
+    producer = open_transaction(cluster.bootstrap, topic)
+    with contextlib.closing(client.consumer(cluster.bootstrap, **{"group.id": topic})) as consumer:
+        producer.send_offsets_to_transaction([TopicPartition(topic, 0, 1)], consumer.consumer_group_metadata())
+    began = time.monotonic()
+    coordinator.stop()
+    assert time.monotonic() - began >= 2
+    assert not any("a broker is lost" in node.output() for node in cluster.nodes.values())
+
+
 def test_librdkafka_producer_fences_its_predecessor(broker):
     topic = unique("fenced")
     predecessor = open_transaction(broker.bootstrap, topic)

@@ -34,6 +34,8 @@ use crate::start_error::StartError;
 const BACKOFF: Duration = Duration::from_millis(50);
 /// The longest a controlled shutdown waits for other brokers to take over.
 const LEAVE_MAX: Duration = Duration::from_secs(30);
+/// The longest a broker that has handed over its partitions waits for clients to notice.
+const LINGER_MAX: Duration = Duration::from_secs(2);
 
 /// What a node needs for its membership in the cluster.
 pub(crate) struct Lifecycle {
@@ -60,6 +62,8 @@ enum DesiredState {
     StayFenced,
     Serve,
     Leave,
+    /// Like `Leave`, and the next heartbeat may take longer than the failure timeout.
+    Linger,
 }
 
 impl Lifecycle {
@@ -244,7 +248,7 @@ impl Lifecycle {
         });
         let reports_failure_first = is_news && failed.len() < self.replicas.broker_dirs().count();
         let cannot_serve = reports_failure_first || self.cluster.health.is_suspended();
-        let failure_timeout = self.announced_timeout();
+        let failure_timeout = self.announced_timeout().filter(|_| desired != DesiredState::Linger);
         let report = self.cluster.health.own_report.lock().clone();
         let request = BrokerHeartbeatRequest {
             broker_id: self.cluster.node_id(),
@@ -252,7 +256,7 @@ impl Lifecycle {
             current_metadata_offset: Offset(self.cluster.images.end().0 - 1),
             want_fence: desired == DesiredState::StayFenced
                 || (desired == DesiredState::Serve && cannot_serve),
-            want_shut_down: desired == DesiredState::Leave,
+            want_shut_down: matches!(desired, DesiredState::Leave | DesiredState::Linger),
             offline_log_dirs: failed,
             cordoned_log_dirs: self.cordoned_log_dirs(&image),
             clock_ms: self.cluster.env.now().0,
@@ -424,14 +428,20 @@ impl Lifecycle {
     }
 
     /// Performs a controlled shutdown: hands partition leadership to other brokers, then resigns from leading the
-    /// quorum.
-    pub(crate) async fn leave(&self) {
+    /// quorum. If it `lingers`, the broker stays unfenced for a heartbeat interval in between, and redirects its clients.
+    pub(crate) async fn leave(&self, lingers: bool) {
         self.readiness.reached(Stage::Leaving);
         self.cluster.quorum.leave();
         let others = self.cluster.has_other_active_broker();
         if self.cluster.options.is_broker && self.cluster.options.controlled_shutdown && others {
             let deadline = self.cluster.env.elapsed() + LEAVE_MAX;
             tracing::info!("stopping: handing over partitions");
+            if lingers
+                && self.send_heartbeat(DesiredState::Linger).await.is_some_and(|answer| !answer.is_fenced)
+            {
+                let interval = Duration::from_millis(self.cluster.options.heartbeat_interval_ms);
+                self.cluster.env.sleep(interval.min(LINGER_MAX)).await;
+            }
             while self.cluster.env.elapsed() < deadline {
                 let heard = self.send_heartbeat(DesiredState::Leave).await;
                 if heard.as_ref().is_some_and(|answer| answer.should_shut_down) {

@@ -80,6 +80,9 @@ async fn commit(
 ) -> Result<Vec<ErrorCode>, ErrorCode> {
     let version = context.header.version;
     let verification = verify(context.coordinators(), &body.group_id, (id, producer), version).await?;
+    if version < 5 {
+        *context.coordinators().last_txn_offset_commit.lock() = Some(context.cluster().env.elapsed());
+    }
     let commit = OffsetCommit { body, version, producer: Some(producer), verification };
     OffsetCommit::reply(context.coordinators().ask_group(&context.client, commit.into()).await?)
 }

@@ -38,6 +38,17 @@ pub(crate) struct Coordinators {
     pub(crate) producer_ids: ProducerIds,
     pub(crate) producer_connections: producer_connections::ProducerConnections,
     pub(crate) share_state_outboxes: share_state::remote::Outboxes,
+    /// When a producer last committed offsets here with the transaction protocol before KIP-890, by `Env::elapsed`.
+    pub(crate) last_txn_offset_commit: parking_lot::Mutex<Option<std::time::Duration>>,
+}
+
+impl Coordinators {
+    /// Whether producers should get `NOT_COORDINATOR` from this broker before it stops. librdkafka looks for another
+    /// group coordinator reliably only after that error (its issue 5511).
+    pub(crate) fn has_clients_to_redirect(&self) -> bool {
+        let last = *self.last_txn_offset_commit.lock();
+        last.is_some_and(|at| self.cluster.env.elapsed().saturating_sub(at).as_secs() < 5)
+    }
 }
 
 /// The broker-side hooks needed to run a coordinator. Each coordinator has a row in [`table`].

@@ -289,6 +289,7 @@ impl Node {
             engine,
             producer_ids: ProducerIds::default(),
             producer_connections: ProducerConnections::default(),
+            last_txn_offset_commit: Default::default(),
             share_state_outboxes: Outboxes::default(),
         });
         let services = Arc::new(Services {
@@ -341,7 +342,7 @@ impl Node {
     /// before [`Node::stop`], while the listeners are still served.
     pub async fn leave(&self) {
         let Services { cluster, replicas, coordinators, .. } = &*self.services;
-        self.lifecycle.leave().await;
+        self.lifecycle.leave(coordinators.has_clients_to_redirect()).await;
         coordinators.engine.stop().await;
         closing::close_logs(&cluster.env, &replicas.checkpoints).await;
     }
