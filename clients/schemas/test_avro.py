@@ -45,16 +45,6 @@ def assert_no_differences(differences):
         pytest.fail(f"{len(differences)} answers differ:\n{shown}")
 
 
-def is_known_difference(java, ours):
-    """Java throws in two places where we answer.
-
-    It cannot check an object as the default of a union if the enclosing record comes before the branch that fits. And
-    it looks at the fields of a union's branch whose name does not match, and gives up if their aliases are ambiguous.
-    """
-    same_texts = all(java.get(role) == ours.get(role) for role in ("reader", "writer"))
-    return "fields not set yet" in java.get("error", "") or same_texts and java.get("kinds") == [""]
-
-
 def test_texts_and_verdicts_are_javas(ask, rng):
     def question():
         generator = Generator(rng)
@@ -69,11 +59,7 @@ def test_texts_and_verdicts_are_javas(ask, rng):
     while seen["pairs"] < COUNT:
         for asked, java, ours in ask([question() for _ in range(2 * COUNT)]):
             seen.update(["pairs", *(set(java["kinds"]) or ["compatible"])] if "kinds" in java else ["refused"])
-            if essence(java) == essence(ours):
-                continue
-            if is_known_difference(java, ours):
-                seen["known differences"] += 1
-            else:
+            if essence(java) != essence(ours):
                 differences.append((asked, java, ours))
     print(dict(seen))
     assert_no_differences(differences)

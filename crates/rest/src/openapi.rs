@@ -13,7 +13,7 @@ fn details() -> Members {
     let Ok(Json::Object(details)) = Json::parse(include_str!("openapi.json")) else {
         unreachable!("a test reads it")
     };
-    details
+    *details
 }
 
 fn operations() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
@@ -73,8 +73,8 @@ pub(crate) fn description() -> Json {
             methods.insert(method.to_lowercase(), operation(path, summary, detail));
         }
     }
-    description.insert("paths".to_owned(), Json::Object(paths));
-    Json::Object(description)
+    description.insert("paths".to_owned(), Json::from(paths));
+    Json::from(description)
 }
 
 #[cfg(test)]

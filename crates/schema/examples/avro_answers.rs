@@ -18,7 +18,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         if let Err(error) = answer(&Json::parse(line)?, &mut members) {
             members.insert("error".to_owned(), error.to_string().into());
         }
-        writeln!(out, "{}", Json::Object(members))?;
+        writeln!(out, "{}", Json::from(members))?;
     }
     Ok(std::fs::write(answers, out)?)
 }

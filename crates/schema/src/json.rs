@@ -9,6 +9,8 @@ use indexmap::IndexMap;
 
 /// The deepest nesting of arrays and objects that is parsed. It bounds the stack of code that walks a value.
 pub const DEPTH_MAX: usize = 200;
+/// How many bytes of a string with escapes are copied at a time.
+const STRING_BLOCK: usize = 500;
 
 /// The members of an object, in the order of their first appearance. Equality ignores that order.
 pub type Members = IndexMap<String, Json>;
@@ -22,7 +24,8 @@ pub enum Json {
     Number(String),
     String(String),
     Array(Vec<Json>),
-    Object(Members),
+    /// Boxed, because a map would more than double the size of every value.
+    Object(Box<Members>),
 }
 
 /// Why a text is not JSON. Lines and columns count from 1.
@@ -50,7 +53,7 @@ impl Json {
     }
 
     pub fn parse_with(text: &str, leniency: Leniency) -> Result<Json, SyntaxError> {
-        let mut parser = Parser { text, at: 0, leniency };
+        let mut parser = Parser { text, leniency, ..Parser::default() };
         let value = parser.value(0)?;
         parser.leniency.comments = false;
         if !leniency.trailing_text && parser.peek()?.is_some() {
@@ -61,13 +64,13 @@ impl Json {
 
     /// Parses the value at the start of `text`, and returns it with what follows it.
     pub fn parse_first(text: &str) -> Result<(Json, &str), SyntaxError> {
-        let mut parser = Parser { text, at: 0, leniency: Leniency::default() };
+        let mut parser = Parser { text, ..Parser::default() };
         Ok((parser.value(0)?, parser.rest()))
     }
 
     /// Returns an object with these members.
     pub fn object<'a>(members: impl IntoIterator<Item = (&'a str, Json)>) -> Json {
-        Json::Object(members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
+        Json::from(members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect::<Members>())
     }
 
     /// Returns an array of these items.
@@ -165,6 +168,12 @@ impl From<String> for Json {
     }
 }
 
+impl From<Members> for Json {
+    fn from(members: Members) -> Json {
+        Json::Object(Box::new(members))
+    }
+}
+
 impl From<bool> for Json {
     fn from(value: bool) -> Json {
         Json::Bool(value)
@@ -219,11 +228,30 @@ fn needs_escape(byte: u8) -> bool {
     byte < 0x20 || byte == b'"' || byte == b'\\'
 }
 
+/// Copies the content of a string, up to its end or to an escape other than that of a quote. A schema inside a string has
+/// one of those every few bytes. Returns how many bytes were read and written.
+fn unescape_quotes(text: &[u8], into: &mut [u8]) -> (usize, usize) {
+    let mut rest = text;
+    for (written, slot) in into.iter_mut().enumerate() {
+        (*slot, rest) = match rest {
+            [byte, after @ ..] if !needs_escape(*byte) => (*byte, after),
+            [b'\\', b'"', after @ ..] => (b'"', after),
+            _ => return (text.len() - rest.len(), written),
+        };
+    }
+    (text.len() - rest.len(), into.len())
+}
+
+#[derive(Default)]
 struct Parser<'a> {
     text: &'a str,
-    /// The next byte. Always at a character boundary.
+    /// The next byte. Outside of strings, it is at a character boundary.
     at: usize,
     leniency: Leniency,
+    /// The members of the objects that are open, and the current string if it has escapes. Collecting them here lets
+    /// each value be allocated once, at its size.
+    members: Vec<(String, Json)>,
+    unescaped: Vec<u8>,
 }
 
 impl<'a> Parser<'a> {
@@ -237,14 +265,23 @@ impl<'a> Parser<'a> {
         SyntaxError { problem, line: 1 + before.matches('\n').count(), column: 1 + line.chars().count() }
     }
 
+    #[inline]
     fn take(&mut self, prefix: &str) -> bool {
-        let found = self.rest().starts_with(prefix);
+        let found = self.text.as_bytes()[self.at..].starts_with(prefix.as_bytes());
         self.at += if found { prefix.len() } else { 0 };
         found
     }
 
     /// Skips white space, and returns the byte that follows it.
+    #[inline]
     fn peek(&mut self) -> Result<Option<u8>, SyntaxError> {
+        match self.text.as_bytes().get(self.at) {
+            Some(..=b' ' | b'/') => self.skip_space(),
+            next => Ok(next.copied()),
+        }
+    }
+
+    fn skip_space(&mut self) -> Result<Option<u8>, SyntaxError> {
         loop {
             match self.text.as_bytes().get(self.at) {
                 Some(b' ' | b'\t' | b'\n' | b'\r') => self.at += 1,
@@ -294,9 +331,10 @@ impl<'a> Parser<'a> {
 
     fn object(&mut self, depth: usize) -> Result<Json, SyntaxError> {
         self.at += 1;
-        let mut members = Members::new();
+        let first = self.members.len();
+        self.members.reserve(8);
         while !self.next_is(b'}')? {
-            if !members.is_empty() && !self.next_is(b',')? {
+            if self.members.len() > first && !self.next_is(b',')? {
                 return Err(self.error("expected ',' or '}'"));
             }
             if self.peek()? != Some(b'"') {
@@ -306,9 +344,10 @@ impl<'a> Parser<'a> {
             if !self.next_is(b':')? {
                 return Err(self.error("expected ':'"));
             }
-            members.insert(name, self.value(depth)?);
+            let value = self.value(depth)?;
+            self.members.push((name, value));
         }
-        Ok(Json::Object(members))
+        Ok(self.members.drain(first..).collect::<Members>().into())
     }
 
     fn number(&mut self) -> Result<Json, SyntaxError> {
@@ -335,19 +374,34 @@ impl<'a> Parser<'a> {
 
     fn string(&mut self) -> Result<String, SyntaxError> {
         self.at += 1;
-        let mut text = String::new();
+        let rest = self.rest();
+        if let Some(len) = rest.bytes().position(needs_escape)
+            && rest.as_bytes()[len] == b'"'
+        {
+            self.at += len + 1;
+            return Ok(rest[..len].to_owned());
+        }
+        let (opening, mut len) = (self.at, 0);
         loop {
-            let plain = self.rest().bytes().position(needs_escape);
-            let plain = plain.ok_or_else(|| self.error("unclosed string"))?;
-            text.push_str(&self.rest()[..plain]);
-            self.at += plain;
+            // There is room for a block, and for one more character.
+            self.unescaped.resize(self.unescaped.len().max(len + STRING_BLOCK + 4), 0);
+            let (read, written) = unescape_quotes(
+                &self.text.as_bytes()[self.at..],
+                &mut self.unescaped[len..len + STRING_BLOCK],
+            );
+            (self.at, len) = (self.at + read, len + written);
             if self.take("\"") {
-                return Ok(text);
-            }
-            if !self.take("\\") {
+                return Ok(str::from_utf8(&self.unescaped[..len])
+                    .expect("only ASCII was replaced")
+                    .to_owned());
+            } else if self.take("\\") {
+                len += self.escape()?.encode_utf8(&mut self.unescaped[len..]).len();
+            } else if self.at == self.text.len() {
+                self.at = opening;
+                return Err(self.error("unclosed string"));
+            } else if written < STRING_BLOCK {
                 return Err(self.error("a control character in a string must be escaped"));
             }
-            text.push(self.escape()?);
         }
     }
 
@@ -396,6 +450,14 @@ mod tests {
         assert_eq!(value.to_string(), r#"{"z":{},"a":"ä\n\u001F/"}"#);
         assert_eq!(Json::parse("[2.50, 1e10]").unwrap().to_string(), "[2.50,1e10]");
         assert_eq!(format!("{:#}", Json::parse(r#"{"a":[1]}"#).unwrap()), "{\n  \"a\": [\n    1\n  ]\n}");
+    }
+
+    #[test]
+    fn a_block_of_a_string_may_end_anywhere() {
+        for len in STRING_BLOCK - 12..STRING_BLOCK + 2 {
+            let value = Json::from(format!("\"{}\u{1f6a2}\"\n\u{e4}", "a".repeat(len)));
+            assert_eq!(Json::parse(&value.to_string()), Ok(value));
+        }
     }
 
     #[test]

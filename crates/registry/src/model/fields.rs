@@ -145,6 +145,6 @@ impl Object {
 
 impl From<Object> for Json {
     fn from(object: Object) -> Json {
-        Json::Object(object.0)
+        Json::from(object.0)
     }
 }

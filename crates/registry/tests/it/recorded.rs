@@ -44,7 +44,7 @@ fn steady(value: &mut Json) {
                 !(matches!(&**name, "ts" | "createTs" | "updateTs") || is_association && name == "guid")
             });
             let code = members.get("error_code").and_then(Json::as_i64);
-            for (name, value) in members {
+            for (name, value) in &mut **members {
                 match &**name {
                     "message" if code.is_some_and(|code| code != 40901) => *value = Json::Null,
                     "message" | "messages" => *value = kinds(value),

@@ -60,9 +60,14 @@ pub(super) fn compare<'a>(
     writer: &'a Types,
     root: Pair,
 ) -> Result<Causes<'a>, TooComplex> {
-    let mut comparison = Comparison { reader, writer, causes: Causes::new(), budget: Budget::new(STEPS_MAX) };
-    comparison.is_compatible(root, 0)?;
-    Ok(comparison.causes)
+    let attempt = |tries_every_record, steps| {
+        let (causes, budget) = (Causes::new(), Budget::new(steps));
+        let mut comparison =
+            Comparison { reader, writer, causes, budget, tries_every_record, ambiguities: 0 };
+        comparison.is_compatible(root, 0)?;
+        Ok(comparison.causes)
+    };
+    attempt(true, STEPS_MAX / 5).or_else(|TooComplex| attempt(false, STEPS_MAX))
 }
 
 /// Returns the writer's fields that a reader's field matches by its name or an alias.
@@ -84,6 +89,10 @@ struct Comparison<'a> {
     writer: &'a Types,
     causes: Causes<'a>,
     budget: Budget,
+    /// Whether a record is also compared with the branches of a union that have another name, as in Java. They never
+    /// read it, but an ambiguous alias in one fails the comparison. That work is quadratic, so large unions go without.
+    tries_every_record: bool,
+    ambiguities: usize,
 }
 
 impl<'a> Comparison<'a> {
@@ -164,10 +173,12 @@ impl<'a> Comparison<'a> {
             if branch.kind.promotes(&written.kind) {
                 return Ok(None);
             }
-            if branch.kind.is_same_as(&written.kind) && branch.accepts_name_of(written) {
+            let (has_name, ambiguities) = (branch.accepts_name_of(written), self.ambiguities);
+            if branch.kind.is_same_as(&written.kind) && (has_name || self.tries_every_record) {
                 match self.inside(Step::ReaderBranch, Pair { reader, writer }, depth)? {
                     None => return Ok(None),
-                    cause => first = first.or(cause),
+                    cause if self.ambiguities > ambiguities => return Ok(cause),
+                    cause => first = first.or(cause.filter(|_| has_name)),
                 }
             }
         }
@@ -195,7 +206,10 @@ impl<'a> Comparison<'a> {
                         depth,
                     )?);
                 }
-                (Some(_), Some(_)) => causes.push(Cause::Ambiguous(name)),
+                (Some(_), Some(_)) => {
+                    self.ambiguities += 1;
+                    causes.push(Cause::Ambiguous(name));
+                }
             }
         }
         Ok(())

@@ -83,7 +83,7 @@ impl Decoder<'_> {
         let branch = branches[self.input.index(branches.len(), "union branch")?];
         Ok(match self.value(branch, depth)? {
             Json::Null => Json::Null,
-            value => Json::Object(Members::from([(self.name(self.types[branch].label())?, value)])),
+            value => Json::from(Members::from([(self.name(self.types[branch].label())?, value)])),
         })
     }
 
@@ -94,7 +94,7 @@ impl Decoder<'_> {
         for (name, field) in &record.fields {
             members.insert(name.clone(), self.value(field.ty, depth).map_err(|fault| fault.in_field(name))?);
         }
-        Ok(Json::Object(members))
+        Ok(Json::from(members))
     }
 
     fn array(&mut self, item: TypeId, depth: usize) -> Result<Json, Fault> {
@@ -119,6 +119,6 @@ impl Decoder<'_> {
             }
             self.input.end_block(&block)?;
         }
-        Ok(Json::Object(members))
+        Ok(Json::from(members))
     }
 }

@@ -3,7 +3,7 @@
 use super::name::{clip, in_field};
 use super::number;
 use super::types::{Budget, Field, Kind, TypeId, Types};
-use crate::json::DEPTH_MAX;
+use crate::json::{DEPTH_MAX, Members};
 use crate::{InvalidSchema, Json};
 
 /// The most work on all defaults of a schema. The default of a record takes in the defaults of its fields.
@@ -22,38 +22,62 @@ pub(super) fn check(types: &Types) -> Result<(), InvalidSchema> {
 }
 
 pub(super) fn check_field(types: &Types, field: &Field, budget: &mut Budget) -> Result<(), InvalidSchema> {
-    let Some(default) = field.default.as_ref().filter(|default| !fits(types, field.ty, default, 0, budget))
-    else {
-        return Ok(());
-    };
-    let problem = if budget.is_spent() {
-        "takes too long to check".to_owned()
-    } else {
-        format!("is not a value of type {}", types.describe(field.ty))
+    let Some(default) = &field.default else { return Ok(()) };
+    let problem = match check_value(types, field.ty, default, 0, budget) {
+        Ok(()) => return Ok(()),
+        Err(_) if budget.is_spent() => "takes too long to check".to_owned(),
+        Err(Misfit::Type) => format!("is not a value of type {}", types.describe(field.ty)),
+        Err(Misfit::OpenRecord(id)) => format!(
+            "is read as the enclosing record {}, which is not complete there: choose another \
+             default, or reorder the union",
+            clip(types[id].label())
+        ),
     };
     Err(InvalidSchema(format!("the default {} {problem}", clip(&default.to_string()))))
 }
 
-fn fits(types: &Types, id: TypeId, value: &Json, depth: usize, budget: &mut Budget) -> bool {
+/// Why a default is refused.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Misfit {
+    Type,
+    /// An object has met a record whose definition has not ended. Java then tries no other branch of a union.
+    OpenRecord(TypeId),
+}
+
+fn check_value(
+    types: &Types,
+    id: TypeId,
+    value: &Json,
+    depth: usize,
+    budget: &mut Budget,
+) -> Result<(), Misfit> {
     if !budget.spend(0) || depth > DEPTH_MAX {
-        return false;
+        return Err(Misfit::Type);
     }
-    let mut inner = |id: TypeId, value: &Json| fits(types, id, value, depth + 1, budget);
+    let mut inner = |id: TypeId, value: &Json| check_value(types, id, value, depth + 1, budget);
     match (types.kind(id), value) {
+        (Kind::Null, Json::Object(_)) if types[id].named.is_some() => Err(Misfit::OpenRecord(id)),
         (Kind::Null, Json::Null)
         | (Kind::Boolean, Json::Bool(_))
         | (Kind::Float | Kind::Double, Json::Number(_))
-        | (Kind::String | Kind::Bytes | Kind::Enum(_) | Kind::Fixed(_), Json::String(_)) => true,
-        (Kind::Int, Json::Number(text)) => text.parse::<i32>().is_ok(),
-        (Kind::Long, Json::Number(text)) => text.parse::<i64>().is_ok(),
-        (Kind::Array(item), Json::Array(items)) => items.iter().all(|value| inner(*item, value)),
-        (Kind::Map(item), Json::Object(members)) => members.values().all(|value| inner(*item, value)),
-        (Kind::Union(branches), _) => branches.iter().any(|&branch| inner(branch, value)),
-        (Kind::Record(record), Json::Object(members)) => record.fields.iter().all(|(name, field)| {
-            let value = budget.spend(name.len()).then(|| members.get(name).or(field.default.as_ref()));
-            value.flatten().is_some_and(|value| fits(types, field.ty, value, depth + 1, budget))
-        }),
-        _ => false,
+        | (Kind::String | Kind::Bytes | Kind::Enum(_) | Kind::Fixed(_), Json::String(_)) => Ok(()),
+        (Kind::Int, Json::Number(text)) if text.parse::<i32>().is_ok() => Ok(()),
+        (Kind::Long, Json::Number(text)) if text.parse::<i64>().is_ok() => Ok(()),
+        (Kind::Array(item), Json::Array(items)) => items.iter().try_for_each(|value| inner(*item, value)),
+        (Kind::Map(item), Json::Object(members)) => {
+            members.values().try_for_each(|value| inner(*item, value))
+        }
+        (Kind::Union(branches), _) => {
+            let mut checked = branches.iter().map(|&branch| inner(branch, value));
+            checked.find(|checked| *checked != Err(Misfit::Type)).unwrap_or(Err(Misfit::Type))
+        }
+        (Kind::Record(record), Json::Object(members)) => {
+            record.fields.iter().try_for_each(|(name, field)| {
+                let value = budget.spend(name.len()).then(|| members.get(name).or(field.default.as_ref()));
+                check_value(types, field.ty, value.flatten().ok_or(Misfit::Type)?, depth + 1, budget)
+            })
+        }
+        _ => Err(Misfit::Type),
     }
 }
 
@@ -85,7 +109,7 @@ pub(super) fn normalize(types: &Types, id: TypeId, value: &Json) -> Option<Json>
                 };
                 Some((name.clone(), value))
             };
-            members.iter().map(member).collect::<Option<_>>().map(Json::Object)
+            members.iter().map(member).collect::<Option<Members>>().map(Json::from)
         }
         _ => None,
     }

@@ -30,7 +30,7 @@ impl<'a> Examples<'a> {
             Kind::Float | Kind::Double => Some(Json::Number("1.5".to_owned())),
             Kind::Bytes | Kind::String => Some(Json::from("text")),
             Kind::Array(_) => Some(Json::Array(Vec::new())),
-            Kind::Map(_) => Some(Json::Object(Members::new())),
+            Kind::Map(_) => Some(Json::from(Members::new())),
             Kind::Fixed(size) => self.spend(*size).map(|()| Json::String("x".repeat(*size))),
             Kind::Enum(values) => self.string(values.symbols.first()?),
             Kind::Record(_) => self.record(id, None),
@@ -56,7 +56,7 @@ impl<'a> Examples<'a> {
             };
             members.insert(name.clone(), value);
         }
-        Some(Json::Object(members))
+        Some(Json::from(members))
     }
 
     /// Returns a union's value from the value of its branch.

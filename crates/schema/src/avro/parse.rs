@@ -3,6 +3,8 @@
 //! It accepts what Java's `Schema.Parser` accepts: comments, a name that is used before its definition, and
 //! a second, equal definition of a type. Attributes of the wrong JSON type are mostly ignored.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use indexmap::{IndexMap, IndexSet};
 
 use super::name::{self, Name, clip, in_field};
@@ -31,10 +33,17 @@ fn invalid<T>(problem: String) -> Parsed<T> {
 /// Parses the dependencies of a schema and then the schema, into one table.
 pub(super) struct Parser {
     types: Types,
-    /// The names that were used and are not defined yet. Each is a record without fields until then.
+    /// The names that were used and are not defined yet. As in Java, each has a record without fields as its
+    /// placeholder until the end of the text.
     undefined: IndexMap<String, TypeId>,
+    /// The type that each placeholder stands for.
+    defined_later: BTreeMap<TypeId, TypeId>,
     /// The entries that the primitive types without properties share.
     primitives: Vec<TypeId>,
+    /// Whether the fields of the current record name a type whose definition has not ended, and the records of which that
+    /// was true. Java takes no second definition of those.
+    has_open_reference: bool,
+    unrepeatable: BTreeSet<TypeId>,
     name_bytes: usize,
     /// For checking defaults.
     budget: Budget,
@@ -54,7 +63,10 @@ impl Parser {
         Parser {
             types: Types { all: types.all[..count].to_vec(), by_name, dependency_count: count },
             undefined: IndexMap::new(),
+            defined_later: BTreeMap::new(),
             primitives: Vec::new(),
+            has_open_reference: false,
+            unrepeatable: BTreeSet::new(),
             name_bytes: 0,
             budget: Budget::new(defaults::STEPS_MAX),
             checks: Checks::Stored,
@@ -72,12 +84,29 @@ impl Parser {
         self.checks = checks;
         self.types.dependency_count = self.types.all.len();
         let root = self.any(&json, "")?;
+        self.replace_placeholders();
         match self.undefined.first() {
             None => Ok(root),
             Some((name, _)) => invalid(format!(
                 "type {} is not defined: correct its name, define it, or add a reference to its schema",
                 clip(name)
             )),
+        }
+    }
+
+    fn replace_placeholders(&mut self) {
+        let defined = std::mem::take(&mut self.defined_later);
+        let replace = |id: &mut TypeId| *id = defined.get(id).copied().unwrap_or(*id);
+        for ty in &mut self.types.all[self.types.dependency_count..] {
+            match &mut ty.kind {
+                Kind::Array(item) | Kind::Map(item) => replace(item),
+                Kind::Union(branches) => branches.iter_mut().for_each(replace),
+                Kind::Record(record) => record.fields.values_mut().for_each(|field| replace(&mut field.ty)),
+                _ => {}
+            }
+        }
+        for placeholder in defined.into_keys() {
+            self.types[placeholder] = Type::of(Kind::Null);
         }
     }
 
@@ -130,6 +159,7 @@ impl Parser {
         // Java knows a record only after its fields. Until then, only its own namespace finds it.
         let is_complete = |id: &&TypeId| !matches!(self.types.kind(**id), Kind::Null);
         let complete = inside.filter(is_complete).or(bare.filter(is_complete));
+        self.has_open_reference |= complete.is_none();
         let lenient = bare.filter(|_| self.checks == Checks::Stored);
         if let Some(&id) = complete.or(inside).or_else(|| self.undefined.get(key)).or(lenient) {
             return Ok(id);
@@ -177,13 +207,22 @@ impl Parser {
         let first = self.types.by_name.get(name.full()).copied();
         let id = first.unwrap_or_else(|| self.define(&ty));
         if matches!(keyword, "record" | "error") {
+            let outer = std::mem::take(&mut self.has_open_reference);
             let fields = self.fields(members, &name)?;
+            if std::mem::replace(&mut self.has_open_reference, outer) && self.checks == Checks::New {
+                self.unrepeatable.insert(id);
+            }
             ty.kind = Kind::Record(Box::new(Record { is_error: keyword == "error", fields }));
         }
         if first.is_none() {
             self.types[id] = ty;
         } else if !self.types.are_equal(&self.types[id], &ty) {
             return invalid(format!("type {} has two definitions that differ", clip(name.full())));
+        } else if self.unrepeatable.contains(&id) {
+            return invalid(format!(
+                "type {} is defined twice: write only its name the second time",
+                clip(name.full())
+            ));
         }
         Ok(id)
     }
@@ -230,9 +269,9 @@ impl Parser {
     /// Enters the name of a new type, and returns the entry that is to hold it.
     fn define(&mut self, ty: &Type) -> TypeId {
         let named = ty.named.as_ref().map(|named| Box::new(Named::bare(named.name.clone())));
-        let open = Type { named, ..Type::of(Kind::Null) };
-        let id = self.undefined.swap_remove(ty.label()).unwrap_or_else(|| self.add(Type::of(Kind::Null)));
-        self.types[id] = open;
+        let id = self.add(Type { named, ..Type::of(Kind::Null) });
+        self.defined_later
+            .extend(self.undefined.swap_remove(ty.label()).map(|placeholder| (placeholder, id)));
         self.types.by_name.insert(ty.label().to_owned(), id);
         id
     }

@@ -31,7 +31,7 @@ impl<'a> Hazards<'a> {
             }
             (Json::Object(now), Json::Object(before)) => {
                 self.required(now, before);
-                for (keyword, value) in now {
+                for (keyword, value) in &**now {
                     self.keyword(keyword, value, before.get(keyword));
                 }
             }
@@ -76,7 +76,7 @@ impl<'a> Hazards<'a> {
                 self.add("INTERPRETATION_CHANGED", problem);
             }
             (_, Json::Object(named)) if has_named_schemas(keyword) => {
-                for (name, now) in named {
+                for (name, now) in &**named {
                     self.inside(name, now, before.get(name).unwrap_or(&Json::Null));
                 }
             }

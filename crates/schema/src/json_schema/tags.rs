@@ -83,7 +83,7 @@ fn visit(schema: &Json, path: &mut String, kind: EntityKind, found: &mut Vec<Tag
             Some(items) if keyword == "items" => descend(&[word], items, EntityKind::Record),
             Some(Json::Object(named)) => {
                 let kind = if keyword == "properties" { EntityKind::Field } else { EntityKind::Record };
-                for (name, inner) in named {
+                for (name, inner) in &**named {
                     descend(&[word, name], inner, kind);
                 }
             }

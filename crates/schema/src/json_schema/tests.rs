@@ -291,3 +291,12 @@ fn comparison_ends_at_its_limits() {
     };
     assert_eq!(kinds(&branches(|n| n), &branches(|n| 2999 - n), Policy::Strict), ["SCHEMA_TOO_COMPLEX"]);
 }
+
+#[test]
+fn the_payloads_of_a_batch_share_their_limit() {
+    let (costly, mut allowance) =
+        (schema(&chain(12, "{'allOf':[NEXT,NEXT]}", "true")), crate::Allowance::default());
+    let passed = (0..1000).take_while(|_| costly.validate_within(&[], b"1", &mut allowance).is_ok()).count();
+    assert!((1..1000).contains(&passed), "{passed}");
+    assert_eq!(validate(&costly, "1"), "valid");
+}

@@ -35,7 +35,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         let level = members.shift_remove("compatibilityLevel").unwrap_or_default();
         members.insert("compatibility".to_owned(), arguments.compatibility.clone().map_or(level, Json::from));
         members.extend(arguments.strict.map(|is_strict| ("chronikStrict".to_owned(), is_strict.into())));
-        registry.call("PUT", &path, Some(&Json::Object(members)))?;
+        registry.call("PUT", &path, Some(&Json::from(members)))?;
         config = registry.call("GET", &in_force, None)?;
     }
     if printer.is_json() {

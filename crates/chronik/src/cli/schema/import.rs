@@ -156,7 +156,7 @@ fn apply(registry: &mut Registry, kind: &str, subject: &str, value: &Json) -> Re
     let mut members = value.as_object().context("it is no JSON object")?.clone();
     if kind == "association" {
         members.insert("associations".to_owned(), Json::array([value.clone()]));
-        return registry.call("POST", "/associations", Some(&Json::Object(members))).map(drop);
+        return registry.call("POST", "/associations", Some(&Json::from(members))).map(drop);
     }
     let path = format!("/{kind}/{}", escape(subject));
     // A registry reports these for the default context even if nobody has set them.
@@ -177,5 +177,5 @@ fn apply(registry: &mut Registry, kind: &str, subject: &str, value: &Json) -> Re
     if let Some(level) = members.shift_remove("compatibilityLevel") {
         members.insert("compatibility".to_owned(), level);
     }
-    registry.call("PUT", &format!("{path}?force=true"), Some(&Json::Object(members))).map(drop)
+    registry.call("PUT", &format!("{path}?force=true"), Some(&Json::from(members))).map(drop)
 }

@@ -55,7 +55,7 @@ fn says_why_a_schema_is_refused() {
         type Missing is not defined: correct its name, define it, or add a reference to its schema
         field Order.f: a union has two branches of type int
         field Order.f: the default null is not a value of type int
-        field Order.f: the default {"f":null} is not a value of type [null, Order]
+        field Order.f: the default {"f":null} is read as the enclosing record Order, which is not complete there: choose another default, or reorder the union
         field Order.f: enum E: the default B is not one of the symbols
         field Line.a-b: "a-b" is not a valid field name: use only A-Z, a-z, 0-9 and _, and do not start with a digit
         field Order.f: type Order has two definitions that differ
@@ -102,4 +102,19 @@ fn tags_are_added_listed_and_removed() {
     assert_eq!(edited.with_tags(&[], &tags).unwrap(), plain.text());
     let missing = plain.with_tags(&[tagged(EntityKind::Field, "Order.n")], &[]);
     assert_eq!(missing.unwrap_err().0, "the schema has no field Order.n");
+}
+
+#[test]
+fn what_java_refuses_about_unfinished_types_is_refused_only_in_a_new_schema() {
+    let node = record("Node", "{'name':'next','type':['null','Node']}");
+    let early =
+        record("Line", "{'name':'a','type':'Id'},{'name':'b','type':{'type':'fixed','name':'Id','size':1}}");
+    for (text, problem) in [
+        (format!("[{node},{}]", holding(&node)), "type Node is defined twice"),
+        (holding("['Order',{'type':'map','values':'int'}],'default':{}"), "the enclosing record Order"),
+        (holding(&format!("{early},'default':{{'a':'x','b':'y'}}")), "is not a value of type"),
+    ] {
+        assert!(try_parse(&text).unwrap_err().0.contains(problem), "{text}");
+        Schema::parse(&quoted(&text), &[], Checks::Stored).unwrap();
+    }
 }

@@ -102,3 +102,12 @@ fn finds_compatible_changes_that_change_values() {
         ENUM_SYMBOL_REPLACED at Order.f: symbol PAID is gone, and is read as NEW
     "]].assert_eq(&lines(found.map(|it| format!("{} at {}: {}", it.kind, it.path, it.problem))));
 }
+
+#[test]
+fn an_ambiguous_alias_counts_in_a_branch_of_another_name() {
+    let written = record("B", "{'name':'a','type':'int'},{'name':'b','type':'int'}");
+    let other = record("A", "{'name':'a','type':'int','aliases':['b']}");
+    let count =
+        |reader: String| parse(&reader).incompatibilities(&parse(&written), crate::Policy::Strict).len();
+    assert_eq!([format!("[{other},{written}]"), format!("[{written},{other}]")].map(count), [1, 0]);
+}

@@ -62,7 +62,7 @@ impl Sampler<'_> {
                 self.budget.spend_on(name)?;
                 let mut members = self.object(*outer, 0)?;
                 members.extend(value.map(|value| (name.to_owned(), value)));
-                Json::Object(members)
+                Json::from(members)
             } else {
                 let mut items = self.array(*outer, index as i64 + 1, 0)?;
                 items.splice(index.min(items.len())..(index + 1).min(items.len()), value);
@@ -133,7 +133,7 @@ impl Sampler<'_> {
                     values.push(Json::Array(self.array(id, length, depth)?));
                 }
             }
-            Type::Object => values.push(Json::Object(self.object(id, depth)?)),
+            Type::Object => values.push(Json::from(self.object(id, depth)?)),
         }
         Ok(())
     }

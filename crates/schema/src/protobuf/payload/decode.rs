@@ -80,7 +80,7 @@ impl Decoder<'_> {
             let value = self.field(field, values, depth).map_err(|fault| fault.within(&field.name))?;
             members.insert(field.name.clone(), value);
         }
-        Ok(Json::Object(members))
+        Ok(Json::from(members))
     }
 
     /// Without values, this returns the field's default.
@@ -120,7 +120,7 @@ impl Decoder<'_> {
             };
             members.insert(key, self.single(entry.field(2)?.kind, values(entry, &found, 2), depth)?);
         }
-        Ok(Json::Object(members))
+        Ok(Json::from(members))
     }
 
     /// Of several values, the last scalar counts, and messages are merged.
@@ -167,10 +167,10 @@ impl Decoder<'_> {
         let Some(id) = self.codec.type_of_url(url).filter(is_valid) else { return Ok(None) };
         let mut members = Members::from([("@type".to_owned(), Json::from(url))]);
         match self.message(id, &[(0, value)], depth + 1)? {
-            Json::Object(fields) if self.codec.messages[id].well_known.is_none() => members.extend(fields),
+            Json::Object(fields) if self.codec.messages[id].well_known.is_none() => members.extend(*fields),
             special => drop(members.insert("value".to_owned(), special)),
         }
-        Ok(Some(Json::Object(members)))
+        Ok(Some(Json::from(members)))
     }
 }
 
