@@ -17,6 +17,8 @@ from harness.registry import Registry, framed, long, version_record
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.long]
 SCHEMAS = 100_000
+# Many short turns, because the disk's speed changes from second to second.
+ROUNDS = 120
 
 
 def record_schema(name, fields):
@@ -58,7 +60,7 @@ def test_a_hundred_thousand_schemas(servers, rng):
     print(f"memory: {proc.memory_kib(node.pid) >> 10} MiB, and {without >> 10} MiB without the registry")
 
 
-def test_rate_with_validation(servers):
+def test_rate_with_validation(servers, rng):
     """Sends the same prebuilt request again and again on two connections, so that the client is not the limit."""
     node = servers.broker().with_registry().start()
     schema = record_schema("Event", ["string", "long", "double"] * 16)
@@ -77,17 +79,17 @@ def test_rate_with_validation(servers):
             assert response["responses"][0]["partition_responses"][0]["error_code"] == 0
 
     rounds = {depth: [] for depth in topics}
-    for _ in range(9):
-        for depth, topic in topics.items():
-            threads = [threading.Thread(target=produce, args=(topic, 200)) for _ in range(2)]
+    for _ in range(ROUNDS):
+        for depth, topic in rng.sample(list(topics.items()), len(topics)):
+            threads = [threading.Thread(target=produce, args=(topic, 40)) for _ in range(2)]
             began, cpu = time.monotonic(), proc.cpu_seconds(node.pid)
             [thread.start() for thread in threads]
             [thread.join() for thread in threads]
-            rate = 400 * len(records) / 1e6 / (time.monotonic() - began)
+            rate = 80 * len(records) / 1e6 / (time.monotonic() - began)
             rounds[depth].append((rate, proc.cpu_seconds(node.pid) - cpu))
     rates = {depth: statistics.median(rate for rate, _ in measured) for depth, measured in rounds.items()}
     for depth, rate in rates.items():
-        cpu = sum(seconds for _, seconds in rounds[depth]) / (9 * 400 * 200) * 1e6
+        cpu = sum(seconds for _, seconds in rounds[depth]) / (ROUNDS * 80 * 200) * 1e6
         print(f"\nvalidation {depth}: {rate:.0f} MB/s, {rate / rates['off']:.2f} of the rate without; "
               f"{cpu:.2f} us of CPU for a record of {len(payload)} bytes", end="")
 

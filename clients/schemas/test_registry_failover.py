@@ -5,6 +5,7 @@ import http.client
 import itertools
 import json
 import random
+import signal
 import threading
 
 import pytest
@@ -73,3 +74,20 @@ def test_no_id_is_given_twice_and_nothing_acknowledged_is_lost(servers):
     for url in urls:
         assert Registry(url).ask("GET", f"/schemas/ids/{len(written)}?fetchMaxId=true")["maxId"] == len(written)
     print(f"{len(acknowledged)} registrations acknowledged, {len(written)} written, {kills} leaders killed")
+
+
+def test_a_leader_that_was_paused_does_not_deny_a_newer_schema(servers):
+    cluster = servers.cluster(REPLICATED)
+    registries = {id_: Registry(node.with_registry().registry) for id_, node in cluster.nodes.items()}
+    cluster.start()
+    registries[1].register("first", '"int"')
+    client.wait_in_sync(cluster)
+    leader = client.partitions_of(cluster.bootstrap, "_schemas")["_schemas", 0].leader
+    paused = cluster.nodes[leader]
+    connection = http.client.HTTPConnection(paused.registry.removeprefix("http://"), timeout=proc.DEADLINE)
+    paused.process.send_signal(signal.SIGSTOP)
+    schema_id = proc.eventually(lambda: registries[leader % 3 + 1].register("second", '"long"'))
+    # The request is waiting when the node wakes up.
+    connection.request("GET", f"/schemas/ids/{schema_id}")
+    paused.process.send_signal(signal.SIGCONT)
+    assert connection.getresponse().status in (200, 500)

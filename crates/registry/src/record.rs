@@ -4,7 +4,10 @@
 //! spellings of the same key are read too: those of old Confluent releases, of Karapace and of Redpanda.
 //! No other key types are written, because Confluent fails on them.
 
+use std::fmt::Write;
+
 use chronik_schema::Json;
+use chronik_schema::json::Quoted;
 
 use crate::error::{Code, Error};
 use crate::model::fields::{Fields, Object};
@@ -40,9 +43,8 @@ fn with_subject(object: Object, subject: &str) -> Object {
     object.with("subject", Some(subject).filter(|subject| !subject.is_empty()))
 }
 
-/// Prints a key or a value. Confluent escapes the characters beyond the Basic Multilingual Plane, and no others.
-fn text(object: Object) -> String {
-    let text = Json::from(object).to_string();
+/// Escapes the characters of a key or a value that are beyond the Basic Multilingual Plane, as Confluent does.
+fn escaped(text: String) -> String {
     if text.is_ascii() {
         return text;
     }
@@ -71,30 +73,43 @@ impl Key {
 
     /// Returns the key as we and Confluent spell it.
     pub(crate) fn text(&self) -> String {
-        let of_type = |keytype: &str| Object::default().with("keytype", keytype);
-        let object = match self {
-            Key::Schema(subject, version) => {
-                with_subject(of_type("SCHEMA"), subject).with("version", version.0)
-            }
-            Key::DeleteSubject(subject) => with_subject(of_type("DELETE_SUBJECT"), subject),
-            Key::ClearSubject(subject) => with_subject(of_type("CLEAR_SUBJECT"), subject),
-            Key::Config(subject) => with_subject(of_type("CONFIG"), subject),
-            Key::Mode(subject) => with_subject(of_type("MODE"), subject),
-            Key::Context(context) => of_type("CONTEXT").with("tenant", TENANT).with("context", &**context),
-            Key::Association(key) => of_type("ASSOC")
-                .with("tenant", TENANT)
-                .with("resourceName", &*key.resource_name)
-                .with("resourceNamespace", &*key.resource_namespace)
-                .with("resourceType", &*key.resource_type)
-                .with("associationType", &*key.association_type)
-                .with("subject", &*key.subject),
-            Key::Noop => of_type("NOOP"),
+        let (keytype, subject, members): (_, &str, &[(&str, &str)]) = match self {
+            Key::Schema(subject, _) => ("SCHEMA", subject, &[]),
+            Key::DeleteSubject(subject) => ("DELETE_SUBJECT", subject, &[]),
+            Key::ClearSubject(subject) => ("CLEAR_SUBJECT", subject, &[]),
+            Key::Config(subject) => ("CONFIG", subject, &[]),
+            Key::Mode(subject) => ("MODE", subject, &[]),
+            Key::Context(context) => ("CONTEXT", "", &[("tenant", TENANT), ("context", context)]),
+            Key::Association(key) => (
+                "ASSOC",
+                "",
+                &[
+                    ("tenant", TENANT),
+                    ("resourceName", &key.resource_name),
+                    ("resourceNamespace", &key.resource_namespace),
+                    ("resourceType", &key.resource_type),
+                    ("associationType", &key.association_type),
+                    ("subject", &key.subject),
+                ],
+            ),
+            Key::Noop => ("NOOP", "", &[]),
         };
-        text(object.with("magic", i32::from(matches!(self, Key::Schema(..)))))
+        let mut text = String::with_capacity(80 + subject.len());
+        text.extend([r#"{"keytype":""#, keytype, "\""]);
+        for (name, value) in
+            members.iter().copied().chain((!subject.is_empty()).then_some(("subject", subject)))
+        {
+            let _ = write!(text, r#","{name}":{}"#, Quoted(value));
+        }
+        let _ = match self {
+            Key::Schema(_, version) => write!(text, r#","version":{version},"magic":1}}"#),
+            _ => write!(text, r#","magic":0}}"#),
+        };
+        escaped(text)
     }
 
     fn with(&self, value: Object) -> Record {
-        Record { key: self.text(), value: Some(text(value)) }
+        Record { key: self.text(), value: Some(escaped(Json::from(value).to_string())) }
     }
 }
 

@@ -4,20 +4,30 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_registry::{Code, Error};
+use chronik_registry::{Code, Decoded, Error};
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::topic_client::{Fetched, Read};
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_types::{ErrorCode, Offset, TopicId};
-use futures_util::future::select;
+use futures_util::future::{join, select};
 
 use super::{PARTITION, Registry, Snapshot, TIMEOUT};
 
-const FETCH_BYTES_MAX: i32 = 4 << 20;
+const FETCH_BYTES_MAX: i32 = 1 << 20;
 /// How long the leader holds a fetch while there are no new records.
 const FETCH_WAIT: Duration = Duration::from_secs(5);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// The records of one fetch.
+struct Chunk {
+    records: Vec<(Offset, Decoded)>,
+    next: Offset,
+    /// Whether they reach the high watermark.
+    is_last: bool,
+    /// Whether the state must be built anew from `next` on.
+    restarts: bool,
+}
 
 impl Registry {
     /// Starts following the topic, whenever it exists.
@@ -60,37 +70,49 @@ impl Registry {
             return std::future::pending().await;
         };
         let (began, mut is_loaded) = (env.elapsed(), false);
+        let mut chunk = self.read(topic, own.next, false).await;
         loop {
-            let wait = if is_loaded { FETCH_WAIT } else { Duration::ZERO };
-            let read = Read { from: own.next, bytes_max: FETCH_BYTES_MAX, wait, is_committed: false };
+            if chunk.restarts {
+                (own, is_loaded) = (Snapshot { topic: Some(topic), ..Snapshot::default() }, false);
+            }
+            let was_loaded = is_loaded;
+            is_loaded |= chunk.is_last;
+            // The next records are fetched and parsed while these are applied.
+            let read = self.read(topic, chunk.next, is_loaded);
+            let apply = async {
+                let (this, urgency) =
+                    (Arc::clone(self), if was_loaded { Urgency::Heavy } else { Urgency::Maintenance });
+                let own = blocking::run_as(&**env, urgency, move || this.fold(own, chunk)).await;
+                if is_loaded && !was_loaded {
+                    let (subjects, versions) = own.state.counts();
+                    let millis = env.elapsed().saturating_sub(began).as_millis() as u64;
+                    tracing::info!(subjects, versions, millis, "the registry is loaded");
+                }
+                if is_loaded {
+                    self.publish(&own);
+                }
+                own
+            };
+            (own, chunk) = join(apply, read).await;
+        }
+    }
+
+    /// Fetches and parses the records at `from`, and retries until that succeeds. With `waits`, until there are some.
+    async fn read(self: &Arc<Self>, topic: TopicId, from: Offset, waits: bool) -> Chunk {
+        let (env, wait) = (&self.cluster.env, if waits { FETCH_WAIT } else { Duration::ZERO });
+        loop {
+            let read = Read { from, bytes_max: FETCH_BYTES_MAX, wait, is_committed: false };
             let failure = match self.client.read(topic, PARTITION, read, FETCH_WAIT + TIMEOUT).await {
-                Ok(fetched) if is_loaded && fetched.next == own.next => continue,
+                Ok(fetched) if waits && fetched.next == from => continue,
                 Ok(fetched) => {
-                    let (this, end) = (Arc::clone(self), fetched.high_watermark);
-                    own = blocking::run_as(&**env, Urgency::Heavy, move || this.fold(own, &fetched)).await;
-                    if !is_loaded && own.next >= end {
-                        let ((subjects, versions), took) =
-                            (own.state.counts(), env.elapsed().saturating_sub(began));
-                        tracing::info!(
-                            subjects,
-                            versions,
-                            millis = took.as_millis() as u64,
-                            "the registry is loaded"
-                        );
-                        is_loaded = true;
-                    }
-                    if is_loaded {
-                        self.publish(&own);
-                    }
-                    continue;
+                    let this = Arc::clone(self);
+                    return blocking::run_as(&**env, Urgency::Heavy, move || this.decode(&fetched)).await;
                 }
                 // The log no longer starts at 0, or an unclean election has cut it.
                 Err(ErrorCode::OffsetOutOfRange) => {
                     match self.client.log_start(topic, PARTITION, TIMEOUT).await {
                         Ok(next) => {
-                            (own, is_loaded) =
-                                (Snapshot { topic: Some(topic), next, ..Snapshot::default() }, false);
-                            continue;
+                            return Chunk { records: Vec::new(), next, is_last: false, restarts: true };
                         }
                         Err(code) => code,
                     }
@@ -104,22 +126,37 @@ impl Registry {
         }
     }
 
-    fn fold(&self, mut snapshot: Snapshot, fetched: &Fetched) -> Snapshot {
-        let ignore = |offset: Offset, reason: &dyn std::fmt::Display| {
-            if let Some(left_out) = self.lines.take(self.cluster.env.elapsed()) {
-                tracing::warn!(topic = %self.config.topic, %offset, %reason, left_out, "the registry ignores a record");
-            }
-        };
+    fn decode(&self, fetched: &Fetched) -> Chunk {
+        let mut records = Vec::new();
         for batch in fetched.batches() {
             let read = batch.for_each_record(|record| {
                 let (offset, key) = (record.offset, record.key.unwrap_or_default());
-                if let Err(reason) = snapshot.state.apply(offset.0, record.timestamp.0, key, record.value) {
-                    ignore(offset, &reason);
+                match Decoded::new(offset.0, record.timestamp.0, key, record.value) {
+                    Ok(decoded) => records.push((offset, decoded)),
+                    Err(error) => self.log_ignored(offset, &error.message),
                 }
             });
-            read.unwrap_or_else(|error| ignore(fetched.from, &error));
+            read.unwrap_or_else(|error| self.log_ignored(fetched.from, &error));
         }
-        Snapshot { next: fetched.next, ..snapshot }
+        Chunk {
+            records,
+            next: fetched.next,
+            is_last: fetched.next >= fetched.high_watermark,
+            restarts: false,
+        }
+    }
+
+    fn fold(&self, mut snapshot: Snapshot, chunk: Chunk) -> Snapshot {
+        for (offset, record) in chunk.records {
+            snapshot.state.apply(record).unwrap_or_else(|error| self.log_ignored(offset, &error.message));
+        }
+        Snapshot { next: chunk.next, ..snapshot }
+    }
+
+    fn log_ignored(&self, offset: Offset, reason: &dyn std::fmt::Display) {
+        if let Some(left_out) = self.lines.take(self.cluster.env.elapsed()) {
+            tracing::warn!(topic = %self.config.topic, %offset, %reason, left_out, "the registry ignores a record");
+        }
     }
 
     /// Returns the current snapshot, if the topic has been read once.

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use chronik_schema::Json;
+use smallvec::smallvec;
 
 use super::{State, Version, VersionKey};
 use crate::error::{Code, Error};
@@ -13,65 +14,94 @@ use crate::model::fields::Fields;
 use crate::model::{Association, Config, Content, Mode, SchemaId, VersionNumber, name};
 use crate::record::{HIGHEST_ID, Key, Record};
 
-/// Why a record had no effect.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Ignored(String);
-
 fn parse(what: &str, bytes: &[u8]) -> Result<Json, Error> {
-    Json::parse(&String::from_utf8_lossy(bytes))
+    Json::parse(&str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Into::into))
         .map_err(|error| Code::BadRequest.with(format!("The {what} is not JSON: {error}.")))
 }
 
-impl State {
-    /// Applies the record at `offset`.
-    pub fn apply(
-        &mut self,
+/// A record of `_schemas` whose JSON is parsed. Parsing needs no state, so it can run while earlier records are applied.
+pub struct Decoded {
+    key: Key,
+    /// The key's text, unless we spell it the same.
+    spelling: Option<String>,
+    value: Result<Value, Error>,
+    timestamp_ms: i64,
+}
+
+enum Value {
+    Tombstone,
+    /// Redpanda's writers race, and each key has the offset that its writer expected. The loser's differs.
+    Outraced,
+    /// An id, its content, and whether the version is soft-deleted.
+    Version(SchemaId, Result<(Content, bool), Error>),
+    Other(Json),
+}
+
+impl Decoded {
+    /// Parses the record at `offset`. An error means that its key makes no sense.
+    pub fn new(
         offset: i64,
         timestamp_ms: i64,
-        key: &[u8],
+        spelled: &[u8],
         value: Option<&[u8]>,
-    ) -> Result<(), Ignored> {
-        self.try_apply(offset, timestamp_ms, key, value).map_err(|error| Ignored(error.message))
+    ) -> Result<Decoded, Error> {
+        let json = parse("key", spelled)?;
+        let key = Key::read(Fields::of("the key", &json)?)?;
+        let value = match value.filter(|value| !value.is_empty() && key != Key::Noop) {
+            None => Ok(Value::Tombstone),
+            _ if json.get("seq").and_then(Json::as_i64).is_some_and(|expected| expected != offset) => {
+                Ok(Value::Outraced)
+            }
+            Some(value) => Value::parse(&key, value),
+        };
+        let spelling =
+            (key.text().as_bytes() != spelled).then(|| String::from_utf8_lossy(spelled).into_owned());
+        Ok(Decoded { key, spelling, value, timestamp_ms })
+    }
+}
+
+impl Value {
+    fn parse(key: &Key, bytes: &[u8]) -> Result<Value, Error> {
+        let json = parse("value", bytes)?;
+        let Key::Schema(..) = key else { return Ok(Value::Other(json)) };
+        let fields = Fields::of("the value", &json)?;
+        let rest = || Ok((Content::read(fields)?, fields.flag("deleted")?.unwrap_or(false)));
+        Ok(Value::Version(SchemaId(fields.required_int("id")?), rest()))
+    }
+}
+
+impl State {
+    /// Applies the next record. An error says why it was ignored.
+    pub fn apply(&mut self, record: Decoded) -> Result<(), Error> {
+        let Decoded { key, spelling, value, timestamp_ms } = record;
+        if let Some(spelling) = spelling {
+            self.note_spelling(&key, spelling, !matches!(value, Ok(Value::Tombstone)));
+        }
+        match (key, value?) {
+            (key, Value::Tombstone) => self.remove(&key),
+            (Key::Schema(subject, number), Value::Version(id, rest)) => {
+                self.put_version((&subject, number), id, rest, timestamp_ms)?
+            }
+            (key, Value::Other(json)) => self.put(key, Fields::of("the value", &json)?, timestamp_ms)?,
+            (_, Value::Outraced | Value::Version(..)) => {}
+        }
+        Ok(())
     }
 
     /// Applies a record that a decision has made, and that is not in the topic yet.
     pub(crate) fn apply_own(&mut self, record: &Record, now_ms: i64) -> Result<(), Error> {
-        self.try_apply(-1, now_ms, record.key.as_bytes(), record.value.as_deref().map(str::as_bytes))
+        self.apply(Decoded::new(
+            -1,
+            now_ms,
+            record.key.as_bytes(),
+            record.value.as_deref().map(str::as_bytes),
+        )?)
     }
 
-    fn try_apply(
-        &mut self,
-        offset: i64,
-        at_ms: i64,
-        spelled: &[u8],
-        value: Option<&[u8]>,
-    ) -> Result<(), Error> {
-        let json = parse("key", spelled)?;
-        let key = Key::read(Fields::of("the key", &json)?)?;
-        if key == Key::Noop {
-            return Ok(());
-        }
-        let value = value.filter(|value| !value.is_empty());
-        self.note_spelling(&key, spelled, value.is_some());
-        let Some(value) = value else {
-            self.remove(&key);
-            return Ok(());
-        };
-        // Redpanda's writers race, and each key has the offset that its writer expected. The loser's differs.
-        if json.get("seq").and_then(Json::as_i64).is_some_and(|expected| expected != offset) {
-            return Ok(());
-        }
-        self.put(key, Fields::of("the value", &parse("value", value)?)?, at_ms)
-    }
-
-    fn note_spelling(&mut self, key: &Key, spelled: &[u8], has_value: bool) {
-        if key.text().as_bytes() == spelled {
-            return;
-        }
+    fn note_spelling(&mut self, key: &Key, spelling: String, has_value: bool) {
         let mut spellings = self.spellings.remove(key).unwrap_or_default();
-        spellings.retain(|known| known.as_bytes() != spelled);
-        spellings.extend(has_value.then(|| String::from_utf8_lossy(spelled).into_owned()));
+        spellings.retain(|known| *known != spelling);
+        spellings.extend(has_value.then_some(spelling));
         if !spellings.is_empty() {
             self.spellings.insert(key.clone(), spellings);
         }
@@ -79,7 +109,6 @@ impl State {
 
     fn put(&mut self, key: Key, value: Fields<'_>, at_ms: i64) -> Result<(), Error> {
         match key {
-            Key::Schema(subject, number) => self.put_version(&subject, number, value, at_ms)?,
             Key::DeleteSubject(subject) => {
                 let up_to = VersionNumber(value.required_int("version")?);
                 let live: Vec<_> = self.live(&subject).filter(|live| live.number <= up_to).cloned().collect();
@@ -113,7 +142,7 @@ impl State {
                 association.created_ms = self.associations.get(&key).map_or(at_ms, |known| known.created_ms);
                 self.associations.insert(key, Arc::new(association));
             }
-            Key::Noop => {}
+            Key::Schema(..) | Key::Noop => {}
         }
         Ok(())
     }
@@ -134,17 +163,17 @@ impl State {
 
     fn put_version(
         &mut self,
-        subject: &str,
-        number: VersionNumber,
-        value: Fields<'_>,
+        (subject, number): (&str, VersionNumber),
+        id: SchemaId,
+        rest: Result<(Content, bool), Error>,
         at_ms: i64,
     ) -> Result<(), Error> {
-        let (context, id) = (name::split(subject).0, SchemaId(value.required_int("id")?));
+        let context = name::split(subject).0;
         // The id counts as given out, even if the rest of the record is of no use.
         if id > self.highest_id(context) {
             self.ids.entry(context.to_owned()).or_default().highest = id;
         }
-        let content = Content::read(value)?;
+        let (content, is_deleted) = rest?;
         let content = match self.with_id(context, id).first() {
             Some(known) if *known.content == content => Arc::clone(&known.content),
             Some(known) if known.content.text != content.text => {
@@ -156,36 +185,46 @@ impl State {
             _ => Arc::new(content),
         };
         self.insert(Version {
-            subject: self
-                .versions(subject)
-                .first()
-                .map_or_else(|| subject.into(), |any| Arc::clone(&any.subject)),
+            subject: subject.into(),
             number,
             id,
             guid: content.guid(),
             content,
-            is_deleted: value.flag("deleted")?.unwrap_or(false),
+            is_deleted,
             is_deleted_with_subject: false,
             timestamp_ms: at_ms,
         });
         Ok(())
     }
 
-    fn insert(&mut self, version: Version) {
-        self.remove_version(&version.subject, version.number);
-        let version = Arc::new(version);
-        let versions = self.subjects.entry(Arc::clone(&version.subject)).or_default();
-        versions
-            .insert(versions.partition_point(|known| known.number < version.number), Arc::clone(&version));
+    fn insert(&mut self, mut version: Version) {
+        let known = self.versions(&version.subject);
+        let at = known.binary_search_by_key(&version.number, |known| known.number);
+        if let Some(any) = known.first() {
+            version.subject = Arc::clone(&any.subject);
+        }
+        if at.is_ok() {
+            self.remove_version(&version.subject, version.number);
+        }
+        let (version, Ok(at) | Err(at)) = (Arc::new(version), at);
+        // An `entry` of these maps would search them three times.
+        match self.subjects.get_mut(&version.subject) {
+            Some(versions) => versions.insert(at, Arc::clone(&version)),
+            None => drop(self.subjects.insert(Arc::clone(&version.subject), smallvec![Arc::clone(&version)])),
+        }
         self.version_count += 1;
         for target in targets(&version) {
             self.referrers.entry(target).or_default().insert((Arc::clone(&version.subject), version.number));
         }
         let ids = self.ids.entry(version.context().to_owned()).or_default();
-        let with_guid = ids.by_guid.entry(version.guid).or_default();
-        with_guid.retain(|id| *id != version.id);
-        with_guid.push(version.id);
-        Arc::make_mut(ids.versions.entry(version.id).or_default()).push(version);
+        if let Some(earlier) = ids.by_guid.insert(version.guid, smallvec![version.id]) {
+            let others = earlier.into_iter().filter(|id| *id != version.id);
+            ids.by_guid.insert(version.guid, others.chain([version.id]).collect());
+        }
+        if let Some(mut all) = ids.versions.insert(version.id, Arc::new(smallvec![Arc::clone(&version)])) {
+            Arc::make_mut(&mut all).push(Arc::clone(&version));
+            ids.versions.insert(version.id, all);
+        }
     }
 
     fn remove_version(&mut self, subject: &str, number: VersionNumber) {

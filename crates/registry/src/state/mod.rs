@@ -14,7 +14,7 @@ use crate::model::name::{self, DEFAULT_CONTEXT, GLOBAL};
 use crate::model::{Association, AssociationKey, Config, Content, Guid, Mode, SchemaId, VersionNumber};
 use crate::record::{Key, Record};
 
-pub use fold::Ignored;
+pub use fold::Decoded;
 
 /// A version of a subject.
 #[derive(Clone, Debug)]

@@ -21,7 +21,9 @@ impl Registry {
 
     fn append(&mut self, record: Record) {
         let value = record.value.as_deref().map(str::as_bytes);
-        let _ = self.state.apply(self.topic.len() as i64, 0, record.key.as_bytes(), value);
+        let decoded =
+            chronik_registry::Decoded::new(self.topic.len() as i64, 0, record.key.as_bytes(), value);
+        let _ = decoded.and_then(|decoded| self.state.apply(decoded));
         self.topic.push(record);
     }
 
