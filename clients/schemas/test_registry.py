@@ -4,6 +4,7 @@ What it answers to each request is tested in crates/registry, against Confluent'
 """
 
 import base64
+import http.client
 import http.server
 import json
 import re
@@ -31,9 +32,9 @@ def node(module_servers):
     return module_servers.broker().with_registry().with_console().start()
 
 
-def curl(url, body=None, content_type="application/json"):
+def curl(url, body=None, content_type="application/json", *options):
     sent = [] if body is None else ["-H", f"Content-Type: {content_type}", "--data-binary", "@-"]
-    return proc.run([install.apt("curl", "curl"), "-sS", "--noproxy", "*", *sent, url], stdin=body)
+    return proc.run([install.apt("curl", "curl"), "-sS", "--noproxy", "*", *sent, *options, url], stdin=body)
 
 
 def create_schemas_topic(bootstrap):
@@ -69,6 +70,29 @@ def test_records_sent_with_curl_reach_a_consumer_and_come_back(node):
         {"type": "STRING", "data": "plain"}]
     assert (page["next_offset"], page["high_watermark"]) == (4, 5)
     assert "/topics/{topic}" in json.loads(curl(f"{node.registry}/openapi.json"))["paths"]
+
+
+def test_a_stream_answers_each_record_before_it_ends(node):
+    topic, registry = client.create_topic(node.bootstrap, "stream"), Registry(node.registry)
+    v3 = f"/v3/clusters/{registry.ask('GET', '/v3/clusters')['data'][0]['cluster_id']}/topics/{topic}/records"
+    connection = http.client.HTTPConnection(node.registry.removeprefix("http://"), timeout=proc.DEADLINE)
+    connection.request("POST", v3, headers={"Content-Type": "application/json", "Transfer-Encoding": "chunked"})
+
+    def send_chunk(text):
+        connection.send(f"{len(text):x}\r\n{text}\r\n".encode())
+
+    record = json.dumps({"value": {"type": "STRING", "data": "}" * 100_000}})
+    send_chunk(record + record[:50])
+    answers = map(json.loads, connection.getresponse())
+    # Together these are more than a body may have.
+    for offset in range(50):
+        assert next(answers)["offset"] == offset
+        send_chunk(record[50:] + record[:50])
+    send_chunk(record[50:] + '{"vlaue": {}} {} nonsense {}')
+    assert [answer.get("offset", answer["error_code"]) for answer in answers] == [50, 51, 400, 52, 400]
+
+    lines = curl(node.registry + v3, "{}\n" * 12_000, "application/json", "-H", "Transfer-Encoding: chunked")
+    assert [json.loads(line)["offset"] for line in lines.splitlines()] == list(range(53, 12_053))
 
 
 def test_mistakes_and_costly_requests_write_nothing(node):
@@ -190,6 +214,16 @@ def test_commands(servers):
     assert "imported 4 versions" in schema("import", "all.jsonl", on=new)
     assert "had 4 already" in schema("import", "all.jsonl", on=new)
     assert exported(new) == exported(old)
+
+    schema("config", "orders-value", "--compatibility", "full", on=new)
+    schema("import", "all.jsonl", on=new)
+    assert Registry(new.registry).ask("GET", "/config/orders-value") == {"compatibilityLevel": "FULL"}
+
+    # No other name of a subject gets past the check that its schemas are in use.
+    Registry(old.registry).ask("PUT", "/config/other", {"alias": "orders-value"})
+    assert "is an alias" in schema("delete", "other", "--permanent", expect="failure")
+    assert "schema 1 is in use" in schema("delete", ":.:orders-value", "--permanent", expect="failure")
+    assert "deleted 1 version" in schema("delete", "orders-value", "--version", "2", "--permanent")
 
 
 def test_tls_logins_acls_and_quotas_are_the_nodes(servers):
@@ -329,5 +363,5 @@ def test_kafka_runs_on_the_directory_and_the_settings_survive(servers):
     assert not kafka.errors()
 
     node.start()
-    print("after Kafka:", send(node, topic, good, b"plain"))
+    assert send(node, topic, good, b"plain") == [0, INVALID_RECORD]
     assert Registry(node.registry).ask("GET", "/subjects") == [f"{topic}-value"]

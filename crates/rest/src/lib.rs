@@ -4,11 +4,13 @@
 //! passes them to [`Service::serve`]. A request is authenticated before its body is read. Bodies are limited
 //! in size, in time and in their sum, and whatever may take long runs off the network threads.
 
+mod body;
 mod login;
 mod openapi;
 mod proxy;
 mod registry;
 mod reply;
+mod stream;
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -19,7 +21,6 @@ use chronik_broker::{HttpClient, Node, Peer};
 use chronik_config::RegistryConfig;
 use chronik_registry::Code;
 use chronik_registry::api::BODY_BYTES_MAX;
-use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body, Incoming};
 use hyper::header;
 use hyper::http::request::Parts;
@@ -27,15 +28,14 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::Semaphore;
 
+use body::Buffer;
 use login::Session;
-use reply::Reply;
+use reply::{HttpResponse, Reply};
 
 /// The most bytes of large bodies that are in memory, for all connections together.
 const BODIES_BYTES_MAX: usize = 64 << 20;
-/// A body up to this size is read regardless of that limit.
-const SMALL_BYTES: usize = 32 << 10;
 /// The largest request line with its headers. A token can take several kilobytes.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -53,7 +53,7 @@ pub struct Service {
     config: RegistryConfig,
     /// Whether the port is bound to the loopback interface.
     is_local: bool,
-    body_bytes: Semaphore,
+    body_bytes: Arc<Semaphore>,
     forwarded: Semaphore,
 }
 
@@ -73,17 +73,21 @@ impl Service {
             node: Arc::clone(node),
             is_local: host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback()),
             config,
-            body_bytes: Semaphore::new(BODIES_BYTES_MAX),
+            body_bytes: Arc::new(Semaphore::new(BODIES_BYTES_MAX)),
             forwarded: Semaphore::new(FORWARDED_MAX),
         }))
     }
 
     /// Serves a connection until it ends. `until_authenticated` is dropped at its first authenticated request.
-    pub async fn serve(&self, stream: Box<dyn Stream>, peer: Peer, until_authenticated: Box<dyn Send>) {
-        let session = &Session::new(&self.node, peer, until_authenticated);
+    pub async fn serve(
+        self: &Arc<Self>,
+        stream: Box<dyn Stream>,
+        peer: Peer,
+        until_authenticated: Box<dyn Send>,
+    ) {
+        let session = &Arc::new(Session::new(&self.node, peer, until_authenticated));
         let answer = |request| async move {
-            let reply = self.answer(session, request).await.unwrap_or_else(|refusal| refusal);
-            Ok::<_, Infallible>(reply.into_response())
+            Ok::<_, Infallible>(self.answer(session, request).await.unwrap_or_else(Reply::into_response))
         };
         let idle_max = self.node.config().network.idle_ms_max.map(Duration::from_millis);
         let mut http = http1::Builder::new();
@@ -93,31 +97,36 @@ impl Service {
         }
     }
 
-    async fn answer(&self, session: &Session, request: hyper::Request<Incoming>) -> Result<Reply, Reply> {
+    async fn answer(
+        self: &Arc<Self>,
+        session: &Arc<Session>,
+        request: hyper::Request<Incoming>,
+    ) -> Result<HttpResponse, Reply> {
         let (head, body) = request.into_parts();
         if self.is_local {
             session.check_host(&head)?;
         }
         let call = Call { service: self, client: session.client(&head).await?, head };
-        let (body, _memory) = self.read(&call.head, body).await?;
-        match call.head.uri.path().split('/').nth(1).unwrap_or_default() {
+        if stream::is_stream(&call.head, &body) {
+            return Box::pin(stream::answer(self, session, call.head, body)).await;
+        }
+        let mut buffer = self.read(&call.head, body).await?;
+        let body = std::mem::take(&mut buffer.bytes);
+        let reply = match call.head.uri.path().split('/').nth(1).unwrap_or_default() {
             "topics" | "brokers" | "v3" => proxy::answer(&call, body).await,
             "openapi.json" => Ok(Reply::json(&openapi::description())),
             _ => registry::answer(&call, body).await,
-        }
+        };
+        reply.map(Reply::into_response)
     }
 
-    async fn read(
-        &self,
-        head: &Parts,
-        body: Incoming,
-    ) -> Result<(Vec<u8>, Option<SemaphorePermit<'_>>), Reply> {
+    async fn read(&self, head: &Parts, mut body: Incoming) -> Result<Buffer, Reply> {
+        let mut buffer = Buffer::new(self);
         if body.is_end_stream() {
-            return Ok((Vec::new(), None));
+            return Ok(buffer);
         }
-        let too_large = || Reply::from(Code::BodyTooLarge.with("The body is larger than 4 MiB."));
         if body.size_hint().lower() > BODY_BYTES_MAX as u64 {
-            return Err(too_large());
+            return Err(body::too_large());
         }
         // A page of another site can make a browser send a body without a type, but not one of ours.
         if !head.headers.contains_key(header::CONTENT_TYPE) {
@@ -125,18 +134,9 @@ impl Service {
                 .with("The body needs a Content-Type, such as application/json.")
                 .into());
         }
-        let busy = || Reply::error(50301, "The node is reading too many large bodies. Try again.");
         let read = async {
-            let (mut body, mut bytes, mut memory) = (Limited::new(body, BODY_BYTES_MAX), Vec::new(), None);
-            while let Some(frame) = body.frame().await {
-                bytes.extend_from_slice(&frame.map_err(|_| too_large())?.into_data().unwrap_or_default());
-                // Memory counts once it is in use, so that merely announcing large bodies holds up nobody.
-                if bytes.len() > SMALL_BYTES {
-                    drop(memory.take());
-                    memory = Some(self.body_bytes.try_acquire_many(bytes.len() as u32).map_err(|_| busy())?);
-                }
-            }
-            Ok((bytes, memory))
+            while buffer.read(&mut body).await? {}
+            Ok(buffer)
         };
         let late = |_| Reply::error(408, "The body did not arrive within 30 s.");
         tokio::time::timeout(BODY_TIMEOUT, read).await.map_err(late)?

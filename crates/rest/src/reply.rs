@@ -1,13 +1,19 @@
 //! A response. Errors have Confluent's form: `error_code`, whose first three digits are the status, and `message`.
 
+use std::convert::Infallible;
+
 use bytes::Bytes;
 use chronik_registry::api::Response;
 use chronik_schema::Json;
-use http_body_util::Full;
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{Either, Full};
 use hyper::StatusCode;
 use hyper::header::{self, HeaderName, HeaderValue};
 
 pub(crate) const JSON: &str = "application/json";
+
+/// A response whose body is complete, or a stream.
+pub(crate) type HttpResponse = hyper::Response<Either<Full<Bytes>, UnsyncBoxBody<Bytes, Infallible>>>;
 
 pub(crate) struct Reply {
     pub(crate) status: u16,
@@ -30,8 +36,8 @@ impl Reply {
         Reply { header: Some((name, value)), ..self }
     }
 
-    pub(crate) fn into_response(self) -> hyper::Response<Full<Bytes>> {
-        let mut response = hyper::Response::new(Full::new(self.body.into()));
+    pub(crate) fn into_response(self) -> HttpResponse {
+        let mut response = hyper::Response::new(Either::Left(Full::new(self.body.into())));
         *response.status_mut() = StatusCode::from_u16(self.status).unwrap_or(StatusCode::BAD_GATEWAY);
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(self.content_type));

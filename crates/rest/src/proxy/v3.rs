@@ -2,7 +2,7 @@
 //!
 //! A record is `{"partition_id", "headers", "key", "value", "timestamp"}`, and its key and value are
 //! `{"type", "data"}`, with `subject`, `schema`, `schema_id` or `schema_version` for a schema. The response has
-//! one object for each record, with its own `error_code`. The whole body is read before any record is sent.
+//! one object for each record, with its own `error_code`. A chunked body comes here in [parts](crate::stream).
 
 use chronik_client::clock;
 use chronik_registry::framing::Part;

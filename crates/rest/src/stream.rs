@@ -1,0 +1,173 @@
+//! The streaming mode of version 3: a chunked request stays open, and each record is answered once it is written.
+//!
+//! The records that have arrived are produced as a request of their own would be, so the login, the ACLs and the limits
+//! are checked again and again. If that fails as a whole, its error is the last line of the response.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use http_body_util::{BodyExt, Either, StreamBody};
+use hyper::Method;
+use hyper::body::{Body, Frame, Incoming};
+use hyper::http::request::Parts;
+use tokio::time::{Instant, timeout_at};
+
+use crate::body::Buffer;
+use crate::login::Session;
+use crate::reply::{HttpResponse, Reply};
+use crate::{BODY_TIMEOUT, Call, Service, proxy};
+
+/// How long a record waits for others to share its batch, and the most that are produced together.
+const LINGER: Duration = Duration::from_millis(2);
+const ROUND_RECORDS_MAX: usize = 1000;
+const ROUND_BYTES: usize = 256 << 10;
+/// A stream without a record for this long is ended.
+const IDLE_MAX: Duration = Duration::from_mins(10);
+
+pub(crate) fn is_stream(head: &Parts, body: &Incoming) -> bool {
+    head.method == Method::POST && head.uri.path().starts_with("/v3/") && body.size_hint().exact().is_none()
+}
+
+/// Produces the first records, and returns the response that produces the others as it is sent.
+pub(crate) async fn answer(
+    service: &Arc<Service>,
+    session: &Arc<Session>,
+    head: Parts,
+    body: Incoming,
+) -> Result<HttpResponse, Reply> {
+    let (service, session, buffer) = (Arc::clone(service), Arc::clone(session), Buffer::new(service));
+    let mut records = Records { service, session, head, body: Some(body), buffer, scan: Scan::default() };
+    let first = records.produce().await?.ok_or_else(|| Reply::error(400, "The body has no record."))?;
+    let rest = stream::unfold(Some(records), |records| async move {
+        let mut records = records?;
+        match records.produce().await {
+            Ok(reply) => Some((reply?, Some(records))),
+            Err(refusal) => Some((refusal, None)),
+        }
+    });
+    let lines = |reply: Reply| Ok::<_, Infallible>(Frame::data(Bytes::from(reply.body + "\r\n")));
+    let body = StreamBody::new(stream::iter([first]).chain(rest).map(lines)).boxed_unsync();
+    Ok(Reply::json(&Default::default()).into_response().map(|_| Either::Right(body)))
+}
+
+struct Records {
+    service: Arc<Service>,
+    session: Arc<Session>,
+    head: Parts,
+    /// `None` once it has ended.
+    body: Option<Incoming>,
+    buffer: Buffer,
+    scan: Scan,
+}
+
+impl Records {
+    /// Produces the next records. Returns `None` at the end of the stream.
+    async fn produce(&mut self) -> Result<Option<Reply>, Reply> {
+        self.receive().await?;
+        let Some(len) = std::mem::take(&mut self.scan).round_len() else { return Ok(None) };
+        let client = self.session.client(&self.head).await?;
+        while let Some(debt) = client.quota_debt(false) {
+            tokio::time::sleep(debt).await;
+        }
+        let call = Call { service: &self.service, client, head: self.head.clone() };
+        let reply = proxy::answer(&call, self.buffer.bytes[..len].to_vec()).await;
+        self.buffer.discard(len)?;
+        reply.map(Some)
+    }
+
+    /// Reads until there are records to produce, or the body has ended.
+    async fn receive(&mut self) -> Result<(), Reply> {
+        let mut deadline = Instant::now() + IDLE_MAX;
+        loop {
+            self.scan.advance(&self.buffer.bytes);
+            let Some(body) = self.body.as_mut().filter(|_| !self.scan.is_full()) else { return Ok(()) };
+            if self.scan.records > 0 {
+                deadline = deadline.min(Instant::now() + LINGER);
+            } else if self.scan.depth > 0 {
+                deadline = deadline.min(Instant::now() + BODY_TIMEOUT);
+            } else {
+                // There is only white space.
+                self.buffer.discard(std::mem::take(&mut self.scan).at)?;
+            }
+            match timeout_at(deadline, self.buffer.read(body)).await {
+                Ok(Ok(true)) => {}
+                Ok(Ok(false)) => self.body = None,
+                Ok(Err(refusal)) => return Err(refusal),
+                Err(_) if self.scan.records > 0 => return Ok(()),
+                Err(_) => {
+                    return Err(Reply::error(
+                        408,
+                        "A record must begin within 10 minutes, and end within 30 s.",
+                    ));
+                }
+            }
+        }
+    }
+}
+
+/// Finds the ends of JSON objects that arrive in pieces. Checking their syntax is left to the parser.
+#[derive(Default)]
+struct Scan {
+    /// The number of bytes that were examined.
+    at: usize,
+    depth: usize,
+    is_in_string: bool,
+    is_escaped: bool,
+    /// Whether something that is no object was found between them.
+    is_stuck: bool,
+    /// The number of complete objects, and the end of the last.
+    records: usize,
+    end: usize,
+}
+
+impl Scan {
+    fn is_full(&self) -> bool {
+        self.is_stuck || self.records == ROUND_RECORDS_MAX || self.records > 0 && self.at >= ROUND_BYTES
+    }
+
+    fn advance(&mut self, bytes: &[u8]) {
+        while let Some(byte) = bytes.get(self.at).filter(|_| !self.is_full()) {
+            self.at += 1;
+            match byte {
+                _ if self.is_escaped => self.is_escaped = false,
+                b'"' if self.depth > 0 => self.is_in_string = !self.is_in_string,
+                _ if self.is_in_string => self.is_escaped = *byte == b'\\',
+                b'{' => self.depth += 1,
+                _ if self.depth == 0 => self.is_stuck = !byte.is_ascii_whitespace(),
+                b'}' if self.depth == 1 => {
+                    (self.depth, self.records, self.end) = (0, self.records + 1, self.at)
+                }
+                b'}' => self.depth -= 1,
+                _ => {}
+            }
+        }
+    }
+
+    /// Returns the length of the complete objects or, without any, of the text that the parser is to refuse.
+    fn round_len(&self) -> Option<usize> {
+        if self.records > 0 { Some(self.end) } else { (self.is_stuck || self.depth > 0).then_some(self.at) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn objects_are_found_wherever_the_text_is_cut() {
+        let complete = r#" {"a":{"}":"\"{\\"}} {}"#;
+        let cases = [(complete, r#"{"b":"}"#), (complete, " , {}"), (" [", "{}]"), ("{", ""), ("", "\r\n")];
+        for (round, rest) in cases {
+            let text = [round, rest].concat().into_bytes();
+            for cut in 0..text.len() {
+                let mut scan = Scan::default();
+                scan.advance(&text[..cut]);
+                scan.advance(&text);
+                assert_eq!(scan.round_len(), Some(round.len()).filter(|len| *len > 0));
+            }
+        }
+    }
+}
