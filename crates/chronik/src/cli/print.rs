@@ -24,6 +24,7 @@ pub enum Output {
 pub struct Printer {
     output: Output,
     is_terminal: bool,
+    is_streaming: bool,
     out: BufWriter<Box<dyn Write>>,
 }
 
@@ -32,6 +33,7 @@ impl Printer {
         Self {
             output,
             is_terminal: io::stdout().is_terminal(),
+            is_streaming: false,
             out: BufWriter::with_capacity(64 * 1024, Box::new(io::stdout().lock())),
         }
     }
@@ -53,8 +55,16 @@ impl Printer {
         self.out.write_all(bytes).context(WRITE)
     }
 
+    /// Makes each later document an item of a stream, for a command that runs others as its steps.
+    pub fn stream_documents(&mut self) {
+        self.is_streaming = true;
+    }
+
     /// Prints a command's single result as pretty JSON.
     pub fn document(&mut self, value: &impl Serialize) -> Result<()> {
+        if self.is_streaming {
+            return self.item(value);
+        }
         self.line(serde_json::to_string_pretty(value).context(WRITE)?)
     }
 
@@ -163,7 +173,15 @@ pub mod memory {
         pub fn memory(output: Output) -> (Self, Written) {
             let written = Written::default();
             let out: Box<dyn Write> = Box::new(written.clone());
-            (Self { output, is_terminal: false, out: BufWriter::with_capacity(0, out) }, written)
+            (
+                Self {
+                    output,
+                    is_terminal: false,
+                    is_streaming: false,
+                    out: BufWriter::with_capacity(0, out),
+                },
+                written,
+            )
         }
     }
 }

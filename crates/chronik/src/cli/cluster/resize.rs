@@ -39,6 +39,7 @@ pub struct Arguments {
 /// A listed broker does not run, the listed ones are too few for a partition, or a step fails.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let Arguments { keep, keep_voters, wait, execution } = arguments;
+    printer.stream_documents();
     let mut client = execution.connect.client();
     if let Some(id) = wait_for(&mut client, keep, true, *wait)?.first() {
         bail!("broker {id} is not running: start it, or leave it out of --keep");
