@@ -27,7 +27,8 @@ SHORTENED = ("log.retention.check.interval.ms", "log.initial.task.delay.ms", "lo
 QUIET_SHARE, QUIET_SECONDS = 0.1, 3
 GROUP, TOPIC = "offsets", f"{PREFIX}0"
 PAGES = ("/metrics", "/", "/topics", f"/topic?name={TOPIC}", f"/records?topic={TOPIC}", "/groups", f"/group?id={GROUP}",
-         f"/group/reset?id={GROUP}&to=earliest", "/history", f"/history/why?topic={TOPIC}&partition=0")
+         f"/group/reset?id={GROUP}&to=earliest", "/history", f"/history/why?topic={TOPIC}&partition=0",
+         "/readyz/in-sync")
 COMMANDS = ("cluster status", "doctor", "topic list", "topic describe", "top -n 1 -i 100ms", "group list",
             f"group describe {GROUP}", "group lag", f"group reset {GROUP} --to-earliest", "transaction why",
             f"cluster why {TOPIC}-0", "cluster rebalance")

@@ -162,7 +162,7 @@ class Topics:
                 isr == len(self.nodes) and NO_LEADER not in leaders for leaders, isr in view.values())
 
         self.until("all replicas are in sync",
-                   lambda: all(map(is_in_sync, [self.metadata(node) for node in self.nodes.values()])),
+                   lambda: all(is_in_sync(self.metadata(node)) for node in self.nodes.values()),
                    max(0.1, self.count / 300_000))
 
     def every(self, step=1):
