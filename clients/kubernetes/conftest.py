@@ -1,5 +1,6 @@
-import json
-import sys
+import functools
+import os
+import subprocess
 
 import pytest
 
@@ -11,6 +12,7 @@ from kubernetes.kubelet import Kubelet, chronik_image
 @pytest.fixture(scope="module")
 def images(module_servers):
     install.kubernetes()
+    install.java("Steady")
     return {"chronik": chronik_image(module_servers.directory / "image")}
 
 
@@ -26,23 +28,34 @@ def kubelet(module_servers, plane, images):
 
 
 class Load:
-    """Runs `steady.py`."""
+    """Runs `Steady.java`. With `alice`, her password and the CA's file, it logs in."""
 
-    def __init__(self, servers, kubelet, config):
-        command = [sys.executable, install.PROGRAMS / "python/steady.py", json.dumps(config), "orders", "copies"]
-        self.program = servers.program(client.unique("steady"), kubelet.client(command))
-        self.goes_on()
+    def __init__(self, servers, kubelet, bootstrap, alice=None):
+        config = [f"bootstrap.servers={bootstrap}"]
+        if alice:
+            config += ["security.protocol=SASL_SSL", "sasl.mechanism=SCRAM-SHA-512", "ssl.truststore.type=PEM",
+                       "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required "
+                       f'username="alice" password="{alice[0]}";', f"ssl.truststore.location={alice[1]}"]
+        command = kubelet.client(install.java("Steady", *config))
+        self.program = servers.program(client.unique("steady"), command, stdin=subprocess.PIPE)
+        self.survived("start")
 
-    def goes_on(self):
-        self.program.new_lines()
-        self.program.wait_until("records are copied", lambda: "progress" in str(self.program.new_lines()))
+    def survived(self, what):
+        """Waits until records are copied again, and prints the longest silences since the last call."""
+        for _ in range(10):
+            self.program.new_lines()
+            self.program.wait_until("records are copied", lambda: "progress" in str(self.program.new_lines()))
+        os.write(self.program.process.stdin.fileno(), f"{what}\n".encode())
+        [line] = self.program.wait_until("it reports", lambda: [
+            line for line in self.program.new_lines() if "longest silence" in line])
+        print(f"\n{line}", end="")
 
     def finish(self, what):
-        self.goes_on()
-        self.program.process.terminate()
-        print(f"\n{what}: {self.program.finish(proc.DEADLINE).splitlines()[-1]}")
+        self.survived(what)
+        self.program.process.stdin.close()
+        print(f"\n{self.program.finish(proc.DEADLINE).splitlines()[-1]}")
 
 
 @pytest.fixture
 def load(servers, kubelet):
-    return lambda config: Load(servers, kubelet, config)
+    return functools.partial(Load, servers, kubelet)

@@ -235,9 +235,9 @@ class Pod(threading.Thread):
         """Like `kubectl exec`, which needs a real kubelet."""
         return proc.run([*self.inside, *command], **process)
 
-    def get(self, path, port=9404):
+    def get(self, path, port=9404, timeout=10):
         """Returns the status and the text of a page."""
-        with contextlib.closing(http.client.HTTPConnection(self.address, port, timeout=10)) as connection:
+        with contextlib.closing(http.client.HTTPConnection(self.address, port, timeout=timeout)) as connection:
             connection.request("GET", path)
             response = connection.getresponse()
             return response.status, response.read().decode()
@@ -249,7 +249,7 @@ class Pod(threading.Thread):
             return False
         port = next(one["containerPort"] for one in self.container["ports"] if one["name"] == probe["httpGet"]["port"])
         with contextlib.suppress(OSError, http.client.HTTPException):
-            return self.get(probe["httpGet"]["path"], port)[0] == 200
+            return self.get(probe["httpGet"]["path"], port, probe["timeoutSeconds"])[0] == 200
         return False
 
     def report(self, phase, is_ready):
@@ -274,7 +274,7 @@ class Pod(threading.Thread):
                 self.report("Running", is_ready)
             self.write_volumes()
             time.sleep(probe["periodSeconds"] if probe else 0.2)
-        deadline = time.monotonic() + self.spec["terminationGracePeriodSeconds"]
+        deadline = time.monotonic() + self.latest["metadata"].get("deletionGracePeriodSeconds", 0)
         if hook := self.container.get("lifecycle", {}).get("preStop"):
             hook = proc.Program([*self.inside, *hook["exec"]["command"]], self.folder / "preStop.log").start()
             self.cleanup.callback(hook.kill)

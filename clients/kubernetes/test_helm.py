@@ -1,7 +1,7 @@
 """The Helm chart, on a real control plane with a stand-in for the kubelets.
 
 The commands and values are those of docs/operate/kubernetes.md. The short form has the API server check the
-examples. The long form runs clusters.
+examples, and takes one cluster through its operations. The long form adds TLS and other shapes.
 """
 
 import base64
@@ -20,7 +20,7 @@ from harness import install, proc
 from kubernetes import chart_values
 from kubernetes.control_plane import certificate
 
-pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
+pytestmark = [pytest.mark.alone, pytest.mark.chronik_only, pytest.mark.root]
 CHART = install.ROOT / "deploy/helm/chronik"
 GUIDE = (install.ROOT / "docs/operate/kubernetes.md").read_text()
 VALUES = dict(re.findall(r"(?s)```yaml\n# (\S+\.yaml)\n(.*?)```", GUIDE))
@@ -128,25 +128,29 @@ def test_examples_are_accepted(release):
     assert "replica" in release.run(f"helm lint {CHART} --set replica=5", expect="failure")
 
 
-@pytest.mark.long
 def test_a_cluster_lives_through_its_operations(release, kubelet, load):
     release.follow("helm install kafka deploy/helm/chronik  #")
+    release.follow("rollout status")
+    proc.eventually(lambda: release.follow("cluster status"))
     release.settled(3)
     release.follow("-f topics.yaml")
-    assert "node 1 can be stopped" in release.follow("can-stop 1")
-    clients = load({"bootstrap.servers": release.bootstrap})
+    assert "node 1 can be stopped" in proc.eventually(lambda: release.follow("can-stop 1"))
+    clients = load(release.bootstrap)
 
     release.replaced(lambda: release.follow("retention"), *PODS)
     assert "log.retention.hours" in release.chronik("config", "describe", "2")
     release.wait("the leaderships are back", lambda: all(
         one["leader"] == one["replicas"][0] for one in release.status()["partitions"]))
+    clients.survived("rolling upgrade")
 
     # While one broker hangs, no other may go.
+    release.settled(3)
     stuck = kubelet.pod("kafka-2")
     stuck.program.process.send_signal(signal.SIGSTOP)
+    release.wait("it is not ready", lambda: not stuck.is_ready)
     release.run("kubectl wait --for=jsonpath={.status.disruptionsAllowed}=0 pdb/kafka --timeout=120s")
     assert release.evict("kafka-1") == 429
-    assert "wait for voter 2" in kubelet.pod("kafka-1").get("/can-stop")[1]
+    release.wait("the page says why", lambda: "wait for voter 2" in kubelet.pod("kafka-1").get("/can-stop")[1])
     # A deletion ignores the budget, so the pod's hook waits.
     leaving = kubelet.pod("kafka-1")
     release.run("kubectl delete pod kafka-1 --wait=false")
@@ -154,22 +158,24 @@ def test_a_cluster_lives_through_its_operations(release, kubelet, load):
     release.wait("the hook waits", lambda: hook.exists() and "wait for broker 2" in hook.read_text())
     release.replaced(lambda: stuck.program.process.send_signal(signal.SIGCONT), "kafka-1")
     assert "node 1 can be stopped" in hook.read_text()
+    release.settled(3)
+    clients.survived("a hanging broker")
 
     release.follow("replicas=5")
     release.resized(5)
     release.follow("replicas=3")
     release.resized(3)
+    clients.survived("3 to 5 to 3 brokers")
     assert "cannot shrink" in release.run(f"helm upgrade kafka {CHART} --set replicas=2", expect="failure")
 
     # The first pod is the one that began the cluster.
     release.replaced(lambda: release.follow("delete pvc"), "kafka-0")
     assert "begins it" not in kubelet.pod("kafka-0").program.output()
     release.settled(3)
-    clients.finish("upgrade, hanging broker, 3-5-3 brokers, lost volume")
+    clients.survived("a volume lost")
 
-    # A producer snapshot has only the last batch, so a restarted leader cannot recognize an earlier one's retry.
-    clients = load({"bootstrap.servers": release.bootstrap, "max.in.flight": 1})
-    release.replaced(lambda: release.run("kubectl delete pod kafka-{0,1,2} --wait=false"), *PODS)
+    # Without --now, their hooks would make the pods take turns.
+    release.replaced(lambda: release.run("kubectl delete pod kafka-{0,1,2} --now --wait=false"), *PODS)
     release.settled(3)
     clients.finish("all pods deleted")
 
@@ -178,15 +184,6 @@ def test_a_cluster_lives_through_its_operations(release, kubelet, load):
     with tarfile.open(kubelet.pod("kafka-0").volumes["data-0"] / "report.tar.gz") as archive:
         assert b"chronik_" in archive.extractfile("chronik-debug/node-2/metrics.txt").read()
     assert [pod.folder for pod in kubelet.pods.values() if pod.restarts] == []
-
-
-@pytest.mark.long
-def test_a_rolling_upgrade_alone(release, load):
-    release.run(f"helm install kafka {CHART} -f topics.yaml")
-    release.settled(3)
-    clients = load({"bootstrap.servers": release.bootstrap})
-    release.replaced(lambda: release.follow("retention"), *PODS)
-    clients.finish("rolling upgrade")
 
 
 @pytest.mark.long
@@ -210,9 +207,7 @@ def test_secured_cluster_renews_its_certificate(release, kubelet, load):
                 " --set registry.enabled=true --set 'console.networks={10.0.0.0/8},metrics.networks={10.0.0.0/8}'")
     assert [broker["rack"] for broker in release.settled(3)["brokers"]] == ["zone-a", "zone-b", "zone-c"]
     password = base64.b64decode(release.plane.find(release.namespace, "secrets/alice")["data"]["password"]).decode()
-    clients = load({"bootstrap.servers": release.bootstrap, "security.protocol": "SASL_SSL", "sasl.username": "alice",
-                    "sasl.mechanism": "SCRAM-SHA-512", "sasl.password": password,
-                    "ssl.ca.location": str(release.folder / "ca.crt")})
+    clients = load(release.bootstrap, alice=(password, release.folder / "ca.crt"))
     pods, renewed = [kubelet.pod(name) for name in PODS], issue()
     release.wait("the new certificate is served", lambda: all(served(pod) == renewed for pod in pods))
     release.run(f"helm upgrade kafka {CHART} --reuse-values")
@@ -235,7 +230,7 @@ def test_secured_cluster_renews_its_certificate(release, kubelet, load):
 def test_shape(release, load, name, brokers, voters):
     release.run(f"helm install kafka {CHART} -f {name}.yaml -f topics.yaml")
     release.settled(brokers, voters)
-    clients = load({"bootstrap.servers": release.bootstrap})
+    clients = load(release.bootstrap)
     release.follow("retention")
     release.settled(brokers, voters)
     clients.finish(f"{name}.yaml, upgraded")

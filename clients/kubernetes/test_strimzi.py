@@ -61,6 +61,7 @@ def kafka_image(root):
 def images(module_servers):
     install.kubernetes()
     install.java("Roller")
+    install.java("Steady")
     return {"kafka": kafka_image(module_servers.directory / "kafka"),
             "chronik": chronik_image(module_servers.directory / "image", "--for-strimzi")}
 
@@ -140,9 +141,7 @@ def test_a_change_of_image_rolls_kafka_into_chronik_and_back(servers, plane, kub
     (folder / "password").write_text("secret")
     proc.run(kubelet.client([install.chronik_binary(), "apply", folder / "declared.yaml", "--wait=2m",
                              "-b", f"shop-nodes-0.{DOMAIN}:9091", "--command-config", operator]))
-    clients = load({"bootstrap.servers": ",".join(f"shop-nodes-{id_}.{DOMAIN}:9093" for id_ in IDS),
-                    "security.protocol": "SASL_SSL", "ssl.ca.location": str(folder / "ca.crt"),
-                    "sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "alice", "sasl.password": "secret"})
+    clients = load(",".join(f"shop-nodes-{id_}.{DOMAIN}:9093" for id_ in IDS), alice=("secret", folder / "ca.crt"))
 
     for image in "chronik", "kafka":
         for id_ in IDS:
@@ -151,7 +150,7 @@ def test_a_change_of_image_rolls_kafka_into_chronik_and_back(servers, plane, kub
             start(id_, image)
             node = ready(id_, image)
             print(f"\nnode {id_} runs {image}: {verdict.splitlines()[-1]}", end="")
-            clients.goes_on()
+            clients.survived("the restart")
             if image == "chronik":
                 node.exec("/opt/kafka/kafka_liveness.sh")
                 assert broker_state(node, folder / "operator.crt", folder / "operator.key") == {"brokerState": 3}

@@ -18,7 +18,7 @@ from harness import install, proc
 from harness.network import Network
 from harness.options import sized
 
-pytestmark = [pytest.mark.ship, pytest.mark.chronik_only, pytest.mark.root]
+pytestmark = [pytest.mark.alone, pytest.mark.chronik_only, pytest.mark.root]
 NAMES = {id_: f"chronik-node-{id_}" for id_ in (1, 2, 3)}
 CLIENT = 4
 # The warnings that may appear. On a busy machine, a disk or a start may be slow.

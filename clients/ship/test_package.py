@@ -8,7 +8,7 @@ import pytest
 
 from harness import install, proc
 
-pytestmark = [pytest.mark.ship, pytest.mark.chronik_only]
+pytestmark = [pytest.mark.alone, pytest.mark.chronik_only]
 
 
 @pytest.fixture(scope="module")

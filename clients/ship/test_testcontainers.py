@@ -11,7 +11,7 @@ import pytest
 
 from harness import install, proc
 
-pytestmark = [pytest.mark.ship, pytest.mark.chronik_only]
+pytestmark = [pytest.mark.alone, pytest.mark.chronik_only]
 SOURCES = install.PROGRAMS / "testcontainers"
 ORDER = "one coffee after a start in "
 # The modules for Confluent's image compare the tag with Confluent's versions.

@@ -63,7 +63,8 @@ fn ci_steps(build_static: Step, static_binary: &Path, xtask: &Path) -> Vec<Step>
     let ship = Step::new("ship", "clients/run quick ship")
         .env("CHRONIK_STATIC_BIN", &static_binary.to_string_lossy())
         .env("CHRONIK_XTASK", &xtask.to_string_lossy());
-    steps.extend([build_static, ship]);
+    let helm = Step::new("helm", "clients/run quick helm").env("CHRONIK_XTASK", &xtask.to_string_lossy());
+    steps.extend([build_static, ship, helm]);
     steps
 }
 
