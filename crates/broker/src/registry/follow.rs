@@ -27,6 +27,8 @@ struct Chunk {
     is_last: bool,
     /// Whether the state must be built anew from `next` on.
     restarts: bool,
+    /// The records at `next`, if they were fetched while these were parsed.
+    following: Option<Fetched>,
 }
 
 impl Registry {
@@ -70,7 +72,7 @@ impl Registry {
             return std::future::pending().await;
         };
         let (began, mut is_loaded) = (env.elapsed(), false);
-        let mut chunk = self.read(topic, own.next, false).await;
+        let mut chunk = self.read(topic, own.next, false, None).await;
         loop {
             if chunk.restarts {
                 (own, is_loaded) = (Snapshot { topic: Some(topic), ..Snapshot::default() }, false);
@@ -78,7 +80,7 @@ impl Registry {
             let was_loaded = is_loaded;
             is_loaded |= chunk.is_last;
             // The next records are fetched and parsed while these are applied.
-            let read = self.read(topic, chunk.next, is_loaded);
+            let read = self.read(topic, chunk.next, is_loaded, chunk.following.take());
             let apply = async {
                 let (this, urgency) =
                     (Arc::clone(self), if was_loaded { Urgency::Heavy } else { Urgency::Maintenance });
@@ -98,21 +100,43 @@ impl Registry {
     }
 
     /// Fetches and parses the records at `from`, and retries until that succeeds. With `waits`, until there are some.
-    async fn read(self: &Arc<Self>, topic: TopicId, from: Offset, waits: bool) -> Chunk {
+    async fn read(
+        self: &Arc<Self>,
+        topic: TopicId,
+        from: Offset,
+        waits: bool,
+        mut prefetched: Option<Fetched>,
+    ) -> Chunk {
         let (env, wait) = (&self.cluster.env, if waits { FETCH_WAIT } else { Duration::ZERO });
         loop {
-            let read = Read { from, bytes_max: FETCH_BYTES_MAX, wait, is_committed: false };
-            let failure = match self.client.read(topic, PARTITION, read, FETCH_WAIT + TIMEOUT).await {
+            let read = |from| Read { from, bytes_max: FETCH_BYTES_MAX, wait, is_committed: false };
+            let fetched = match prefetched.take() {
+                Some(fetched) => Ok(fetched),
+                None => self.client.read(topic, PARTITION, read(from), FETCH_WAIT + TIMEOUT).await,
+            };
+            let failure = match fetched {
                 Ok(fetched) if waits && fetched.next == from => continue,
                 Ok(fetched) => {
                     let this = Arc::clone(self);
-                    return blocking::run_as(&**env, Urgency::Heavy, move || this.decode(&fetched)).await;
+                    let next = (!waits && fetched.next < fetched.high_watermark).then_some(fetched.next);
+                    let decode = blocking::run_as(&**env, Urgency::Heavy, move || this.decode(&fetched));
+                    // If this fails, the next call fetches again and handles the error.
+                    let prefetch =
+                        async { self.client.read(topic, PARTITION, read(next?), TIMEOUT).await.ok() };
+                    let (chunk, following) = join(decode, prefetch).await;
+                    return Chunk { following, ..chunk };
                 }
                 // The log no longer starts at 0, or an unclean election has cut it.
                 Err(ErrorCode::OffsetOutOfRange) => {
                     match self.client.log_start(topic, PARTITION, TIMEOUT).await {
                         Ok(next) => {
-                            return Chunk { records: Vec::new(), next, is_last: false, restarts: true };
+                            return Chunk {
+                                records: Vec::new(),
+                                next,
+                                is_last: false,
+                                restarts: true,
+                                following: None,
+                            };
                         }
                         Err(code) => code,
                     }
@@ -143,6 +167,7 @@ impl Registry {
             next: fetched.next,
             is_last: fetched.next >= fetched.high_watermark,
             restarts: false,
+            following: None,
         }
     }
 
