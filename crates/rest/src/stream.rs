@@ -138,7 +138,7 @@ impl Scan {
                 b'{' => self.depth += 1,
                 _ if self.depth == 0 => self.is_stuck = !byte.is_ascii_whitespace(),
                 b'}' if self.depth == 1 => {
-                    (self.depth, self.records, self.end) = (0, self.records + 1, self.at)
+                    (self.depth, self.records, self.end) = (0, self.records + 1, self.at);
                 }
                 b'}' => self.depth -= 1,
                 _ => {}

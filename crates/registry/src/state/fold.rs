@@ -80,7 +80,7 @@ impl State {
         match (key, value?) {
             (key, Value::Tombstone) => self.remove(&key),
             (Key::Schema(subject, number), Value::Version(id, rest)) => {
-                self.put_version((&subject, number), id, rest, timestamp_ms)?
+                self.put_version((&subject, number), id, rest, timestamp_ms)?;
             }
             (key, Value::Other(json)) => self.put(key, Fields::of("the value", &json)?, timestamp_ms)?,
             (_, Value::Outraced | Value::Version(..)) => {}
