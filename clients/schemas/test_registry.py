@@ -9,6 +9,7 @@ import http.server
 import json
 import re
 import threading
+import time
 import urllib.request
 
 import pytest
@@ -93,6 +94,36 @@ def test_a_stream_answers_each_record_before_it_ends(node):
 
     lines = curl(node.registry + v3, "{}\n" * 12_000, "application/json", "-H", "Transfer-Encoding: chunked")
     assert [json.loads(line)["offset"] for line in lines.splitlines()] == list(range(53, 12_053))
+
+
+@pytest.mark.long
+def test_a_stream_obeys_its_quota_and_ends_with_the_right_to_write(servers):
+    properties = {**AUTHORIZER, **SCRAM_LISTENER, "super.users": "User:ANONYMOUS"}
+    node = servers.broker(properties, listeners={"SECURED": "SASL_PLAINTEXT"}).with_registry().start()
+    topic, alice = client.create_topic(node.bootstrap, "stream"), Registry(node.registry, "alice:secret")
+    client.create_user(node.bootstrap, "alice", "secret")
+    chronik("quota", "set", "--user", "alice", "producer_byte_rate=10000", "-b", node.bootstrap)
+    chronik("acl", "add", "alice", "write", f"topic:{topic}", "-b", node.bootstrap)
+    proc.eventually(lambda: alice.ask("GET", f"/topics/{topic}"))
+    v3 = f"/v3/clusters/{alice.ask('GET', '/v3/clusters')['data'][0]['cluster_id']}/topics/{topic}/records"
+    assert "401" in curl(node.registry + v3, "{}", "application/json", "-H", "Transfer-Encoding: chunked")
+    connection = http.client.HTTPConnection(node.registry.removeprefix("http://"), timeout=proc.DEADLINE)
+    connection.request("POST", v3, headers={"Content-Type": "application/json", "Transfer-Encoding": "chunked",
+                                            "Authorization": b"Basic " + base64.b64encode(b"alice:secret")})
+    connection.send(b"2\r\n{}\r\n")
+    answers = map(json.loads, connection.getresponse())
+
+    def write(size):
+        record = json.dumps({"value": {"type": "STRING", "data": "x" * size}})
+        connection.send(f"{len(record):x}\r\n{record}\r\n".encode())
+        return next(answers)["error_code"]
+
+    began = time.monotonic()
+    assert [next(answers)["error_code"], write(130_000), write(1)] == [200] * 3
+    assert time.monotonic() - began > 1
+    chronik("acl", "add", "alice", "write", f"topic:{topic}", "--deny", "-b", node.bootstrap)
+    proc.wait_until("the stream is refused", lambda: write(1) == 40301)
+    assert list(answers) == []
 
 
 def test_mistakes_and_costly_requests_write_nothing(node):
