@@ -7,6 +7,7 @@ versions without tagged fields, where all partitions with equally many replicas 
 import concurrent.futures
 import contextlib
 import functools
+import re
 import struct
 import time
 
@@ -17,8 +18,6 @@ PREFIX = "t-"
 CREATED_AT_ONCE, WRITTEN_AT_ONCE, COMMITTED_AT_ONCE = 5000, 1000, 5000
 PRODUCE, METADATA, OFFSET_COMMIT, CREATE_TOPICS = 0, 3, 8, 19
 TOPIC_ALREADY_EXISTS = 36
-# The lowest byte of the leader id -1.
-NO_LEADER = 255
 I16, I32, PARTITION, WRITTEN = map(struct.Struct, (">h", ">i", ">hiii", ">ihqq"))
 
 
@@ -66,7 +65,7 @@ def _index_columns(count):
 
 
 def _partitions_at(data, at, count):
-    """Returns a topic's leaders as one byte for each partition, its smallest ISR, and the position after it."""
+    """Returns a topic's leaders as one byte for each partition, and the position after it."""
     if count:
         isr_at = PARTITION.size + 4 * PARTITION.unpack_from(data, at)[3]
         isr = data[at + isr_at + 3]
@@ -74,15 +73,19 @@ def _partitions_at(data, at, count):
         end = at + count * size
         is_in_order = (data[at + 4:end:size], data[at + 5:end:size]) == _index_columns(count)
         if is_in_order and data[at + isr_at + 3:end:size].count(isr) == count:
-            return data[at + 9:end:size], isr, end
-    leaders, sizes = bytearray(count), set()
+            return data[at + 9:end:size], end
+    leaders = bytearray(count)
     for _ in range(count):
         _, index, leader, replicas = PARTITION.unpack_from(data, at)
         at += PARTITION.size + 4 * replicas
         leaders[index] = leader & 255
-        sizes.add(isr := data[at + 3])
-        at += 4 + 4 * isr
-    return leaders, min(sizes, default=0), at
+        at += 4 + 4 * data[at + 3]
+    return leaders, at
+
+
+def _all_topics(node):
+    with connect(node.bootstrap, 60) as sock:
+        return request(sock, METADATA, 1, I32.pack(-1))
 
 
 class Topics:
@@ -141,28 +144,30 @@ class Topics:
             self.until("the topics are created", lambda: send(self.names[first:first + step]), 1)
 
     def metadata(self, node):
-        """Asks a node for all topics. Returns topic -> (leaders, smallest ISR) for ours."""
-        with connect(node.bootstrap, 60) as sock:
-            data = request(sock, METADATA, 1, I32.pack(-1))
-        at, found = 4, {}
+        """Asks a node for all topics. Returns topic -> leaders for ours."""
+        data, at, found = _all_topics(node), 4, {}
         for _ in range(I32.unpack_from(data)[0]):
             at = string_at(data, string_at(data, at + 4)[1] + 4)[1]
         topics, at = I32.unpack_from(data, at + 4)[0], at + 8
         for _ in range(topics):
             name, at = string_at(data, at + 2)
-            leaders, isr, at = _partitions_at(data, at + 5, I32.unpack_from(data, at + 1)[0])
+            leaders, at = _partitions_at(data, at + 5, I32.unpack_from(data, at + 1)[0])
             if name in self.ends and len(leaders) == self.per_topic:
-                found[name] = leaders, isr
+                found[name] = leaders
         return found
 
     def wait_in_sync(self):
         """Waits until every node lists every partition with a leader and a full ISR."""
-        def is_in_sync(view):
-            return len(view) == len(self.names) and all(
-                isr == len(self.nodes) and NO_LEADER not in leaders for leaders, isr in view.values())
+        # A pattern, because parsing 10,000 topics at every poll would take a processor from the nodes.
+        every_node = re.escape(I32.pack(len(self.nodes))) + b".{%d}" % (4 * len(self.nodes))
+        # An error code and an index, a leader that is not -1, the replicas and the ISR.
+        partitions = b"(?:.{6}\0.{3}%b%b){%d}" % (every_node, every_node, self.per_topic)
+        topic = re.compile(PREFIX.encode() + b"([0-9]+)\0" + re.escape(I32.pack(self.per_topic)) + partitions, re.S)
 
-        self.until("all replicas are in sync",
-                   lambda: all(is_in_sync(self.metadata(node)) for node in self.nodes.values()),
+        def is_in_sync(node):
+            return len(topic.findall(_all_topics(node))) == len(self.names)
+
+        self.until("all replicas are in sync", lambda: all(map(is_in_sync, self.nodes.values())),
                    max(0.1, self.count / 300_000))
 
     def every(self, step=1):
@@ -171,7 +176,7 @@ class Topics:
 
     def led_by(self, id_):
         return {name: [index for index, leader in enumerate(leaders) if leader == id_]
-                for name, (leaders, _) in self.metadata(self.nodes[1]).items()}
+                for name, leaders in self.metadata(self.nodes[1]).items()}
 
     def records(self):
         return sum(map(sum, self.ends.values()))
@@ -185,7 +190,7 @@ class Topics:
             known, by_leader = self.metadata(running[min(running)]), {id_: {} for id_ in running}
             for name in left:
                 if name in known:
-                    leaders = known[name][0]
+                    leaders = known[name]
                     for index in sorted(left[name]):
                         if leaders[index] in by_leader:
                             by_leader[leaders[index]].setdefault(name, []).append(index)
