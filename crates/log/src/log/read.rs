@@ -129,7 +129,17 @@ impl Plan {
         // An error in opening a file is reported when it is read.
         let Ok(log) = self.segment.log(&self.files) else { return true };
         // Where compaction has left nothing more of this segment, the next one is read.
-        position < self.end && log.is_cached(position.into(), self.reach(self.start, self.end - position))
+        let is_cached = position < self.end
+            && log.is_cached(position.into(), self.reach(self.start, self.end - position));
+        if !is_cached && self.is_recent() {
+            // Asking may make the kernel read the batches, so that the load finds them cached.
+            self.segment.readers.note_disk_read(position, self.end);
+        }
+        is_cached
+    }
+
+    fn is_recent(&self) -> bool {
+        matches!(self.start, Start::Recent(_))
     }
 
     /// Returns how many of the `left` bytes from the start position on the read may touch.
@@ -155,11 +165,8 @@ impl Plan {
 
     /// Finds the first batch that ends at or after `from`.
     pub(super) fn find(&self, segment: &SegmentFiles, start: Start, end: u32) -> io::Result<Option<First>> {
-        let exact =
-            |position, is_cold| Ok((position < end).then_some(First { position, size: None, is_cold }));
         let floor = match start {
-            Start::Recent(position) => return exact(position, false),
-            Start::Exact(position) | Start::Floor(position) => position,
+            Start::Recent(position) | Start::Exact(position) | Start::Floor(position) => position,
             Start::Index => segment.floor_in_file(&self.files, self.from)?,
         };
         let log = segment.log(&self.files)?;
@@ -167,8 +174,8 @@ impl Plan {
         if is_cold {
             segment.readers.note_disk_read(floor, end);
         }
-        if let Start::Exact(position) = start {
-            return exact(position, is_cold);
+        if let Start::Recent(position) | Start::Exact(position) = start {
+            return Ok((position < end).then_some(First { position, size: None, is_cold }));
         }
         let floor = if floor == 0 || is_floor(&*log, floor, end, self.from) { floor } else { 0 };
         let (mut next, mut is_in_order) = (segment.base(), true);
@@ -226,11 +233,12 @@ impl Plan {
                 return Err(misplaced(position, header.base_offset(), self.from));
             }
         }
-        if !matches!(self.start, Start::Recent(_)) {
+        // The recent batches of a quiet partition may be days old, and come from the disk like any others.
+        if !self.is_recent() || segment.readers.intact_to(position) < position + whole.len as u32 {
             whole = self.verify_last_offset(segment, &into[start..start + whole.len], position, end)?;
             if segment.readers.verified_to(position) < position + whole.len as u32 {
                 whole = verify_checksums(&into[start..start + whole.len], whole)?;
-                if self.starts_in(segment) {
+                if self.is_remembered_in(segment) {
                     segment.readers.note_verified(position..position + whole.len as u32, self.truncations);
                 }
             }
@@ -242,17 +250,18 @@ impl Plan {
         Ok(whole.len)
     }
 
-    /// Remembers where the read ended, for the reader's next one. Recent batches are found without that.
+    /// Remembers where the read ended, for the reader's next one.
     pub(super) fn note_end(&self, segment: &SegmentFiles, offset: Offset, position: u32, is_cold: bool) {
-        if !matches!(self.start, Start::Recent(_)) && self.starts_in(segment) {
+        if self.is_remembered_in(segment) {
             let is_cold = is_cold || self.continues_cold;
             segment.readers.set_hint(Hint { offset, position, is_cold }, self.truncations);
         }
     }
 
-    /// Whether this is the planned segment and not the next one, about whose truncations the plan knows nothing.
-    fn starts_in(&self, segment: &SegmentFiles) -> bool {
-        segment.base() == self.segment.base()
+    /// Whether `segment` keeps a note of this read. Reads of recent batches need none, and the plan knows nothing about
+    /// the truncations of the next segment.
+    fn is_remembered_in(&self, segment: &SegmentFiles) -> bool {
+        !self.is_recent() && segment.base() == self.segment.base()
     }
 
     /// Whether the batch at `position` has an impossible base offset: beyond the log end, or overlapping the next

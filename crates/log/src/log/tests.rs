@@ -662,3 +662,27 @@ fn a_recovery_that_is_followed_by_a_crash_forgets_no_aborted_transaction() {
         assert_eq!(log.aborted_transactions(Offset::ZERO, point).run().unwrap().len(), 1, "{start} start");
     }
 }
+
+#[test]
+fn recent_batches_that_come_from_the_disk_are_verified() {
+    for is_cached_by_asking in [false, true] {
+        let disk = MemoryDisk::new(1);
+        let files = Files::new(Arc::new(disk.clone()), 8);
+        let mut log = Log::open(&files, opening(LogOptions::default(), 0, 0, false)).unwrap().0;
+        for _ in 0..3 {
+            log.append(&mut batch(1, 1), LeaderEpoch(0), Origin::Client, Millis(0)).unwrap();
+        }
+        let plan = |from| log.read(Offset(from), 1 << 20, log.end_offset(), true).unwrap();
+        let size = plan(2).size_hint();
+        disk.flip(&log.file_of(Offset(0)), 2 * size - 1, 0);
+        disk.set_cached(false);
+        if is_cached_by_asking {
+            assert!(!plan(0).is_cached());
+            disk.set_cached(true);
+        }
+        assert_eq!(plan(0).load().unwrap().len(), size);
+        disk.set_cached(true);
+        assert!(plan(1).load().is_err());
+        assert_eq!(plan(2).load().unwrap().len(), size);
+    }
+}
