@@ -16,7 +16,7 @@ use super::client::FIND_COORDINATOR;
 use super::commits;
 use super::peer::{Peer, Running};
 use super::prepare::Tools;
-use super::{proc, raw};
+use super::{proc, quiet, raw};
 
 /// A row's workload. Counts are for a full run; `--quick` sends a tenth.
 #[derive(Clone, Copy, Debug)]
@@ -167,6 +167,8 @@ pub struct Run {
 pub struct Scale {
     pub divide: u64,
     pub seconds: u64,
+    /// How long a run waits for a quiet disk.
+    pub disk_wait_max: Duration,
 }
 
 /// The timeout for one client process.
@@ -219,6 +221,7 @@ impl<'a> Loader<'a> {
     pub fn run(&mut self, broker: &Running, row: &Row, repetition: usize) -> Result<Run> {
         let context = || format!("{} on {}", row.name, broker.peer.name());
         let topic = &self.prepare(broker, row.work).with_context(context)?;
+        quiet::disk(self.folder, self.scale.disk_wait_max).with_context(context)?;
         broker.reset_memory_peak();
         let (cpu, client, machine, own) = (
             broker.cpu_seconds(),

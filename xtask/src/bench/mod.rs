@@ -17,6 +17,7 @@ mod load;
 mod peer;
 mod prepare;
 mod proc;
+mod quiet;
 mod raw;
 mod report;
 
@@ -73,7 +74,11 @@ impl Options {
     }
 
     fn scale(&self) -> Scale {
-        if self.quick { Scale { divide: 10, seconds: 3 } } else { Scale { divide: 1, seconds: 10 } }
+        if self.quick {
+            Scale { divide: 10, seconds: 3, disk_wait_max: Duration::ZERO }
+        } else {
+            Scale { divide: 1, seconds: 10, disk_wait_max: Duration::from_secs(20) }
+        }
     }
 
     fn rows(&self) -> impl Iterator<Item = &'static Row> {
@@ -162,7 +167,7 @@ fn one_turn(
     let mut broker = peer::start(peer, tools, home, options.nodes())?;
     report.idle.push(idle(&broker, options.quick));
     let scale = options.scale();
-    let mut loader = Loader::new(tools, home, Scale { divide: 10, ..scale });
+    let mut loader = Loader::new(tools, home, Scale { divide: 10, disk_wait_max: Duration::ZERO, ..scale });
     // Warm up with a tenth of a produce row that is not measured: a JIT compiler needs work before it reaches full
     // speed.
     loader.run(&broker, &ROWS[1], repetition).context("warm up")?;
@@ -229,17 +234,7 @@ fn quiet_run(
 
 /// Waits until other processes are quiet, up to a timeout. Each run also measures its own noise.
 fn wait_for_quiet(options: &Options) {
-    let begin = Instant::now();
-    let longest = Duration::from_secs(if options.quick { 5 } else { 30 });
-    let cores = std::thread::available_parallelism().map_or(1.0, |n| n.get() as f64);
-    while begin.elapsed() < longest {
-        let busy = proc::machine_busy_seconds();
-        // This sleep is the sampling interval.
-        std::thread::sleep(Duration::from_millis(500));
-        if proc::machine_busy_seconds() - busy < 0.5 * cores * options.foreign_percent_max / 100.0 {
-            return;
-        }
-    }
+    quiet::processors(options.foreign_percent_max, Duration::from_secs(if options.quick { 5 } else { 30 }));
 }
 
 fn idle(broker: &Running, quick: bool) -> Idle {

@@ -1,0 +1,50 @@
+//! Waits until the machine has finished what earlier runs left it to do.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use super::proc;
+
+/// The disk is quiet once no sync has taken longer than `STALL` for `QUIET_FOR`. Linux reports freed memory to the
+/// hypervisor every two seconds, so that must be longer.
+const STALL: Duration = Duration::from_millis(15);
+const QUIET_FOR: Duration = Duration::from_millis(2500);
+
+/// Waits up to `longest` until other processes use less than `percent_max` of the processors.
+pub fn processors(percent_max: f64, longest: Duration) {
+    let begin = Instant::now();
+    let cores = std::thread::available_parallelism().map_or(1.0, |n| n.get() as f64);
+    while begin.elapsed() < longest {
+        let busy = proc::machine_busy_seconds();
+        // This sleep is the sampling interval.
+        std::thread::sleep(Duration::from_millis(500));
+        if proc::machine_busy_seconds() - busy < 0.5 * cores * percent_max / 100.0 {
+            return;
+        }
+    }
+}
+
+/// Syncs the file system of `folder`, and waits up to `longest` until its disk no longer stalls.
+///
+/// A virtual disk may stall while the hypervisor takes back memory, which it does for seconds after a broker has ended
+/// or a log has left the page cache. One such stall would decide the 99th percentile of the next run.
+pub fn disk(folder: &Path, longest: Duration) -> io::Result<()> {
+    let file = File::create(folder.join("probe"))?;
+    rustix::fs::syncfs(&file)?;
+    let begin = Instant::now();
+    let mut last_stall = begin;
+    while last_stall.elapsed() < QUIET_FOR && begin.elapsed() < longest {
+        let probed = Instant::now();
+        file.write_all_at(&[1; 4096], 0)?;
+        file.sync_data()?;
+        if probed.elapsed() > STALL {
+            last_stall = Instant::now();
+        }
+        // This sleep is the sampling interval.
+        std::thread::sleep(Duration::from_millis(2));
+    }
+    Ok(())
+}
