@@ -205,6 +205,8 @@ impl Shared {
 fn settle(broker: &Broker, dirty: &[Arc<Partition>]) -> io::Result<()> {
     if broker.sync && dirty.len() > SINGLY_MAX {
         rustix::fs::syncfs(&dirty[0].file)?;
+        // On ext4 without a journal, `syncfs` leaves the last inodes in the disk's cache.
+        dirty[0].file.sync_data()?;
     } else if broker.sync {
         dirty.iter().try_for_each(|partition| partition.file.sync_data())?;
     }

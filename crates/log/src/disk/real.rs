@@ -77,8 +77,11 @@ fn holds_secrets(path: &Path) -> bool {
     is_bootstrap || path.ancestors().take(2).any(|path| path.ends_with(METADATA_LOG))
 }
 
-/// File systems whose `syncfs` is known to reach the disk (`statfs(2)`): ext4, XFS, btrfs.
-const SYNCFS_FILE_SYSTEMS: [u64; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
+/// The type of an ext4 file system (`statfs(2)`).
+const EXT4: u64 = 0xef53;
+
+/// File systems whose `syncfs` is known to reach the disk: ext4, XFS, btrfs.
+const SYNCFS_FILE_SYSTEMS: [u64; 3] = [EXT4, 0x5846_5342, 0x9123_683e];
 
 /// The first Linux version whose `syncfs` reports failed writes.
 const SYNCFS_REPORTS_ERRORS: (u32, u32) = (5, 8);
@@ -89,6 +92,9 @@ const SYNCFS_REPORTS_ERRORS: (u32, u32) = (5, 8);
 struct RealFileSystem {
     /// Opened before the first write, because the kernel does not report failures from before the open.
     dir: fs::File,
+    /// Whether the disk's cache must be flushed again after `syncfs`. Without a journal, ext4 flushes it before it has
+    /// written the last inodes, so a power failure could take back the new lengths of files.
+    needs_flush: bool,
     each: AtomicU64,
     all: AtomicU64,
 }
@@ -101,8 +107,19 @@ impl RealFileSystem {
         let dir = fs::File::open(path).ok()?;
         let kind = rustix::fs::fstatfs(&dir).ok()?.f_type as u64;
         let is_known = reports_errors && SYNCFS_FILE_SYSTEMS.contains(&kind);
-        is_known.then(|| RealFileSystem { dir, each: AtomicU64::new(100_000), all: AtomicU64::new(0) })
+        let needs_flush = kind == EXT4 && !has_ext4_journal(Path::new("/sys"), dir.metadata().ok()?.dev());
+        let (each, all) = (AtomicU64::new(100_000), AtomicU64::new(0));
+        is_known.then_some(RealFileSystem { dir, needs_flush, each, all })
     }
+}
+
+/// Whether `sysfs` shows that the ext4 file system on `device` has a journal.
+fn has_ext4_journal(sysfs: &Path, device: u64) -> bool {
+    let link = sysfs.join(format!("dev/block/{}:{}", rustix::fs::major(device), rustix::fs::minor(device)));
+    let task = fs::read_link(link).ok().and_then(|path| {
+        fs::read_to_string(sysfs.join("fs/ext4").join(path.file_name()?).join("journal_task")).ok()
+    });
+    task.is_some_and(|task| task.trim().parse::<u32>().is_ok())
 }
 
 impl FileSystem for RealFileSystem {
@@ -113,6 +130,9 @@ impl FileSystem for RealFileSystem {
         let all = self.all.load(Ordering::Relaxed);
         if all <= self.each.load(Ordering::Relaxed).saturating_mul(count) {
             rustix::fs::syncfs(&self.dir)?;
+            if self.needs_flush {
+                self.dir.sync_all()?;
+            }
             // Average the cost, because other programs occasionally have a lot of dirty data on the same disk.
             self.all.store(all / 2 + cost() / 2, Ordering::Relaxed);
         } else {
@@ -437,6 +457,21 @@ mod tests {
         }
         // Some file systems can only rename.
         assert!(fs::read_to_string(&spare).ok().is_none_or(|text| text == "old"));
+    }
+
+    #[test]
+    fn ext4_counts_as_journaled_only_if_the_kernel_says_so() {
+        let sysfs = tempfile::tempdir().unwrap();
+        let has_journal = || has_ext4_journal(sysfs.path(), rustix::fs::makedev(254, 1));
+        assert!(!has_journal());
+        let [devices, ext4] = ["dev/block", "fs/ext4/vda1"].map(|path| sysfs.path().join(path));
+        fs::create_dir_all(&devices).and(fs::create_dir_all(&ext4)).unwrap();
+        std::os::unix::fs::symlink("../../devices/block/vda/vda1", devices.join("254:1")).unwrap();
+        // In a container, the journal's thread has the id 0.
+        for (task, expected) in [("<none>\n", false), ("312\n", true), ("0\n", true)] {
+            fs::write(ext4.join("journal_task"), task).unwrap();
+            assert_eq!(has_journal(), expected, "{task}");
+        }
     }
 
     #[test]
