@@ -5,10 +5,11 @@
 //! confidence interval.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use super::load::{Loader, ROWS, Row, Run, Work};
+use super::load::{Loader, ROWS, Row, Run, Scale, Work};
 use super::peer::{self, Peer};
 use super::prepare::Tools;
 use super::report::{median, table};
@@ -50,7 +51,8 @@ pub fn compare(options: &Options, tools: &Tools, other: &Path, home: &Path) -> R
 
 fn on_new_nodes(options: &Options, tools: &Tools, home: &Path, row: &Row) -> Result<Run> {
     let broker = peer::start(Peer::Chronik, tools, home, options.nodes())?;
-    let mut loader = Loader::new(tools, home, options.scale());
+    // The many pairs even out a stall of the disk.
+    let mut loader = Loader::new(tools, home, Scale { disk_wait_max: Duration::ZERO, ..options.scale() });
     if matches!(row.work, Work::Consume { .. }) {
         loader.run(&broker, &ROWS[1], 0)?;
     }

@@ -2,9 +2,9 @@
 //! client, in one table.
 //!
 //! To keep the results meaningful, every peer is started repeatedly, in a rotating order. Memory is touched first,
-//! because fresh pages are slow on virtual machines. A run is repeated, up to a limit, if other processes used too much
-//! of the machine. The broker's end offsets must match the client's count. The table shows medians and ranges, never a
-//! best run.
+//! because fresh pages are slow on virtual machines. A run waits for a quiet machine, and is repeated, up to a limit, if
+//! other processes used too much of it. The broker's end offsets must match the client's count. The table shows medians
+//! and ranges, never a best run.
 
 #![expect(clippy::print_stdout, reason = "a report on the terminal is what this command is for")]
 
