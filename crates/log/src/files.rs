@@ -89,6 +89,10 @@ impl File for Held {
         self.file.is_cached(at, len)
     }
 
+    fn advise_unneeded(&self, at: u64, len: usize) {
+        self.file.advise_unneeded(at, len);
+    }
+
     fn evict(&self, at: u64) -> bool {
         self.file.evict(at)
     }

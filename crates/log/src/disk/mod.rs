@@ -18,6 +18,9 @@ use chronik_types::Millis;
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
+/// The kernel caches aligned runs of up to this many bytes as one unit, and never drops a part of one.
+pub(crate) const CACHE_UNIT_MAX: u32 = 2 << 20;
+
 /// An open file. Positions and lengths are in bytes. Methods block and may be called from several threads.
 pub trait File: Send + Sync + Debug {
     /// Reads at most `len` bytes at `at` and appends them to `into`; fewer only at the end of the file. Returns how
@@ -67,6 +70,9 @@ pub trait File: Send + Sync + Debug {
     fn evict(&self, _at: u64) -> bool {
         false
     }
+
+    /// Advises the kernel to drop `len` bytes at `at` from the page cache. Unsynced bytes stay.
+    fn advise_unneeded(&self, _at: u64, _len: usize) {}
 
     /// Returns a descriptor from which the first `end` bytes can be sent without a copy, if there is one.
     fn descriptor(&self, _end: u64) -> Option<BorrowedFd<'_>> {

@@ -5,6 +5,8 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 
 use rustix::io::{Errno, ReadWriteFlags};
 
+use super::CACHE_UNIT_MAX;
+
 /// The smallest page size.
 const PAGE: u64 = 4096;
 /// The distance between probes where pages cannot be counted. The kernel reads and evicts runs of pages.
@@ -27,8 +29,7 @@ pub(super) fn holds(file: BorrowedFd<'_>, at: u64, len: u64) -> bool {
 
 /// Drops the clean page at `at` from the cache. Returns false if it stays, as it does while a socket refers to it.
 pub(super) fn evict(file: BorrowedFd<'_>, at: u64) -> bool {
-    // The kernel caches aligned runs of up to 2 MiB as one unit, and skips those that the range covers only in part.
-    let from = at / (2 << 20) * (2 << 20);
+    let from = at - at % u64::from(CACHE_UNIT_MAX);
     if rustix::fs::fadvise(file, from, None, rustix::fs::Advice::DontNeed).is_err() {
         return false;
     }

@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
+use std::num::NonZero;
 use std::ops::RangeInclusive;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
@@ -234,6 +235,13 @@ impl File for RealFile {
 
     fn evict(&self, at: u64) -> bool {
         page_cache::evict(self.0.as_fd(), at)
+    }
+
+    fn advise_unneeded(&self, at: u64, len: usize) {
+        if let Some(len) = NonZero::new(len as u64) {
+            // If the advice fails, the pages stay until the kernel needs them.
+            let _ = rustix::fs::fadvise(&self.0, at, Some(len), rustix::fs::Advice::DontNeed);
+        }
     }
 
     fn descriptor(&self, _end: u64) -> Option<BorrowedFd<'_>> {

@@ -4,6 +4,9 @@
 //! The job leaves the batches in the page cache, with their checksums verified, and holds one chunk at a time. It reads
 //! in order and waits for each read. Asking the kernel for the whole range at once would fill the disk's queue, and
 //! every sync would wait behind it.
+//!
+//! Batches that came from the disk are dropped from the page cache again once their readers are well past them, so that a
+//! long backlog does not displace the recent records of other logs.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -72,6 +75,7 @@ impl ReadAhead {
         let Ok(log) = self.segment.log(&self.files) else { return };
         let (readers, Range { start, end }) = (&self.segment.readers, self.positions);
         readers.note_disk_read(start, self.size);
+        let was_cached = log.is_cached(start.into(), (end - start) as usize);
         let mut scan = BatchScan::new(&*log, start, self.size).in_chunks_of(CHUNK);
         let mut verified = start;
         while verified < end
@@ -80,6 +84,9 @@ impl ReadAhead {
             verified = next;
         }
         readers.note_verified(start..verified, self.truncations);
+        if !was_cached && let Some(passed) = readers.note_read_ahead(start..verified) {
+            log.advise_unneeded(passed.start.into(), passed.len());
+        }
     }
 }
 

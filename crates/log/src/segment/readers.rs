@@ -11,10 +11,16 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use chronik_types::Offset;
 use parking_lot::Mutex;
 
+use crate::disk::CACHE_UNIT_MAX;
+
 /// How many read end positions, and how many verified ranges, are remembered per segment.
 const HINTS: usize = 8;
 /// The value of `written_from` while no bytes are trusted.
 const NOWHERE: u32 = u32::MAX;
+/// How many bytes that came from the disk stay cached behind their reader, for others that follow closely.
+const KEPT_BEHIND: u32 = 32 << 20;
+/// Reads from the disk count as consecutive if they are at most this far apart, since the kernel reads ahead too.
+const GAP_MAX: u32 = 4 << 20;
 
 /// The state that the readers of one segment share. Positions are in bytes.
 #[derive(Debug)]
@@ -32,6 +38,8 @@ struct Positions {
     oldest_hint: usize,
     /// Disjoint ranges of batches whose checksums were verified, the most recently extended one last.
     verified: Vec<Range<u32>>,
+    /// The latest consecutive bytes that were read ahead from the disk, and have not been dropped from the cache.
+    from_disk: Range<u32>,
     /// The end of the last bytes that were ever lent.
     lent_to: u32,
     loans: Loan,
@@ -115,6 +123,7 @@ impl Readers {
         if let Some(positions) = &mut *self.positions.lock() {
             positions.hints = [None; HINTS];
             positions.verified.clear();
+            positions.from_disk = 0..0;
         }
         self.note_unchecked();
     }
@@ -161,6 +170,28 @@ impl Readers {
             verified.remove(0);
         }
         verified.push(range);
+    }
+
+    /// Records that `range` was read ahead from the disk. Returns earlier such bytes that all recent readers have passed,
+    /// which the caller drops from the page cache.
+    pub(crate) fn note_read_ahead(&self, range: Range<u32>) -> Option<Range<u32>> {
+        let mut positions = self.positions.lock();
+        let Positions { hints, verified, from_disk, .. } = &mut **positions.get_or_insert_default();
+        if Range::is_empty(from_disk) || range.start.abs_diff(from_disk.end) > GAP_MAX {
+            from_disk.start = range.start;
+        }
+        from_disk.end = range.end;
+        let readers = hints.iter().flatten().map(|hint| hint.position);
+        let passed = readers.fold(range.start.saturating_sub(KEPT_BEHIND), u32::min);
+        let end = passed - passed % CACHE_UNIT_MAX;
+        if end <= from_disk.start {
+            return None;
+        }
+        verified.retain_mut(|range| {
+            range.start = range.start.max(end);
+            range.start < range.end
+        });
+        Some(std::mem::replace(&mut from_disk.start, end)..end)
     }
 
     /// Returns how far checksums have been verified from `position` on.
@@ -233,5 +264,22 @@ mod tests {
         readers.clear();
         readers.set_hint(hint(9), 0);
         assert_eq!(readers.hint(Offset(9)), None);
+    }
+
+    #[test]
+    fn only_bytes_from_the_disk_that_every_reader_has_passed_are_dropped() {
+        let readers = Readers::default();
+        let mib = |range: Range<u32>| range.start << 20..range.end << 20;
+        let read = |range| readers.note_read_ahead(mib(range));
+        readers.note_verified(mib(3..60), 0);
+        assert_eq!([read(3..30), read(30..40), read(41..50)], [None, None, Some(mib(3..8))]);
+        assert_eq!([7, 8].map(|at| readers.verified_to(at << 20) >> 20), [7, 60]);
+        // Another reader is behind this one.
+        let other = |at: u32| Hint { offset: Offset(1), position: at << 20, is_cold: false };
+        readers.set_hint(other(12), 0);
+        assert_eq!([read(50..60), read(60..70)], [Some(mib(8..12)), None]);
+        // The bytes before 100 MiB were cached already.
+        readers.set_hint(other(500), 0);
+        assert_eq!([read(100..140), read(140..150)], [None, Some(mib(100..108))]);
     }
 }
