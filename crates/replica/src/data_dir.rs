@@ -17,6 +17,7 @@ use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
+use crate::checkpoints::FEW_BARE_LOGS;
 use crate::settings::Settings;
 use crate::sync_rounds::{SyncRounds, Unsynced};
 
@@ -143,6 +144,15 @@ impl DataDir {
         if self.journal.as_deref().is_some_and(Journal::claim_making_room) {
             let this = Arc::clone(self);
             env.block(Urgency::Maintenance, Box::new(move || this.with_journal(Journal::make_room)));
+        }
+    }
+
+    /// Creates the journal's files in the background if there are so many `logs` that the first appends after a start
+    /// would otherwise sync thousands of files.
+    pub fn prepare_journal(self: &Arc<Self>, logs: usize, env: &dyn Env) {
+        if logs > FEW_BARE_LOGS {
+            self.journal.as_deref().inspect(|journal| journal.expect_appends());
+            self.keep_journal_ready(env);
         }
     }
 

@@ -95,6 +95,7 @@ impl Replicas {
         let mut opened = Opened::default();
         for (at, logs) in opening {
             let (logs, leftovers) = logs.await;
+            self.dirs[at].data.prepare_journal(logs.len(), &*self.cluster.env);
             for (key, log) in logs {
                 opened.insert(&key, log);
             }

@@ -228,6 +228,12 @@ impl Journal {
         Some(PendingEntry { journal: Arc::clone(self), generation, end: end? })
     }
 
+    /// Asks for the journal's files before an append has missed them; see [`Journal::claim_making_room`].
+    pub fn expect_appends(&self) {
+        let mut state = self.state.lock();
+        state.wants_room |= state.current.is_none();
+    }
+
     /// Returns true if the caller must run [`Journal::make_room`] in the background. Call this after starting syncs.
     #[must_use]
     pub fn claim_making_room(&self) -> bool {

@@ -1,8 +1,8 @@
 //! Decides which appends go to a [write buffer](crate::segment::BufferedFile) and not to the file.
 //!
-//! An append is buffered if the log has no files yet, or if it is small and the cache of open files is full. The thread
-//! that appends then neither creates nor opens a file. Only logs whose appends are synced before they are committed
-//! use buffers, and only in a directory with a journal.
+//! An append is buffered if the log has no files yet, or if it is small and the node has too many to keep open. The
+//! thread that appends then neither creates nor opens a file. Only logs whose appends are synced before they are
+//! committed use buffers, and only in a directory with a journal.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -72,7 +72,13 @@ impl Log {
         if let Some(file) = active.files.buffered() {
             return buffers.append(&file, active.size, parts).then_some(file);
         }
-        if !self.files.is_crowded() || active.files.is_log_open() && self.files.may_hold_more() {
+        let uses_file = if active.files.is_log_open() {
+            !self.files.is_crowded() || self.files.may_hold_more()
+        } else {
+            // Only a node with thousands of logs has summaries, and after a start none of their files is open.
+            !self.files.is_crowded() && self.checkpoint.summarized_end == 0
+        };
+        if uses_file {
             return None;
         }
         let len: usize = parts.iter().map(|part| part.len()).sum();

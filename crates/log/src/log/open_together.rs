@@ -10,6 +10,9 @@ use crate::error::LogError;
 use crate::files::Files;
 use crate::summaries::Summary;
 
+/// Up to this many recovered logs sync their own files. A sync of the file system also waits for other writers.
+const SINGLY_MAX: usize = 8;
+
 /// What the caller knows of a log's folder, which saves looking at it again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Folder {
@@ -72,7 +75,7 @@ impl Log {
         let deferred = opening.iter().flatten().filter(|one| one.log.sync.needs_files).count();
         let mut singly = None;
         let mut each = || singly = Some(Flush::run_together(&flushes, None));
-        let together = match whole.filter(|_| flushes.len() + deferred > 0) {
+        let together = match whole.filter(|_| flushes.len() + deferred > SINGLY_MAX) {
             Some(whole) => whole.sync(flushes.len() + deferred, &mut each),
             None => {
                 each();
