@@ -17,6 +17,8 @@ use chronik_types::{
 
 /// The number of records that [`fill`] appends.
 const FILLED: i64 = 4;
+/// Enough logs for a start to sync the whole file system.
+const MANY: usize = 10;
 
 /// A log directory and its logs, opened as a broker does.
 struct Node {
@@ -226,7 +228,7 @@ fn the_syncs_do_not_grow_with_the_logs() {
         counts.push(disk.counts().syncs);
         counts.windows(2).map(|pair| pair[1] - pair[0]).collect::<Vec<_>>()
     };
-    assert_eq!(syncs(4), syncs(20));
+    assert_eq!(syncs(MANY), syncs(3 * MANY));
 }
 
 #[test]
@@ -265,14 +267,14 @@ fn closing_makes_unsynced_records_durable() {
 #[test]
 fn what_a_start_has_recovered_is_durable() {
     at_every_step(|disk, arm| {
-        let mut node = Node::filled(disk, 4);
+        let mut node = Node::filled(disk, MANY);
         node.logs.iter_mut().for_each(|log| fill(log, 1, 10));
         drop(node);
         disk.kill();
         arm();
-        let state = Node::open(disk, 4, FILLED).ok().filter(|_| !disk.is_off()).map(|node| node.state());
+        let state = Node::open(disk, MANY, FILLED).ok().filter(|_| !disk.is_off()).map(|node| node.state());
         disk.crash();
-        let after = Node::open(disk, 4, FILLED).unwrap().state();
+        let after = Node::open(disk, MANY, FILLED).unwrap().state();
         state.inspect(|state| assert_eq!(*state, after)).is_none()
     });
 }
@@ -357,6 +359,24 @@ fn a_log_from_a_summary_behaves_like_one_that_was_read() {
         (deadline, read, Node::open(&disk, 1, FILLED).unwrap().state())
     };
     assert_eq!(use_it(true), use_it(false));
+}
+
+#[test]
+fn a_small_append_after_a_start_opens_no_file_and_survives_a_power_failure() {
+    let disk = disk(1, true);
+    summarized(&disk, 1).close().unwrap();
+    let mut node = Node::open(&disk, 1, FILLED).unwrap();
+    let journal = node.dir.journal().unwrap();
+    journal.expect_appends();
+    assert!(journal.claim_making_room());
+    journal.make_room().unwrap();
+    let before = disk.counts().opens;
+    produce(&mut node.logs[0], 4, 1);
+    assert_eq!(disk.counts().opens, before);
+    let state = node.state();
+    drop(node);
+    disk.crash();
+    assert_eq!(Node::open(&disk, 1, FILLED + 1).unwrap().state(), state);
 }
 
 #[test]
