@@ -1,6 +1,5 @@
 //! A box for state that most partitions do not have most of the time.
 
-use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
 use std::ops::{Deref, DerefMut};
 
@@ -11,14 +10,6 @@ pub trait Emptiable: Default + 'static {
 
     /// Whether the value can be replaced by [`Emptiable::EMPTY`].
     fn is_empty(&self) -> bool;
-}
-
-impl<K: 'static, V: 'static> Emptiable for BTreeMap<K, V> {
-    const EMPTY: &'static Self = &BTreeMap::new();
-
-    fn is_empty(&self) -> bool {
-        BTreeMap::is_empty(self)
-    }
 }
 
 /// A `T` that takes one pointer while it is empty. Mutable access allocates it, and [`Sparse::shrink`] frees it again.

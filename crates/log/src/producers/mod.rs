@@ -4,6 +4,7 @@
 //! without changing anything. [`Producers::apply`] updates the state for an appended batch, and recovery replays
 //! batches through it too. A snapshot avoids replaying the log from its start.
 
+mod by_id;
 mod entry;
 mod error;
 mod snapshot;
@@ -16,6 +17,7 @@ use chronik_types::{Millis, Offset, ProducerEpoch, ProducerId, Sparse};
 
 use crate::batch::{EndTxnMarker, Entry, Header, OwnedHeader};
 use crate::index::AbortedTxn;
+use by_id::ById;
 use entry::Producer;
 pub use error::ProducerError;
 pub use snapshot::{only_open_transactions, open_transactions};
@@ -57,14 +59,13 @@ pub(crate) struct Duplicate {
 /// All producers of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Producers {
-    /// Boxed, since a tree allocates room for eleven entries and most logs have one.
-    entries: Sparse<BTreeMap<ProducerId, Box<Producer>>>,
+    entries: Sparse<ById>,
     transactions: Transactions,
 }
 
 impl Producers {
     pub(crate) fn contains(&self, id: ProducerId) -> bool {
-        self.entries.contains_key(&id)
+        self.entries.get(id).is_some()
     }
 
     /// Checks whether a client's batch may be appended at `offset`. Returns `Ok(Some(..))` if it is a duplicate.
@@ -73,7 +74,7 @@ impl Producers {
         header: Header<'_>,
         offset: Offset,
     ) -> Result<Option<Duplicate>, ProducerError> {
-        let Some(entry) = self.entries.get(&header.producer_id()) else { return Ok(None) };
+        let Some(entry) = self.entries.get(header.producer_id()) else { return Ok(None) };
         if let Some(duplicate) = entry.find_duplicate(header) {
             return Ok(Some(duplicate));
         }
@@ -84,12 +85,12 @@ impl Producers {
 
     /// Whether the producer has a transaction open, in this epoch.
     pub(crate) fn has_transaction(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
-        self.entries.get(&id).is_some_and(|entry| entry.epoch == epoch && entry.transaction().is_some())
+        self.entries.get(id).is_some_and(|entry| entry.epoch == epoch && entry.transaction().is_some())
     }
 
     /// Checks whether a coordinator's data batch may be appended. Its sequence number is not checked.
     pub(crate) fn check_coordinator(&self, header: Header<'_>, offset: Offset) -> Result<(), ProducerError> {
-        let Some(entry) = self.entries.get(&header.producer_id()) else { return Ok(()) };
+        let Some(entry) = self.entries.get(header.producer_id()) else { return Ok(()) };
         entry.check_epoch(header.producer_epoch(), offset)?;
         entry.check_transaction(header, offset)
     }
@@ -101,7 +102,7 @@ impl Producers {
         marker: EndTxnMarker,
         offset: Offset,
     ) -> Result<(), ProducerError> {
-        let Some(entry) = self.entries.get(&header.producer_id()) else { return Ok(()) };
+        let Some(entry) = self.entries.get(header.producer_id()) else { return Ok(()) };
         entry.check_epoch(header.producer_epoch(), offset)?;
         entry.check_coordinator_epoch(marker.coordinator_epoch)
     }
@@ -113,8 +114,7 @@ impl Producers {
             return None;
         }
         let id = header.producer_id();
-        let entry =
-            self.entries.entry(id).or_insert_with(|| Box::new(Producer::new(header.producer_epoch())));
+        let entry = self.entries.get_or_insert_with(id, || Producer::new(header.producer_epoch()));
         let Some(marker) = marker else {
             if entry.add_batch(header) {
                 self.transactions.begin(id, header.base_offset());
@@ -130,12 +130,12 @@ impl Producers {
 
     /// Returns the offset before which the original of this batch would be, if a snapshot may have left it out.
     pub(crate) fn omitted_before(&self, header: Header<'_>) -> Option<Offset> {
-        self.entries.get(&header.producer_id())?.omitted_before(header)
+        self.entries.get(header.producer_id())?.omitted_before(header)
     }
 
     /// Completes a producer's duplicate detection window with its earlier data batches, given newest first.
     pub(crate) fn remember_older(&mut self, id: ProducerId, headers: &[OwnedHeader]) {
-        if let Some(entry) = self.entries.get_mut().and_then(|entries| entries.get_mut(&id)) {
+        if let Some(entry) = self.entries.get_mut().and_then(|entries| entries.get_mut(id)) {
             for header in headers {
                 entry.remember_older(header.view());
             }
@@ -153,7 +153,7 @@ impl Producers {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = ProducerSummary> + '_ {
-        self.entries.iter().map(|(&producer_id, entry)| entry.summary(producer_id))
+        self.entries.iter().map(|(producer_id, entry)| entry.summary(producer_id))
     }
 
     /// The last record of each producer.
@@ -162,19 +162,19 @@ impl Producers {
             data_offset: entry.batches.back().map(|batch| batch.last_offset),
             epoch: entry.epoch,
         };
-        self.entries.iter().map(|(&id, entry)| (id, last(entry))).collect()
+        self.entries.iter().map(|(id, entry)| (id, last(entry))).collect()
     }
 
     pub(crate) fn expire(&mut self, now: Millis, expiration_ms: i64) -> usize {
         let before = self.entries.len();
-        self.entries.retain(|_, entry| !entry.is_expired(now, expiration_ms));
+        self.entries.retain(|entry| !entry.is_expired(now, expiration_ms));
         self.entries.shrink();
         before - self.entries.len()
     }
 
     pub(crate) fn next_expiry(&self, expiration_ms: i64) -> Option<Millis> {
-        let expiring = self.entries.values().filter(|entry| entry.transaction().is_none());
-        expiring.map(|entry| Millis(entry.last_timestamp.0.saturating_add(expiration_ms))).min()
+        let expiring = self.entries.iter().filter(|(_, entry)| entry.transaction().is_none());
+        expiring.map(|(_, entry)| Millis(entry.last_timestamp.0.saturating_add(expiration_ms))).min()
     }
 
     /// Forgets completed transactions that end below the log's new start.
@@ -196,9 +196,9 @@ impl Producers {
     /// Transactions that began before the log start offset stay open: their markers are still to come.
     pub(crate) fn from_snapshot(bytes: &[u8], now: Millis, expiration_ms: i64) -> Option<Producers> {
         let mut entries = snapshot::decode(bytes)?;
-        entries.retain(|_, entry| !entry.is_expired(now, expiration_ms));
+        entries.retain(|entry| !entry.is_expired(now, expiration_ms));
         let mut transactions = Transactions::default();
-        for (&id, entry) in &entries {
+        for (id, entry) in entries.iter() {
             if let Some(first_offset) = entry.transaction() {
                 transactions.begin(id, first_offset);
             }

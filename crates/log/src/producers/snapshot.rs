@@ -8,20 +8,21 @@
 //!
 //! Only the last batch of a producer is in it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use chronik_types::{Millis, Offset, ProducerEpoch, ProducerId};
 
+use super::by_id::ById;
 use super::entry::{AppendedBatch, Producer};
 
 const VERSION: i16 = 1;
 const ENTRIES_AT: usize = 6;
 const ENTRY_LEN: usize = 46;
 
-pub(super) fn encode(entries: &BTreeMap<ProducerId, Box<Producer>>) -> Vec<u8> {
+pub(super) fn encode(entries: &ById) -> Vec<u8> {
     let mut body = Vec::with_capacity(4 + entries.len() * ENTRY_LEN);
     body.extend_from_slice(&(entries.len() as i32).to_be_bytes());
-    for (id, entry) in entries {
+    for (id, entry) in entries.iter() {
         let last = entry.batches.back();
         body.extend_from_slice(&id.0.to_be_bytes());
         body.extend_from_slice(&entry.epoch.0.to_be_bytes());
@@ -40,7 +41,7 @@ pub(super) fn encode(entries: &BTreeMap<ProducerId, Box<Producer>>) -> Vec<u8> {
 }
 
 /// Decodes a snapshot. Returns `None` if it is damaged or has another version.
-pub(super) fn decode(bytes: &[u8]) -> Option<BTreeMap<ProducerId, Box<Producer>>> {
+pub(super) fn decode(bytes: &[u8]) -> Option<ById> {
     let (head, body) = bytes.split_at_checked(ENTRIES_AT)?;
     let version = i16::from_be_bytes(*head.first_chunk()?);
     let crc = u32::from_be_bytes(*head.last_chunk()?);
@@ -59,21 +60,21 @@ pub(super) fn decode(bytes: &[u8]) -> Option<BTreeMap<ProducerId, Box<Producer>>
 /// epoch and no sequence number, because this cluster hands out the same ids. Returns `None` if it is damaged.
 pub fn only_open_transactions(bytes: &[u8], end: Offset) -> Option<Vec<u8>> {
     let mut entries = decode(bytes)?;
-    entries.retain(|_, entry| entry.txn_first_offset.is_some_and(|first| first < end));
-    for entry in entries.values_mut() {
+    entries.retain(|entry| {
         entry.epoch = ProducerEpoch(0);
         entry.coordinator_epoch = -1;
         entry.batches.clear();
-    }
+        entry.txn_first_offset.is_some_and(|first| first < end)
+    });
     Some(encode(&entries))
 }
 
 /// Returns the producer and the first offset of each transaction that is open in a snapshot; `None` if it is damaged.
 pub fn open_transactions(bytes: &[u8]) -> Option<Vec<(ProducerId, Offset)>> {
-    Some(decode(bytes)?.iter().filter_map(|(id, entry)| Some((*id, entry.txn_first_offset?))).collect())
+    Some(decode(bytes)?.iter().filter_map(|(id, entry)| Some((id, entry.txn_first_offset?))).collect())
 }
 
-fn decode_entry(mut bytes: &[u8]) -> Option<(ProducerId, Box<Producer>)> {
+fn decode_entry(mut bytes: &[u8]) -> Option<(ProducerId, Producer)> {
     let bytes = &mut bytes;
     let id = ProducerId(i64::from_be_bytes(take(bytes)?));
     let epoch = ProducerEpoch(i16::from_be_bytes(take(bytes)?));
@@ -94,7 +95,7 @@ fn decode_entry(mut bytes: &[u8]) -> Option<(ProducerId, Box<Producer>)> {
         coordinator_epoch,
         txn_first_offset,
     };
-    Some((id, Box::new(producer)))
+    Some((id, producer))
 }
 
 fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {

@@ -10,6 +10,7 @@ use bytes::{Buf, BufMut, TryGetError};
 use chronik_types::{Millis, Offset, ProducerEpoch, ProducerId};
 
 use super::Producers;
+use super::by_id::ById;
 use super::entry::{AppendedBatch, Producer};
 
 impl Producers {
@@ -32,12 +33,8 @@ impl Producers {
 
     /// Reads all of `from`. Returns `None` if it ends inside a producer.
     pub(crate) fn from_summary(mut from: &[u8]) -> Option<Producers> {
-        let mut producers = Producers::default();
-        while !from.is_empty() {
-            let (id, producer) = read_producer(&mut from).ok()?;
-            producers.entries.insert(id, Box::new(producer));
-        }
-        Some(producers)
+        let read = std::iter::from_fn(|| (!from.is_empty()).then(|| read_producer(&mut from).ok()));
+        Some(Producers { entries: read.collect::<Option<ById>>()?.into(), ..Producers::default() })
     }
 }
 
