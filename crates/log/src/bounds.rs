@@ -15,9 +15,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_types::{BrokerEpoch, Offset, PartitionIndex, TopicId};
-use foldhash::fast::FixedState;
-use indexmap::IndexMap;
+use chronik_types::{BrokerEpoch, Offset, PartitionIndex, PartitionMap, TopicId};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -67,8 +65,9 @@ struct Slots {
     file: Option<Arc<dyn File>>,
     /// Whether the file's name is known to be durable.
     exists: bool,
-    /// All slots, in the file's order.
-    all: IndexMap<Owner, Bounds, FixedState>,
+    /// All slots, in the file's order. A free one has no key.
+    all: Vec<(Option<Key>, Bounds)>,
+    by_key: PartitionMap<Key, u32>,
     free: Vec<usize>,
     /// The pages with slots that have changed in memory only.
     unwritten: BTreeSet<usize>,
@@ -77,29 +76,23 @@ struct Slots {
     synced: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Owner {
-    Log(Key),
-    /// The slot with this index is free.
-    None(u32),
-}
-
 impl LogBounds {
     /// Loads the bounds that the previous run left in `dir`. Unreadable slots count as unknown.
     pub fn open(disk: &Arc<dyn Disk>, dir: &Path) -> Arc<LogBounds> {
         let path = dir.join(NAME);
         let bytes = read_file(&**disk, &path).unwrap_or_default();
-        let all = IndexMap::with_capacity_and_hasher(bytes.len() / SLOT, FixedState::default());
+        let all = Vec::with_capacity(bytes.len() / SLOT);
         let mut slots = Slots { exists: !bytes.is_empty(), all, ..Slots::default() };
         for (at, slot) in bytes.as_chunks::<SLOT>().0.iter().enumerate() {
             let Some((key, bounds)) = decode(slot) else {
-                slots.all.insert(Owner::None(at as u32), Bounds::default());
+                slots.all.push((None, Bounds::default()));
                 slots.free.push(at);
                 continue;
             };
             let earlier = slots.release(key);
             slots.unwritten.extend(earlier.map(|at| at / PAGE));
-            slots.all.insert(Owner::Log(key), bounds);
+            slots.all.push((Some(key), bounds));
+            slots.by_key.insert(&key, at as u32);
         }
         let (slots, is_lossless) = (Mutex::new(slots), Mutex::new(true));
         Arc::new(LogBounds { disk: Arc::clone(disk), path, slots, is_lossless })
@@ -107,7 +100,7 @@ impl LogBounds {
 
     /// Returns the recorded bounds of a log, if any.
     pub fn get(&self, topic: TopicId, partition: PartitionIndex) -> Option<Bounds> {
-        self.slots.lock().all.get(&Owner::Log((topic, partition))).copied()
+        self.slots.lock().find((topic, partition)).map(|(_, bounds)| bounds)
     }
 
     /// Records that a log has grown. The update is not synced, and errors such as a full disk are ignored: the bounds
@@ -297,9 +290,15 @@ impl Slots {
         Ok(file)
     }
 
+    /// Returns the index of a log's slot, and its bounds.
+    fn find(&self, key: Key) -> Option<(usize, Bounds)> {
+        let at = *self.by_key.get(&key)? as usize;
+        Some((at, self.all[at].1))
+    }
+
     /// Writes a log's slot. On error the bounds in memory stay as they were.
     fn write(&mut self, of: &LogBounds, key: Key, bounds: Bounds) -> io::Result<()> {
-        let known = self.all.get_full(&Owner::Log(key)).map(|(at, _, known)| (at, *known));
+        let known = self.find(key);
         if known.is_some_and(|(at, known)| known == bounds && !self.unwritten.contains(&(at / PAGE))) {
             return Ok(());
         }
@@ -311,19 +310,23 @@ impl Slots {
 
     /// Changes a log's bounds in memory, and returns the index of its slot.
     fn set(&mut self, key: Key, bounds: Bounds) -> usize {
-        if !self.free.is_empty()
-            && !self.all.contains_key(&Owner::Log(key))
-            && let Some(at) = self.free.pop()
-        {
-            self.all.replace_index(at, Owner::Log(key)).expect("the log has no slot yet");
+        if let Some((at, _)) = self.find(key) {
+            self.all[at].1 = bounds;
+            return at;
         }
-        self.all.insert_full(Owner::Log(key), bounds).0
+        let at = self.free.pop().unwrap_or(self.all.len());
+        match self.all.get_mut(at) {
+            Some(free) => *free = (Some(key), bounds),
+            None => self.all.push((Some(key), bounds)),
+        }
+        self.by_key.insert(&key, at as u32);
+        at
     }
 
     /// Frees a log's slot in memory, and returns its index.
     fn release(&mut self, key: Key) -> Option<usize> {
-        let at = self.all.get_index_of(&Owner::Log(key))?;
-        self.all.replace_index(at, Owner::None(at as u32)).expect("a slot in use is not free");
+        let at = self.by_key.remove(&key)? as usize;
+        self.all[at].0 = None;
         self.free.push(at);
         Some(at)
     }
@@ -333,8 +336,8 @@ impl Slots {
             let pages = self.unwritten.iter().zip(first..).take_while(|(page, next)| *page == next);
             let end = first + pages.take(PAGES_PER_WRITE).count();
             let mut bytes = Vec::new();
-            for (owner, bounds) in &self.all[first * PAGE..(end * PAGE).min(self.all.len())] {
-                bytes.extend(if let Owner::Log(key) = owner { encode(*key, *bounds) } else { [0; SLOT] });
+            for (key, bounds) in &self.all[first * PAGE..(end * PAGE).min(self.all.len())] {
+                bytes.extend(key.map_or([0; SLOT], |key| encode(key, *bounds)));
             }
             self.put(of, first * PAGE, &bytes)?;
             self.unwritten = self.unwritten.split_off(&end);
