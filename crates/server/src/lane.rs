@@ -118,7 +118,7 @@ impl Shared {
                     self.has_work.wait(&mut queue);
                 } else if self.has_work.wait_for(&mut queue, memory::IDLE).timed_out() {
                     has_worked = false;
-                    MutexGuard::unlocked(&mut queue, memory::give_back_if_due);
+                    MutexGuard::unlocked(&mut queue, memory::give_back_now);
                 }
                 continue;
             }

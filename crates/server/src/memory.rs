@@ -2,7 +2,8 @@
 //!
 //! The allocator retains freed memory for a while, and purges it only during later allocations. A node that was busy
 //! and then goes idle would therefore keep it forever. Besides, each thread has pages of its own, which only that
-//! thread can release.
+//! thread can release. An ordinary collection leaves it an empty page of each size, which saves a busy node page
+//! faults. A quiet node releases those too.
 
 use std::cell::Cell;
 use std::ffi::c_long;
@@ -12,11 +13,14 @@ use mimalloc::sys::{
     mi_option_arena_purge_min_size, mi_option_page_full_retain, mi_option_page_reclaim_on_free,
     mi_option_purge_delay, mi_option_t,
 };
+use rustix::time::{ClockId, clock_gettime};
 
 /// The time between a thread's collections.
 const INTERVAL: Duration = Duration::from_millis(200);
 /// A thread that has had no work for this long gives back its memory.
 pub(crate) const IDLE: Duration = Duration::from_secs(1);
+/// The process is quiet while it uses less than this share of one core.
+const QUIET_SHARE: f64 = 0.05;
 
 /// Options of mimalloc, each with its default and our value. With the defaults, the short-lived allocations of a burst
 /// leave pages behind that a few long-lived ones keep resident.
@@ -32,7 +36,8 @@ const OPTIONS: [(mi_option_t, c_long, c_long); 4] = [
 ];
 
 thread_local! {
-    static COLLECTED: Cell<Option<Instant>> = const { Cell::new(None) };
+    /// When this thread last collected, and the CPU time of the process until then.
+    static COLLECTED: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) };
 }
 
 /// Sets the allocator's options, unless the environment has. A thread that exists already keeps its full pages.
@@ -44,14 +49,18 @@ pub(crate) fn configure() {
     }
 }
 
-/// Releases this thread's empty pages and all memory that has been free for longer than the purge delay, at most once
-/// in an [`INTERVAL`]. Call this before the thread sleeps. A node's timers wake a thread at least once a second.
+/// Releases memory that has been free for longer than the purge delay, at most once in an [`INTERVAL`]. If the process
+/// has been quiet since this thread's last collection, releases all free memory. Call this before the thread sleeps. A
+/// node's timers wake a thread at least once a second.
 pub(crate) fn give_back_if_due() {
-    let now = Instant::now();
-    if COLLECTED.get().is_none_or(|last| now >= last + INTERVAL) {
-        COLLECTED.set(Some(now));
-        mimalloc::collect(false);
+    let (now, last) = (Instant::now(), COLLECTED.get());
+    if last.is_some_and(|(at, _)| now < at + INTERVAL) {
+        return;
     }
+    let cpu = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
+    COLLECTED.set(Some((now, cpu)));
+    let is_quiet = last.is_some_and(|(at, before)| cpu < before + (now - at).mul_f64(QUIET_SHARE));
+    mimalloc::collect(is_quiet);
 }
 
 /// Immediately releases the memory that this thread has freed. No other thread does that while this one sleeps.
