@@ -40,6 +40,7 @@ def pytest_addoption(parser):
     group.addoption("--per-topic", help="numbers of partitions in each topic")
     group.addoption("--with", dest="extras", help="variants, such as plain,idempotent+group")
     group.addoption("--against", help="paths of other Chronik binaries, and kafka")
+    group.addoption("--repeat", type=int, default=1, help="runs of each case, whose medians are shown")
     group.addoption("--step-seconds", type=int, default=200, help="time limit of one step")
 
 

@@ -7,6 +7,7 @@ import dataclasses
 import itertools
 import os
 import pathlib
+import statistics
 import time
 import urllib.request
 
@@ -16,11 +17,12 @@ from harness import client, install, load, proc, tools
 from harness.options import options, sized
 from scale.wide import PREFIX, Topics
 
-EXTRAS = ("idempotent", "group", "kip848", "probe", "settled", "idle", "tools", "floor")
+EXTRAS = ("idempotent", "group", "kip848", "probe", "settled", "rushed", "idle", "tools", "floor")
 SECONDS, MEMORY, PROCESSOR = "seconds", "MiB a node", "idle CPU, % of a core"
 WAIT, CONTROLLER = "longest wait of a producer of another topic, seconds", "active controller after the step"
 FLOOR = "the file system alone, seconds"
 NODES_CPU, CLIENT_CPU = "CPU seconds of all nodes", "CPU seconds of the client"
+GROUP_CPU, RANGE = "CPU seconds of the consumer group", "seconds, fastest and slowest run"
 # The harness shortens these for its tests. Measurements need the defaults.
 SHORTENED = ("log.retention.check.interval.ms", "log.initial.task.delay.ms", "log.segment.delete.delay.ms")
 # Background work has ended when no node has used this share of a core in any of so many seconds.
@@ -133,17 +135,23 @@ class Run:
         own_user, own_system, ended_user, ended_system = os.times()[:4]
         return running + ended_user + ended_system, own_user + own_system
 
+    def group_cpu(self):
+        is_running = self.reader and self.reader.process.poll() is None
+        return proc.cpu_seconds(self.reader.process.pid) if is_running else 0.0
+
     def mib(self, field="VmRSS"):
         sizes = [proc.memory_kib(node.pid, field) / 1024 for node in self.topics.running().values()]
         return sum(sizes) / max(len(sizes), 1)
 
     @contextlib.contextmanager
     def step(self, name):
-        (nodes_before, own_before), began = self.cpu(), time.monotonic()
+        (nodes_before, own_before), group_before, began = self.cpu(), self.group_cpu(), time.monotonic()
         self.figures[SECONDS][name] = "failed"
         yield
         seconds, (nodes, own) = time.monotonic() - began, self.cpu()
         row = {SECONDS: seconds, MEMORY: self.mib(), NODES_CPU: nodes - nodes_before, CLIENT_CPU: own - own_before}
+        if group := self.group_cpu():
+            row[GROUP_CPU] = group - group_before
         line = (f"  {name}: {seconds:.2f} s, then {row[MEMORY]:.0f} MiB a node; "
                 f"CPU {row[NODES_CPU]:.2f} s, client {row[CLIENT_CPU]:.2f} s")
         if self.probe:
@@ -220,7 +228,6 @@ class Run:
         """Measures what is left for the end, so that the steps before it are the same in every variant."""
         self.note_peak("peak since the last start")
         if self.reader:
-            print(f"  the group's process used {proc.cpu_seconds(self.reader.process.pid):.1f} CPU s", flush=True)
             self.reader.kill()
         if {"idle", "tools"} & set(self.case.extras):
             with self.step("all in sync after that"):
@@ -291,6 +298,23 @@ def cell(value, base):
     return f"{text} ({value / base:.2f}x)" if isinstance(base, float) and base > 0 else text
 
 
+def combine(repetitions):
+    """Merges the figures of a case's runs into medians. A wait is the longest, and words such as "failed" all stay."""
+    values, combined = collections.defaultdict(list), collections.defaultdict(dict)
+    for figures in repetitions:
+        for table, rows in figures.items():
+            for name, value in rows.items():
+                values[table, name].append(value)
+    for (table, name), found in values.items():
+        if words := [value for value in found if isinstance(value, str)]:
+            combined[table][name] = "; ".join(words if table == CONTROLLER else dict.fromkeys(words))
+            continue
+        combined[table][name] = max(found) if table == WAIT else statistics.median(found)
+        if table == SECONDS and len(found) > 1:
+            combined[RANGE][name] = f"{cell(min(found), None)} to {cell(max(found), None)}"
+    return combined
+
+
 def print_tables(runs):
     """Another server's ratio is to the broker under test in the same case. That broker's is to its first case."""
     def base(case):
@@ -311,11 +335,11 @@ def compare(servers, config, chosen, ids, steps):
 
     The directories stay until all cases have run, because removing them keeps a disk busy for long.
     """
-    runs = {}
-    for case in chosen:
+    repetitions = collections.defaultdict(list)
+    for case in chosen * config.getoption("repeat"):
         print(f"\n{case}", flush=True)
         run = Run(servers, case, ids, config.getoption("step_seconds"))
-        runs[case] = run.figures
+        repetitions[case].append(run.figures)
         try:
             if "floor" in case.extras:
                 run.measure_floor()
@@ -328,6 +352,7 @@ def compare(servers, config, chosen, ids, steps):
             run.kill()
         if options.long:
             os.sync()
+    runs = {case: combine(figures) for case, figures in repetitions.items()}
     print_tables(runs)
     assert not [f"{case}: {name}" for case, figures in runs.items() if case.server is None
                 for name, value in figures[SECONDS].items() if value == "failed"]
