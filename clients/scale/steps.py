@@ -63,6 +63,8 @@ def cases(config, partitions, per_topic=100, extras="plain"):
     variants = [tuple(word for word in one.split("+") if word != "plain") for one in listed("extras", extras)]
     if unknown := set(itertools.chain(*variants)) - set(EXTRAS):
         pytest.fail(f"--with does not know {', '.join(unknown)}; known: plain, {', '.join(EXTRAS)}")
+    if any({"settled", "rushed"} <= set(variant) for variant in variants):
+        pytest.fail("--with cannot combine settled and rushed; use settled,rushed to run both")
     combinations = itertools.product(sizes, map(int, listed("per_topic", per_topic)), variants,
                                      [None, *listed("against", "")])
     return [Case(server, size, width, variant) for size, width, variant, server in combinations

@@ -12,7 +12,7 @@ Each combination of these lists gets a new cluster and a column in the tables:
     kip848      the same with the consumer protocol of KIP-848
     probe       another process writes to another topic every 50 ms; shows its longest wait, and the controller
     settled     after the second record, waits until background work has ended, instead of killing a node during it
-    rushed      kills the node right after the second record, so that none of that work is done at any size
+    rushed      kills the node right after the second record, without the usual pause of 4 s
     idle        at the end, waits until background work has ended, and measures the idle nodes
     tools       at the end, times the metrics page, the console, the commands and kafka-topics
     floor       at the start, times what the same files cost the file system without a broker
