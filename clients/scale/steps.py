@@ -278,7 +278,11 @@ class Run:
             assert out.count(f"\tTopic: {PREFIX}") == self.topics.count
             return out
 
-        uses = {"kafka-topics --describe": describe} if options.long else {}
+        uses = {}
+        if options.long:
+            # The first use of a Java tool builds its class data archive, which must not be timed.
+            tools.run_tool("topics", "--version")
+            uses["kafka-topics --describe"] = describe
         if self.case.kind == "chronik":
             self.topics.commit(GROUP)
             uses = {**{f"GET {path}": lambda path=path: fetch(path) for path in PAGES},
