@@ -34,7 +34,7 @@ const NAME: &str = "log-summaries";
 const VERSION: u8 = 1;
 const HEADER_LEN: usize = 8;
 const NAME_AT: usize = 54;
-/// The file is compacted when it has doubled, but not below this size in bytes.
+/// The file is not compacted below this size in bytes.
 const COMPACTED_BYTES_MIN: u64 = 1 << 20;
 
 pub(crate) type ByName = IndexMap<Bytes, Summary, FixedState>;
@@ -163,8 +163,17 @@ impl Summaries {
         self.read(&mut self.state.lock())
     }
 
-    /// Appends summaries to the file. Blocks.
+    /// Appends summaries to the file, and compacts it if it has doubled. Blocks.
     pub fn add(&self, summaries: &[Summary]) {
+        self.add_within(summaries, 2);
+    }
+
+    /// Like [`Summaries::add`], but lets the file grow twice as far, so that a stop rarely waits for a compaction.
+    pub fn add_last(&self, summaries: &[Summary]) {
+        self.add_within(summaries, 4);
+    }
+
+    fn add_within(&self, summaries: &[Summary], growth_max: u64) {
         // Without the lock, which may be held for as long as the disk hangs.
         if summaries.is_empty() {
             return;
@@ -174,7 +183,7 @@ impl Summaries {
             return;
         }
         let added = self.append(state, summaries).and_then(|()| {
-            let is_due = state.end > COMPACTED_BYTES_MIN.max(2 * state.current);
+            let is_due = state.end > COMPACTED_BYTES_MIN.max(growth_max * state.current);
             if is_due { self.compact(state) } else { Ok(()) }
         });
         if let Err(error) = added {
@@ -258,5 +267,14 @@ mod tests {
             assert!(disk.stamp(&dir.join(NAME)).unwrap().len <= COMPACTED_BYTES_MIN);
         }
         assert_eq!(summaries.load().into_values().collect::<Vec<_>>(), [summary("t-0", 49)]);
+
+        let many = ["a-0", "b-0", "c-0", "d-0", "e-0", "t-0"].map(|name| summary(name, 49));
+        summaries.add(&[many.clone(), many.clone()].concat());
+        let len = || disk.stamp(&dir.join(NAME)).unwrap().len;
+        let compacted = len();
+        for copies in [2, 3, 4, 1] {
+            summaries.add_last(&many);
+            assert_eq!(len(), copies * compacted, "a stop compacts later");
+        }
     }
 }

@@ -97,5 +97,5 @@ fn summarize(dir: &Dir, logs: &mut [Log]) {
     let disk = &**dir.log_dir.files().disk();
     let changed = logs.iter_mut().filter(|log| log.needs_summary() && !dir.data.is_offline()).collect();
     let summaries = map_parallel(disk, changed, |log: &mut Log| log.summarize(Stamps::take(disk, log.dir())));
-    dir.log_dir.summaries().add(&summaries.into_iter().flatten().collect::<Vec<_>>());
+    dir.log_dir.summaries().add_last(&summaries.into_iter().flatten().collect::<Vec<_>>());
 }
