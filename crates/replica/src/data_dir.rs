@@ -42,6 +42,8 @@ pub struct DataDir {
     pub journal_rounds: SyncRounds<Unsynced>,
     /// New logs that wait for their files and then for a sync of the journal, so that other logs do not wait for that.
     pub creation_rounds: SyncRounds<Unsynced>,
+    /// The same for followers. A leaders' round can take seconds, for which a fetcher would copy nothing.
+    pub follower_creation_rounds: SyncRounds<Unsynced>,
     /// The last known bounds of the directory's logs.
     pub bounds: Arc<LogBounds>,
     offline: AtomicBool,
@@ -84,6 +86,7 @@ impl DataDir {
             file_rounds: SyncRounds::default(),
             journal_rounds: SyncRounds::default(),
             creation_rounds: SyncRounds::default(),
+            follower_creation_rounds: SyncRounds::default(),
             id,
             disk: Arc::clone(disk),
             bounds: Arc::clone(bounds),

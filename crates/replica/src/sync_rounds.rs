@@ -19,6 +19,9 @@ pub trait Owner: Send + Sync {
     /// log waits for it.
     fn sync_lock(&self) -> MutexGuard<'_, ()>;
 
+    /// Whether the log is copied from a leader.
+    fn is_follower(&self) -> bool;
+
     /// Handles the outcome of a sync. Returns a job for data appended meanwhile, if it should be synced next.
     fn synced(&self, synced: Synced) -> Option<SyncJob>;
 }

@@ -206,6 +206,10 @@ impl Owner for Partition {
         self.syncing.lock()
     }
 
+    fn is_follower(&self) -> bool {
+        matches!(self.state.lock().role, Role::Follower(_))
+    }
+
     fn synced(&self, synced: Synced) -> Option<SyncJob> {
         Partition::synced(self, synced, Urgency::Background)
     }

@@ -1,9 +1,9 @@
 //! Syncs many partitions together.
 //!
-//! Syncs run in rounds ([`crate::sync_rounds`]), and each log directory has three kinds. Small appends share one sync of
-//! the journal. So do the first appends of new logs, once their files are created. Large appends sync their own files:
-//! individually if there are few, or with one `syncfs` if that is cheaper, which [`chronik_log::disk::FileSystem`]
-//! measures.
+//! Syncs run in rounds ([`crate::sync_rounds`]), and each log directory has four kinds. Small appends share one sync of
+//! the journal. So do the first appends of new logs, once their files are created, for leaders and followers
+//! separately. Large appends sync their own files: individually if there are few, or with one `syncfs` if that is
+//! cheaper, which [`chronik_log::disk::FileSystem`] measures.
 
 use std::sync::Arc;
 
@@ -19,8 +19,8 @@ use crate::sync_rounds::{FEW, Owner, SyncRounds, Unsynced};
 /// How many journal rounds a thread runs before it yields. The rounds are short, so switching threads costs a
 /// noticeable part of one.
 const JOURNAL_ROUNDS_IN_A_ROW: u32 = 16;
-/// For each new log that a round waits for, it creates the files of this many, oldest first. Followers do not wait for
-/// theirs, so this slows producers down to the rate at which the disk takes new logs.
+/// For each new log in a leaders' round, it creates the files of this many, oldest first. Followers leave a backlog, so
+/// this slows producers down to the rate at which the disk takes new logs.
 const CREATED_PER_AWAITED: usize = 4;
 
 /// The logs of one directory that are synced together.
@@ -90,13 +90,15 @@ fn are_better_alone(partitions: &[Arc<Partition>]) -> bool {
 enum Round {
     Journal,
     Creation,
+    FollowerCreation,
     Files,
 }
 
 impl Round {
-    fn of(job: &SyncJob) -> Round {
+    fn of((owner, job): &Unsynced) -> Round {
         match (job.is_journaled(), job.creates_files()) {
             (true, false) => Round::Journal,
+            (true, true) if owner.is_follower() => Round::FollowerCreation,
             (true, true) => Round::Creation,
             (false, _) => Round::Files,
         }
@@ -106,6 +108,7 @@ impl Round {
         match self {
             Round::Journal => &dir.journal_rounds,
             Round::Creation => &dir.creation_rounds,
+            Round::FollowerCreation => &dir.follower_creation_rounds,
             Round::Files => &dir.file_rounds,
         }
     }
@@ -113,15 +116,14 @@ impl Round {
 
 /// Queues each log for the directory's next round of its kind. With [`Urgency::Inline`] and no round running, a sync
 /// that creates no files finishes before this returns.
-pub(super) fn sync_in_rounds(
-    dir: &Arc<DataDir>,
-    mut logs: Vec<Unsynced>,
-    urgency: Urgency,
-    env: &Arc<dyn Env>,
-) {
+pub(super) fn sync_in_rounds(dir: &Arc<DataDir>, logs: Vec<Unsynced>, urgency: Urgency, env: &Arc<dyn Env>) {
+    let mut by_round: [Vec<Unsynced>; 4] = Default::default();
+    for log in logs {
+        by_round[Round::of(&log) as usize].push(log);
+    }
     // The journal's round comes last, since it may run inline.
-    for round in [Round::Creation, Round::Files, Round::Journal] {
-        let logs: Vec<_> = logs.extract_if(.., |(_, job)| Round::of(job) == round).collect();
+    for round in [Round::FollowerCreation, Round::Creation, Round::Files, Round::Journal] {
+        let logs = std::mem::take(&mut by_round[round as usize]);
         let creates_files = logs.iter().any(|(_, job)| job.creates_files());
         if !logs.is_empty() && round.queue(dir).join(logs) {
             start(dir, round, if creates_files { Urgency::Background } else { urgency }, env);

@@ -254,6 +254,31 @@ fn a_failed_sync_of_the_journal_acknowledges_nothing() {
 }
 
 #[test]
+fn a_new_follower_does_not_wait_for_the_files_of_new_leaders() {
+    let (disk, env) = (MemoryDisk::new(1), Arc::new(Later::default()));
+    let later: Arc<dyn Env> = Arc::<Later>::clone(&env);
+    let (leaders, waits) = six(&disk);
+    let dir = Arc::clone(&leaders[0].dir());
+    dir.with_journal(chronik_log::Journal::make_room);
+    assert!(sync_together(leaders, &later).is_empty());
+    let round_of_leaders = env.0.lock().pop_front().unwrap();
+
+    let follower = partition_in(&dir, &disk, 6, settings(1, 1), LogOptions::default());
+    follow(&follower, 1);
+    let batch = records(&["a"]).leader_epoch(LeaderEpoch(1)).build().to_vec();
+    let fetched = Fetched { records: verify(batch.into()).unwrap(), ..nothing_new(0) };
+    assert!(follower.copy(LeaderEpoch(1), &fetched, Millis(0)).is_ok());
+    let durable = follower.make_durable(&later, true).unwrap();
+    env.step();
+    assert_eq!(durable.outcome(), Some(ErrorCode::None));
+    let has_files = |index| disk.content(format!("/data/t-{index}/partition.metadata").as_ref()).is_ok();
+    assert!(has_files(6) && !(0..6).any(has_files));
+
+    round_of_leaders();
+    assert!(waits.iter().all(|wait| wait.outcome() == Some(ErrorCode::None)));
+}
+
+#[test]
 fn a_full_segment_is_synced_whatever_the_flush_settings_say() {
     let options = LogOptions { segment_bytes: 100, durable_first: false, ..LogOptions::default() };
     let leader = partition_with(&MemoryDisk::new(1), settings(1, 1000), options);
