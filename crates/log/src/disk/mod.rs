@@ -71,6 +71,9 @@ pub trait File: Send + Sync + Debug {
         false
     }
 
+    /// Begins to read the page at `at` into the page cache, without waiting for it.
+    fn prefetch(&self, _at: u64) {}
+
     /// Advises the kernel to drop `len` bytes at `at` from the page cache. Unsynced bytes stay.
     fn advise_unneeded(&self, _at: u64, _len: usize) {}
 

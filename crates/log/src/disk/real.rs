@@ -237,6 +237,11 @@ impl File for RealFile {
         page_cache::evict(self.0.as_fd(), at)
     }
 
+    fn prefetch(&self, at: u64) {
+        // If the advice fails, the page is read when it is needed.
+        let _ = rustix::fs::fadvise(&self.0, at, Some(NonZero::<u64>::MIN), rustix::fs::Advice::WillNeed);
+    }
+
     fn advise_unneeded(&self, at: u64, len: usize) {
         if let Some(len) = NonZero::new(len as u64) {
             // If the advice fails, the pages stay until the kernel needs them.

@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 
 use super::file::JournalFile;
 use super::format::{Entry, FIRST_BLOCK, FRAME_LEN, SECTOR, seal};
-use crate::disk::{Disk, File, FileSystem, ONE_BY_ONE_MAX, is_full, map_parallel, sync_all};
+use crate::disk::{Disk, File, FileSystem, ONE_BY_ONE_MAX, is_full, sync_all};
 use crate::error::SyncError;
 use crate::segment::WriteBuffers;
 
@@ -383,10 +383,9 @@ impl SegmentSyncer {
             if pace.yields {
                 return Ok(Progress::Yielded);
             }
-            // Appending to a page that is not cached waits for the disk to read it, so many files need several threads.
             let part: Vec<_> = all.drain(..all.len().min(FLUSHED_TOGETHER)).collect();
-            let flushed: io::Result<()> = if part.len() == FLUSHED_TOGETHER && pace.is_parallel {
-                map_parallel(&*self.disk, part.iter().collect(), |file| file.flush()).into_iter().collect()
+            let flushed = if part.len() == FLUSHED_TOGETHER && pace.is_parallel {
+                self.buffers.flush_parallel(&part)
             } else {
                 part.iter().try_for_each(|file| file.flush())
             };

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 
 use super::{Kind, SegmentFiles};
 use crate::checkpoint::partition_metadata;
-use crate::disk::{File, Mode, Space, is_full};
+use crate::disk::{File, Mode, Space, is_full, map_parallel};
 use crate::files::Files;
 
 /// The most bytes that are buffered for a log whose file exists. Beyond that, opening the file costs little by
@@ -37,6 +37,8 @@ const NEW_LOG: (u64, u64) = (3 * 4096, 3);
 const OVERHEAD: usize = 256;
 /// The registry keeps room for this many buffers however few there are.
 const KEPT_CAPACITY: usize = 1024;
+/// The most files whose last pages one thread reads at a time.
+const PREFETCHED_MAX: usize = 32;
 
 /// The write buffers of a log directory.
 #[derive(Debug)]
@@ -231,6 +233,17 @@ impl WriteBuffers {
         files.filter(|file| file.is_missing()).try_for_each(|file| file.flush())
     }
 
+    /// Flushes `buffers` on several threads. An append to a page that is not cached waits for the disk to read it, so
+    /// each thread requests the pages of several files before it writes the first. Blocks.
+    pub(crate) fn flush_parallel(&self, buffers: &[Arc<BufferedFile>]) -> io::Result<()> {
+        let flush = |group: &[Arc<BufferedFile>]| {
+            let opened: Vec<_> = group.iter().map(|buffer| buffer.prefetch_end()).collect();
+            group.iter().zip(opened).try_for_each(|(buffer, opened)| buffer.flush_to(opened))
+        };
+        let groups = buffers.chunks(self.files.uncounted_max().min(PREFETCHED_MAX)).collect();
+        map_parallel(&**self.files.disk(), groups, flush).into_iter().collect()
+    }
+
     /// Whether a flush has closed a file without syncing it since the last call. The kernel may forget a failed write
     /// to such a file, so the caller must sync the whole file system, which does report it.
     pub(crate) fn take_closed_unsynced(&self) -> bool {
@@ -278,7 +291,40 @@ impl BufferedFile {
         Ok(Unsynced::Closed)
     }
 
-    fn flush_locked(&self, owner: &WriteBuffers, flushed: &mut Flushed) -> io::Result<()> {
+    /// Begins to read the page that a flush will append to. Returns the file if it was opened outside the cache. An
+    /// error is left for the flush to find.
+    fn prefetch_end(&self) -> Option<Arc<dyn File>> {
+        // A file is only renamed or replaced after a flush has closed its buffer.
+        let _flushed = self.flushed.lock();
+        let position = {
+            let buffer = self.buffer.lock();
+            (!buffer.is_closed && buffer.missing.is_none()).then_some(u64::from(buffer.position))?
+        };
+        if !self.files.is_crowded() {
+            self.on_disk().ok()?.prefetch(position);
+            return None;
+        }
+        let file = self.files.disk().open(&self.segment.path(Kind::Log), Mode::Write).ok()?;
+        file.prefetch(position);
+        Some(file)
+    }
+
+    /// Like [`File::flush`]. `opened` is the result of [`BufferedFile::prefetch_end`].
+    fn flush_to(&self, opened: Option<Arc<dyn File>>) -> io::Result<()> {
+        let Some(owner) = self.owner.upgrade() else { return Err(io::Error::other("the log is closed")) };
+        let flushed = &mut *self.flushed.lock();
+        self.flush_locked(&owner, flushed, opened).inspect_err(|error| {
+            flushed.has_failed |= !is_full(error);
+            owner.set_space(None);
+        })
+    }
+
+    fn flush_locked(
+        &self,
+        owner: &WriteBuffers,
+        flushed: &mut Flushed,
+        opened: Option<Arc<dyn File>>,
+    ) -> io::Result<()> {
         refuse_if(flushed.has_failed)?;
         let (position, bytes, missing) = {
             let buffer = self.buffer.lock();
@@ -304,7 +350,7 @@ impl BufferedFile {
             (_, Some(_)) if is_held => (self.segment.create_log(files)?, true),
             (_, None) if is_held => (self.segment.log_on_disk(files)?, true),
             (_, Some(_)) => (files.disk().open(&path, Mode::Truncate)?, false),
-            (_, None) => (files.disk().open(&path, Mode::Write)?, false),
+            (_, None) => (opened.map_or_else(|| files.disk().open(&path, Mode::Write), Ok)?, false),
         };
         flushed.log = Self::write(owner, log, (&bytes, position))?;
         let mut buffer = self.buffer.lock();
@@ -376,12 +422,7 @@ impl File for BufferedFile {
     }
 
     fn flush(&self) -> io::Result<()> {
-        let Some(owner) = self.owner.upgrade() else { return Err(io::Error::other("the log is closed")) };
-        let flushed = &mut *self.flushed.lock();
-        self.flush_locked(&owner, flushed).inspect_err(|error| {
-            flushed.has_failed |= !is_full(error);
-            owner.set_space(None);
-        })
+        self.flush_to(None)
     }
 
     /// Syncs what has been flushed.

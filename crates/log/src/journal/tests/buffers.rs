@@ -228,6 +228,27 @@ fn nothing_is_lost_after_a_flush_has_yielded() {
 }
 
 #[test]
+fn a_parallel_flush_opens_each_file_once() {
+    let disk = MemoryDisk::new(1);
+    let dir = LogDir::open(&Files::new(Arc::new(disk.clone()), 512), Path::new("/d")).unwrap();
+    let dir = dir.with_journal(4 << 20, 1);
+    journal(&dir).make_room().unwrap();
+    let mut logs: Vec<Log> = (0..600).map(|index| open(&dir, index).unwrap()).collect();
+    assert!(logs.iter_mut().all(|log| write(log, 10)));
+    journal(&dir).flush().unwrap();
+    logs.iter().rev().for_each(|log| drop(content(log)));
+    assert!(logs.iter_mut().zip(1..).all(|(log, len)| write(log, len)));
+    let buffers = journal(&dir).buffers().all();
+    assert!(dir.files().uncounted_max() > 1 && buffers.len() > dir.files().uncounted_max());
+
+    buffers[1].flush().unwrap();
+    let before = disk.counts().opens;
+    journal(&dir).buffers().flush_parallel(&buffers).unwrap();
+    assert_eq!(disk.counts().opens - before, buffers.len() as u64 - 1);
+    assert!(logs.iter().all(|log| !log.is_buffered() && file_len(&disk, log) == log.size_bytes()));
+}
+
+#[test]
 fn a_late_sync_does_not_bring_a_deleted_log_back() {
     let disk = MemoryDisk::new(1);
     let (dir, _) = start(&disk);
