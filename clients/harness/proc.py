@@ -140,6 +140,17 @@ def cpu_seconds(pid):
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
+def machine_cpu_seconds():
+    """Returns the busy time of all processors, including what a hypervisor has taken."""
+    user, nice, system, _, _, irq, softirq, steal = map(int, pathlib.Path("/proc/stat").read_text().split()[1:9])
+    return (user + nice + system + irq + softirq + steal) / os.sysconf("SC_CLK_TCK")
+
+
+def machine_read_mb():
+    """Returns how much the machine has read from its disks."""
+    return int(re.search(r"pgpgin (\d+)", pathlib.Path("/proc/vmstat").read_text())[1]) * 1024 / 1e6
+
+
 def memory_kib(pid, field="VmRSS"):
     return int(re.search(rf"{field}:\s+(\d+)", pathlib.Path(f"/proc/{pid}/status").read_text())[1])
 

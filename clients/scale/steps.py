@@ -23,6 +23,7 @@ WAIT, CONTROLLER = "longest wait of a producer of another topic, seconds", "acti
 FLOOR = "the file system alone, seconds"
 NODES_CPU, CLIENT_CPU = "CPU seconds of all nodes", "CPU seconds of the client"
 GROUP_CPU, RANGE = "CPU seconds of the consumer group", "seconds, fastest and slowest run"
+OTHER_CPU, READ = "CPU seconds of the rest of the machine", "MB read from disks"
 # The harness shortens these for its tests. Measurements need the defaults.
 SHORTENED = ("log.retention.check.interval.ms", "log.initial.task.delay.ms", "log.segment.delete.delay.ms")
 # Background work has ended when no node has used this share of a core in any of so many seconds.
@@ -147,6 +148,7 @@ class Run:
 
     @contextlib.contextmanager
     def step(self, name):
+        machine_before, read_before = proc.machine_cpu_seconds(), proc.machine_read_mb()
         (nodes_before, own_before), group_before, began = self.cpu(), self.group_cpu(), time.monotonic()
         self.figures[SECONDS][name] = "failed"
         yield
@@ -154,6 +156,9 @@ class Run:
         row = {SECONDS: seconds, MEMORY: self.mib(), NODES_CPU: nodes - nodes_before, CLIENT_CPU: own - own_before}
         if group := self.group_cpu():
             row[GROUP_CPU] = group - group_before
+        ours = row[NODES_CPU] + row[CLIENT_CPU] + row.get(GROUP_CPU, 0)
+        row[OTHER_CPU] = max(proc.machine_cpu_seconds() - machine_before - ours, 0.0)
+        row[READ] = proc.machine_read_mb() - read_before
         line = (f"  {name}: {seconds:.2f} s, then {row[MEMORY]:.0f} MiB a node; "
                 f"CPU {row[NODES_CPU]:.2f} s, client {row[CLIENT_CPU]:.2f} s")
         if self.probe:
