@@ -306,7 +306,7 @@ def cell(value, base):
     if not isinstance(value, float):
         return value or ""
     text = f"{value:.2f}" if value < 10 else f"{value:.1f}" if value < 100 else f"{value:.0f}"
-    return f"{text} ({value / base:.2f}x)" if isinstance(base, float) and base > 0 else text
+    return f"{text} ({value / base:.2f}x)" if isinstance(base, float) and base >= 0.005 else text
 
 
 def combine(repetitions):
