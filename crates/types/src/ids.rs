@@ -2,7 +2,9 @@
 //!
 //! The wrapped number is public: these types name a meaning and do not guard an invariant.
 
+use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 
 use uuid::Uuid;
 
@@ -115,7 +117,7 @@ impl Millis {
 
 /// A topic id (KIP-516). A topic that is deleted and re-created gets a new one. Displayed as in Kafka: URL-safe base64
 /// without padding, 22 characters.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub struct TopicId(pub Uuid);
 
 impl TopicId {
@@ -123,6 +125,28 @@ impl TopicId {
     pub const ZERO: TopicId = TopicId(Uuid::nil());
     /// `__cluster_metadata`'s fixed id.
     pub const METADATA: TopicId = TopicId(Uuid::from_u128(1));
+}
+
+/// The order of the bytes. Comparing them as one number saves a call of `memcmp` at every step of a search.
+impl Ord for TopicId {
+    #[inline]
+    fn cmp(&self, other: &TopicId) -> Ordering {
+        u128::from_be_bytes(*self.0.as_bytes()).cmp(&u128::from_be_bytes(*other.0.as_bytes()))
+    }
+}
+
+impl PartialOrd for TopicId {
+    #[inline]
+    fn partial_cmp(&self, other: &TopicId) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Hash for TopicId {
+    #[inline]
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u128(u128::from_le_bytes(*self.0.as_bytes()));
+    }
 }
 
 impl fmt::Display for TopicId {
