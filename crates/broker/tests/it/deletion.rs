@@ -77,6 +77,24 @@ fn a_deletion_that_finds_the_disk_full_is_repeated_before_the_name_is_used_again
     tasks.end_spawned();
 }
 
+#[test]
+fn a_start_deletes_the_log_of_a_topic_whose_creation_and_deletion_it_replays() {
+    let disk = MemoryDisk::new(1);
+    let node = crate::support::node(&disk, &[]);
+    let mut client = Client::new(&node, Listener::Broker);
+    create(&mut client, "orders", &[]);
+    assert_eq!(produce(&mut client, "orders", batch(&["a"])), Ok(0));
+    let (operation, failure) = (Some(Operation::Rename), Failure::Error(std::io::ErrorKind::StorageFull));
+    disk.inject(Fault { operation, path: "orders-0".into(), after: 0, times: 1000, failure });
+    delete(&mut client, "orders");
+    drop((client, node));
+    disk.kill();
+    disk.clear_faults();
+    assert_eq!(folders(&disk), (vec!["orders".to_owned()], vec![]));
+    let _node = crate::support::node(&disk, &[]);
+    assert_eq!(folders(&disk), (vec![], vec!["orders".to_owned()]), "it is not kept as a stray log");
+}
+
 /// Checkpoints are keyed by topic name, so a deleted topic's entries must not apply to a new topic of that name.
 #[test]
 fn a_recreated_topic_keeps_its_records_through_a_crash() {

@@ -15,7 +15,8 @@ pub struct ImageDelta {
     pub partitions: PartitionSet,
     /// Topics that were created, and still exist.
     pub topics_created: BTreeSet<TopicId>,
-    /// Topics of the older image that were deleted, with their names.
+    /// Topics that were deleted, with their names. Includes those that were also created within this delta, whose logs
+    /// may remain from an earlier run of the node.
     pub topics_removed: BTreeMap<TopicId, Name>,
     /// Resources whose configuration changed. A removed topic may be missing from this set.
     pub configs: BTreeSet<ConfigResource>,
@@ -77,8 +78,7 @@ impl ImageDelta {
         delta
     }
 
-    /// Merges the next delta into this one. A topic that was created in this delta and deleted in the next stays listed
-    /// as removed, because other code may have seen it.
+    /// Merges the next delta into this one.
     pub(super) fn extend(&mut self, next: ImageDelta) {
         for topic in next.topics_removed.keys() {
             self.partitions.remove_topic(*topic);
@@ -163,9 +163,8 @@ impl ImageDelta {
         let Some(topic) = before.topic(id) else { return };
         self.partitions.remove_topic(id);
         self.configs.remove(&ConfigResource::topic(topic.name.clone()));
-        if !self.topics_created.remove(&id) {
-            self.topics_removed.insert(id, topic.name.clone());
-        }
+        self.topics_created.remove(&id);
+        self.topics_removed.insert(id, topic.name.clone());
     }
 
     fn note_cleared_elrs(&mut self, before: &ClusterState, name: &str) {
