@@ -1,7 +1,8 @@
 //! Applies committed records to the image, by reading the metadata log from the image's end to the high watermark.
 //!
 //! Reading records back, rather than keeping them in memory, makes leaders and followers apply the same bytes with the
-//! same code. A long stretch, as after a start, is applied in pieces, each of which yields an image.
+//! same code. A long stretch is applied in pieces. Each yields an image, except during the replay after a start:
+//! nothing uses those images, and the state is copy-on-write, so each would cost a copy of what changes next.
 
 use std::path::Path;
 
@@ -60,6 +61,10 @@ impl Quorum {
         if let Some(reason) = refusal {
             state.committed = Offset::ZERO;
             return self.env.halt(&reason);
+        }
+        state.is_replaying &= state.builder.end() < state.committed;
+        if state.is_replaying {
+            return;
         }
         if let Some(published) = state.builder.publish() {
             self.publish(state, published);

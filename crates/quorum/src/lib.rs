@@ -116,6 +116,8 @@ struct State {
     builder: ImageBuilder,
     /// The offset up to which the builder has to apply the log.
     committed: Offset,
+    /// Whether the builder has yet to reach `committed` for the first time.
+    is_replaying: bool,
     /// Whether a job is under way that applies or decides the next piece of a long task.
     is_continuing: bool,
     snapshots: Snapshots,
@@ -184,6 +186,7 @@ impl Quorum {
             next_token: 0,
             builder: booted.builder,
             committed: Offset::ZERO,
+            is_replaying: true,
             is_continuing: false,
             snapshots: booted.snapshots,
             elected: None,
@@ -291,7 +294,7 @@ impl Quorum {
     pub fn is_up_to_date(&self) -> bool {
         let state = self.state.lock();
         state.controlling.is_some()
-            || state.raft.leader_high_watermark().is_some_and(|mark| state.builder.end() >= mark)
+            || state.raft.leader_high_watermark().is_some_and(|mark| state.builder.image().end >= mark)
     }
 
     /// Whether the metadata log or `quorum-state` is being synced.

@@ -1,11 +1,13 @@
 //! What the controller serves between the steps in which it fences a broker with many partitions, and how
-//! these are listed.
+//! these are listed and replayed.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use crate::absence::register_as;
-use crate::support::{Client, encode, node_and_tasks};
+use crate::support::{Client, TestEnv, encode, node, node_and_tasks, options};
+use chronik_broker::Node;
 use chronik_log::disk::memory::MemoryDisk;
 use chronik_state::cluster::STEP_PARTITIONS;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
@@ -97,4 +99,27 @@ fn many_partitions_are_listed_on_another_thread() {
     let partitions = &listed.topics[0].partitions;
     assert!(partitions.iter().map(|partition| partition.partition_index.0).eq(0..PARTITIONS as i32));
     assert!(partitions.iter().all(|partition| partition.offline_replicas == [alive.broker_id]));
+}
+
+#[test]
+fn a_start_publishes_one_image_for_the_log_that_it_replays() {
+    let disk = MemoryDisk::new(1);
+    let first = node(&disk, &[]);
+    let mut controller = Client::new(&first, Listener::Controller);
+    let alive = register_as(&first, &mut controller, 2);
+    controller.call(7, &creation("many", PARTITIONS, &[alive.broker_id]));
+    let count = first.inspect().image.state.partition_count();
+    drop((controller, first));
+    disk.kill();
+
+    let (env, mut second) = (Arc::new(TestEnv::default()), None);
+    let boot = || second = Node::boot(Arc::<TestEnv>::clone(&env), options(&disk, &[])).ok();
+    let (mut jobs, mut counts) = (VecDeque::from(env.catch_control(boot)), Vec::new());
+    while let Some(job) = jobs.pop_front() {
+        jobs.extend(env.catch_control(job));
+        counts.push(second.as_ref().unwrap().inspect().image.state.partition_count());
+    }
+    counts.dedup();
+    assert_eq!(counts, [0, count]);
+    env.end_spawned();
 }
