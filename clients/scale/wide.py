@@ -16,6 +16,7 @@ from harness.brokers import connect, request
 
 PREFIX = "t-"
 CREATED_AT_ONCE, WRITTEN_AT_ONCE, COMMITTED_AT_ONCE = 5000, 1000, 5000
+SAMPLED = 20
 PRODUCE, METADATA, OFFSET_COMMIT, CREATE_TOPICS = 0, 3, 8, 19
 TOPIC_ALREADY_EXISTS = 36
 I16, I32, PARTITION, WRITTEN = map(struct.Struct, (">h", ">i", ">hiii", ">ihqq"))
@@ -83,9 +84,11 @@ def _partitions_at(data, at, count):
     return leaders, at
 
 
-def _all_topics(node):
+def _ask_metadata(node, names=None):
+    """Returns the response for these topics, or for all. It creates none."""
+    topics = I32.pack(-1) if names is None else array(list(map(string, names)))
     with connect(node.bootstrap, 60) as sock:
-        return request(sock, METADATA, 1, I32.pack(-1))
+        return request(sock, METADATA, 4, topics + b"\0")
 
 
 class Topics:
@@ -145,9 +148,10 @@ class Topics:
 
     def metadata(self, node):
         """Asks a node for all topics. Returns topic -> leaders for ours."""
-        data, at, found = _all_topics(node), 4, {}
-        for _ in range(I32.unpack_from(data)[0]):
+        data, at, found = _ask_metadata(node), 8, {}
+        for _ in range(I32.unpack_from(data, 4)[0]):
             at = string_at(data, string_at(data, at + 4)[1] + 4)[1]
+        at = string_at(data, at)[1]
         topics, at = I32.unpack_from(data, at + 4)[0], at + 8
         for _ in range(topics):
             name, at = string_at(data, at + 2)
@@ -162,13 +166,22 @@ class Topics:
         every_node = re.escape(I32.pack(len(self.nodes))) + b".{%d}" % (4 * len(self.nodes))
         # An error code and an index, a leader that is not -1, the replicas and the ISR.
         partitions = b"(?:.{6}\0.{3}%b%b){%d}" % (every_node, every_node, self.per_topic)
-        topic = re.compile(PREFIX.encode() + b"([0-9]+)\0" + re.escape(I32.pack(self.per_topic)) + partitions, re.S)
+        count = re.escape(I32.pack(self.per_topic))
+        topic = re.compile(b"(%b[0-9]+)\0%b%b" % (PREFIX.encode(), count, partitions), re.S)
+        lagging = self.names
 
         def is_in_sync(node):
-            return len(topic.findall(_all_topics(node))) == len(self.names)
+            # Listing all topics is expensive, so poll a sample of the lagging ones until that is in sync.
+            nonlocal lagging
+            sample = lagging[::-(len(lagging) // SAMPLED + 1)]
+            if sample and len(topic.findall(_ask_metadata(node, sample))) < len(sample):
+                return False
+            in_sync = set(topic.findall(_ask_metadata(node)))
+            lagging = [name for name in self.names if name not in in_sync]
+            return not lagging
 
-        self.until("all replicas are in sync", lambda: all(map(is_in_sync, self.nodes.values())),
-                   max(0.1, self.count / 300_000))
+        for node in self.nodes.values():
+            self.until("all replicas are in sync", functools.partial(is_in_sync, node), 0.02)
 
     def every(self, step=1):
         """Returns topic -> indexes, with every `step`th partition."""
