@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use chronik_coordinator::engine::{Broker as Host, Coordinator, Shard};
+use chronik_replica::backlog_reads::ReadPauses;
 use chronik_replica::partition::Partition;
 use chronik_runtime::wait::Wait;
 use chronik_security::Principal;
@@ -75,8 +76,8 @@ pub(crate) struct Client {
     pub(crate) waiting: Mutex<Option<Arc<Wait>>>,
     /// The memory held by this client's unsent responses.
     pub(crate) unread: Unread,
-    /// Completes when the last job that reads ahead for this client has ended.
-    pub(crate) read_ahead: Mutex<Option<Arc<Wait>>>,
+    /// The last job that reads ahead for this client.
+    pub(crate) read_ahead: Mutex<Option<ReadAheadProgress>>,
     /// Paces a consumer that reads a backlog.
     pub(crate) pace: Mutex<Pace>,
     /// The broker whose heartbeats use this connection.
@@ -85,6 +86,14 @@ pub(crate) struct Client {
     pub(crate) software: Mutex<Option<(Name, Name)>>,
     /// The client instances that have sent telemetry requests.
     pub(crate) telemetry: Mutex<Instances>,
+}
+
+/// What a connection shares with its job that reads ahead.
+#[derive(Clone)]
+pub(crate) struct ReadAheadProgress {
+    pub(crate) ended: Arc<Wait>,
+    /// Passed on from one job to the next.
+    pub(crate) pauses: Arc<Mutex<ReadPauses>>,
 }
 
 impl Client {

@@ -17,6 +17,7 @@ use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
+use crate::backlog_reads::SyncStalls;
 use crate::checkpoints::FEW_BARE_LOGS;
 use crate::settings::Settings;
 use crate::sync_rounds::{SyncRounds, Unsynced};
@@ -44,6 +45,8 @@ pub struct DataDir {
     pub creation_rounds: SyncRounds<Unsynced>,
     /// The same for followers. A leaders' round can take seconds, for which a fetcher would copy nothing.
     pub follower_creation_rounds: SyncRounds<Unsynced>,
+    /// Whether the journal's syncs have stalled, so that backlog reads must pause.
+    pub sync_stalls: Mutex<SyncStalls>,
     /// The last known bounds of the directory's logs.
     pub bounds: Arc<LogBounds>,
     offline: AtomicBool,
@@ -87,6 +90,7 @@ impl DataDir {
             journal_rounds: SyncRounds::default(),
             creation_rounds: SyncRounds::default(),
             follower_creation_rounds: SyncRounds::default(),
+            sync_stalls: Mutex::default(),
             id,
             disk: Arc::clone(disk),
             bounds: Arc::clone(bounds),

@@ -142,7 +142,7 @@ fn start(dir: &Arc<DataDir>, round: Round, urgency: Urgency, env: &Arc<dyn Env>)
             if round == Round::Creation {
                 dir.with_journal(|journal| journal.create_logs(logs.len() * CREATED_PER_AWAITED));
             }
-            sync_in_rounds(&dir, run_round(&dir, logs), Urgency::Background, &after);
+            sync_in_rounds(&dir, run_round(&dir, round, logs, &*after), Urgency::Background, &after);
             dir.keep_journal_ready(&*after);
             dir.create_logs_later(&*after);
             if done >= in_a_row && round.queue(&dir).is_awaited() {
@@ -154,12 +154,17 @@ fn start(dir: &Arc<DataDir>, round: Round, urgency: Urgency, env: &Arc<dyn Env>)
 }
 
 /// Runs one round of syncs. Returns the follow-up jobs for data appended meanwhile.
-fn run_round(dir: &DataDir, logs: Vec<Unsynced>) -> Vec<Unsynced> {
+fn run_round(dir: &DataDir, round: Round, logs: Vec<Unsynced>, env: &dyn Env) -> Vec<Unsynced> {
     let (owners, jobs): (Vec<Arc<dyn Owner>>, Vec<SyncJob>) = logs.into_iter().unzip();
     // Hold each log's sync lock, so that a concurrent close sees a failed write.
     let _turns: Vec<_> = owners.iter().map(|owner| owner.sync_lock()).collect();
     let whole = dir.whole.as_deref().filter(|_| jobs.len() > FEW);
+    let began = env.elapsed();
     let ended = owners.iter().zip(SyncJob::run_together(jobs, whole));
+    // The time of the other rounds depends too much on what they write.
+    if round == Round::Journal {
+        dir.sync_stalls.lock().note_sync(began, env.elapsed());
+    }
     let next = ended.filter_map(|(owner, synced)| Some((Arc::clone(owner), owner.synced(synced)?))).collect();
     dir.bounds.write_noted();
     next

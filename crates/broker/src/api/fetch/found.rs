@@ -4,16 +4,12 @@
 use std::sync::Arc;
 
 use chronik_log::batch::{Entries, Header};
-use chronik_log::{AbortedTxn, LENT_BYTES_MIN, ReadAhead, ReadSlice};
+use chronik_log::{AbortedTxn, LENT_BYTES_MIN, ReadSlice};
 use chronik_replica::partition::Partition;
-use chronik_runtime::env::Urgency;
-use chronik_runtime::wait::Wait;
 use chronik_tier::reader::Batches;
 use chronik_types::{ErrorCode, LeaderEpoch, Offset};
 use chronik_wire::fetch::{AbortedTransaction, Records};
 
-use crate::client::Client;
-use crate::replicas::Replicas;
 use crate::unsent::Unread;
 
 /// The located records of one partition, read only when the response is built.
@@ -122,28 +118,6 @@ fn for_response(aborted: &[AbortedTxn]) -> Vec<AbortedTransaction> {
         first_offset: txn.first_offset,
     };
     aborted.iter().map(convert).collect()
-}
-
-/// Starts reading what the client will ask for next, if it reads from the disk. A client has one such job at a time;
-/// returns the wait for its end.
-pub(super) fn read_ahead(found: &[Found], replicas: &Replicas, client: &Client) -> Option<Arc<Wait>> {
-    let jobs: Vec<ReadAhead> = found.iter().filter_map(|found| found.slice.read_ahead()).collect();
-    if jobs.is_empty() {
-        return None;
-    }
-    let mut last = client.read_ahead.lock();
-    if let Some(running) = last.as_ref().filter(|last| last.outcome().is_none()) {
-        return Some(Arc::clone(running));
-    }
-    let ended = Arc::clone(last.insert(Wait::new()));
-    drop(last);
-    let wait = Arc::clone(&ended);
-    let run = move || {
-        jobs.into_iter().for_each(ReadAhead::run);
-        ended.complete(ErrorCode::None);
-    };
-    replicas.cluster.env.block(Urgency::ReadAhead, Box::new(run));
-    Some(wait)
 }
 
 /// Estimates the number of records in `len` bytes of batches, assuming that all are like the first.

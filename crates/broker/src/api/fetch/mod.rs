@@ -21,6 +21,7 @@
 
 mod found;
 mod pass;
+mod read_ahead;
 
 use std::future::poll_fn;
 use std::sync::Arc;

@@ -18,7 +18,8 @@ use chronik_types::{ErrorCode, LeaderEpoch, NodeId};
 use chronik_wire::fetch::{FetchResponse, FetchedPartition, FetchedTopic};
 use smallvec::SmallVec;
 
-use super::found::{Downloaded, Found, Read, read_ahead};
+use super::found::{Downloaded, Found, Read};
+use super::read_ahead::read_ahead;
 use super::{Limits, response, topic_key};
 use crate::api::topics::endpoints;
 use crate::client::Client;

@@ -40,6 +40,10 @@ pub struct TestEnv {
     turn: Arc<AtomicU64>,
     /// The monotonic time since the start, in ms.
     elapsed: AtomicU64,
+    /// How many ms the jobs of one urgency take.
+    pub slow: Mutex<Option<(Urgency, u64)>>,
+    /// The time of a slow job in ms, which passes once it has read the clock.
+    passing: AtomicU64,
     /// Unfinished spawned tasks. They are polled later, never inside the call that spawns them.
     spawned: Mutex<Vec<Task>>,
     /// Deferred maintenance and heavy jobs, while the test holds them back.
@@ -135,7 +139,8 @@ impl Env for TestEnv {
     }
 
     fn elapsed(&self) -> Duration {
-        Duration::from_millis(self.elapsed.load(Ordering::Relaxed))
+        let passing = self.passing.swap(0, Ordering::Relaxed);
+        Duration::from_millis(self.elapsed.fetch_add(passing, Ordering::Relaxed))
     }
 
     fn random(&self) -> u128 {
@@ -180,6 +185,9 @@ impl Env for TestEnv {
             && matches!(urgency, Urgency::Maintenance | Urgency::Heavy)
         {
             return held.push(work);
+        }
+        if let Some((_, ms)) = self.slow.lock().unwrap().filter(|(of, _)| *of == urgency) {
+            self.passing.store(ms, Ordering::Relaxed);
         }
         work();
     }
