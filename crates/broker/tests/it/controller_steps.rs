@@ -107,7 +107,9 @@ fn a_start_publishes_one_image_for_the_log_that_it_replays() {
     let first = node(&disk, &[]);
     let mut controller = Client::new(&first, Listener::Controller);
     let alive = register_as(&first, &mut controller, 2);
-    controller.call(7, &creation("many", PARTITIONS, &[alive.broker_id]));
+    for name in ["one", "two", "three", "four"] {
+        controller.call(7, &creation(name, STEP_PARTITIONS, &[alive.broker_id]));
+    }
     let count = first.inspect().image.state.partition_count();
     drop((controller, first));
     disk.kill();
