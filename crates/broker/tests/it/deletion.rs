@@ -29,6 +29,15 @@ fn delete(client: &mut Client, topic: &str) {
     assert_eq!(deleted.responses[0].error_code, ErrorCode::None);
 }
 
+/// Creates `orders` with a record, and deletes it while the disk has no room to rename its folder.
+fn delete_on_a_full_disk(disk: &MemoryDisk, client: &mut Client) {
+    create(client, "orders", &[]);
+    assert_eq!(produce(client, "orders", batch(&["a"])), Ok(0));
+    let (operation, failure) = (Some(Operation::Rename), Failure::Error(std::io::ErrorKind::StorageFull));
+    disk.inject(Fault { operation, path: "orders-0".into(), after: 0, times: 1000, failure });
+    delete(client, "orders");
+}
+
 #[test]
 fn a_deleted_topics_files_are_removed_after_their_delay() {
     let disk = MemoryDisk::new(1);
@@ -63,11 +72,7 @@ fn a_deletion_that_finds_the_disk_full_is_repeated_before_the_name_is_used_again
     let disk = MemoryDisk::new(1);
     let (node, tasks) = node_and_tasks(&disk, &[]);
     let mut client = Client::new(&node, Listener::Broker);
-    create(&mut client, "orders", &[]);
-    assert_eq!(produce(&mut client, "orders", batch(&["a"])), Ok(0));
-    let (operation, failure) = (Some(Operation::Rename), Failure::Error(std::io::ErrorKind::StorageFull));
-    disk.inject(Fault { operation, path: "orders-0".into(), after: 0, times: 1000, failure });
-    delete(&mut client, "orders");
+    delete_on_a_full_disk(&disk, &mut client);
     create(&mut client, "orders", &[]);
     assert!(produce(&mut client, "orders", batch(&["b"])).is_err());
     disk.clear_faults();
@@ -82,11 +87,7 @@ fn a_start_deletes_the_log_of_a_topic_whose_creation_and_deletion_it_replays() {
     let disk = MemoryDisk::new(1);
     let node = crate::support::node(&disk, &[]);
     let mut client = Client::new(&node, Listener::Broker);
-    create(&mut client, "orders", &[]);
-    assert_eq!(produce(&mut client, "orders", batch(&["a"])), Ok(0));
-    let (operation, failure) = (Some(Operation::Rename), Failure::Error(std::io::ErrorKind::StorageFull));
-    disk.inject(Fault { operation, path: "orders-0".into(), after: 0, times: 1000, failure });
-    delete(&mut client, "orders");
+    delete_on_a_full_disk(&disk, &mut client);
     drop((client, node));
     disk.kill();
     disk.clear_faults();
