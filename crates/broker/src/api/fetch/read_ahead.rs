@@ -21,7 +21,7 @@ use crate::replicas::Replicas;
 /// Starts reading what the client will ask for next, if it reads from the disk. A client has one such job at a time;
 /// returns the wait for its end.
 pub(super) fn read_ahead(found: &[Found], replicas: &Replicas, client: &Client) -> Option<Arc<Wait>> {
-    let reads: VecDeque<Read> = found.iter().filter_map(Read::of).collect();
+    let reads: VecDeque<PartitionRead> = found.iter().filter_map(PartitionRead::of).collect();
     if reads.is_empty() {
         return None;
     }
@@ -37,23 +37,26 @@ pub(super) fn read_ahead(found: &[Found], replicas: &Replicas, client: &Client) 
 }
 
 /// The read for one partition.
-struct Read {
+struct PartitionRead {
     ahead: ReadAhead,
     /// The log's directory, unless the read is for a follower.
     paced_by: Option<Arc<DataDir>>,
 }
 
-impl Read {
-    fn of(found: &Found) -> Option<Read> {
+impl PartitionRead {
+    fn of(found: &Found) -> Option<PartitionRead> {
         let ahead = found.slice.read_ahead()?;
-        Some(Read { ahead, paced_by: found.for_consumer.then(|| Arc::clone(&found.partition.dir())) })
+        Some(PartitionRead {
+            ahead,
+            paced_by: found.for_consumer.then(|| Arc::clone(&found.partition.dir())),
+        })
     }
 }
 
 /// The reads that are left of a client's job.
 struct Job {
     cluster: Arc<Cluster>,
-    reads: VecDeque<Read>,
+    reads: VecDeque<PartitionRead>,
     progress: ReadAheadProgress,
 }
 
@@ -80,7 +83,7 @@ impl Job {
 
     /// Reads until all is done or a pause is due. Blocks.
     fn run(mut self) {
-        while let Some(Read { ahead, paced_by }) = self.reads.pop_front() {
+        while let Some(PartitionRead { ahead, paced_by }) = self.reads.pop_front() {
             let began = self.cluster.env.elapsed();
             ahead.run();
             let ended = self.cluster.env.elapsed();
