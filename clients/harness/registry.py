@@ -6,6 +6,10 @@ import json
 import ssl
 import urllib.parse
 
+from confluent_kafka.admin import NewTopic
+
+from . import client
+
 ORDER = json.dumps({"type": "record", "name": "Order", "namespace": "shop",
                     "fields": [{"name": "item", "type": "string"}, {"name": "count", "type": "int"}]})
 
@@ -38,6 +42,11 @@ class Registry:
 
     def register(self, subject, schema, kind="AVRO"):
         return self.ask("POST", f"/subjects/{subject}/versions", {"schema": schema, "schemaType": kind})["id"]
+
+
+def create_schemas_topic(bootstrap):
+    wanted = NewTopic("_schemas", 1, config={"cleanup.policy": "compact"})
+    client.administer(bootstrap, lambda admin: admin.create_topics([wanted]))
 
 
 def long(number):

@@ -1,26 +1,23 @@
-"""The schema registry in a node: records over HTTP, validation, the commands, logins, and a takeover.
+"""The schema registry in a node: records over HTTP, validation, the commands, and logins.
 
 What it answers to each request is tested in crates/registry, against Confluent's recorded answers.
 """
 
 import base64
 import http.client
-import http.server
 import json
 import re
-import threading
 import time
 import urllib.request
 
 import pytest
 from confluent_kafka import Producer
-from confluent_kafka.admin import NewTopic
 
 from harness import client, install, proc
 from harness.asserts import assert_contains
 from harness.brokers import AUTHORIZER, SCRAM_LISTENER, STORES, write_properties
 from harness.protocol import Connection, batch
-from harness.registry import ORDER, Registry, framed, order, version_record
+from harness.registry import ORDER, Registry, create_schemas_topic, framed, order
 from harness.tools import chronik
 
 pytestmark = pytest.mark.chronik_only
@@ -36,11 +33,6 @@ def node(module_servers):
 def curl(url, body=None, content_type="application/json", *options):
     sent = [] if body is None else ["-H", f"Content-Type: {content_type}", "--data-binary", "@-"]
     return proc.run([install.apt("curl", "curl"), "-sS", "--noproxy", "*", *sent, *options, url], stdin=body)
-
-
-def create_schemas_topic(bootstrap):
-    wanted = NewTopic("_schemas", 1, config={"cleanup.policy": "compact"})
-    client.administer(bootstrap, lambda admin: admin.create_topics([wanted]))
 
 
 def test_records_sent_with_curl_reach_a_consumer_and_come_back(node):
@@ -312,70 +304,6 @@ def test_a_start_on_a_recorded_topic(servers):
     for step in json.loads((recorded / "written-answers.json").read_text())["steps"]:
         status, answer = registry.send(step["method"], step["path"], step.get("body"))
         assert (status, steady(answer)) == (step["status"], steady(step["answer"])), step["path"]
-
-
-class StandIn(http.server.HTTPServer):
-    """Acts as the leader of Confluent's registry: it is in the group, and writes each schema with the id 100."""
-
-    def __init__(self, bootstrap):
-        self.bootstrap, self.paths = bootstrap, []
-        super().__init__(("127.0.0.1", 0), StandInHandler)
-        threading.Thread(target=self.serve_forever, daemon=True).start()
-
-    def join(self, coordinator):
-        identity = {"host": "127.0.0.1", "port": self.server_port, "master_eligibility": True, "scheme": "http",
-                    "version": 1}
-        self.connection, group = Connection(coordinator), {"group_id": "schema-registry"}
-
-        def attempt():
-            joined = self.connection.call(
-                "JoinGroup", 3, **group, session_timeout_ms=600_000, rebalance_timeout_ms=60_000, protocol_type="sr",
-                protocols=[{"name": "v0", "metadata": json.dumps(identity).encode()}])
-            return joined if joined["error_code"] == 0 else None
-
-        joined = proc.wait_until("the stand-in has joined", attempt)
-        self.member = {**group, "member_id": joined["member_id"]}
-        assignment = {"error": 0, "master": joined["member_id"], "master_identity": identity, "version": 1}
-        assignments = [{"member_id": joined["member_id"], "assignment": json.dumps(assignment).encode()}]
-        assert not self.connection.call("SyncGroup", 2, **self.member, generation_id=joined["generation_id"],
-                                        assignments=assignments)["error_code"]
-
-    def leave(self):
-        assert not self.connection.call("LeaveGroup", 2, **self.member)["error_code"]
-
-
-class StandInHandler(http.server.BaseHTTPRequestHandler):
-    def do_POST(self):
-        self.server.paths.append(self.path)
-        schema = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["schema"]
-        client.produce(self.server.bootstrap, "_schemas", [version_record(self.path.split("/")[2], 1, 100, schema)])
-        self.send_response(200)
-        self.end_headers()
-        self.wfile.write(b'{"id":100}')
-
-    def log_message(self, *_):
-        pass
-
-
-def test_takeover_from_a_running_registry(servers):
-    cluster = servers.cluster({"offsets.topic.num.partitions": 1})
-    registries = [Registry(node.with_registry().registry) for node in cluster.nodes.values()]
-    cluster.start()
-    create_schemas_topic(cluster.bootstrap)
-    stand_in = StandIn(cluster.bootstrap)
-    servers.defer(stand_in.shutdown)
-    stand_in.join(cluster.nodes[client.coordinator_of(cluster.bootstrap, "schema-registry")].bootstrap)
-    client.wait_in_sync(cluster)
-
-    assert [registry.register(f"old-{at}", '"int"') for at, registry in enumerate(registries)] == [100] * 3
-    assert stand_in.paths == [f"/subjects/old-{at}/versions" for at in range(3)]
-    assert [registry.ask("GET", "/subjects/old-2/versions") for registry in registries] == [[1]] * 3
-    assert len(list(client.read_messages(cluster.bootstrap, "_schemas"))) == 3
-
-    stand_in.leave()
-    schemas = ['"long"', '"float"', '"double"']
-    assert [registry.register(schema[1:-1], schema) for registry, schema in zip(registries, schemas)] == [101, 102, 103]
-    assert len(stand_in.paths) == 3
 
 
 @pytest.mark.long

@@ -1,12 +1,15 @@
 //! The settings of the schema registry, and of the validation of a topic's records against it.
 
+use std::net::Ipv6Addr;
 use std::sync::Arc;
 
 use super::layers::FileReader;
+use super::listener::parse_address;
 use super::{ConfigError, Lookup, Secret, node};
 
 const LISTENER: &str = "chronik.registry.listener";
 const TOPIC: &str = "chronik.registry.topic";
+const FORWARD_URLS: &str = "chronik.registry.forward.urls";
 
 /// The registry of a node that has `chronik.registry.listener`.
 #[derive(Clone, Debug, PartialEq)]
@@ -19,6 +22,8 @@ pub struct RegistryConfig {
     pub topic: Arc<str>,
     /// `chronik.registry.group.id`.
     pub group: Arc<str>,
+    /// `chronik.registry.forward.urls`, each in the form of [`RegistryConfig::base_url`].
+    pub forward_urls: Vec<String>,
     /// `chronik.registry.forward.authorization`.
     pub forward_authorization: Option<Secret>,
     /// `chronik.registry.forward.truststore.location`.
@@ -29,6 +34,7 @@ impl RegistryConfig {
     pub(super) fn resolve(file: &dyn Lookup) -> Result<Option<RegistryConfig>, ConfigError> {
         let read = FileReader(file);
         let Some(address) = node::address(file, LISTENER)? else { return Ok(None) };
+        let forward_urls = read.list(FORWARD_URLS)?;
         Ok(Some(RegistryConfig {
             address,
             security_listener: read
@@ -36,6 +42,7 @@ impl RegistryConfig {
                 .map(|name| name.to_uppercase().into()),
             topic: RegistryConfig::topic_in(file).unwrap_or_default().into(),
             group: read.some_text("chronik.registry.group.id")?.unwrap_or_default(),
+            forward_urls: forward_urls.iter().map(|url| forward_url(url)).collect::<Result<_, _>>()?,
             forward_authorization: file.get("chronik.registry.forward.authorization").map(Secret::new),
             forward_truststore: read.some_text("chronik.registry.forward.truststore.location")?,
         }))
@@ -46,6 +53,29 @@ impl RegistryConfig {
         let set = |name| file.get(name).map(str::trim).filter(|value| !value.is_empty());
         set(LISTENER).map(|_| set(TOPIC).unwrap_or("_schemas"))
     }
+
+    /// Returns the one spelling in which the addresses of other registries are compared.
+    pub fn base_url(scheme: &str, host: &str, port: u16) -> String {
+        let host = host
+            .parse()
+            .map_or_else(|_| host.to_ascii_lowercase(), |address: Ipv6Addr| format!("[{address}]"));
+        format!("{scheme}://{host}:{port}")
+    }
+}
+
+fn forward_url(text: &str) -> Result<String, ConfigError> {
+    let parts = text.trim_end_matches('/').split_once("://");
+    let url =
+        parts.filter(|(scheme, _)| matches!(*scheme, "http" | "https")).and_then(|(scheme, address)| {
+            let (host, port) = parse_address(address).filter(|(host, _)| !host.is_empty())?;
+            Some(RegistryConfig::base_url(scheme, &host, port))
+        });
+    // The value is not repeated, because it may have a password.
+    url.ok_or_else(|| {
+        ConfigError::Conflict(format!(
+            "Each of {FORWARD_URLS} must be http://HOST:PORT or https://HOST:PORT, without a path or a login."
+        ))
+    })
 }
 
 /// What a broker checks of the keys or the values that are produced to a topic.

@@ -54,7 +54,7 @@ pub struct Service {
     /// Whether the port is bound to the loopback interface.
     is_local: bool,
     body_bytes: Arc<Semaphore>,
-    forwarded: Semaphore,
+    forwarded: Arc<Semaphore>,
 }
 
 /// An authenticated request.
@@ -74,7 +74,7 @@ impl Service {
             is_local: host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback()),
             config,
             body_bytes: Arc::new(Semaphore::new(BODIES_BYTES_MAX)),
-            forwarded: Semaphore::new(FORWARDED_MAX),
+            forwarded: Arc::new(Semaphore::new(FORWARDED_MAX)),
         }))
     }
 

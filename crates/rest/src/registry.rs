@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use chronik_broker::RegistryAnswer;
 use chronik_client::connect::url;
-use chronik_registry::api::{CONTENT_TYPE, Request, Response, negotiate};
+use chronik_registry::api::{CONTENT_TYPE, Forwarded, Request, Response, negotiate};
 use chronik_registry::{Code, Error};
 use hyper::header;
 
-use crate::Call;
 use crate::reply::Reply;
+use crate::{Call, Service};
 
 pub(crate) async fn answer(call: &Call<'_>, body: Vec<u8>) -> Result<Reply, Reply> {
     let target = call.head.uri.path_and_query().map_or("/", |target| target.as_str());
@@ -30,29 +29,38 @@ pub(crate) async fn ask(call: &Call<'_>, request: Request) -> Result<Response, E
         RegistryAnswer::Response(response) => return Ok(response),
         RegistryAnswer::Forward(leader) => leader,
     };
-    let _turn = call.service.forwarded.acquire().await;
-    let (config, url) = (call.service.config.clone(), format!("{leader}{}", request.target()));
-    // The client's credentials stay here: whoever can join the group could name an address to collect them.
+    let Forwarded { target, body } = request.forwarded()?;
+    let response = exchange(call.service, request.method(), leader + &target, body).await?;
+    // The write stands, even if this node is too slow to read it.
+    let _ = call.client.schemas(true).await;
+    Ok(response)
+}
+
+/// Sends a request to the leader of the other registry, with the operator's credentials and never with a client's.
+async fn exchange(
+    service: &Service,
+    method: &'static str,
+    url: String,
+    body: String,
+) -> Result<Response, Error> {
+    let permit = Arc::clone(&service.forwarded).acquire_owned().await;
+    let config = service.config.clone();
     let send = move || {
+        // The thread is taken until the answer comes, even if the client leaves.
+        let _permit = permit;
         let tls = BTreeMap::from_iter(
             config.forward_truststore.map(|path| ("ssl.truststore.location", path.to_string())),
         );
         let authorization = config.forward_authorization.as_ref().map(|secret| secret.reveal());
-        let body = url::Body {
-            authorization,
-            content_type: CONTENT_TYPE,
-            content: Bytes::copy_from_slice(request.body()),
-        };
-        url::exchange(request.method(), &url, body, &tls)
+        let body = url::Body { authorization, content_type: CONTENT_TYPE, content: body.into() };
+        url::exchange(method, &url, body, &tls)
     };
     let answer = tokio::task::spawn_blocking(send).await.unwrap_or_else(|error| Err(error.into()));
     let (status, body) = answer.map_err(|error| {
-        let group = &call.service.config.group;
+        let group = &service.config.group;
         Code::Forwarding.with(format!(
             "The leader of the group {group} must decide writes, but does not answer: {error:#}"
         ))
     })?;
-    // The write stands, even if this node is too slow to read it.
-    let _ = call.client.schemas(true).await;
     Ok(Response { status, body: String::from_utf8_lossy(&body).into_owned() })
 }

@@ -66,6 +66,8 @@ pub enum Reason {
     NotLoaded,
     /// A wildcard or prefix ACL covers the change feed, but the user lacks the cluster rights that it also needs.
     ChangeFeed,
+    /// The group elects the writer of the registry's topic, and the user may not write that topic.
+    RegistryGroup,
 }
 
 impl fmt::Display for Reason {
@@ -73,6 +75,9 @@ impl fmt::Display for Reason {
         match self {
             Reason::SuperUser => f.write_str("the user is in super.users"),
             Reason::Entry(acl) => write!(f, "the ACL {acl}"),
+            Reason::RegistryGroup => {
+                f.write_str("the members of the schema registry's group also need Write on its topic")
+            }
             Reason::NoneMatches => f.write_str("the resource has ACLs, and none of them allows it"),
             Reason::NotLoaded => {
                 f.write_str("the node does not know the ACLs yet, and the user is not in super.users")

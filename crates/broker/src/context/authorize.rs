@@ -6,7 +6,7 @@
 
 use chronik_config::AuthorizerConfig;
 use chronik_runtime::audit::{AuditEvent, AuditedAction, Outcome};
-use chronik_security::acl::{self, Action, Requester, Verdict};
+use chronik_security::acl::{self, Action, Reason, Requester, Verdict};
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_state::cluster::{ClusterState, Topic};
 use chronik_types::ErrorCode;
@@ -54,7 +54,23 @@ impl RequestContext {
         if !self.cluster().has_caught_up() {
             return acl::authorize_early(rules, &self.principal);
         }
-        acl::authorize(rules, &self.image().state, self.requester(), action)
+        let decide = |action| acl::authorize(rules, &self.image().state, self.requester(), action);
+        let verdict = decide(action);
+        match self.registry_topic_behind(action) {
+            Some(name) if verdict.is_allowed => {
+                let writes =
+                    decide(Action { operation: Operation::Write, resource: ResourceType::Topic, name });
+                if writes.is_allowed { verdict } else { Verdict { because: Reason::RegistryGroup, ..writes } }
+            }
+            _ => verdict,
+        }
+    }
+
+    /// Returns the registry's topic, if the action changes the members of the group that elects that topic's writer.
+    fn registry_topic_behind(&self, action: Action<'_>) -> Option<&str> {
+        let registry = self.cluster().options.registry.as_ref()?;
+        let is_membership = action.resource == ResourceType::Group && action.operation == Operation::Read;
+        (is_membership && action.name == &*registry.group).then_some(&*registry.topic)
     }
 
     /// Whether the client is authorized, without logging a denial. Used to filter listings.

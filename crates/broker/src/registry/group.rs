@@ -2,8 +2,9 @@
 //!
 //! The instances of Confluent's registry and of Karapace elect one in a classic group with the protocol type
 //! `sr`, whose assignment names it. That leader does not expect other writers, so while the group has members
-//! we write nothing.
+//! we write nothing. The address in the assignment comes from a client, so it only selects one that the operator named.
 
+use chronik_config::RegistryConfig;
 use chronik_registry::{Code, Error};
 use chronik_runtime::peers::Purpose;
 use chronik_schema::Json;
@@ -45,6 +46,21 @@ impl Registry {
             code => Err(unknown(&code)),
         }
     }
+
+    /// Refuses a leader that is not in `chronik.registry.forward.urls`.
+    pub(super) fn check_named(&self, leader: &str) -> Result<(), Error> {
+        if self.config.forward_urls.iter().any(|named| named == leader) {
+            return Ok(());
+        }
+        let group = &self.config.group;
+        if let Some(left_out) = self.lines.take(self.cluster.env.elapsed()) {
+            tracing::warn!(%group, leader, left_out, "the registry refuses writes: another one leads, and is not in chronik.registry.forward.urls");
+        }
+        Err(Code::Forwarding.with(format!(
+            "Another registry leads the group {group}, at {leader}. Nothing is written until it stops, or the operator \
+             adds that address to chronik.registry.forward.urls."
+        )))
+    }
 }
 
 fn leader_url(assignment: &[u8]) -> Option<String> {
@@ -54,11 +70,5 @@ fn leader_url(assignment: &[u8]) -> Option<String> {
     let scheme = if leader.get("scheme").and_then(Json::as_str) == Some("https") { "https" } else { "http" };
     let host = host.trim_matches(['[', ']']);
     let is_host = host.chars().all(|char| char.is_ascii_alphanumeric() || ".-_:".contains(char));
-    is_host.then(|| {
-        if host.contains(':') {
-            format!("{scheme}://[{host}]:{port}")
-        } else {
-            format!("{scheme}://{host}:{port}")
-        }
-    })
+    (is_host && host.len() <= 255).then(|| RegistryConfig::base_url(scheme, host, port))
 }

@@ -52,7 +52,7 @@ pub(crate) trait Requester: Access + Clone + Send + Sync + 'static {
 #[derive(Debug)]
 pub enum RegistryAnswer {
     Response(Response),
-    /// Another registry leads, at this base URL, and must get the request.
+    /// Another registry leads, at this one of `chronik.registry.forward.urls`, and must get the request.
     Forward(String),
 }
 
@@ -118,7 +118,17 @@ impl Registry {
         if outcome.records.is_empty() {
             return Ok(RegistryAnswer::Response(outcome.response));
         }
-        self.write(requester, &request).await
+        let answer = self.write(requester, &request).await?;
+        if let RegistryAnswer::Forward(leader) = &answer {
+            self.check_named(leader)?;
+            if outcome.is_partial {
+                return Err(Code::InvalidAssociation.with(
+                    "A part of this batch is refused. While another registry leads, all parts must be valid: send them \
+                     one by one to learn which.",
+                ));
+            }
+        }
+        Ok(answer)
     }
 
     async fn decide(

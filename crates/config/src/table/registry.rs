@@ -21,6 +21,8 @@ keys! { REGISTRY, Broker;
         "The topic that holds the schemas; Confluent's kafkastore.topic.";
     "chronik.registry.group.id", String = "schema-registry", Any, Low, ReadOnly, public, Acts,
         "The group of Confluent's or Karapace's instances; while it has members, writes go to its leader.";
+    "chronik.registry.forward.urls", List = "", Texts, Low, ReadOnly, public, Acts,
+        "The instances of that other registry, such as http://registry-1:8081; no write is forwarded elsewhere.";
     "chronik.registry.forward.authorization", Password = null, Any, Low, ReadOnly, public, Acts,
         "The Authorization header of the writes that are forwarded to that leader.";
     "chronik.registry.forward.truststore.location", String = null, Any, Low, ReadOnly, public, Acts,

@@ -41,11 +41,11 @@ pub(super) fn several(call: &mut Call<'_>) -> Result<Response, Error> {
     let (body, mut results) = (call.body()?, Vec::new());
     for part in associations::parts(&body)? {
         match change(call, part, None) {
-            // The whole request may be forwarded to another registry, which does not know our ACLs.
             Err(error) if error.code == Code::Forbidden => return Err(error),
             result => results.push(result),
         }
     }
+    call.is_partial = results.iter().any(Result::is_err);
     Ok(associations::multi_status(results))
 }
 

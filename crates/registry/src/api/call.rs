@@ -17,6 +17,8 @@ pub(super) struct Call<'a> {
     pub(super) caller: Caller<'a>,
     pub(super) records: Vec<Record>,
     pub(super) warnings: Vec<String>,
+    /// Whether a part of a batch was refused.
+    pub(super) is_partial: bool,
     /// The bytes of the schemas in the response so far.
     pub(super) shown: Cell<usize>,
 }
@@ -29,6 +31,7 @@ impl<'a> Call<'a> {
             caller,
             records: Vec::new(),
             warnings: Vec::new(),
+            is_partial: false,
             shown: Cell::new(0),
         }
     }

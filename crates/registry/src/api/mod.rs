@@ -9,6 +9,7 @@ mod associations;
 mod call;
 mod compatibility;
 mod delete;
+mod forward;
 mod lookup;
 mod register;
 mod route;
@@ -27,6 +28,7 @@ use crate::state::State;
 use call::Call;
 
 pub use access::{Access, Everything, Right, may_read};
+pub use forward::Forwarded;
 pub use route::{CONTENT_TYPE, Request, negotiate, routes};
 
 /// The largest accepted body. A record holds a schema of up to 1 MiB, which escaping can make longer.
@@ -89,6 +91,15 @@ pub struct Outcome {
     pub records: Vec<Record>,
     /// Changes that were accepted although they alter values, for the log.
     pub warnings: Vec<String>,
+    /// Whether a part of a batch was refused, perhaps before its rights were checked. Another registry might accept that
+    /// part, so the request must not be forwarded.
+    pub is_partial: bool,
+}
+
+impl From<Response> for Outcome {
+    fn from(response: Response) -> Outcome {
+        Outcome { response, records: Vec::new(), warnings: Vec::new(), is_partial: false }
+    }
 }
 
 /// Decides a request.
@@ -101,13 +112,11 @@ pub fn handle(state: &State, request: &Request, caller: Caller<'_>) -> Outcome {
         Ok(response)
     });
     match response {
-        Err(error) => Outcome { response: error.into(), records: Vec::new(), warnings: Vec::new() },
-        Ok(response) if call.records.is_empty() => {
-            Outcome { response, records: Vec::new(), warnings: Vec::new() }
-        }
+        Err(error) => Response::from(error).into(),
+        Ok(response) if call.records.is_empty() => response.into(),
         Ok(response) => {
             call.records.extend(call.state.unkept_ids());
-            Outcome { response, records: call.records, warnings: call.warnings }
+            Outcome { response, records: call.records, warnings: call.warnings, is_partial: call.is_partial }
         }
     }
 }

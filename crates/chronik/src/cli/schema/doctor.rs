@@ -65,6 +65,7 @@ fn schemas(registry: &mut Registry) -> Result<Vec<Finding>> {
 fn cluster(client: &mut Client, findings: &mut Vec<Finding>) -> Result<()> {
     let (brokers, mut without) = (client.brokers()?, Vec::new());
     let (mut topic, mut group) = ("_schemas".to_owned(), "schema-registry".to_owned());
+    let mut unnamed = Vec::new();
     for broker in &brokers {
         let mut setting = |key| client.setting(Owner::Broker(*broker), key);
         if setting("chronik.registry.listener")?.is_none() {
@@ -73,6 +74,9 @@ fn cluster(client: &mut Client, findings: &mut Vec<Finding>) -> Result<()> {
         }
         topic = setting("chronik.registry.topic")?.unwrap_or(topic);
         group = setting("chronik.registry.group.id")?.unwrap_or(group);
+        if setting("chronik.registry.forward.urls")?.is_none_or(|urls| urls.is_empty()) {
+            unnamed.push(broker.to_string());
+        }
     }
     if !without.is_empty() {
         let text = format!(
@@ -85,6 +89,17 @@ fn cluster(client: &mut Client, findings: &mut Vec<Finding>) -> Result<()> {
         let text =
             format!("another registry has members in the group {group}, so writes are forwarded to it");
         findings.push(Finding::warning("takeover", text, "stop it once no client uses its URL"));
+        if !unnamed.is_empty() {
+            let text = format!(
+                "broker {} knows no address to forward writes to, and refuses them",
+                unnamed.join(", ")
+            );
+            findings.push(Finding::wrong(
+                "takeover",
+                text,
+                "list its instances in chronik.registry.forward.urls",
+            ));
+        }
     }
     let Some(found) = client.existing_topics(&[&topic])?.pop() else {
         findings
