@@ -12,8 +12,7 @@ use chronik_registry::api::{Request, may_read};
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::{Code, Error, State, Version};
 use chronik_runtime::audit::{AuditEvent, Outcome};
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
+use chronik_runtime::heavy::{self, Meter, Owner, Party};
 use chronik_runtime::topic_client::{Fetched, Read};
 use chronik_schema::Schema;
 use chronik_security::Principal;
@@ -24,6 +23,7 @@ use chronik_types::{ErrorCode, Name, NodeId, Offset, PartitionIndex};
 use chronik_wire::{ApiKey, Listener, RequestHeader, TopicKey};
 
 use crate::client::{Client, Identification, Peer};
+use crate::context::quotas::Throttle;
 use crate::context::services::Services;
 use crate::context::{HTTP, RequestContext};
 use crate::login::{self, Credentials};
@@ -40,6 +40,8 @@ pub struct HttpClient {
     services: Arc<Services>,
     client: Arc<Client>,
     header: RequestHeader,
+    /// Shared by the steps of one request.
+    throttle: Arc<Throttle>,
 }
 
 /// A version, and its parsed schema.
@@ -99,7 +101,18 @@ impl HttpClient {
             correlation_id: 0,
             client_id: CLIENT_ID.into(),
         };
-        HttpClient { services: Arc::clone(services), client, header }
+        HttpClient { services: Arc::clone(services), client, header, throttle: Arc::default() }
+    }
+
+    /// Returns the same client with the budget of a new request.
+    #[must_use]
+    pub fn for_next_request(&self) -> HttpClient {
+        HttpClient { throttle: Arc::default(), ..self.clone() }
+    }
+
+    /// Returns whose share of the node the client uses.
+    pub fn party(&self) -> Party {
+        self.context(ApiKey::Metadata).party()
     }
 
     /// Returns a context in which the quotas of `api` apply.
@@ -107,14 +120,15 @@ impl HttpClient {
         let header = RequestHeader { api, ..self.header.clone() };
         RequestContext {
             is_http: true,
-            ..RequestContext::new(&self.services, &self.client, &header, &Arc::default())
+            ..RequestContext::new(&self.services, &self.client, &header, &self.throttle)
         }
     }
 
     /// Holds back the response while the client is over its quota.
-    async fn throttle(&self, context: &RequestContext) {
-        if context.throttle.ms() > 0 {
-            self.services.cluster.env.sleep(context.throttle.duration()).await;
+    async fn throttle(&self) {
+        let time = self.throttle.take();
+        if !time.is_zero() {
+            self.services.cluster.env.sleep(time).await;
         }
     }
 
@@ -124,9 +138,23 @@ impl HttpClient {
         let (cluster, logins) = (&self.services.cluster, &self.services.logins);
         let security = Arc::clone(cluster.config().security.listener(&peer.listener_name)?);
         let delay = Duration::from_millis(security.sasl.failure_delay_ms);
-        let identity = self
-            .run(move || login::check(&services.cluster, &services.logins, &security, &credentials))
-            .await;
+        let claimed: Name =
+            if let Credentials::Basic(user, _) = &credentials { user.as_str().into() } else { "".into() };
+        let party = match &credentials {
+            Credentials::Basic(user, password) if logins.passwords.has(&*cluster.env, user, password) => {
+                Party::User(Arc::clone(&claimed))
+            }
+            _ => Party::Strangers,
+        };
+        let owner = Owner { party, address: Some(peer.address), client: claimed };
+        let check = move |_: &Meter<'_>| {
+            let identity = login::check(&services.cluster, &services.logins, &security, &credentials)?;
+            if let Credentials::Basic(user, password) = &credentials {
+                services.logins.passwords.insert(&*services.cluster.env, user, password);
+            }
+            Some(identity)
+        };
+        let identity = heavy::run(&cluster.env, &owner, Duration::MAX, check).await;
         let audit = |principal, outcome| {
             cluster.env.audit(&AuditEvent { principal, address: peer.address, api: HTTP, outcome });
         };
@@ -142,18 +170,10 @@ impl HttpClient {
         identity
     }
 
-    /// Runs work that may take long on another thread, and charges its time to the client.
-    pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
-        let context = self.context(ApiKey::Metadata);
-        let charged = context.clone();
-        let timed = move || {
-            let began = charged.cluster().env.elapsed();
-            let result = work();
-            charged.charge_time(charged.cluster().env.elapsed().saturating_sub(began));
-            result
-        };
-        let result = blocking::run_as(&*self.services.cluster.env, Urgency::Heavy, timed).await;
-        self.throttle(&context).await;
+    /// Runs work that may take long on another thread, in the client's turn and within the budget of its request.
+    pub async fn run<T: Send + 'static>(&self, work: impl FnOnce(&Meter<'_>) -> T + Send + 'static) -> T {
+        let result = self.context(ApiKey::Metadata).compute(work).await;
+        self.throttle().await;
         result
     }
 
@@ -167,7 +187,7 @@ impl HttpClient {
     pub async fn ask_registry(&self, request: Arc<Request>) -> Result<RegistryAnswer, Error> {
         let context = self.context(ApiKey::Metadata);
         let answer = self.registry()?.ask(&context, request).await;
-        self.throttle(&context).await;
+        self.throttle().await;
         answer
     }
 
@@ -226,7 +246,7 @@ impl HttpClient {
             .topic_client("http")
             .append_explained(topic.id, index, batch, TIMEOUT)
             .await;
-        self.throttle(&context).await;
+        self.throttle().await;
         appended
     }
 
@@ -252,7 +272,7 @@ impl HttpClient {
             .read(topic.id, index, Read { from, bytes_max, wait: Duration::ZERO, is_committed }, TIMEOUT)
             .await?;
         context.charge_bytes(fetched.bytes);
-        self.throttle(&context).await;
+        self.throttle().await;
         Ok(fetched)
     }
 }

@@ -20,6 +20,7 @@ mod full_disk;
 mod http_client;
 mod in_flight;
 mod keytabs;
+mod known_passwords;
 mod lifecycle;
 mod liveness_probe;
 mod login;
@@ -45,6 +46,7 @@ mod tokens;
 mod unsent;
 
 pub use admission::check_may_format;
+pub use chronik_runtime::heavy::{Meter, Party};
 pub use client::{Identification, Peer};
 pub use connection::{CloseReason, Connection};
 pub use http_client::{HttpClient, ParsedVersion, Schemas};

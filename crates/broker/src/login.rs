@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 
 use crate::cluster::Cluster;
 use crate::keytabs::Keytabs;
+use crate::known_passwords::KnownPasswords;
 use crate::provider_keys::ProviderKeys;
 
 /// The minimum interval between re-authentications, so that a client cannot keep the node busy with them.
@@ -38,6 +39,7 @@ const REQUESTS_MAX: u32 = 10;
 pub(crate) struct Logins {
     pub(crate) provider_keys: ProviderKeys,
     pub(crate) keytabs: Keytabs,
+    pub(crate) passwords: KnownPasswords,
     /// Shared by all listeners, which may have the same principal.
     replays: ReplayCache,
     /// Limits the log lines about failed logins.

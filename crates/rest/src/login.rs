@@ -78,7 +78,7 @@ impl Session {
             })?,
         };
         self.until_authenticated.lock().take();
-        Ok(client)
+        Ok(client.for_next_request())
     }
 
     async fn log_in(&self, head: &Parts) -> Option<HttpClient> {

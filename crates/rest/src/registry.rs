@@ -29,8 +29,9 @@ pub(crate) async fn ask(call: &Call<'_>, request: Request) -> Result<Response, E
         RegistryAnswer::Response(response) => return Ok(response),
         RegistryAnswer::Forward(leader) => leader,
     };
-    let Forwarded { target, body } = request.forwarded()?;
-    let response = exchange(call.service, request.method(), leader + &target, body).await?;
+    let method = request.method();
+    let Forwarded { target, body } = call.client.run(move |_| request.forwarded()).await?;
+    let response = exchange(call.service, method, leader + &target, body).await?;
     // The write stands, even if this node is too slow to read it.
     let _ = call.client.schemas(true).await;
     Ok(response)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_types::ErrorCode;
 use parking_lot::Mutex;
 
-use crate::env::{Env, Urgency};
+use crate::env::{Blocking, Env, Urgency};
 use crate::wait::Wait;
 
 /// Runs `work` in the background and yields what it returns. The work is started at once and runs to its end even if
@@ -24,6 +24,14 @@ pub fn run_as<T: Send + 'static>(
     urgency: Urgency,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = T> + Send {
+    submit(move |job| env.block(urgency, job), work)
+}
+
+/// Passes `work` to `queue` as a job, and yields what it returns.
+pub(crate) fn submit<T: Send + 'static>(
+    queue: impl FnOnce(Blocking),
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = T> + Send {
     let done = Arc::new((Wait::new(), Mutex::new(None)));
     let here = Arc::clone(&done);
     let done = Done(done);
@@ -31,7 +39,7 @@ pub fn run_as<T: Send + 'static>(
         let result = work();
         *done.0.1.lock() = Some(result);
     };
-    env.block(urgency, Box::new(run));
+    queue(Box::new(run));
     async move {
         poll_fn(|cx| here.0.poll(cx)).await;
         let result = here.1.lock().take();

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use chronik_types::Millis;
 
 use crate::audit::AuditEvent;
+use crate::heavy::Owner;
 use crate::store::Store;
 
 /// A future that the environment can run.
@@ -112,6 +113,7 @@ pub enum Urgency {
     /// Work that nothing waits for, so it may be delayed.
     Maintenance,
     /// Long CPU-bound work. It should run on dedicated threads, so that it delays neither clients nor disk I/O.
+    /// Work that a client causes goes through [`crate::heavy::run`] instead.
     Heavy,
 }
 
@@ -160,6 +162,11 @@ pub trait Env: Send + Sync + 'static {
     /// Runs blocking work. With [`Urgency::Inline`] the environment may run it before returning, but callers must not
     /// rely on that either way.
     fn block(&self, urgency: Urgency, work: Blocking);
+
+    /// Runs [`Urgency::Heavy`] work for `owner`. It should not wait for the backlog of another owner.
+    fn block_for(&self, _owner: &Owner, work: Blocking) {
+        self.block(Urgency::Heavy, work);
+    }
 
     /// The log levels, by module and in Kafka's terms; empty if they are unknown.
     fn log_levels(&self) -> Vec<(String, String)> {

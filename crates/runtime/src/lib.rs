@@ -8,6 +8,7 @@ pub mod critical;
 pub mod env;
 mod fetched;
 pub mod health;
+pub mod heavy;
 pub mod line_limit;
 pub mod metrics;
 pub mod peers;

@@ -4,7 +4,7 @@
 //! Inline work blocks the calling thread, after tokio has moved its other tasks elsewhere, because syncing a small
 //! append costs less than two thread wake-ups. Control, background and maintenance work each have their own threads: a
 //! sync that a client waits for never queues behind log cleaning, and the quorum never queues behind either. CPU-heavy
-//! work has its own threads too, limited to half of the cores.
+//! work has its own threads too, for half of the cores, and a few more so that no client waits for another's long job.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +21,7 @@ use chronik_runtime::audit::AuditEvent;
 use chronik_runtime::env::{
     Blocking, Connecting, Destination, Env, OwnedTask, Post, PostError, Posting, Reading, Task, Urgency,
 };
+use chronik_runtime::heavy::Owner;
 use chronik_runtime::store::Store;
 use chronik_security::sasl::JaasEntry;
 use chronik_types::Millis;
@@ -28,7 +29,7 @@ use tokio::runtime::Handle;
 use tracing::{Instrument, Span};
 
 use super::audit::AuditLog;
-use super::lane::Lane;
+use super::lane::{Lane, Limits};
 use super::link::Connector;
 use crate::{logging, store};
 
@@ -39,6 +40,12 @@ const THREADS: usize = 3;
 const SYNC_STUCK_AFTER: Duration = Duration::from_millis(100);
 /// The same threshold for maintenance jobs, which often take long for good reasons.
 const MAINTENANCE_STUCK_AFTER: Duration = Duration::from_secs(5);
+/// The hard limit on each of these kinds of threads, however many are stuck.
+const DISK_THREADS_MAX: usize = 64;
+/// A heavy job that takes longer gets company, and the operating system divides the processors.
+const HEAVY_LONG_AFTER: Duration = Duration::from_millis(20);
+/// The threads for that company. They are few, because a heavy job can take much memory.
+const HEAVY_SPARE_THREADS: usize = 4;
 
 /// The environment of a real node.
 pub(crate) struct TokioEnv {
@@ -70,11 +77,17 @@ impl TokioEnv {
         span: Span,
     ) -> anyhow::Result<Arc<TokioEnv>> {
         let processors = thread::available_parallelism().map_or(1, usize::from);
-        let control = Lane::new("chronik-control", 1, Some(Duration::ZERO), &span)?;
-        let background = Lane::new("chronik-disk", THREADS, Some(SYNC_STUCK_AFTER), &span)?;
-        let read_ahead = Lane::new("chronik-read", THREADS, Some(SYNC_STUCK_AFTER), &span)?;
-        let maintenance = Lane::new("chronik-maint", THREADS, Some(MAINTENANCE_STUCK_AFTER), &span)?;
-        let heavy = Lane::new("chronik-heavy", (processors / 2).max(1), None, &span)?;
+        let for_disk = |name, jobs_max, stuck_after| {
+            Lane::new(name, Limits { jobs_max, stuck_after, threads_max: DISK_THREADS_MAX }, &span)
+        };
+        let control = for_disk("chronik-control", 1, Duration::ZERO)?;
+        let background = for_disk("chronik-disk", THREADS, SYNC_STUCK_AFTER)?;
+        let read_ahead = for_disk("chronik-read", THREADS, SYNC_STUCK_AFTER)?;
+        let maintenance = for_disk("chronik-maint", THREADS, MAINTENANCE_STUCK_AFTER)?;
+        let jobs_max = (processors / 2).max(1);
+        let limits =
+            Limits { jobs_max, stuck_after: HEAVY_LONG_AFTER, threads_max: jobs_max + HEAVY_SPARE_THREADS };
+        let heavy = Lane::new("chronik-heavy", limits, &span)?;
         let connector = Arc::new(span.in_scope(|| Connector::new(node, in_force))?);
         let started = Instant::now();
         Ok(Arc::new(TokioEnv {
@@ -175,8 +188,12 @@ impl Env for TokioEnv {
             Urgency::Background => self.background.push(work),
             Urgency::ReadAhead => self.read_ahead.push(work),
             Urgency::Maintenance => self.maintenance.push(work),
-            Urgency::Heavy => self.heavy.push(catching_panics(work)),
+            Urgency::Heavy => self.block_for(&Owner::node(""), work),
         }
+    }
+
+    fn block_for(&self, owner: &Owner, work: Blocking) {
+        self.heavy.push_for(owner, catching_panics(work));
     }
 
     fn log_levels(&self) -> Vec<(String, String)> {

@@ -1,12 +1,16 @@
-//! A FIFO thread pool for blocking jobs.
+//! A thread pool for blocking jobs.
 //!
 //! The pool starts with one thread and adds another whenever a job finds all of them busy, up to a limit, so an idle
 //! node has few threads. A job wakes at most one thread.
 //!
 //! Jobs that are stuck, as on a hung disk, do not count against the limit. One spare thread waits in order to detect
 //! that case.
+//!
+//! Jobs without an owner run in order. Parties take turns, and one that has a job running may exceed the limit by one
+//! thread only. The other threads are left to parties that have none, so that a long job delays them only until it
+//! counts as stuck.
 
-use std::collections::VecDeque;
+use std::hash::{BuildHasher, RandomState};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,13 +18,22 @@ use std::{io, thread};
 
 use anyhow::Context;
 use chronik_runtime::env::Blocking;
+use chronik_runtime::heavy::Owner;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tracing::Span;
 
+use crate::fair_queue::{FairQueue, Key};
 use crate::{logging, memory};
 
-/// The hard limit on a lane's threads, however many are stuck.
-const THREADS_MAX: usize = 64;
+/// How many jobs a lane runs at once.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    /// Not counting the jobs that have run for longer than `stuck_after`.
+    pub(crate) jobs_max: usize,
+    pub(crate) stuck_after: Duration,
+    /// The hard limit, however many jobs are stuck.
+    pub(crate) threads_max: usize,
+}
 
 /// A queue of blocking jobs and the threads that run them. After the lane is dropped, its threads finish the queued
 /// jobs and exit.
@@ -30,9 +43,9 @@ pub(crate) struct Lane {
 
 struct Shared {
     name: &'static str,
-    /// How many jobs may run at once, not counting those that are stuck.
-    jobs_max: usize,
-    stuck_after: Option<Duration>,
+    limits: Limits,
+    /// Makes the keys of owners. It is random, so that no client can choose a name that shares another's turn.
+    keys: RandomState,
     span: Span,
     queue: Mutex<Queue>,
     has_work: Condvar,
@@ -40,35 +53,59 @@ struct Shared {
 
 #[derive(Default)]
 struct Queue {
-    jobs: VecDeque<Blocking>,
+    jobs: FairQueue<Job>,
     threads: usize,
-    /// When each running job began, oldest first.
-    running: Vec<Instant>,
+    /// Oldest first.
+    running: Vec<Running>,
     is_closed: bool,
 }
 
+struct Job {
+    party: Option<Key>,
+    work: Blocking,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+struct Running {
+    party: Option<Key>,
+    began: Instant,
+}
+
 impl Lane {
-    /// Creates a lane that runs up to `jobs_max` jobs at once, not counting those that have run for longer than
-    /// `stuck_after`. Jobs log within `span`.
+    /// Creates a lane whose jobs log within `span`.
     ///
     /// # Errors
     /// The first thread cannot be started.
-    pub(crate) fn new(
-        name: &'static str,
-        jobs_max: usize,
-        stuck_after: Option<Duration>,
-        span: &Span,
-    ) -> anyhow::Result<Lane> {
-        let (queue, has_work) = (Mutex::default(), Condvar::new());
-        let shared = Arc::new(Shared { name, jobs_max, stuck_after, span: span.clone(), queue, has_work });
+    pub(crate) fn new(name: &'static str, limits: Limits, span: &Span) -> anyhow::Result<Lane> {
+        let shared = Arc::new(Shared {
+            name,
+            limits,
+            keys: RandomState::new(),
+            span: span.clone(),
+            queue: Mutex::default(),
+            has_work: Condvar::new(),
+        });
         shared.add_thread(&mut shared.queue.lock()).with_context(|| format!("start a thread {name}"))?;
         Ok(Lane { shared })
     }
 
     /// Queues a job. A panic in the job aborts the process.
-    pub(crate) fn push(&self, job: Blocking) {
+    pub(crate) fn push(&self, work: Blocking) {
+        self.push_at(&[], work);
+    }
+
+    /// Like [`Lane::push`], for a job that waits for its owner's turn.
+    pub(crate) fn push_for(&self, owner: &Owner, work: Blocking) {
+        let keys = &self.shared.keys;
+        self.push_at(
+            &[keys.hash_one(&owner.party), keys.hash_one(owner.address), keys.hash_one(&owner.client)],
+            work,
+        );
+    }
+
+    fn push_at(&self, path: &[Key], work: Blocking) {
         let mut queue = self.shared.queue.lock();
-        queue.jobs.push_back(job);
+        queue.jobs.push(path, Job { party: path.first().copied(), work });
         self.shared.ensure_idle_thread(&mut queue);
         drop(queue);
         self.shared.has_work.notify_one();
@@ -83,10 +120,21 @@ impl Drop for Lane {
 }
 
 impl Shared {
-    /// Starts a thread if jobs are queued and all threads are busy.
+    /// Returns whether a party may have one more job running.
+    fn may_start(&self, running: &[Running], party: Key) -> bool {
+        running.len() <= self.limits.jobs_max || running.iter().all(|job| job.party != Some(party))
+    }
+
+    fn has_next(&self, queue: &Queue) -> bool {
+        queue.jobs.has_next(&|party| self.may_start(&queue.running, party))
+    }
+
+    /// Starts a thread if a job may start and all threads are busy.
     fn ensure_idle_thread(self: &Arc<Self>, queue: &mut Queue) {
-        let threads_max = if self.stuck_after.is_some() { THREADS_MAX } else { self.jobs_max };
-        if !queue.jobs.is_empty() && queue.running.len() == queue.threads && queue.threads < threads_max {
+        if queue.running.len() == queue.threads
+            && queue.threads < self.limits.threads_max
+            && self.has_next(queue)
+        {
             // If no thread can be started, the job waits for an existing one.
             let _ = self.add_thread(queue);
         }
@@ -103,14 +151,14 @@ impl Shared {
 
     /// Returns when another job may start if none finishes first, or `None` if it may start now.
     fn next_start(&self, queue: &Queue, now: Instant) -> Option<Instant> {
-        let oldest_counted = queue.running.len().checked_sub(self.jobs_max)?;
-        Some(queue.running[oldest_counted] + self.stuck_after?).filter(|at| *at > now)
+        let oldest_counted = queue.running.len().checked_sub(self.limits.jobs_max)?;
+        Some(queue.running[oldest_counted].began + self.limits.stuck_after).filter(|at| *at > now)
     }
 
     fn work(self: &Arc<Self>) {
         let (mut queue, mut has_worked) = (self.queue.lock(), false);
         loop {
-            if queue.jobs.is_empty() {
+            if !self.has_next(&queue) {
                 if queue.is_closed {
                     return;
                 }
@@ -127,16 +175,18 @@ impl Shared {
                 self.has_work.wait_until(&mut queue, at);
                 continue;
             }
-            let job = queue.jobs.pop_front().expect("the queue is not empty");
-            queue.running.push(now);
-            if !queue.jobs.is_empty() {
+            let Queue { jobs, running, .. } = &mut *queue;
+            let job = jobs.pop(&|party| self.may_start(running, party)).expect("a job may start");
+            let entry = Running { party: job.party, began: now };
+            running.push(entry);
+            if self.has_next(&queue) {
                 // This thread may have been the spare one, so make sure that there is another.
                 self.ensure_idle_thread(&mut queue);
                 self.has_work.notify_one();
             }
-            MutexGuard::unlocked(&mut queue, || run(job));
+            MutexGuard::unlocked(&mut queue, || run(job.work));
             has_worked = true;
-            let own = queue.running.iter().position(|began| *began == now).expect("it was added above");
+            let own = queue.running.iter().position(|other| *other == entry).expect("it was added above");
             queue.running.remove(own);
         }
     }
@@ -155,11 +205,41 @@ fn run(job: Blocking) {
 mod tests {
     use std::sync::{Barrier, mpsc};
 
+    use chronik_runtime::heavy::Party;
+
     use super::*;
+
+    fn lane(jobs_max: usize, threads_max: usize) -> Lane {
+        let limits = Limits { jobs_max, stuck_after: Duration::from_millis(1), threads_max };
+        Lane::new("test", limits, &Span::none()).unwrap()
+    }
+
+    #[test]
+    fn the_long_jobs_of_one_user_leave_a_thread_to_another() {
+        let lane = lane(1, 3);
+        let user = |name: &str| Owner { party: Party::User(name.into()), ..Owner::node("") };
+        let (started, starts) = mpsc::channel();
+        let gate = Arc::new(Mutex::new(()));
+        let closed = gate.lock();
+        let push = |name: &'static str| {
+            let (started, gate) = (started.clone(), Arc::clone(&gate));
+            let work = move || {
+                started.send(name).unwrap();
+                drop(gate.lock());
+            };
+            lane.push_for(&user(name), Box::new(work));
+        };
+        (0..10).for_each(|_| push("greedy"));
+        assert_eq!(starts.iter().take(2).collect::<Vec<_>>(), ["greedy"; 2]);
+        push("other");
+        assert_eq!(starts.recv(), Ok("other"));
+        drop(closed);
+        assert_eq!(starts.iter().take(8).collect::<Vec<_>>(), ["greedy"; 8]);
+    }
 
     #[test]
     fn threads_come_with_the_work_and_finish_it_in_order() {
-        let lane = Lane::new("test", 2, None, &Span::none()).unwrap();
+        let lane = lane(2, 2);
         let threads = || lane.shared.queue.lock().threads;
         assert_eq!(threads(), 1);
         let (both_run, release) = (Arc::new(Barrier::new(3)), [(); 2].map(|()| Arc::new(Barrier::new(2))));
@@ -185,7 +265,7 @@ mod tests {
 
     #[test]
     fn jobs_that_are_stuck_do_not_block_the_others() {
-        let lane = Lane::new("test", 2, Some(Duration::from_millis(1)), &Span::none()).unwrap();
+        let lane = lane(2, 64);
         // Each job waits for all others, so that they only end if five run at once.
         let all_run = Arc::new(Barrier::new(6));
         for all_run in std::iter::repeat_n(Arc::clone(&all_run), 5) {

@@ -6,6 +6,7 @@ pub mod config;
 mod connection;
 mod descriptors;
 mod env;
+mod fair_queue;
 mod guard;
 mod http;
 pub mod http_access;

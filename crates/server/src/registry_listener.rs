@@ -59,6 +59,26 @@ impl<T> Stream<T> {
     }
 }
 
+impl<T: Transport> Stream<T> {
+    /// Fails if the client has closed the connection behind bytes that were not asked for yet.
+    ///
+    /// The HTTP library stops reading once it has the start of a further request, and would go on working for a client
+    /// that has left. It does flush whenever its task is woken.
+    fn check_open(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        if self.input.len() >= READ_BYTES {
+            return Ok(());
+        }
+        self.input.reserve(READ_BYTES);
+        match self.transport.poll_read(&mut self.input, cx)? {
+            Poll::Ready(0) => return Err(ErrorKind::ConnectionAborted.into()),
+            // The library may be waiting for these bytes.
+            Poll::Ready(_) => cx.waker().wake_by_ref(),
+            Poll::Pending => {}
+        }
+        Ok(())
+    }
+}
+
 impl<T: Transport + Unpin> AsyncRead for Stream<T> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let Stream { transport, input, .. } = self.get_mut();
@@ -81,7 +101,10 @@ impl<T: Transport + Unpin> AsyncWrite for Stream<T> {
         Poll::Ready(Ok(taken.len()))
     }
 
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.output.is_empty() && !self.transport.has_buffered_output() {
+            return Poll::Ready(self.check_open(cx));
+        }
         let Stream { transport, output, stalled, .. } = self.get_mut();
         if transport.write(output, cx)? > 0 {
             *stalled = None;

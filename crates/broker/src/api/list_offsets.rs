@@ -200,7 +200,12 @@ async fn locate(
     };
     let found = if let TimestampQuery::MaxTimestamp | TimestampQuery::AtOrAfter(_) = query {
         replicas
-            .search_by_time((&partition, epoch), query, &Client::Connection(context.client.number))
+            .search_by_time(
+                (&partition, epoch),
+                query,
+                &Client::Connection(context.client.number),
+                &context.owner(),
+            )
             .await?
     } else {
         let planned = partition.with_log(|log, _| (log.lookup(query), log.is_tiered()));

@@ -21,8 +21,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_config::TopicCreation;
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
 use chronik_runtime::peers::Purpose;
 use chronik_runtime::suspects::Address;
 use chronik_runtime::wait::WaitOrDeadline;
@@ -87,8 +85,12 @@ async fn handle(context: RequestContext, request: MetadataRequest) -> Reply {
     let encode = move |context: &RequestContext, state: &ClusterState| {
         View::new(state, context, with_operations).topics(wanted.as_deref(), &refused)
     };
-    let topics =
-        if is_large { in_background(&context, &image, encode).await } else { encode(&context, &image.state) };
+    let topics = if is_large {
+        let (asking, image) = (context.clone(), Arc::clone(&image));
+        context.compute(move |_| encode(&asking, &image.state)).await
+    } else {
+        encode(&context, &image.state)
+    };
     let brokers = |is_listed: &dyn Fn(&Broker) -> bool| brokers(&context, &image.state, is_listed);
     let now = cluster.env.elapsed();
     let active = brokers(&Broker::is_active);
@@ -108,26 +110,6 @@ async fn handle(context: RequestContext, request: MetadataRequest) -> Reply {
         };
     }
     Reply::Metadata(Box::new((response, topics)))
-}
-
-/// Runs `encode` on another thread, and charges its time to the client's quota.
-async fn in_background(
-    context: &RequestContext,
-    image: &Arc<MetadataImage>,
-    encode: impl FnOnce(&RequestContext, &ClusterState) -> EncodedTopics + Send + 'static,
-) -> EncodedTopics {
-    // A client that closes its connection leaves no work behind, and keeps no image in memory.
-    let inputs = Arc::new((context.clone(), Arc::clone(image)));
-    let wanted = Arc::downgrade(&inputs);
-    let work = move || {
-        let (context, image) = &*wanted.upgrade()?;
-        let began = context.cluster().env.elapsed();
-        let topics = encode(context, &image.state);
-        context.charge_time(context.cluster().env.elapsed().saturating_sub(began));
-        Some(topics)
-    };
-    let topics = blocking::run_as(&*context.cluster().env, Urgency::Heavy, work).await;
-    topics.expect("the inputs live as long as this request")
 }
 
 /// Moves the topics that fail `check` from `wanted` to `refused`, with their error.

@@ -12,8 +12,6 @@ use chronik_config::{
     AlterOp, Altered, ConfigError, Finding, Layers, Occasion, Resource, Scope, Severity, alter, check_change,
     check_supported, find,
 };
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_state::cluster::{CommandError, ConfigResource, ResourceKind};
 use chronik_types::acl::{Operation, ResourceType};
@@ -165,7 +163,7 @@ async fn validate_all(context: &RequestContext, changes: Vec<Change>) -> Vec<Res
             .map(|change| if is_due(change) { validate(&cluster, listener, change) } else { Ok(()) })
             .collect()
     };
-    blocking::run_as(&*context.cluster().env, Urgency::Heavy, work).await
+    context.compute(move |_| work()).await
 }
 
 fn validate(cluster: &Cluster, listener: Listener, change: &Change) -> Result<(), CommandError> {

@@ -9,6 +9,7 @@
 //! more than its size is validated on a separate thread so that it delays no other client; the connection's next
 //! request waits for that. A request with thousands of partitions lets other tasks run between its appends.
 //! The records of a topic with `chronik.value.validation` are checked against the schema registry in the same way.
+//! Batches that are left when the request's budget for such work is spent get REQUEST_TIMED_OUT, and are not appended.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -23,8 +24,7 @@ use chronik_log::batch::{
     BatchError, Codec, Header, ValidateOptions, Validated, validate, validate_if_quick,
 };
 use chronik_replica::partition::{AppendOptions, AppendOutcome, Partition, Refusal, Verified};
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
+use chronik_runtime::heavy::Meter;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_state::cluster::{META_TOPIC, Topic, is_internal_topic};
@@ -99,16 +99,14 @@ fn start(context: &RequestContext, request: ProduceRequest) -> Started {
         return proceed(context, response_options, transaction, checked);
     }
     let context = context.clone();
-    let requester = Arc::downgrade(&context.client);
-    let work = move || {
-        // Skip the validation if the client has disconnected.
-        if requester.strong_count() > 0 {
-            checked.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|(.., stage)| stage.finish());
+    let work = move |meter: &Meter<'_>| {
+        for (.., stage) in checked.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            stage.finish(meter);
         }
         checked
     };
     Started::Preparing(Box::pin(async move {
-        let checked = blocking::run_as(&*context.cluster().env, Urgency::Heavy, work).await;
+        let checked = context.compute(work).await;
         proceed(&context, response_options, transaction, checked)
     }))
 }
@@ -140,7 +138,7 @@ fn check_schemas(
     let context = context.clone();
     Started::Preparing(Box::pin(async move {
         for (topic, partition, registry, produced) in slow {
-            if let Err(error) = registry.validate(produced).await {
+            if let Err(error) = registry.validate(&context, produced).await {
                 checked[topic].partitions[partition].2 = Stage::Refused(Failure::Batch(error));
             }
         }
@@ -289,9 +287,13 @@ impl Stage {
         }
     }
 
-    fn finish(&mut self) {
+    fn finish(&mut self, meter: &Meter<'_>) {
         if let Stage::Long(partition, records, options) = self {
-            *self = Stage::of(Arc::clone(partition), validate(std::mem::take(records), options));
+            *self = if meter.is_over() {
+                Stage::Refused(Failure::Code(ErrorCode::RequestTimedOut))
+            } else {
+                Stage::of(Arc::clone(partition), validate(std::mem::take(records), options))
+            };
         }
     }
 }

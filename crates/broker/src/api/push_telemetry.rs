@@ -7,8 +7,7 @@
 use std::sync::Arc;
 
 use chronik_log::batch::Codec;
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
+use chronik_runtime::heavy::Meter;
 use chronik_types::ErrorCode;
 use chronik_wire::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
@@ -47,8 +46,8 @@ async fn push(context: &RequestContext, request: PushTelemetryRequest) -> Result
     if selection.metrics.is_empty() {
         return Ok(());
     }
-    let receive = move || telemetry.receive(&origin, &selection, codec, &request);
-    blocking::run_as(&*cluster.env, Urgency::Heavy, receive).await.map_err(|reason| {
+    let receive = move |_: &Meter<'_>| telemetry.receive(&origin, &selection, codec, &request);
+    context.compute(receive).await.map_err(|reason| {
         tracing::debug!(address = %context.address, reason, "the metrics that a client pushed are refused");
         ErrorCode::InvalidRecord
     })

@@ -4,6 +4,7 @@
 //! client and not the forwarding broker (KIP-590).
 
 pub(crate) mod authorize;
+mod heavy;
 pub(crate) mod quotas;
 mod registry;
 pub(crate) mod services;

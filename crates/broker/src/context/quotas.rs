@@ -27,10 +27,12 @@ use super::RequestContext;
 use super::services::Services;
 use crate::rate::{Limit, Rate, Tokens};
 
-/// The throttle time that a request has incurred, usually zero.
+/// The throttle time that a request has incurred, usually zero, and what it has spent of its budget.
 #[derive(Debug, Default)]
 pub(crate) struct Throttle {
     ms: AtomicU64,
+    /// The time that its jobs have taken on the threads for heavy work.
+    computed_us: AtomicU64,
     /// Whether the request comes from another node and is exempt from quotas.
     is_exempt: AtomicBool,
 }
@@ -49,6 +51,19 @@ impl Throttle {
 
     pub(crate) fn duration(&self) -> Duration {
         Duration::from_millis(self.ms().cast_unsigned().into())
+    }
+
+    /// Returns the throttle time, and clears it, for a request that is held back between its steps.
+    pub(crate) fn take(&self) -> Duration {
+        Duration::from_millis(self.ms.swap(0, Ordering::Relaxed))
+    }
+
+    pub(super) fn computed(&self) -> Duration {
+        Duration::from_micros(self.computed_us.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn add_computed(&self, time: Duration) {
+        self.computed_us.fetch_add(time.as_micros() as u64, Ordering::Relaxed);
     }
 
     /// Exempts the request from all quotas.

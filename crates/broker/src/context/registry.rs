@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_registry::api::{Access, Right};
+use chronik_runtime::heavy::{Meter, Party};
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::messages::EnvelopeRequest;
@@ -40,7 +41,15 @@ impl Requester for RequestContext {
         RequestContext::envelope(self, data)
     }
 
+    fn party(&self) -> Party {
+        RequestContext::party(self)
+    }
+
     fn charge(&self, busy: Duration) {
         self.charge_time(busy);
+    }
+
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce(&Meter<'_>) -> T + Send + 'static) -> T {
+        RequestContext::compute(self, work).await
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use chronik_registry::{Code, Decoded, Error};
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
+use chronik_runtime::heavy::{self, Owner};
 use chronik_runtime::topic_client::{Fetched, Read};
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_types::{ErrorCode, Offset, TopicId};
@@ -82,9 +83,13 @@ impl Registry {
             // The next records are fetched and parsed while these are applied.
             let read = self.read(topic, chunk.next, is_loaded, chunk.following.take());
             let apply = async {
-                let (this, urgency) =
-                    (Arc::clone(self), if was_loaded { Urgency::Heavy } else { Urgency::Maintenance });
-                let own = blocking::run_as(&**env, urgency, move || this.fold(own, chunk)).await;
+                let this = Arc::clone(self);
+                let fold = move || this.fold(own, chunk);
+                let own = if was_loaded {
+                    self.compute(fold).await
+                } else {
+                    blocking::run_as(&**env, Urgency::Maintenance, fold).await
+                };
                 if is_loaded && !was_loaded {
                     let (subjects, versions) = own.state.counts();
                     let millis = env.elapsed().saturating_sub(began).as_millis() as u64;
@@ -119,7 +124,7 @@ impl Registry {
                 Ok(fetched) => {
                     let this = Arc::clone(self);
                     let next = (!waits && fetched.next < fetched.high_watermark).then_some(fetched.next);
-                    let decode = blocking::run_as(&**env, Urgency::Heavy, move || this.decode(&fetched));
+                    let decode = self.compute(move || this.decode(&fetched));
                     // If this fails, the next call fetches again and handles the error.
                     let prefetch =
                         async { self.client.read(topic, PARTITION, read(next?), TIMEOUT).await.ok() };
@@ -148,6 +153,10 @@ impl Registry {
             }
             env.sleep(RETRY_AFTER).await;
         }
+    }
+
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        heavy::run(&self.cluster.env, &Owner::node("registry"), Duration::MAX, |_| work()).await
     }
 
     fn decode(&self, fetched: &Fetched) -> Chunk {

@@ -9,6 +9,7 @@ mod follow;
 mod group;
 pub(crate) mod validate;
 pub(crate) mod write;
+mod writers;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -21,11 +22,10 @@ use chronik_config::RegistryConfig;
 use chronik_registry::api::{self, Access, Caller, Outcome, Request, Response};
 use chronik_registry::validation::Parsed;
 use chronik_registry::{Code, Error, State, Version};
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
+use chronik_runtime::heavy::{Meter, Party};
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::topic_client::TopicClient;
-use chronik_runtime::wait::{Changes, Wait};
+use chronik_runtime::wait::Changes;
 use chronik_schema::Schema;
 use chronik_types::{Offset, PartitionIndex, TopicId};
 use chronik_wire::messages::EnvelopeRequest;
@@ -33,6 +33,7 @@ use parking_lot::Mutex;
 
 use crate::cluster::Cluster;
 use crate::coordinators::Coordinators;
+use writers::Writers;
 
 /// The only partition that is used, as by Confluent.
 const PARTITION: PartitionIndex = PartitionIndex(0);
@@ -44,8 +45,17 @@ pub(crate) trait Requester: Access + Clone + Send + Sync + 'static {
     /// Wraps a forwarded request, together with the client's principal and address.
     fn envelope(&self, data: Bytes) -> EnvelopeRequest;
 
+    /// Returns whose turn the request takes.
+    fn party(&self) -> Party;
+
     /// Charges processing time to the client's request quota.
     fn charge(&self, busy: Duration);
+
+    /// Runs `work` on another thread, within the request's budget, and charges its time.
+    fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Meter<'_>) -> T + Send + 'static,
+    ) -> impl Future<Output = T> + Send;
 }
 
 /// The result of a request to the registry.
@@ -73,8 +83,7 @@ pub(crate) struct Registry {
     /// `None` until the topic has been read to its end once.
     snapshot: ArcSwapOption<Snapshot>,
     advanced: Changes,
-    /// Completes when the write that came last has ended.
-    last_write: Mutex<Option<Arc<Wait>>>,
+    writers: Writers,
     parsed: Mutex<Parsed>,
     /// The number of invalid records that were produced to each topic.
     invalid: Mutex<BTreeMap<Arc<str>, u64>>,
@@ -93,7 +102,7 @@ impl Registry {
             client: cluster.topic_client("registry"),
             snapshot: ArcSwapOption::empty(),
             advanced: Changes::default(),
-            last_write: Mutex::default(),
+            writers: Writers::default(),
             parsed: Mutex::default(),
             invalid: Mutex::default(),
             lines: LineLimit::default(),
@@ -138,20 +147,21 @@ impl Registry {
         on: &Arc<Snapshot>,
     ) -> Outcome {
         let (cluster, group) = (Arc::clone(&self.cluster), Arc::clone(&self.config.group));
-        let (requester, asked, on) = (requester.clone(), Arc::clone(request), Arc::clone(on));
-        let decide = move || {
-            let (env, began) = (&cluster.env, cluster.env.elapsed());
+        let (access, asked, on) = (requester.clone(), Arc::clone(request), Arc::clone(on));
+        let decide = move |is_over: &dyn Fn() -> bool| {
+            let env = &cluster.env;
             let cluster = (&*cluster.cluster_id, &*group);
-            let caller = Caller { access: &requester, cluster, now_ms: env.now().0, random: env.random() };
-            let outcome = api::handle(&on.state, &asked, caller);
-            requester.charge(env.elapsed().saturating_sub(began));
-            outcome
+            let caller =
+                Caller { access: &access, cluster, now_ms: env.now().0, random: env.random(), is_over };
+            api::handle(&on.state, &asked, caller)
         };
-        if request.is_quick() {
-            decide()
-        } else {
-            blocking::run_as(&*self.cluster.env, Urgency::Heavy, decide).await
+        if !request.is_quick() {
+            return requester.compute(move |meter| decide(&|| meter.is_over())).await;
         }
+        let began = self.cluster.env.elapsed();
+        let outcome = decide(&|| false);
+        requester.charge(self.cluster.env.elapsed().saturating_sub(began));
+        outcome
     }
 
     /// Returns the parsed schema of a version. It may take milliseconds.

@@ -11,13 +11,12 @@ use chronik_log::batch::{BatchError, Codec, Record, RecordError, Records, Valida
 use chronik_registry::State;
 use chronik_registry::framing::{Framed, Identifier, Part};
 use chronik_registry::validation::Subjects;
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
+use chronik_runtime::heavy::Meter;
 use chronik_schema::{Allowance, Format, Schema};
 use chronik_types::ErrorCode;
 use smallvec::SmallVec;
 
-use super::Registry;
+use super::{Registry, Requester};
 
 /// The most payload bytes of a request that are decoded on the connection's thread.
 pub(crate) const INLINE_BYTES_MAX: usize = 256 << 10;
@@ -118,8 +117,13 @@ impl Check<'_> {
 }
 
 impl Registry {
-    /// Checks a batch. Returns `None` if `is_inline` is set and that would take long.
-    fn examine(&self, state: &State, produced: &Produced, is_inline: bool) -> Option<Findings> {
+    /// Checks a batch. Returns `None` if the meter is over or, without a meter, if the check would take long.
+    fn examine(&self, state: &State, produced: &Produced, meter: Option<&Meter<'_>>) -> Option<Findings> {
+        let is_inline = meter.is_none();
+        let is_over = || meter.is_some_and(Meter::is_over);
+        if is_over() {
+            return None;
+        }
         let Produced { topic, validation, batch } = produced;
         let header = batch.header();
         let codec = header.codec().expect("the batch is valid");
@@ -135,6 +139,9 @@ impl Registry {
         };
         let mut findings = Findings::default();
         for (index, record) in Records::new(header, &body).map_while(Result::ok).enumerate() {
+            if is_over() {
+                return None;
+            }
             let parts = [(Part::Key, validation.key), (Part::Value, validation.value)];
             let problem = parts
                 .into_iter()
@@ -167,27 +174,34 @@ impl Registry {
         produced.batch.header().codec() == Ok(Codec::None)
             && snapshot
                 .as_ref()
-                .is_some_and(|snapshot| self.examine(&snapshot.state, produced, true).is_some())
+                .is_some_and(|snapshot| self.examine(&snapshot.state, produced, None).is_some())
     }
 
     /// Checks a batch on another thread.
     ///
     /// Errors: `INVALID_RECORD` with the records concerned; `NOT_ENOUGH_REPLICAS`, which every producer
-    /// retries, while the registry is unavailable.
-    pub(crate) async fn validate(self: &Arc<Self>, produced: Produced) -> Result<(), BatchError> {
+    /// retries, while the registry is unavailable; `REQUEST_TIMED_OUT` once the request's budget is spent.
+    pub(crate) async fn validate(
+        self: &Arc<Self>,
+        requester: &impl Requester,
+        produced: Produced,
+    ) -> Result<(), BatchError> {
         let examine = async |snapshot: Arc<super::Snapshot>| {
             let (this, produced) = (Arc::clone(self), produced.clone());
-            let work = move || this.examine(&snapshot.state, &produced, false).unwrap_or_default();
-            blocking::run_as(&*self.cluster.env, Urgency::Heavy, work).await
+            requester.compute(move |meter| this.examine(&snapshot.state, &produced, Some(meter))).await
         };
         let findings = async {
             let findings = examine(self.loaded().await?).await;
-            if findings.has_unknown_schema { Ok(examine(self.catch_up().await?).await) } else { Ok(findings) }
+            if findings.as_ref().is_some_and(|findings| findings.has_unknown_schema) {
+                Ok(examine(self.catch_up().await?).await)
+            } else {
+                Ok(findings)
+            }
         };
-        let findings: Result<Findings, chronik_registry::Error> = findings.await;
+        let findings: Result<Option<Findings>, chronik_registry::Error> = findings.await;
         let error = match findings {
-            Ok(findings) if findings.errors.is_empty() => return Ok(()),
-            Ok(Findings { errors, count, .. }) => {
+            Ok(Some(findings)) if findings.errors.is_empty() => return Ok(()),
+            Ok(Some(Findings { errors, count, .. })) => {
                 *self.invalid.lock().entry(Arc::clone(&produced.topic)).or_default() += count;
                 let message = errors[0].message.clone();
                 if let Some(left_out) = self.lines.take(self.cluster.env.elapsed()) {
@@ -196,6 +210,11 @@ impl Registry {
                 }
                 BatchError::Records { code: ErrorCode::InvalidRecord, message, errors }
             }
+            Ok(None) => BatchError::Records {
+                code: ErrorCode::RequestTimedOut,
+                message: "Checking this request's records takes too long: send smaller batches.".to_owned(),
+                errors: Vec::new(),
+            },
             Err(error) => BatchError::Records {
                 code: ErrorCode::NotEnoughReplicas,
                 message: error.message,

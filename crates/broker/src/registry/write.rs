@@ -15,7 +15,7 @@ use chronik_registry::api::{Request, Response};
 use chronik_registry::{Code, Error, Record};
 use chronik_replica::partition::{AppendOptions, Fence, Partition};
 use chronik_runtime::peers::{Encoded, Purpose};
-use chronik_runtime::wait::{Wait, WaitOrDeadline};
+use chronik_runtime::wait::WaitOrDeadline;
 use chronik_types::{ErrorCode, NodeId, Offset, TopicId};
 use chronik_wire::client::{decode_response, encode_request};
 use chronik_wire::messages::EnvelopeRequest;
@@ -37,15 +37,6 @@ enum Failure {
 
 /// The leader's answer, and the offset up to which a node must have read to reflect it.
 type Decided = (RegistryAnswer, Offset);
-
-/// A write's place in the queue. Dropping it lets the next one begin.
-struct Turn(Arc<Wait>);
-
-impl Drop for Turn {
-    fn drop(&mut self) {
-        self.0.complete(ErrorCode::None);
-    }
-}
 
 impl Registry {
     /// Has a request decided by whoever leads, and waits until this node has read its records.
@@ -102,19 +93,11 @@ impl Registry {
         )
     }
 
-    async fn turn(&self) -> Turn {
-        let turn = Turn(Wait::new());
-        let earlier = self.last_write.lock().replace(Arc::clone(&turn.0));
-        if let Some(earlier) = earlier {
-            earlier.over().await;
-        }
-        turn
-    }
-
     /// Decides a request as the partition's leader, and waits for the commit.
     async fn lead(&self, requester: &impl Requester, request: &Arc<Request>) -> Result<Decided, Failure> {
         let since = self.cluster.env.elapsed();
-        let _turn = self.turn().await;
+        let place = self.writers.join(requester.party());
+        place.turn().await;
         if self.cluster.env.elapsed() > since + TIMEOUT {
             return Err(Failure::Refused(self.timed_out("behind other writes to")));
         }

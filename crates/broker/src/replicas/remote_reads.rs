@@ -3,11 +3,13 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_log::{AbortedTxn, Located, Log, TimestampQuery};
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
-use chronik_runtime::env::{Env, Urgency};
+use chronik_runtime::env::Env;
+use chronik_runtime::heavy::{self, Owner};
 use chronik_tier::reader::{Client, Limits, Place, Readers, Search, Source};
 use chronik_tier::{Lineage, Remote, Segments, Span};
 use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
@@ -72,12 +74,13 @@ impl Replicas {
         (partition, epoch): (&Arc<Partition>, LeaderEpoch),
         query: TimestampQuery,
         client: &Client,
+        owner: &Owner,
     ) -> Result<Option<Located>, ErrorCode> {
         let planned = partition.with_log(|log, _| (log.lookup(query), remote_part(log)));
         let (lookup, remote_part) = planned.ok_or(ErrorCode::NotLeaderOrFollower)?;
         let local = async {
             // The lookup may have to decompress a batch.
-            let found = blocking::run_as(&*self.cluster.env, Urgency::Heavy, move || lookup.run()).await;
+            let found = heavy::run(&self.cluster.env, owner, Duration::MAX, move |_| lookup.run()).await;
             found.map_err(|error| partition.unreadable(epoch, Offset::ZERO, &error))
         };
         let Some((lineage, local_start)) = remote_part else { return local.await };

@@ -12,6 +12,7 @@ use chronik_config::OffsetReset;
 use chronik_coordinator::share_state::{Read, StoredState};
 use chronik_log::TimestampQuery;
 use chronik_replica::share::{Refusal, SharePartition, StateChange};
+use chronik_runtime::heavy::Owner;
 use chronik_tier::reader::Client;
 use chronik_types::{ErrorCode, Millis, Offset};
 
@@ -124,7 +125,8 @@ impl Queue {
                 let query = TimestampQuery::AtOrAfter(Millis(cluster.env.now().0.saturating_sub(ms).max(0)));
                 let (replicas, client) =
                     (&self.coordinators.replicas, Client::ShareGroup(self.key.group.clone()));
-                let found = replicas.search_by_time((&self.source, epoch), query, &client).await?;
+                let owner = Owner::node("share groups");
+                let found = replicas.search_by_time((&self.source, epoch), query, &client, &owner).await?;
                 Ok(found.map_or(log.high_watermark, |found| found.offset.min(log.high_watermark)))
             }
         }

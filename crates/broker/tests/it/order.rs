@@ -9,6 +9,7 @@ use crate::support::{Client, NOW, encode, node, node_and_tasks};
 use bytes::Bytes;
 use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_log::disk::memory::MemoryDisk;
+use chronik_runtime::env::Urgency;
 use chronik_types::{ErrorCode, Offset};
 use chronik_wire::Listener;
 use chronik_wire::client::decode_response;
@@ -119,5 +120,27 @@ fn very_many_compressed_batches_are_checked_in_the_background() {
     assert!(client.together([encode(11, &request)]).is_empty());
     assert_eq!(env.do_work(), 1);
     assert_eq!(client.together([]).len(), 1);
+    env.end_spawned();
+}
+
+#[test]
+fn the_batches_of_a_request_share_one_budget_and_end_with_their_client() {
+    let (node, env) = node_and_tasks(&MemoryDisk::new(1), &[]);
+    let mut client = Client::new(&node, Listener::Broker);
+    create(&mut client, "orders", &[]);
+    let mut zeros = BatchBuilder::new(Compression::Zstd(3));
+    zeros.push(NewRecord { timestamp: NOW, value: Some(&vec![0; 10 << 20]), ..NewRecord::default() });
+    let request = encode(11, &produce_request("orders", -1, zeros.build()));
+
+    let mut leaving = Client::new(&node, Listener::Broker);
+    env.hold_work();
+    assert!(leaving.together([request.clone()]).is_empty());
+    drop(leaving);
+    assert_eq!(env.do_work(), 1);
+
+    *env.slow.lock().unwrap() = Some((Urgency::Heavy, 5000));
+    assert_eq!(produced(&client.together([request.clone()])[0]).0, ErrorCode::RequestTimedOut);
+    *env.slow.lock().unwrap() = None;
+    assert_eq!(produced(&client.together([request])[0]).1, 0, "neither was appended");
     env.end_spawned();
 }

@@ -69,7 +69,7 @@ impl Call<'_> {
     }
 
     pub(super) fn may_read(&self, version: &Version) -> bool {
-        may_read(&self.state, self.caller.access, version)
+        self.check_time().is_ok() && may_read(&self.state, self.caller.access, version)
     }
 
     /// Requires a right on a subject or a context.

@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 use std::cell::Cell;
 
-use chronik_schema::Json;
+use chronik_schema::{Json, Schema};
 
 use super::{Caller, Request};
 use crate::error::{Code, Error};
 use crate::model::{Mode, SchemaId, VersionNumber, name};
 use crate::record::{Key, Record};
-use crate::state::State;
+use crate::state::{State, Version};
 
 pub(super) struct Call<'a> {
     pub(super) state: Cow<'a, State>,
@@ -38,6 +38,7 @@ impl<'a> Call<'a> {
 
     /// Adds a record to the decision. The rest of the call sees its effect.
     pub(super) fn write(&mut self, record: Record) -> Result<(), Error> {
+        self.check_time()?;
         self.state.to_mut().apply_own(&record, self.caller.now_ms)?;
         self.records.push(record);
         Ok(())
@@ -61,6 +62,22 @@ impl<'a> Call<'a> {
             self.records.truncate(records);
         }
         result
+    }
+
+    /// Fails once the request's time is over. Each step that is bounded only by itself begins with this.
+    pub(super) fn check_time(&self) -> Result<(), Error> {
+        if !(self.caller.is_over)() {
+            return Ok(());
+        }
+        Err(Code::Timeout.with(
+            "This request takes too much work. Ask for fewer schemas, or delete old versions of the subject.",
+        ))
+    }
+
+    /// Parses a stored version, if there is time.
+    pub(super) fn parse(&self, version: &Version) -> Result<Schema, Error> {
+        self.check_time()?;
+        self.state.parse(version)
     }
 
     /// Refuses a change in a scope whose mode allows none.

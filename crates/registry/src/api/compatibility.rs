@@ -17,7 +17,7 @@ use super::{Response, Right, register};
 use crate::error::{Code, Error};
 use crate::model::fields::{Fields, Object};
 use crate::model::{Config, Content, Level, Metadata, VersionNumber};
-use crate::state::{State, Version};
+use crate::state::Version;
 
 #[derive(Default)]
 struct Verdict {
@@ -40,7 +40,7 @@ fn message(found: &Incompatibility, roles: &str) -> String {
 }
 
 /// Compares with one version. A stored schema that cannot be parsed fails, since nothing is known of it.
-fn compare(state: &State, config: &Config, new: &Candidate, version: &Version, verdict: &mut Verdict) {
+fn compare(call: &Call<'_>, config: &Config, new: &Candidate, version: &Version, verdict: &mut Verdict) {
     let (level, policy, number) =
         (config.level.unwrap_or_default(), config.policy.unwrap_or_default(), version.number);
     let (format, old_format) = (new.content.format, version.content.format);
@@ -49,7 +49,7 @@ fn compare(state: &State, config: &Config, new: &Candidate, version: &Version, v
             .messages
             .push(format!("The schema type differs: version {number} is {old_format}, not {format}"));
     }
-    let old = match state.parse(version) {
+    let old = match call.parse(version) {
         Ok(old) => old,
         Err(error) => return verdict.messages.push(format!("Version {number} cannot be compared: {error}")),
     };
@@ -85,7 +85,7 @@ fn reserved(content: &Content) -> BTreeSet<&str> {
 }
 
 /// Judges a schema against `versions`, which are in ascending order.
-fn judge(state: &State, config: &Config, new: &Candidate, versions: &[&Arc<Version>]) -> Verdict {
+fn judge(call: &Call<'_>, config: &Config, new: &Candidate, versions: &[&Arc<Version>]) -> Verdict {
     let level = config.level.unwrap_or_default();
     let group = config.group.as_deref().and_then(|name| Some((name, new.content.property(name)?)));
     let in_group = |version: &&&Arc<Version>| {
@@ -95,7 +95,7 @@ fn judge(state: &State, config: &Config, new: &Candidate, versions: &[&Arc<Versi
     let mut verdict = Verdict::default();
     let count = if level.is_transitive() { usize::MAX } else { usize::from(level != Level::None) };
     for version in newest_first.clone().take(count) {
-        compare(state, config, new, version, &mut verdict);
+        compare(call, config, new, version, &mut verdict);
         if !verdict.messages.is_empty() {
             break;
         }
@@ -124,7 +124,7 @@ fn judge(state: &State, config: &Config, new: &Candidate, versions: &[&Arc<Versi
 /// Refuses a schema that is incompatible with the live versions of its subject.
 pub(super) fn require(call: &mut Call<'_>, subject: &str, new: &Candidate) -> Result<(), Error> {
     let versions: Vec<_> = call.state.live(subject).collect();
-    let Verdict { messages, warnings } = judge(&call.state, &call.state.config(subject), new, &versions);
+    let Verdict { messages, warnings } = judge(call, &call.state.config(subject), new, &versions);
     if messages.is_empty() {
         call.warnings.extend(warnings);
         return Ok(());
@@ -159,7 +159,7 @@ fn test(call: &Call<'_>, subject: &str, versions: &[&Arc<Version>]) -> Result<Re
         register::check_references(call, subject, &candidate.content).map(|()| candidate)
     });
     let verdict = match candidate {
-        Ok(candidate) => judge(&call.state, &config, &candidate, versions),
+        Ok(candidate) => judge(call, &config, &candidate, versions),
         Err(error) if is_verbose && error.code == Code::InvalidSchema => {
             Verdict { messages: vec![error.message], warnings: Vec::new() }
         }

@@ -43,6 +43,7 @@ impl Call<'_> {
         normalizes: bool,
         checks: Checks,
     ) -> Result<Candidate, Error> {
+        self.check_time()?;
         if content.text.trim().is_empty() {
             return Err(Code::InvalidSchema.with("Empty schema: the member 'schema' must hold its text."));
         }
@@ -51,6 +52,7 @@ impl Call<'_> {
         }
         let context = name::split(subject).0;
         for reference in &mut content.references {
+            self.check_time()?;
             let target = self.state.referenced(context, reference);
             if !target.as_ref().is_ok_and(|target| self.may_read(target)) {
                 self.require(Right::Describe, &name::within(context, &reference.subject))?;
@@ -92,7 +94,7 @@ impl Candidate {
     /// Returns the newest of `versions` that is equivalent to this schema.
     pub(super) fn equivalent<'a>(
         &self,
-        state: &State,
+        call: &Call<'_>,
         versions: impl DoubleEndedIterator<Item = &'a Arc<Version>>,
     ) -> Option<Found> {
         let own = &self.content;
@@ -105,7 +107,7 @@ impl Candidate {
                 && (own.format, &own.references, &own.rule_set)
                     == (other.format, &other.references, &other.rule_set)
                 && (own.text == other.text
-                    || state.parse(version).is_ok_and(|other| self.schema.is_equivalent(&other)))
+                    || call.parse(version).is_ok_and(|other| self.schema.is_equivalent(&other)))
         };
         versions
             .rev()
@@ -113,9 +115,10 @@ impl Candidate {
             .map(|version| Found { version: Arc::clone(version), is_identical: false })
     }
 
-    pub(super) fn find(&self, state: &State, subject: &str, with_deleted: bool) -> Option<Found> {
+    pub(super) fn find(&self, call: &Call<'_>, subject: &str, with_deleted: bool) -> Option<Found> {
+        let state = &call.state;
         let visible = state.versions(subject).iter().filter(|version| with_deleted || !version.is_deleted);
-        self.identical(state, subject, with_deleted).or_else(|| self.equivalent(state, visible))
+        self.identical(state, subject, with_deleted).or_else(|| self.equivalent(call, visible))
     }
 }
 
@@ -125,8 +128,9 @@ pub(super) fn lookup(call: &mut Call<'_>) -> Result<Response, Error> {
     let content = Content::read(Fields::of("the body", &call.body()?)?)?;
     let normalizes = call.normalizes(&subject);
     let search = |subject: &str, normalizes: bool| {
+        call.check_time()?;
         let candidate = call.candidate(subject, content.clone(), normalizes, Checks::Stored)?;
-        Ok::<_, Error>(candidate.find(&call.state, subject, with_deleted))
+        Ok::<_, Error>(candidate.find(call, subject, with_deleted))
     };
     if !content.text.trim().is_empty() {
         let here = search(&subject, normalizes);

@@ -45,6 +45,8 @@ pub struct Caller<'a> {
     pub now_ms: i64,
     /// The source of the ids of new associations.
     pub random: u128,
+    /// Returns whether the request has used up its time, or its client has left. It stays true once it is.
+    pub is_over: &'a dyn Fn() -> bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,7 +107,9 @@ impl From<Response> for Outcome {
 /// Decides a request.
 pub fn handle(state: &State, request: &Request, caller: Caller<'_>) -> Outcome {
     let mut call = Call::new(state, request, caller);
-    let response = (request.handler())(&mut call).and_then(|response| {
+    let response = (request.handler())(&mut call);
+    // A handler may have taken the end of its time for a schema that cannot be parsed.
+    let response = call.check_time().and(response).and_then(|response| {
         if call.records.iter().any(|record| record.bytes() > RECORD_BYTES_MAX) {
             return Err(too_large());
         }

@@ -83,8 +83,8 @@ pub(super) fn submit(call: &mut Call<'_>, subject: &str, submission: Submission)
     };
     let existing = |call: &Call<'_>, candidate: &Candidate| {
         let found = match version {
-            None => candidate.find(&call.state, subject, false),
-            Some(VersionNumber::LATEST) => candidate.equivalent(&call.state, latest.iter()),
+            None => candidate.find(call, subject, false),
+            Some(VersionNumber::LATEST) => candidate.equivalent(call, latest.iter()),
             Some(number) => {
                 let numbered = call.state.version(subject, number).filter(|found| !found.is_deleted);
                 let same =

@@ -41,8 +41,7 @@ pub(super) fn find(call: &Call<'_>, version: &Version) -> Result<Option<Json>, E
         return Ok(None);
     }
     let is_wanted = |tag: &String| call.parameters("findTags").any(|wanted| wanted == "*" || wanted == tag);
-    let found =
-        call.state.parse(version)?.tags().into_iter().filter(|tagged| tagged.tags.iter().any(is_wanted));
+    let found = call.parse(version)?.tags().into_iter().filter(|tagged| tagged.tags.iter().any(is_wanted));
     Ok(Some(Json::array(found.map(to_json))))
 }
 
@@ -67,9 +66,11 @@ pub(super) fn apply_requested(
     }
     let schema = call.candidate(subject, content.clone(), false, Checks::Stored)?.schema;
     if let Some(latest) = latest.filter(|_| propagates) {
-        let mut carried = call.state.parse(latest)?.tags();
+        let mut carried = call.parse(latest)?.tags();
         if carried.len() <= TRIED_MAX {
-            carried.retain(|tagged| schema.with_tags(std::slice::from_ref(tagged), &[]).is_ok());
+            carried.retain(|tagged| {
+                call.check_time().is_ok() && schema.with_tags(std::slice::from_ref(tagged), &[]).is_ok()
+            });
         }
         add.splice(..0, carried);
     }
@@ -89,7 +90,7 @@ pub(super) fn edit(call: &mut Call<'_>) -> Result<Response, Error> {
     }
     let (add, remove) = (fields.objects("tagsToAdd", read)?, fields.objects("tagsToRemove", read)?);
     let content = Content {
-        text: call.state.parse(version)?.with_tags(&add, &remove)?,
+        text: call.parse(version)?.with_tags(&add, &remove)?,
         metadata: fields.object("metadata", Metadata::read)?.map(Box::new),
         rule_set: rules(call, &subject, fields)?.map(Box::new),
         ..(*version.content).clone()

@@ -37,7 +37,7 @@ impl Call<'_> {
             Some("ignore_extensions") => Rendering::IgnoreExtensions,
             _ => return Ok(None),
         };
-        Ok(self.state.parse(version)?.render(rendering)?)
+        Ok(self.parse(version)?.render(rendering)?)
     }
 
     pub(super) fn view(&self, version: &Version, shape: Shape) -> Result<Object, Error> {

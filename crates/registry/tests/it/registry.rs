@@ -1,5 +1,6 @@
 //! A registry in memory: its topic, and the fold of it.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use chronik_registry::api::{self, Access, Caller, Everything, Request, Response};
@@ -10,6 +11,8 @@ use chronik_schema::Json;
 pub(crate) struct Registry {
     pub(crate) state: State,
     pub(crate) topic: Vec<Record>,
+    /// How often a request may ask for the time before it is over; `None` for no limit.
+    pub(crate) steps_max: Option<usize>,
 }
 
 impl Registry {
@@ -49,7 +52,10 @@ impl Registry {
             Ok(request) => request,
             Err(error) => return error.into(),
         };
-        let caller = Caller { access, cluster: ("cluster", "schema-registry"), now_ms: 0, random: 7 };
+        let steps = Cell::new(0);
+        let is_over = &|| self.steps_max.is_some_and(|max| steps.replace(steps.get() + 1) >= max);
+        let caller =
+            Caller { access, cluster: ("cluster", "schema-registry"), now_ms: 0, random: 7, is_over };
         let outcome = api::handle(&self.state, &request, caller);
         outcome.records.into_iter().for_each(|record| self.append(record));
         outcome.response

@@ -93,3 +93,24 @@ fn an_answer_has_a_bounded_size() {
     assert!(registry.ask("GET /schemas", "").contains("ask for fewer"));
     assert!(registry.ask("GET /schemas?limit=2", "").starts_with('['));
 }
+
+#[test]
+fn the_versions_that_a_request_visits_share_one_budget() {
+    let noted = |note: usize| format!(r#"{{"type":"int","note":{note}}}"#);
+    let mut registry = Registry::default();
+    registry.ask("PUT /config/a", r#"{"compatibility":"FULL_TRANSITIVE"}"#);
+    for note in 0..40 {
+        registry.register("a", &noted(note));
+    }
+    registry.steps_max = Some(20);
+    for line in [
+        "POST /subjects/a",
+        "POST /subjects/a/versions",
+        "POST /compatibility/subjects/a/versions",
+        "GET /schemas?format=resolved",
+    ] {
+        assert!(registry.ask(line, &submission(&noted(40))).contains("too much work"), "{line}");
+    }
+    assert_eq!(registry.register("a", &noted(0)), 1);
+    assert_eq!(registry.topic.len(), 41);
+}

@@ -88,7 +88,7 @@ impl Wanted {
         }
         for is_current in [false, true] {
             let (schemas, wanted) = (call.client.schemas(is_current).await?, self.clone());
-            match call.client.run(move || schemas.pick(|state| wanted.find(state))).await? {
+            match call.client.run(move |_| schemas.pick(|state| wanted.find(state))).await? {
                 Some((version, schema)) if self.format.is_some_and(|format| format != schema.format()) => {
                     let format = format_name(schema.format());
                     return Err(Reply::error(

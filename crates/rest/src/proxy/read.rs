@@ -2,9 +2,11 @@
 //!
 //! Keys, values and headers have the form that v3 takes, so a record that was read can be produced again.
 
+use std::time::Duration;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use chronik_broker::Schemas;
+use chronik_broker::{Meter, Schemas};
 use chronik_client::schemas::framed;
 use chronik_log::batch::Record;
 use chronik_registry::framing::Part;
@@ -21,6 +23,8 @@ const COUNT_MAX: i64 = 10_000;
 const FETCH_BYTES_MAX: usize = 1 << 20;
 /// A response ends with the record that makes it exceed this size.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
+/// A response also ends once decoding has taken this long. A record of a few bytes can take milliseconds.
+const DECODING_TIME_MAX: Duration = Duration::from_millis(250);
 
 struct Query {
     from: Option<Offset>,
@@ -69,11 +73,12 @@ pub(super) async fn records(call: &Call<'_>, name: &str, index: &str) -> Result<
     // A record may be newer than what this node has read of the registry. Without that, it is shown undecoded.
     let schemas =
         if query.decodes && fetched.bytes > 0 { call.client.schemas(true).await.ok() } else { None };
-    let describe = move || {
+    let describe = move |meter: &Meter<'_>| {
         let (mut records, mut count, mut next) = (String::new(), 0, None);
         for batch in fetched.batches() {
             let read = batch.for_each_record(|record| {
-                if count == query.count || records.len() > RESPONSE_BYTES_MAX {
+                let is_late = || count > 0 && (meter.is_over() || meter.spent() > DECODING_TIME_MAX);
+                if next.is_some() || count == query.count || records.len() > RESPONSE_BYTES_MAX || is_late() {
                     next = next.or(Some(record.offset));
                     return;
                 }

@@ -4,9 +4,9 @@
 //! one. Each partition gets its records in order, with acks=all; after a failure the rest is not sent.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chronik_broker::Meter;
 use chronik_client::records::Partitioner;
 use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_state::cluster::Topic;
@@ -19,30 +19,29 @@ use crate::reply::Reply;
 /// A batch ends before it would exceed this size, so that topics with Kafka's default limit take it.
 const BATCH_BYTES_MAX: usize = 512 << 10;
 
-/// What the records of one request may take once they are encoded, and how long encoding them may take. With its
-/// defaults or its alternatives, a schema can make either far larger than the body.
+/// What the records of one request may take once they are encoded. With its defaults or its alternatives, a schema can
+/// make both their size and the time for encoding them far larger than the body.
 const ENCODED_BYTES_MAX: usize = 16 << 20;
-const ENCODING_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Counts what encoding a request has cost so far.
-pub(super) struct Cost {
+pub(super) struct Cost<'a> {
     bytes: usize,
-    began: Instant,
+    meter: &'a Meter<'a>,
 }
 
-impl Cost {
-    pub(super) fn new() -> Cost {
-        Cost { bytes: 0, began: Instant::now() }
+impl<'a> Cost<'a> {
+    pub(super) fn new(meter: &'a Meter<'a>) -> Cost<'a> {
+        Cost { bytes: 0, meter }
     }
 
     /// Adds a record. An error fails the whole request.
     pub(super) fn add(&mut self, record: Option<&Outgoing>) -> Result<(), Reply> {
         let parts = record.into_iter().flat_map(|record| [&record.key, &record.value]).flatten();
         self.bytes += parts.map(Vec::len).sum::<usize>();
-        if self.bytes > ENCODED_BYTES_MAX || self.began.elapsed() > ENCODING_TIME_MAX {
+        if self.bytes > ENCODED_BYTES_MAX || self.meter.is_over() {
             return Err(Reply::error(
                 413,
-                "Encoding these records takes more than 16 MiB or 10 s: send fewer.",
+                "Encoding these records takes more than 16 MiB or 5 s: send fewer.",
             ));
         }
         Ok(())

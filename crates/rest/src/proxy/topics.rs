@@ -1,5 +1,6 @@
 //! The listings of the cluster, its brokers and its topics.
 
+use chronik_broker::Meter;
 use chronik_schema::Json;
 use chronik_state::cluster::Topic;
 use chronik_types::acl::Operation;
@@ -19,20 +20,15 @@ pub(super) fn clusters(call: &Call<'_>) -> Reply {
 
 pub(super) async fn list(call: &Call<'_>) -> Reply {
     let client = call.client.clone();
-    call.client.run(move || Reply::json(&Json::array(client.topics().iter().map(|name| &**name)))).await
+    call.client.run(move |_| Reply::json(&Json::array(client.topics().iter().map(|name| &**name)))).await
 }
 
 /// Describes a topic, or without `is_whole` only its partitions.
 pub(super) async fn describe(call: &Call<'_>, name: &str, is_whole: bool) -> Result<Reply, Reply> {
     let topic = super::topic(call, name, Operation::Describe)?;
-    let describe = move || {
+    let describe = move |_: &Meter<'_>| {
         if is_whole {
-            {
-                Reply::json(&Json::object([
-                    ("name", (*topic.name).into()),
-                    ("partitions", partitions(&topic)),
-                ]))
-            }
+            Reply::json(&Json::object([("name", (*topic.name).into()), ("partitions", partitions(&topic))]))
         } else {
             Reply::json(&partitions(&topic))
         }

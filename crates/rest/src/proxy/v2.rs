@@ -3,6 +3,7 @@
 //! The media type names the encoding, as in `application/vnd.kafka.avro.v2+json`. Nothing is sent unless every
 //! record can be encoded. The response has an offset or an error for each record.
 
+use chronik_broker::Meter;
 use chronik_client::clock;
 use chronik_registry::framing::Part;
 use chronik_schema::Json;
@@ -28,17 +29,18 @@ pub(super) async fn produce(
     let fixed = index.map(|index| super::partition(&topic, index.parse().ok())).transpose()?;
     let embedded = embedded_format(call)?;
     let body = super::text(body)?;
-    let body = call.client.run(move || Json::parse(&body)).await;
+    let body = call.client.run(move |_| Json::parse(&body)).await;
     let body = body.map_err(|error| Reply::error(400, format!("The body is not JSON: {error}.")))?;
     let key = encoding(call, embedded, &body, (name, Part::Key)).await?;
     let value = encoding(call, embedded, &body, (name, Part::Value)).await?;
     let ids = [&key, &value].map(|encoding| Json::from(encoding.version().map(|version| version.id.0)));
     let target = topic.clone();
-    let encode =
-        move || records(&target, fixed, &body, [&key, &value]).map(|records| Batches::new(&target, &records));
+    let encode = move |meter: &Meter<'_>| {
+        records(&target, fixed, &body, [&key, &value], meter).map(|records| Batches::new(&target, &records))
+    };
     let sent = call.client.run(encode).await?.send(call, &topic).await;
     let [key_id, value_id] = ids;
-    let describe = move || {
+    let describe = move |_: &Meter<'_>| {
         let offsets = Json::array(sent.into_iter().map(offset));
         Reply::json(&Json::object([
             ("offsets", offsets),
@@ -100,6 +102,7 @@ fn records(
     fixed: Option<PartitionIndex>,
     body: &Json,
     [key, value]: [&Encoding; 2],
+    meter: &Meter<'_>,
 ) -> Result<Vec<Outgoing>, Reply> {
     let records = body.get("records").and_then(Json::as_array);
     let records = records.filter(|records| {
@@ -107,7 +110,7 @@ fn records(
     });
     let records =
         records.ok_or_else(|| Reply::error(422, "'records' must be an array of 1 to 100000 objects."))?;
-    let (timestamp, mut cost) = (clock::now(), Cost::new());
+    let (timestamp, mut cost) = (clock::now(), Cost::new(meter));
     let one = |(position, record): (usize, &Json)| {
         super::check_members(record, &["key", "value", "partition"], 422)?;
         let encode = |encoding: &Encoding, name| {

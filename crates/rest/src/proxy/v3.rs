@@ -4,6 +4,7 @@
 //! `{"type", "data"}`, with `subject`, `schema`, `schema_id` or `schema_version` for a schema. The response has
 //! one object for each record, with its own `error_code`. A chunked body comes here in [parts](crate::stream).
 
+use chronik_broker::Meter;
 use chronik_client::clock;
 use chronik_registry::framing::Part;
 use chronik_schema::Json;
@@ -59,7 +60,7 @@ pub(super) async fn produce(
         return Err(Reply::error(415, "The Content-Type must be application/json."));
     }
     let body = super::text(body)?;
-    let records = call.client.run(move || parse(&body)).await?;
+    let records = call.client.run(move |_| parse(&body)).await?;
     let mut schemas: Vec<(Wanted, Encoding)> = Vec::new();
     for (record, part) in records.iter().flat_map(|record| [(record, Part::Key), (record, Part::Value)]) {
         let Ok(Some(Err(wanted))) = encoding(record, (name, part)) else { continue };
@@ -71,8 +72,8 @@ pub(super) async fn produce(
         }
     }
     let target = topic.clone();
-    let encode = move || {
-        let (mut outgoing, mut prepared, mut cost) = (Vec::new(), Vec::new(), Cost::new());
+    let encode = move |meter: &Meter<'_>| {
+        let (mut outgoing, mut prepared, mut cost) = (Vec::new(), Vec::new(), Cost::new(meter));
         for record in &records {
             let one = prepare(&target, record, &schemas, &mut outgoing);
             cost.add(outgoing.last().filter(|_| one.is_ok()))?;
@@ -82,7 +83,7 @@ pub(super) async fn produce(
     };
     let (prepared, batches) = call.client.run(encode).await?;
     let (sent, place) = (batches.send(call, &topic).await, (own.to_owned(), name.to_owned()));
-    Ok(call.client.run(move || respond(&place, prepared, sent)).await)
+    Ok(call.client.run(move |_| respond(&place, prepared, sent)).await)
 }
 
 fn parse(mut rest: &str) -> Result<Vec<Json>, Reply> {

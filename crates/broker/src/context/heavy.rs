@@ -1,0 +1,43 @@
+//! The CPU-bound work of a request: it waits for its client's turn, ends when the request is dropped, is charged to
+//! the request quota, and has one budget, however many jobs and items it consists of.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_runtime::heavy::{self, Meter, Owner, Party};
+
+use super::RequestContext;
+
+/// For how long the jobs of one request may run together.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
+
+impl RequestContext {
+    /// Returns whose share of the node the request uses.
+    pub(crate) fn party(&self) -> Party {
+        if self.principal.is_named("User:ANONYMOUS") {
+            Party::Anonymous(self.address)
+        } else {
+            Party::User(Arc::clone(&self.principal.name))
+        }
+    }
+
+    pub(crate) fn owner(&self) -> Owner {
+        Owner { party: self.party(), address: Some(self.address), client: Arc::clone(&self.header.client_id) }
+    }
+
+    /// Runs `work` on another thread. Its meter is over once the request's budget is spent.
+    pub(crate) async fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Meter<'_>) -> T + Send + 'static,
+    ) -> T {
+        let context = self.clone();
+        let charged = move |meter: &Meter<'_>| {
+            let result = work(meter);
+            context.throttle.add_computed(meter.spent());
+            context.charge_time(meter.spent());
+            result
+        };
+        let left = REQUEST_TIME_MAX.saturating_sub(self.throttle.computed());
+        heavy::run(&self.cluster().env, &self.owner(), left, charged).await
+    }
+}

@@ -1,0 +1,76 @@
+//! The writes that wait for the leader of `_schemas`, which takes one at a time.
+//!
+//! When a write ends, the others of its party go to the back. A party's backlog thus delays another's write by one.
+
+use std::sync::Arc;
+
+use chronik_runtime::heavy::Party;
+use chronik_runtime::wait::Wait;
+use chronik_types::ErrorCode;
+use parking_lot::Mutex;
+
+/// The first in the queue is being served.
+#[derive(Default)]
+pub(super) struct Writers(Mutex<Vec<Writer>>);
+
+struct Writer {
+    party: Party,
+    is_first: Arc<Wait>,
+}
+
+/// A place in the queue. Dropping it gives the place up, whether or not it was served.
+pub(super) struct Place<'a> {
+    writers: &'a Writers,
+    is_first: Arc<Wait>,
+}
+
+impl Writers {
+    pub(super) fn join(&self, party: Party) -> Place<'_> {
+        let is_first = Wait::new();
+        let mut queue = self.0.lock();
+        queue.push(Writer { party, is_first: Arc::clone(&is_first) });
+        queue[0].is_first.complete(ErrorCode::None);
+        Place { writers: self, is_first }
+    }
+}
+
+impl Place<'_> {
+    /// Waits until this write may begin.
+    pub(super) async fn turn(&self) {
+        self.is_first.over().await;
+    }
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        let mut queue = self.writers.0.lock();
+        let at = queue.iter().position(|writer| Arc::ptr_eq(&writer.is_first, &self.is_first));
+        let at = at.expect("only a place removes its writer");
+        let left = queue.remove(at);
+        if at == 0 {
+            queue.sort_by_key(|writer| writer.party == left.party);
+        }
+        if let Some(first) = queue.first() {
+            first.is_first.complete(ErrorCode::None);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parties_take_turns_and_one_that_leaves_lets_nobody_ahead() {
+        let writers = Writers::default();
+        let [first, left, second, other] =
+            ["a", "a", "a", "b"].map(|name| writers.join(Party::User(name.into())));
+        let may_begin = |place: &Place<'_>| place.is_first.outcome().is_some();
+        drop(left);
+        assert_eq!([&first, &second, &other].map(may_begin), [true, false, false]);
+        drop(first);
+        assert_eq!([&second, &other].map(may_begin), [false, true]);
+        drop(other);
+        assert!(may_begin(&second));
+    }
+}
