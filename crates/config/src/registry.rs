@@ -20,6 +20,8 @@ pub struct RegistryConfig {
     pub security_listener: Option<Arc<str>>,
     /// `chronik.registry.topic`.
     pub topic: Arc<str>,
+    /// `chronik.registry.max.bytes.per.topic`.
+    pub topic_bytes_max: u64,
     /// `chronik.registry.group.id`.
     pub group: Arc<str>,
     /// `chronik.registry.forward.urls`, each in the form of [`RegistryConfig::base_url`].
@@ -41,6 +43,7 @@ impl RegistryConfig {
                 .some_text("chronik.registry.security.listener")?
                 .map(|name| name.to_uppercase().into()),
             topic: RegistryConfig::topic_in(file).unwrap_or_default().into(),
+            topic_bytes_max: read.size("chronik.registry.max.bytes.per.topic")?,
             group: read.some_text("chronik.registry.group.id")?.unwrap_or_default(),
             forward_urls: forward_urls.iter().map(|url| forward_url(url)).collect::<Result<_, _>>()?,
             forward_authorization: file.get("chronik.registry.forward.authorization").map(Secret::new),

@@ -41,6 +41,7 @@ pub enum Code {
     InvalidRuleSet = 42210,
     ContextNotEmpty = 42211,
     InvalidAssociation = 42212,
+    OverQuota = 42901,
     Store = 50001,
     Timeout = 50002,
     Forwarding = 50003,

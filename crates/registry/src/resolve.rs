@@ -27,6 +27,14 @@ impl State {
         self.parse_content(version.context(), &version.content, Checks::Stored)
     }
 
+    /// Returns the length of the texts that [`State::parse`] reads.
+    pub(crate) fn resolved_bytes(&self, version: &Version) -> usize {
+        let mut resolved = Resolved::default();
+        // What was counted up to a failure is all that is read.
+        let _ = self.resolve(version.context(), &version.content.references, 0, &mut resolved);
+        version.content.text.len() + resolved.bytes
+    }
+
     /// Parses a schema whose references are relative to `context`.
     pub(crate) fn parse_content(
         &self,

@@ -9,8 +9,8 @@ use crate::framing::{Identifier, Part};
 use crate::model::{Content, name};
 use crate::state::{State, Version};
 
-/// The parsed schemas are limited by the size of their texts, of which each counts as at least 1 KiB.
-const PARSED_BYTES_MAX: usize = 4 << 20;
+/// The parsed schemas are limited by the size of their texts with all references. Each counts as at least 1 KiB.
+const PARSED_BYTES_MAX: usize = 8 << 20;
 const PARSED_BYTES_MIN: usize = 1 << 10;
 
 /// The subjects in which a record's schema is sought.
@@ -81,24 +81,29 @@ impl Version {
 #[derive(Default)]
 pub struct Parsed {
     /// By the address of the content, which the entry keeps allocated.
-    schemas: IndexMap<usize, (Arc<Content>, Arc<Schema>)>,
+    entries: IndexMap<usize, Entry>,
+    bytes: usize,
+}
+
+struct Entry {
+    _content: Arc<Content>,
+    schema: Arc<Schema>,
     bytes: usize,
 }
 
 impl Parsed {
     pub fn get(&self, version: &Version) -> Option<Arc<Schema>> {
-        self.schemas.get(&Arc::as_ptr(&version.content).addr()).map(|(_, schema)| Arc::clone(schema))
+        self.entries.get(&Arc::as_ptr(&version.content).addr()).map(|entry| Arc::clone(&entry.schema))
     }
 
-    pub fn insert(&mut self, version: &Version, schema: Arc<Schema>) {
-        let weight = |content: &Content| content.text.len().max(PARSED_BYTES_MIN);
-        if self.bytes > PARSED_BYTES_MAX {
-            let dropped = self.schemas.drain(..self.schemas.len().div_ceil(2));
-            self.bytes -= dropped.map(|(_, (content, _))| weight(&content)).sum::<usize>();
+    pub fn insert(&mut self, state: &State, version: &Version, schema: Arc<Schema>) {
+        let bytes = state.resolved_bytes(version).max(PARSED_BYTES_MIN);
+        while self.bytes + bytes > PARSED_BYTES_MAX && !self.entries.is_empty() {
+            let dropped = self.entries.drain(..self.entries.len().div_ceil(2));
+            self.bytes -= dropped.map(|(_, entry)| entry.bytes).sum::<usize>();
         }
-        let content = Arc::clone(&version.content);
-        if self.schemas.insert(Arc::as_ptr(&content).addr(), (content, schema)).is_none() {
-            self.bytes += weight(&version.content);
-        }
+        let entry = Entry { _content: Arc::clone(&version.content), schema, bytes };
+        let replaced = self.entries.insert(Arc::as_ptr(&version.content).addr(), entry);
+        self.bytes = self.bytes + bytes - replaced.map_or(0, |entry| entry.bytes);
     }
 }

@@ -2,10 +2,11 @@
 //!
 //! The server accepts connections within the limits of the broker's listeners, does the TLS handshake, and
 //! passes them to [`Service::serve`]. A request is authenticated before its body is read. Bodies are limited
-//! in size, in time and in their sum, and whatever may take long runs off the network threads.
+//! in size and in time, each client has a share of the memory, and whatever may take long runs off the network threads.
 
 mod body;
 mod login;
+mod memory;
 mod openapi;
 mod proxy;
 mod registry;
@@ -17,7 +18,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_broker::{HttpClient, Node, Peer};
+use chronik_broker::{HttpClient, Meter, Node, Peer};
 use chronik_config::RegistryConfig;
 use chronik_registry::Code;
 use chronik_registry::api::BODY_BYTES_MAX;
@@ -32,10 +33,9 @@ use tokio::sync::Semaphore;
 
 use body::Buffer;
 use login::Session;
+use memory::{Memory, Reservation};
 use reply::{HttpResponse, Reply};
 
-/// The most bytes of large bodies that are in memory, for all connections together.
-const BODIES_BYTES_MAX: usize = 64 << 20;
 /// The largest request line with its headers. A token can take several kilobytes.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -53,7 +53,7 @@ pub struct Service {
     config: RegistryConfig,
     /// Whether the port is bound to the loopback interface.
     is_local: bool,
-    body_bytes: Arc<Semaphore>,
+    memory: Memory,
     forwarded: Arc<Semaphore>,
 }
 
@@ -62,6 +62,8 @@ struct Call<'a> {
     service: &'a Service,
     client: HttpClient,
     head: Parts,
+    /// What the body has become, and finally the response.
+    memory: Reservation,
 }
 
 impl Service {
@@ -73,7 +75,7 @@ impl Service {
             node: Arc::clone(node),
             is_local: host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback()),
             config,
-            body_bytes: Arc::new(Semaphore::new(BODIES_BYTES_MAX)),
+            memory: Memory::default(),
             forwarded: Arc::new(Semaphore::new(FORWARDED_MAX)),
         }))
     }
@@ -92,6 +94,8 @@ impl Service {
         let idle_max = self.node.config().network.idle_ms_max.map(Duration::from_millis);
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new()).header_read_timeout(idle_max).max_buf_size(HEAD_BYTES_MAX);
+        // Otherwise a response is copied into a buffer that is not counted, and that the connection keeps.
+        http.writev(true);
         if let Err(error) = http.serve_connection(TokioIo::new(stream), service_fn(answer)).await {
             tracing::debug!(%error, "an HTTP connection ended");
         }
@@ -106,22 +110,29 @@ impl Service {
         if self.is_local {
             session.check_host(&head)?;
         }
-        let call = Call { service: self, client: session.client(&head).await?, head };
+        let call = Call::new(self, session.client(&head).await?, head);
         if stream::is_stream(&call.head, &body) {
-            return Box::pin(stream::answer(self, session, call.head, body)).await;
+            return Box::pin(stream::answer(self, session, call.client.party(), call.head, body)).await;
         }
-        let mut buffer = self.read(&call.head, body).await?;
+        let mut buffer = call.read(body).await?;
         let body = std::mem::take(&mut buffer.bytes);
         let reply = match call.head.uri.path().split('/').nth(1).unwrap_or_default() {
             "topics" | "brokers" | "v3" => proxy::answer(&call, body).await,
-            "openapi.json" => Ok(Reply::json(&openapi::description())),
+            "openapi.json" => call.respond(|_| Ok(Reply::json(&openapi::description()))).await,
             _ => registry::answer(&call, body).await,
         };
-        reply.map(Reply::into_response)
+        drop(buffer);
+        Ok(reply.unwrap_or_else(|refusal| refusal).into_response_with(|text| call.memory.hold(text)))
+    }
+}
+
+impl<'a> Call<'a> {
+    fn new(service: &'a Service, client: HttpClient, head: Parts) -> Call<'a> {
+        Call { service, memory: service.memory.reserve(client.party()), client, head }
     }
 
-    async fn read(&self, head: &Parts, mut body: Incoming) -> Result<Buffer, Reply> {
-        let mut buffer = Buffer::new(self);
+    async fn read(&self, mut body: Incoming) -> Result<Buffer, Reply> {
+        let mut buffer = Buffer::new(self.service.memory.reserve(self.client.party()));
         if body.is_end_stream() {
             return Ok(buffer);
         }
@@ -129,7 +140,7 @@ impl Service {
             return Err(body::too_large());
         }
         // A page of another site can make a browser send a body without a type, but not one of ours.
-        if !head.headers.contains_key(header::CONTENT_TYPE) {
+        if !self.head.headers.contains_key(header::CONTENT_TYPE) {
             return Err(Code::UnsupportedMediaType
                 .with("The body needs a Content-Type, such as application/json.")
                 .into());
@@ -141,9 +152,20 @@ impl Service {
         let late = |_| Reply::error(408, "The body did not arrive within 30 s.");
         tokio::time::timeout(BODY_TIMEOUT, read).await.map_err(late)?
     }
-}
 
-impl Call<'_> {
+    /// Runs `work` on another thread, and counts the response that it makes before anything else is waited for.
+    async fn respond(
+        &self,
+        work: impl FnOnce(&Meter<'_>) -> Result<Reply, Reply> + Send + 'static,
+    ) -> Result<Reply, Reply> {
+        let memory = self.memory.clone();
+        let counted = move |meter: &Meter<'_>| {
+            let reply = work(meter)?;
+            memory.resize(reply.body.len()).map(|()| reply)
+        };
+        self.client.run(counted).await
+    }
+
     /// Returns the media types in a header, without their parameters.
     fn media_types(&self, name: header::HeaderName) -> impl Iterator<Item = &str> {
         let values = self.head.headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());

@@ -7,7 +7,7 @@ use chronik_broker::RegistryAnswer;
 use chronik_client::connect::url;
 use chronik_registry::api::{CONTENT_TYPE, Forwarded, Request, Response, negotiate};
 use chronik_registry::{Code, Error};
-use hyper::header;
+use hyper::{Method, header};
 
 use crate::reply::Reply;
 use crate::{Call, Service};
@@ -18,6 +18,10 @@ pub(crate) async fn answer(call: &Call<'_>, body: Vec<u8>) -> Result<Reply, Repl
     let request = Request::new(call.head.method.as_str(), target, body)?;
     let content_type = negotiate(sent, call.media_types(header::ACCEPT))?;
     let mut reply = Reply::from(ask(call, request).await.unwrap_or_else(Response::from));
+    // All but a deletion can be repeated.
+    if call.head.method != Method::DELETE {
+        call.memory.resize(reply.body.len())?;
+    }
     reply.content_type = content_type;
     Ok(reply)
 }

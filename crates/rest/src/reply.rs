@@ -36,8 +36,14 @@ impl Reply {
         Reply { header: Some((name, value)), ..self }
     }
 
+    /// Returns the response to a request that holds no memory.
     pub(crate) fn into_response(self) -> HttpResponse {
-        let mut response = hyper::Response::new(Either::Left(Full::new(self.body.into())));
+        self.into_response_with(Bytes::from)
+    }
+
+    /// Returns the response, whose body `hold` makes of the text.
+    pub(crate) fn into_response_with(self, hold: impl FnOnce(String) -> Bytes) -> HttpResponse {
+        let mut response = hyper::Response::new(Either::Left(Full::new(hold(self.body))));
         *response.status_mut() = StatusCode::from_u16(self.status).unwrap_or(StatusCode::BAD_GATEWAY);
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(self.content_type));

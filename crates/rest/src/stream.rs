@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use chronik_broker::Party;
 use futures_util::{StreamExt, stream};
 use http_body_util::{BodyExt, Either, StreamBody};
 use hyper::Method;
@@ -35,10 +35,13 @@ pub(crate) fn is_stream(head: &Parts, body: &Incoming) -> bool {
 pub(crate) async fn answer(
     service: &Arc<Service>,
     session: &Arc<Session>,
+    party: Party,
     head: Parts,
     body: Incoming,
 ) -> Result<HttpResponse, Reply> {
-    let (service, session, buffer) = (Arc::clone(service), Arc::clone(session), Buffer::new(service));
+    let buffer = Buffer::new(service.memory.reserve(party.clone()));
+    let memory = service.memory.clone();
+    let (service, session) = (Arc::clone(service), Arc::clone(session));
     let mut records = Records { service, session, head, body: Some(body), buffer, scan: Scan::default() };
     let first = records.produce().await?.ok_or_else(|| Reply::error(400, "The body has no record."))?;
     let rest = stream::unfold(Some(records), |records| async move {
@@ -48,7 +51,9 @@ pub(crate) async fn answer(
             Err(refusal) => Some((refusal, None)),
         }
     });
-    let lines = |reply: Reply| Ok::<_, Infallible>(Frame::data(Bytes::from(reply.body + "\r\n")));
+    let lines = move |reply: Reply| {
+        Ok::<_, Infallible>(Frame::data(memory.reserve(party.clone()).hold(reply.body + "\r\n")))
+    };
     let body = StreamBody::new(stream::iter([first]).chain(rest).map(lines)).boxed_unsync();
     Ok(Reply::json(&Default::default()).into_response().map(|_| Either::Right(body)))
 }
@@ -72,7 +77,7 @@ impl Records {
         while let Some(debt) = client.quota_debt(false) {
             tokio::time::sleep(debt).await;
         }
-        let call = Call { service: &self.service, client, head: self.head.clone() };
+        let call = Call::new(&self.service, client, self.head.clone());
         let reply = proxy::answer(&call, self.buffer.bytes[..len].to_vec()).await;
         self.buffer.discard(len)?;
         reply.map(Some)

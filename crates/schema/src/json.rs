@@ -9,6 +9,8 @@ use indexmap::IndexMap;
 
 /// The deepest nesting of arrays and objects that is parsed. It bounds the stack of code that walks a value.
 pub const DEPTH_MAX: usize = 200;
+/// The most values in a text. A value of two bytes can take a hundred in memory.
+const VALUES_MAX: usize = 1_000_000;
 /// How many bytes of a string with escapes are copied at a time.
 const STRING_BLOCK: usize = 500;
 
@@ -110,6 +112,26 @@ impl Json {
 
     pub fn is_null(&self) -> bool {
         matches!(self, Json::Null)
+    }
+
+    /// Estimates the bytes that the value takes in memory.
+    pub fn memory(&self) -> usize {
+        /// What a map takes besides its members, and what each member takes besides its name and value.
+        const MAP_BYTES: usize = 128;
+        const MEMBER_BYTES: usize = 48;
+        size_of::<Json>()
+            + match self {
+                Json::Null | Json::Bool(_) => 0,
+                Json::Number(text) | Json::String(text) => text.capacity().next_multiple_of(8),
+                Json::Array(items) => {
+                    (items.capacity() - items.len()) * size_of::<Json>()
+                        + items.iter().map(Json::memory).sum::<usize>()
+                }
+                Json::Object(members) => {
+                    let member = |(name, value): (&String, &Json)| MEMBER_BYTES + name.len() + value.memory();
+                    MAP_BYTES + members.iter().map(member).sum::<usize>()
+                }
+            }
     }
 
     fn write(&self, out: &mut fmt::Formatter<'_>, depth: usize) -> fmt::Result {
@@ -248,6 +270,7 @@ struct Parser<'a> {
     /// The next byte. Outside of strings, it is at a character boundary.
     at: usize,
     leniency: Leniency,
+    values: usize,
     /// The members of the objects that are open, and the current string if it has escapes. Collecting them here lets
     /// each value be allocated once, at its size.
     members: Vec<(String, Json)>,
@@ -304,7 +327,9 @@ impl<'a> Parser<'a> {
     }
 
     fn value(&mut self, depth: usize) -> Result<Json, SyntaxError> {
+        self.values += 1;
         match self.peek()? {
+            _ if self.values > VALUES_MAX => Err(self.error("more than 1000000 values")),
             Some(b'[' | b'{') if depth == DEPTH_MAX => Err(self.error("nested more than 200 levels deep")),
             Some(b'[') => self.array(depth + 1),
             Some(b'{') => self.object(depth + 1),

@@ -1,5 +1,6 @@
 //! What the schema registry needs to know of a request's client: its ACLs, its identity and its quota.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use chronik_runtime::heavy::{Meter, Party};
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::messages::EnvelopeRequest;
+use chronik_wire::{ApiKey, RequestHeader};
 
 use super::RequestContext;
 use crate::registry::Requester;
@@ -47,6 +49,18 @@ impl Requester for RequestContext {
 
     fn charge(&self, busy: Duration) {
         self.charge_time(busy);
+    }
+
+    fn charge_write(&self, bytes: usize, wait_max: Duration) -> Result<(), Duration> {
+        let header = RequestHeader { api: ApiKey::Produce, ..self.header.clone() };
+        let producer = RequestContext { header, throttle: Arc::default(), ..self.clone() };
+        // A short debt is no reason to refuse: the user's producers may always have one.
+        if let Some(debt) = producer.byte_debt().filter(|debt| *debt > wait_max) {
+            return Err(debt);
+        }
+        producer.charge_bytes(bytes);
+        self.throttle.throttle_for(producer.throttle.duration().min(wait_max));
+        Ok(())
     }
 
     async fn compute<T: Send + 'static>(&self, work: impl FnOnce(&Meter<'_>) -> T + Send + 'static) -> T {

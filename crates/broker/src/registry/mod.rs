@@ -19,9 +19,9 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use chronik_config::RegistryConfig;
-use chronik_registry::api::{self, Access, Caller, Outcome, Request, Response};
+use chronik_registry::api::{self, Access, Caller, Outcome, Request, Response, Settings};
 use chronik_registry::validation::Parsed;
-use chronik_registry::{Code, Error, State, Version};
+use chronik_registry::{Code, Error, Record, State, Version};
 use chronik_runtime::heavy::{Meter, Party};
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::topic_client::TopicClient;
@@ -50,6 +50,10 @@ pub(crate) trait Requester: Access + Clone + Send + Sync + 'static {
 
     /// Charges processing time to the client's request quota.
     fn charge(&self, busy: Duration);
+
+    /// Charges records that are about to be written to the client's produce quota, and holds back its response for at
+    /// most `wait_max`. Fails with the client's debt if that is longer already.
+    fn charge_write(&self, bytes: usize, wait_max: Duration) -> Result<(), Duration>;
 
     /// Runs `work` on another thread, within the request's budget, and charges its time.
     fn compute<T: Send + 'static>(
@@ -127,10 +131,20 @@ impl Registry {
         if outcome.records.is_empty() {
             return Ok(RegistryAnswer::Response(outcome.response));
         }
+        let bytes = outcome.records.iter().map(Record::bytes).sum();
+        let is_partial = outcome.is_partial;
+        // The leader decides again, and many writes may be waiting for it.
+        drop((outcome, snapshot));
+        requester.charge_write(bytes, TIMEOUT).map_err(|debt| {
+            Code::OverQuota.with(format!(
+                "What the registry stores counts as produced, and the byte quota is exceeded for another {} ms.",
+                debt.as_millis()
+            ))
+        })?;
         let answer = self.write(requester, &request).await?;
         if let RegistryAnswer::Forward(leader) = &answer {
             self.check_named(leader)?;
-            if outcome.is_partial {
+            if is_partial {
                 return Err(Code::InvalidAssociation.with(
                     "A part of this batch is refused. While another registry leads, all parts must be valid: send them \
                      one by one to learn which.",
@@ -138,6 +152,10 @@ impl Registry {
             }
         }
         Ok(answer)
+    }
+
+    fn settings(&self) -> Settings {
+        Settings { topic_bytes_max: usize::try_from(self.config.topic_bytes_max).unwrap_or(usize::MAX) }
     }
 
     async fn decide(
@@ -148,11 +166,18 @@ impl Registry {
     ) -> Outcome {
         let (cluster, group) = (Arc::clone(&self.cluster), Arc::clone(&self.config.group));
         let (access, asked, on) = (requester.clone(), Arc::clone(request), Arc::clone(on));
+        let settings = self.settings();
         let decide = move |is_over: &dyn Fn() -> bool| {
             let env = &cluster.env;
             let cluster = (&*cluster.cluster_id, &*group);
-            let caller =
-                Caller { access: &access, cluster, now_ms: env.now().0, random: env.random(), is_over };
+            let caller = Caller {
+                access: &access,
+                cluster,
+                settings,
+                now_ms: env.now().0,
+                random: env.random(),
+                is_over,
+            };
             api::handle(&on.state, &asked, caller)
         };
         if !request.is_quick() {
@@ -170,7 +195,7 @@ impl Registry {
             return Ok(schema);
         }
         let schema = Arc::new(state.parse(version)?);
-        self.parsed.lock().insert(version, Arc::clone(&schema));
+        self.parsed.lock().insert(state, version, Arc::clone(&schema));
         Ok(schema)
     }
 

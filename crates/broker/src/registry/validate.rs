@@ -22,8 +22,8 @@ use super::{Registry, Requester};
 pub(crate) const INLINE_BYTES_MAX: usize = 256 << 10;
 /// The most invalid records that a response names. Checking stops there, unless they are only counted.
 const NAMED_MAX: usize = 20;
-/// The most schemas that are remembered while one batch is checked.
-const REMEMBERED_MAX: usize = 8;
+/// The most schemas that are remembered while one batch is checked. They stay in memory, whatever the cache drops.
+const REMEMBERED_MAX: usize = 4;
 
 /// A batch that is to be checked.
 #[derive(Clone)]

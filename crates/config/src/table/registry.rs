@@ -19,6 +19,8 @@ keys! { REGISTRY, Broker;
         "The broker listener whose TLS and logins the registry uses; unset prefers one that authenticates.";
     "chronik.registry.topic", String = "_schemas", Any, Low, ReadOnly, public, Acts,
         "The topic that holds the schemas; Confluent's kafkastore.topic.";
+    "chronik.registry.max.bytes.per.topic", Long = "67108864", Min(1), Low, ReadOnly, public, Acts,
+        "The memory that the subjects of one topic may take on each broker, in all contexts; more is refused.";
     "chronik.registry.group.id", String = "schema-registry", Any, Low, ReadOnly, public, Acts,
         "The group of Confluent's or Karapace's instances; while it has members, writes go to its leader.";
     "chronik.registry.forward.urls", List = "", Texts, Low, ReadOnly, public, Acts,

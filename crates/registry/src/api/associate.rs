@@ -221,7 +221,7 @@ fn put(
     if let Some(renamed) = existing.filter(|old| old.key != new.key) {
         call.remove(&Key::Association(renamed.key.clone()))?;
     }
-    call.write(Record::association(&new))?;
+    call.store(subject, Record::association(&new))?;
     Ok(Some(associations::entry(&new, schema)))
 }
 

@@ -107,6 +107,7 @@ pub(super) fn of_several(call: &mut Call<'_>) -> Result<Response, Error> {
 }
 
 fn of_part(call: &Call<'_>, fields: Fields<'_>) -> Result<Object, Error> {
+    call.check_time()?;
     let (topic, namespace) =
         (fields.text("resourceName")?.unwrap_or_default(), fields.text("resourceNamespace")?);
     let mut found: Vec<_> = match fields.text("resourceId")? {
@@ -122,7 +123,8 @@ fn of_part(call: &Call<'_>, fields: Fields<'_>) -> Result<Object, Error> {
     let with_schema = |found: &&Arc<Association>| {
         let latest = call.state.version(&found.key.subject, VersionNumber::LATEST);
         let latest = latest.filter(|latest| call.flag("includeSchemas") && call.may_read(latest));
-        Ok(entry(found, latest.map(|latest| call.view(latest, Shape::FULL)).transpose()?))
+        let schema = latest.map(|latest| call.view(latest, Shape::FULL)).transpose()?;
+        Ok(call.show(entry(found, None))?.with("schema", schema))
     };
     let entries: Vec<Object> = found.iter().map(with_schema).collect::<Result<_, Error>>()?;
     Ok(resource(fields)?

@@ -19,7 +19,7 @@ pub(super) struct Call<'a> {
     pub(super) warnings: Vec<String>,
     /// Whether a part of a batch was refused.
     pub(super) is_partial: bool,
-    /// The bytes of the schemas in the response so far.
+    /// The bytes of the response so far.
     pub(super) shown: Cell<usize>,
 }
 
@@ -42,6 +42,21 @@ impl<'a> Call<'a> {
         self.state.to_mut().apply_own(&record, self.caller.now_ms)?;
         self.records.push(record);
         Ok(())
+    }
+
+    /// Like [`Call::write`], for a record that stores something in `scope`. It may not take its topic beyond the limit.
+    pub(super) fn store(&mut self, scope: &str, record: Record) -> Result<(), Error> {
+        let topic = name::topic_of(scope);
+        let before = self.state.bytes_of(topic);
+        self.write(record)?;
+        let bytes_max = self.caller.settings.topic_bytes_max;
+        if self.state.bytes_of(topic) <= bytes_max.max(before) {
+            return Ok(());
+        }
+        Err(Code::NotPermitted.with(format!(
+            "The subjects of the topic '{topic}' would take more than {bytes_max} bytes. Delete old versions \
+             permanently, or raise chronik.registry.max.bytes.per.topic."
+        )))
     }
 
     /// Writes the tombstones of a key.

@@ -19,6 +19,9 @@ use crate::model::fields::{Fields, Object};
 use crate::model::{Config, Content, Level, Metadata, VersionNumber};
 use crate::state::Version;
 
+/// The most warnings that are kept of the comparisons with all versions.
+const WARNINGS_MAX: usize = 100;
+
 #[derive(Default)]
 struct Verdict {
     /// Empty if the schema is compatible.
@@ -74,6 +77,7 @@ fn compare(call: &Call<'_>, config: &Config, new: &Candidate, version: &Version,
         .map(|it| format!("{}{} since version {number}: {}", it.kind, at(&it.path), it.problem))
         .collect();
     if config.strict == Some(true) { &mut verdict.messages } else { &mut verdict.warnings }.extend(hazards);
+    verdict.warnings.truncate(WARNINGS_MAX);
     if !verdict.messages.is_empty() {
         verdict.messages.push(format!("{{oldSchemaVersion: {number}}}"));
     }

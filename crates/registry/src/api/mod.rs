@@ -35,6 +35,21 @@ pub use route::{CONTENT_TYPE, Request, negotiate, routes};
 pub const BODY_BYTES_MAX: usize = 4 << 20;
 /// The most that one decision may write: what a topic with Kafka's default `max.message.bytes` takes.
 pub(crate) const RECORD_BYTES_MAX: usize = (1 << 20) - 256;
+/// The largest response. Escaping makes it longer than the schemas in it.
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
+
+/// What the node's configuration decides.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    /// The most that the subjects of one topic may take in memory.
+    pub topic_bytes_max: usize,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings { topic_bytes_max: usize::MAX }
+    }
+}
 
 /// Who asks, and what a decision needs from outside.
 #[derive(Clone, Copy)]
@@ -42,6 +57,7 @@ pub struct Caller<'a> {
     pub access: &'a dyn Access,
     /// The Kafka cluster's id, and the group in which Confluent's instances meet.
     pub cluster: (&'a str, &'a str),
+    pub settings: Settings,
     pub now_ms: i64,
     /// The source of the ids of new associations.
     pub random: u128,
@@ -113,6 +129,9 @@ pub fn handle(state: &State, request: &Request, caller: Caller<'_>) -> Outcome {
         if call.records.iter().any(|record| record.bytes() > RECORD_BYTES_MAX) {
             return Err(too_large());
         }
+        if response.body.len() > RESPONSE_BYTES_MAX {
+            return Err(answer_too_large());
+        }
         Ok(response)
     });
     match response {
@@ -123,6 +142,10 @@ pub fn handle(state: &State, request: &Request, caller: Caller<'_>) -> Outcome {
             Outcome { response, records: call.records, warnings: call.warnings, is_partial: call.is_partial }
         }
     }
+}
+
+fn answer_too_large() -> Error {
+    Code::BodyTooLarge.with("The answer would have more than 32 MiB: ask for fewer, with offset and limit.")
 }
 
 fn too_large() -> Error {

@@ -208,7 +208,7 @@ fn write(
     if !call.state.has_context(context) {
         call.write(Record::context(context))?;
     }
-    call.write(Record::schema((subject, number), id, &candidate.content, false))?;
+    call.store(subject, Record::schema((subject, number), id, &candidate.content, false))?;
     let version = call.state.version(subject, number).expect("it was just written");
     Ok(Found { version: Arc::clone(version), is_identical: true })
 }

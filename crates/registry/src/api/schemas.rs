@@ -147,10 +147,10 @@ pub(super) fn list(call: &mut Call<'_>) -> Result<Response, Error> {
         });
     let entry = |version: &Arc<Version>| {
         let associations = associated.get(&*version.subject).into_iter().flatten();
-        Ok(call
-            .view(version, Shape::FULL)?
+        let related = Object::default()
             .with_all("aliases", aliases.get(&*version.subject).into_iter().flatten().copied())
-            .with_all("associations", associations.map(|association| association.to_json())))
+            .with_all("associations", associations.map(|association| association.to_json()));
+        Ok(call.view(version, Shape::FULL)?.merged(call.show(related)?))
     };
     let entries: Result<Vec<_>, Error> = call.page(versions, LISTED_MAX)?.into_iter().map(entry).collect();
     Ok(Response::ok(Json::array(entries?)))

@@ -45,7 +45,7 @@ pub(super) fn set_config(call: &mut Call<'_>) -> Result<Response, Error> {
     config.default_rule_set.iter().chain(&config.override_rule_set).try_for_each(RuleSet::check)?;
     name::check_scope(&scope)?;
     call.check_writable(&scope)?;
-    call.write(Record::config(&scope, &config))?;
+    call.store(&scope, Record::config(&scope, &config))?;
     Ok(Response::ok(config.write(Object::default(), Config::REQUESTED_LEVEL)))
 }
 
@@ -89,7 +89,7 @@ pub(super) fn set_mode(call: &mut Call<'_>) -> Result<Response, Error> {
             clear(call, &scope)?;
         }
     }
-    call.write(Record::mode(&scope, mode))?;
+    call.store(&scope, Record::mode(&scope, mode))?;
     Ok(show_mode(&requested))
 }
 

@@ -2,11 +2,14 @@
 
 use chronik_schema::Rendering;
 
+use super::answer_too_large;
 use super::call::Call;
-use crate::error::{Code, Error};
+use crate::error::Error;
 use crate::model::fields::Object;
 use crate::model::{Content, name};
 use crate::state::Version;
+
+const SHOWN_BYTES_MAX: usize = 32 << 20;
 
 /// The members that a response has besides the content and its GUID.
 #[derive(Clone, Copy)]
@@ -40,17 +43,13 @@ impl Call<'_> {
         Ok(self.parse(version)?.render(rendering)?)
     }
 
+    /// Counts a part of the response, as it is in memory. Parts that a request can multiply must be counted.
+    pub(super) fn show(&self, part: Object) -> Result<Object, Error> {
+        self.shown.set(self.shown.get() + part.memory());
+        if self.shown.get() > SHOWN_BYTES_MAX { Err(answer_too_large()) } else { Ok(part) }
+    }
+
     pub(super) fn view(&self, version: &Version, shape: Shape) -> Result<Object, Error> {
-        const SHOWN_BYTES_MAX: usize = 32 << 20;
-        let Content { text, metadata, rule_set, references, .. } = &*version.content;
-        let is_plain = metadata.is_none() && rule_set.is_none() && references.is_empty();
-        let bytes = if is_plain { text.len() } else { version.content.to_json().to_string().len() };
-        self.shown.set(self.shown.get() + bytes);
-        if self.shown.get() > SHOWN_BYTES_MAX {
-            return Err(
-                Code::BodyTooLarge.with("The answer would have more than 32 MiB of schemas: ask for fewer.")
-            );
-        }
         let qualified =
             self.parameter("referenceFormat").filter(|form| form.eq_ignore_ascii_case("qualified"));
         let qualified = qualified.map(|_| with_qualified_references(version));
@@ -61,13 +60,15 @@ impl Call<'_> {
             .with("version", shape.version.then_some(version.number.0))
             .with("id", shape.id.then_some(version.id.0))
             .with("guid", guid.to_string());
-        Ok(qualified
-            .as_ref()
-            .unwrap_or(&version.content)
-            .write(object)
-            .with("schema", self.rendered(version)?)
-            .with("ts", shape.status.then_some(version.timestamp_ms))
-            .with("deleted", shape.status.then_some(version.is_deleted)))
+        self.show(
+            qualified
+                .as_ref()
+                .unwrap_or(&version.content)
+                .write(object)
+                .with("schema", self.rendered(version)?)
+                .with("ts", shape.status.then_some(version.timestamp_ms))
+                .with("deleted", shape.status.then_some(version.is_deleted)),
+        )
     }
 }
 

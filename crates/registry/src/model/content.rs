@@ -118,6 +118,11 @@ impl Content {
         self.write(Object::default()).into()
     }
 
+    /// Returns whether there is nothing but the text.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.metadata.is_none() && self.rule_set.is_none() && self.references.is_empty()
+    }
+
     pub fn guid(&self) -> Guid {
         let mut md5 = Md5::new();
         md5.update(&self.text);

@@ -125,6 +125,17 @@ impl Object {
         self
     }
 
+    /// Estimates the bytes that the members take in memory.
+    pub(crate) fn memory(&self) -> usize {
+        self.0.iter().map(|(name, value)| name.len() + value.memory()).sum()
+    }
+
+    /// Adds the members of another object.
+    pub(crate) fn merged(mut self, other: Object) -> Object {
+        self.0.extend(other.0);
+        self
+    }
+
     /// Adds an array, unless it is empty.
     pub(crate) fn with_all<T: Into<Json>>(self, name: &str, items: impl IntoIterator<Item = T>) -> Object {
         let items: Vec<Json> = items.into_iter().map(Into::into).collect();

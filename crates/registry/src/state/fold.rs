@@ -8,6 +8,7 @@ use std::sync::Arc;
 use chronik_schema::Json;
 use smallvec::smallvec;
 
+use super::usage::Entry;
 use super::{State, Version, VersionKey};
 use crate::error::{Code, Error};
 use crate::model::fields::Fields;
@@ -133,13 +134,21 @@ impl State {
             Key::Config(scope) => {
                 let mut config = Config::default();
                 config.update(value, Config::STORED_LEVEL)?;
+                self.remove(&Key::Config(scope.clone()));
+                self.usage.add(Entry::config(&scope, &config));
                 self.configs.insert(scope, Arc::new(config));
             }
-            Key::Mode(scope) => drop(self.modes.insert(scope, Mode::parse(&value.required_text("mode")?)?)),
+            Key::Mode(scope) => {
+                if self.modes.insert(scope.clone(), Mode::parse(&value.required_text("mode")?)?).is_none() {
+                    self.usage.add(Entry::mode(&scope));
+                }
+            }
             Key::Context(context) => drop(self.contexts.insert(context)),
             Key::Association(key) => {
                 let mut association = Association::read(key.clone(), value, at_ms)?;
                 association.created_ms = self.associations.get(&key).map_or(at_ms, |known| known.created_ms);
+                self.remove(&Key::Association(key.clone()));
+                self.usage.add(Entry::association(&association));
                 self.associations.insert(key, Arc::new(association));
             }
             Key::Schema(..) | Key::Noop => {}
@@ -153,10 +162,22 @@ impl State {
             Key::Config(scope) if name::split(scope).1 == name::HIGHEST_ID => {
                 self.ids.entry(name::split(scope).0.to_owned()).or_default().kept = SchemaId::default();
             }
-            Key::Config(scope) => drop(self.configs.remove(scope)),
-            Key::Mode(scope) => drop(self.modes.remove(scope)),
+            Key::Config(scope) => {
+                if let Some(config) = self.configs.remove(scope) {
+                    self.usage.subtract(Entry::config(scope, &config));
+                }
+            }
+            Key::Mode(scope) => {
+                if self.modes.remove(scope).is_some() {
+                    self.usage.subtract(Entry::mode(scope));
+                }
+            }
             Key::Context(context) => drop(self.contexts.remove(context)),
-            Key::Association(key) => drop(self.associations.remove(key)),
+            Key::Association(key) => {
+                if let Some(association) = self.associations.remove(key) {
+                    self.usage.subtract(Entry::association(&association));
+                }
+            }
             Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::Noop => {}
         }
     }
@@ -213,6 +234,7 @@ impl State {
             None => drop(self.subjects.insert(Arc::clone(&version.subject), smallvec![Arc::clone(&version)])),
         }
         self.version_count += 1;
+        self.usage.add(Entry::version(&version));
         for target in targets(&version) {
             self.referrers.entry(target).or_default().insert((Arc::clone(&version.subject), version.number));
         }
@@ -237,6 +259,7 @@ impl State {
             self.subjects.remove(subject);
         }
         self.version_count -= 1;
+        self.usage.subtract(Entry::version(&version));
         for target in targets(&version) {
             let referrers = self.referrers.entry(target.clone()).or_default();
             referrers.remove(&(Arc::clone(&version.subject), number));

@@ -4,6 +4,7 @@
 //! applies its records to a copy while it goes on.
 
 mod fold;
+mod usage;
 
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use crate::model::{Association, AssociationKey, Config, Content, Guid, Mode, Sch
 use crate::record::{Key, Record};
 
 pub use fold::Decoded;
+use usage::Usage;
 
 /// A version of a subject.
 #[derive(Clone, Debug)]
@@ -73,12 +75,18 @@ pub struct State {
     /// The spellings of keys other than ours that have a record with a value.
     spellings: OrdMap<Key, Vec<String>>,
     version_count: usize,
+    usage: Usage,
 }
 
 impl State {
     /// Returns the number of subjects and of versions, including soft-deleted ones.
     pub fn counts(&self) -> (usize, usize) {
         (self.subjects.len(), self.version_count)
+    }
+
+    /// Returns the bytes that the subjects of a topic take, with their settings.
+    pub(crate) fn bytes_of(&self, topic: &str) -> usize {
+        self.usage.of(topic)
     }
 
     /// Returns the versions of a subject in ascending order, including soft-deleted ones.

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-use chronik_registry::api::{self, Access, Caller, Everything, Request, Response};
+use chronik_registry::api::{self, Access, Caller, Everything, Request, Response, Settings};
 use chronik_registry::{Record, State};
 use chronik_schema::Json;
 
@@ -11,6 +11,7 @@ use chronik_schema::Json;
 pub(crate) struct Registry {
     pub(crate) state: State,
     pub(crate) topic: Vec<Record>,
+    pub(crate) settings: Settings,
     /// How often a request may ask for the time before it is over; `None` for no limit.
     pub(crate) steps_max: Option<usize>,
 }
@@ -54,8 +55,14 @@ impl Registry {
         };
         let steps = Cell::new(0);
         let is_over = &|| self.steps_max.is_some_and(|max| steps.replace(steps.get() + 1) >= max);
-        let caller =
-            Caller { access, cluster: ("cluster", "schema-registry"), now_ms: 0, random: 7, is_over };
+        let caller = Caller {
+            access,
+            cluster: ("cluster", "schema-registry"),
+            settings: self.settings,
+            now_ms: 0,
+            random: 7,
+            is_over,
+        };
         let outcome = api::handle(&self.state, &request, caller);
         outcome.records.into_iter().for_each(|record| self.append(record));
         outcome.response

@@ -1,5 +1,8 @@
 //! Where the registry goes beyond Confluent's.
 
+use std::sync::Arc;
+
+use chronik_registry::validation::Parsed;
 use expect_test::expect;
 
 use crate::registry::{Registry, submission};
@@ -113,4 +116,58 @@ fn the_versions_that_a_request_visits_share_one_budget() {
     }
     assert_eq!(registry.register("a", &noted(0)), 1);
     assert_eq!(registry.topic.len(), 41);
+}
+
+/// Returns a registry whose subject `a` has small versions that all refer to one large schema.
+fn with_a_large_reference(versions: usize) -> Registry {
+    let mut registry = Registry::default();
+    registry.register(
+        "large",
+        &format!(r#"{{"type":"fixed","name":"L","size":1,"doc":"{}"}}"#, "x".repeat(900_000)),
+    );
+    registry.ask("PUT /config/a", r#"{"compatibility":"NONE"}"#);
+    for at in 0..versions {
+        let references = r#""references":[{"name":"L","subject":"large","version":1}]"#;
+        let body =
+            format!(r#"{{"schema":"[\"L\"]",{references},"metadata":{{"properties":{{"n":"{at}"}}}}}}"#);
+        registry.ask("POST /subjects/a/versions", &body);
+    }
+    assert_eq!(registry.state.versions("a").len(), versions);
+    registry
+}
+
+#[test]
+fn limits_count_a_schema_with_what_it_refers_to() {
+    let mut registry = with_a_large_reference(40);
+    assert!(registry.ask("GET /schemas", "").starts_with('['));
+    assert!(registry.ask("GET /schemas?format=resolved", "").contains("ask for fewer"));
+
+    let (state, mut parsed) = (&registry.state, Parsed::default());
+    let schema = Arc::new(state.parse(&state.versions("a")[0]).unwrap());
+    for version in state.versions("a") {
+        parsed.insert(state, version, Arc::clone(&schema));
+    }
+    assert!(Arc::strong_count(&schema) <= 10);
+}
+
+#[test]
+fn the_subjects_of_a_topic_share_a_limit_on_what_they_store() {
+    let mut registry = Registry::default();
+    registry.settings.topic_bytes_max = 25_000;
+    let padding = "x".repeat(10_000);
+    let large = format!(r#"{{"type":"int","note":"{padding}"}}"#);
+    let copy = |at: usize| format!(r#"{{"metadata":{{"properties":{{"n":"{at}"}}}}}}"#);
+    registry.register("a-value", &large);
+    assert!(registry.ask("POST /subjects/a-value/versions", &copy(1)).contains(r#""version":2"#));
+    for (line, body) in [
+        ("POST /subjects/a-value/versions", copy(2)),
+        ("POST /subjects/:.other:a-key/versions", submission(&large)),
+        ("PUT /config/:.other:a", format!(r#"{{"compatibilityGroup":"{padding}"}}"#)),
+    ] {
+        assert!(registry.ask(line, &body).contains("chronik.registry.max.bytes.per.topic"), "{line}");
+    }
+    registry.register("b-value", &large);
+    registry.ask("DELETE /subjects/a-value/versions/1", "");
+    registry.ask("DELETE /subjects/a-value/versions/1?permanent=true", "");
+    registry.register(":.other:a-key", &large);
 }

@@ -35,7 +35,7 @@ pub(crate) async fn answer(call: &Call<'_>, body: Vec<u8>) -> Result<Reply, Repl
     let path: Vec<&str> = call.head.uri.path().split('/').filter(|segment| !segment.is_empty()).collect();
     match (call.head.method.as_str(), &path[..]) {
         ("GET", ["brokers"]) => Ok(topics::brokers(call)),
-        ("GET", ["topics"]) => Ok(topics::list(call).await),
+        ("GET", ["topics"]) => topics::list(call).await,
         ("GET", ["topics", topic]) => topics::describe(call, topic, true).await,
         ("POST", ["topics", topic]) => v2::produce(call, topic, None, body).await,
         ("GET", ["topics", topic, "partitions"]) => topics::describe(call, topic, false).await,

@@ -23,6 +23,9 @@ const COUNT_MAX: i64 = 10_000;
 const FETCH_BYTES_MAX: usize = 1 << 20;
 /// A response ends with the record that makes it exceed this size.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
+/// The largest record that is shown, after decompression, and what each header adds to its size as JSON in memory.
+const RECORD_BYTES_MAX: usize = 16 << 20;
+const HEADER_BYTES: usize = 256;
 /// A response also ends once decoding has taken this long. A record of a few bytes can take milliseconds.
 const DECODING_TIME_MAX: Duration = Duration::from_millis(250);
 
@@ -59,6 +62,7 @@ fn query(call: &Call<'_>) -> Result<Query, Reply> {
 pub(super) async fn records(call: &Call<'_>, name: &str, index: &str) -> Result<Reply, Reply> {
     let topic = super::topic(call, name, Operation::Read)?;
     let (index, query) = (super::partition(&topic, index.parse().ok())?, query(call)?);
+    call.memory.resize(FETCH_BYTES_MAX)?;
     let fetched = call.client.read((&topic, index), query.from, FETCH_BYTES_MAX, query.is_committed).await;
     let fetched = fetched.map_err(|code| match code {
         ErrorCode::OffsetOutOfRange => Reply::error(
@@ -70,6 +74,7 @@ pub(super) async fn records(call: &Call<'_>, name: &str, index: &str) -> Result<
             format!("The partition cannot be read: {code}."),
         ),
     })?;
+    call.memory.resize(fetched.bytes)?;
     // A record may be newer than what this node has read of the registry. Without that, it is shown undecoded.
     let schemas =
         if query.decodes && fetched.bytes > 0 { call.client.schemas(true).await.ok() } else { None };
@@ -78,7 +83,8 @@ pub(super) async fn records(call: &Call<'_>, name: &str, index: &str) -> Result<
         for batch in fetched.batches() {
             let read = batch.for_each_record(|record| {
                 let is_late = || count > 0 && (meter.is_over() || meter.spent() > DECODING_TIME_MAX);
-                if next.is_some() || count == query.count || records.len() > RESPONSE_BYTES_MAX || is_late() {
+                let is_full = count == query.count || records.len() > RESPONSE_BYTES_MAX;
+                if next.is_some() || is_full || is_late() || is_too_large(&record) {
                     next = next.or(Some(record.offset));
                     return;
                 }
@@ -91,12 +97,25 @@ pub(super) async fn records(call: &Call<'_>, name: &str, index: &str) -> Result<
                 break;
             }
         }
+        if let (0, Some(offset)) = (count, next) {
+            let advice = format!("read it with a Kafka client, or go on from offset {}", offset.next());
+            return Err(Reply::error(
+                413,
+                format!("The record at offset {offset} has more than 16 MiB: {advice}."),
+            ));
+        }
         let (next, end) = (next.unwrap_or(fetched.next), fetched.high_watermark);
         let mut reply = Reply::json(&Json::Null);
         reply.body = format!(r#"{{"records":[{records}],"next_offset":{next},"high_watermark":{end}}}"#);
         Ok(reply)
     };
-    call.client.run(describe).await
+    call.respond(describe).await
+}
+
+fn is_too_large(record: &Record<'_>) -> bool {
+    let headers = record.headers.iter().flat_map(|header| [Some(header.key), header.value]);
+    let bytes: usize = headers.chain([record.key, record.value]).flatten().map(<[u8]>::len).sum();
+    bytes + HEADER_BYTES * record.headers.len() > RECORD_BYTES_MAX
 }
 
 fn to_json(record: &Record<'_>, topic: &str, decodes: bool, schemas: Option<&Schemas>) -> Json {

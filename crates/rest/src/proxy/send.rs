@@ -10,7 +10,7 @@ use chronik_broker::Meter;
 use chronik_client::records::Partitioner;
 use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_state::cluster::Topic;
-use chronik_types::{ErrorCode, Millis, Offset, PartitionIndex};
+use chronik_types::{ErrorCode, Millis, Name, Offset, PartitionIndex};
 use futures_util::future::join_all;
 
 use crate::Call;
@@ -23,6 +23,9 @@ const BATCH_BYTES_MAX: usize = 512 << 10;
 /// make both their size and the time for encoding them far larger than the body.
 const ENCODED_BYTES_MAX: usize = 16 << 20;
 
+/// What the response usually takes for each record.
+const OUTCOME_BYTES: usize = 256;
+
 /// Counts what encoding a request has cost so far.
 pub(super) struct Cost<'a> {
     bytes: usize,
@@ -34,10 +37,9 @@ impl<'a> Cost<'a> {
         Cost { bytes: 0, meter }
     }
 
-    /// Adds a record. An error fails the whole request.
-    pub(super) fn add(&mut self, record: Option<&Outgoing>) -> Result<(), Reply> {
-        let parts = record.into_iter().flat_map(|record| [&record.key, &record.value]).flatten();
-        self.bytes += parts.map(Vec::len).sum::<usize>();
+    /// Adds the size of a record, and of what the response says about it. An error fails the whole request.
+    pub(super) fn add(&mut self, bytes: usize) -> Result<(), Reply> {
+        self.bytes += bytes;
         if self.bytes > ENCODED_BYTES_MAX || self.meter.is_over() {
             return Err(Reply::error(
                 413,
@@ -56,8 +58,17 @@ pub(super) struct Outgoing {
     pub(super) headers: Vec<(String, Option<Vec<u8>>)>,
 }
 
+impl Outgoing {
+    /// Returns the size of its key, its value and its headers.
+    pub(super) fn bytes(&self) -> usize {
+        let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
+        let headers: usize = self.headers.iter().map(|(name, value)| name.len() + length(value)).sum();
+        length(&self.key) + length(&self.value) + headers
+    }
+}
+
 /// Where a record is, or the error and its explanation.
-pub(super) type Sent = Result<(PartitionIndex, Offset), (ErrorCode, String)>;
+pub(super) type Sent = Result<(PartitionIndex, Offset), (ErrorCode, Name)>;
 
 /// The batches of each partition, each with the positions of its records in the request.
 pub(super) struct Batches(BTreeMap<PartitionIndex, Vec<(Vec<usize>, Bytes)>>);
@@ -92,18 +103,22 @@ impl Batches {
         )
     }
 
+    /// Estimates the memory of the batches, and then of the response for their records.
+    pub(super) fn memory(&self) -> usize {
+        self.0
+            .values()
+            .flatten()
+            .map(|(positions, batch)| batch.len() + OUTCOME_BYTES * positions.len())
+            .sum()
+    }
+
     /// Returns the outcome for each record, in the request's order.
     pub(super) async fn send(self, call: &Call<'_>, topic: &Topic) -> Vec<Sent> {
         let partitions = self.0.into_iter().map(async |(index, batches)| {
             let (mut outcomes, mut last) = (Vec::new(), Ok(Offset::ZERO));
             for (positions, batch) in batches {
                 if last.is_ok() {
-                    last = call.client.append(topic, index, batch).await.map_err(|(code, message)| {
-                        (
-                            code,
-                            message.map_or_else(|| code.to_string(), |message| format!("{code}: {message}")),
-                        )
-                    });
+                    last = call.client.append(topic, index, batch).await.map_err(explained);
                 }
                 let sent = |delta: i64| last.clone().map(|first| (index, first.plus(delta)));
                 outcomes.extend(positions.into_iter().zip((0..).map(sent)));
@@ -114,4 +129,10 @@ impl Batches {
         outcomes.sort_by_key(|(position, _)| *position);
         outcomes.into_iter().map(|(_, sent)| sent).collect()
     }
+}
+
+/// Shortens the leader's message, which the response repeats for each record.
+fn explained((code, message): (ErrorCode, Option<Name>)) -> (ErrorCode, Name) {
+    let text = message.map_or_else(|| code.to_string(), |message| format!("{code}: {message:.300}"));
+    (code, text.into())
 }

@@ -1,6 +1,5 @@
 //! The listings of the cluster, its brokers and its topics.
 
-use chronik_broker::Meter;
 use chronik_schema::Json;
 use chronik_state::cluster::Topic;
 use chronik_types::acl::Operation;
@@ -18,22 +17,22 @@ pub(super) fn clusters(call: &Call<'_>) -> Reply {
     Reply::json(&Json::object([("kind", "KafkaClusterList".into()), ("data", Json::array([cluster]))]))
 }
 
-pub(super) async fn list(call: &Call<'_>) -> Reply {
+pub(super) async fn list(call: &Call<'_>) -> Result<Reply, Reply> {
     let client = call.client.clone();
-    call.client.run(move |_| Reply::json(&Json::array(client.topics().iter().map(|name| &**name)))).await
+    call.respond(move |_| Ok(Reply::json(&Json::array(client.topics().iter().map(|name| &**name))))).await
 }
 
 /// Describes a topic, or without `is_whole` only its partitions.
 pub(super) async fn describe(call: &Call<'_>, name: &str, is_whole: bool) -> Result<Reply, Reply> {
     let topic = super::topic(call, name, Operation::Describe)?;
-    let describe = move |_: &Meter<'_>| {
+    let describe = move || {
         if is_whole {
             Reply::json(&Json::object([("name", (*topic.name).into()), ("partitions", partitions(&topic))]))
         } else {
             Reply::json(&partitions(&topic))
         }
     };
-    Ok(call.client.run(describe).await)
+    call.respond(move |_| Ok(describe())).await
 }
 
 fn partitions(topic: &Topic) -> Json {

@@ -29,14 +29,21 @@ pub(super) async fn produce(
     let fixed = index.map(|index| super::partition(&topic, index.parse().ok())).transpose()?;
     let embedded = embedded_format(call)?;
     let body = super::text(body)?;
-    let body = call.client.run(move |_| Json::parse(&body)).await;
-    let body = body.map_err(|error| Reply::error(400, format!("The body is not JSON: {error}.")))?;
+    let memory = call.memory.clone();
+    let parse = move |_: &Meter<'_>| {
+        let json = Json::parse(&body)
+            .map_err(|error| Reply::error(400, format!("The body is not JSON: {error}.")))?;
+        memory.resize(json.memory()).map(|()| json)
+    };
+    let body = call.client.run(parse).await?;
     let key = encoding(call, embedded, &body, (name, Part::Key)).await?;
     let value = encoding(call, embedded, &body, (name, Part::Value)).await?;
     let ids = [&key, &value].map(|encoding| Json::from(encoding.version().map(|version| version.id.0)));
     let target = topic.clone();
+    let memory = call.memory.clone();
     let encode = move |meter: &Meter<'_>| {
-        records(&target, fixed, &body, [&key, &value], meter).map(|records| Batches::new(&target, &records))
+        let batches = Batches::new(&target, &records(&target, fixed, &body, [&key, &value], meter)?);
+        memory.resize(batches.memory()).map(|()| batches)
     };
     let sent = call.client.run(encode).await?.send(call, &topic).await;
     let [key_id, value_id] = ids;
@@ -129,7 +136,7 @@ fn records(
             value: encode(value, "value")?,
             headers: Vec::new(),
         };
-        cost.add(Some(&outgoing)).map(|()| outgoing)
+        cost.add(outgoing.bytes()).map(|()| outgoing)
     };
     records.iter().enumerate().map(one).collect()
 }

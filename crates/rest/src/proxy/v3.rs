@@ -33,8 +33,8 @@ const OF_A_PART: &[&str] = &[
     "message_indexes",
 ];
 
-/// A record that was encoded, and the members of its response that are known before it is sent.
-type Prepared = Result<Vec<(&'static str, Json)>, Reply>;
+/// A record that was encoded, and the members of its response that are known before it is sent, as a JSON object.
+type Prepared = Result<String, Reply>;
 
 fn invalid(message: impl Into<String>) -> Reply {
     Reply::error(400, message)
@@ -60,7 +60,12 @@ pub(super) async fn produce(
         return Err(Reply::error(415, "The Content-Type must be application/json."));
     }
     let body = super::text(body)?;
-    let records = call.client.run(move |_| parse(&body)).await?;
+    let memory = call.memory.clone();
+    let parse = move |_: &Meter<'_>| {
+        let records = parse(&body)?;
+        memory.resize(records.iter().map(Json::memory).sum()).map(|()| records)
+    };
+    let records = call.client.run(parse).await?;
     let mut schemas: Vec<(Wanted, Encoding)> = Vec::new();
     for (record, part) in records.iter().flat_map(|record| [(record, Part::Key), (record, Part::Value)]) {
         let Ok(Some(Err(wanted))) = encoding(record, (name, part)) else { continue };
@@ -72,14 +77,22 @@ pub(super) async fn produce(
         }
     }
     let target = topic.clone();
+    let memory = call.memory.clone();
     let encode = move |meter: &Meter<'_>| {
         let (mut outgoing, mut prepared, mut cost) = (Vec::new(), Vec::new(), Cost::new(meter));
         for record in &records {
             let one = prepare(&target, record, &schemas, &mut outgoing);
-            cost.add(outgoing.last().filter(|_| one.is_ok()))?;
+            cost.add(match &one {
+                Ok(members) => members.len() + outgoing.last().map_or(0, Outgoing::bytes),
+                Err(refusal) => refusal.body.len(),
+            })?;
             prepared.push(one);
         }
-        Ok::<_, Reply>((prepared, Batches::new(&target, &outgoing)))
+        let batches = Batches::new(&target, &outgoing);
+        let said =
+            prepared.iter().map(|one| one.as_ref().map_or_else(|refusal| refusal.body.len(), String::len));
+        memory.resize(batches.memory() + said.sum::<usize>())?;
+        Ok::<_, Reply>((prepared, batches))
     };
     let (prepared, batches) = call.client.run(encode).await?;
     let (sent, place) = (batches.send(call, &topic).await, (own.to_owned(), name.to_owned()));
@@ -195,7 +208,7 @@ fn prepare(
         key,
         value,
     });
-    Ok(members)
+    Ok(Json::object(members).to_string())
 }
 
 /// The status is that of the only record, and 200 for several.
@@ -205,7 +218,7 @@ fn respond((cluster, topic): &(String, String), prepared: Vec<Prepared>, sent: V
         let members = prepared?;
         let (index, offset) =
             sent.next().expect("each encoded record was sent").map_err(|(code, message)| {
-                Reply::error(if code.is_retriable() { 50003 } else { 400 }, message)
+                Reply::error(if code.is_retriable() { 50003 } else { 400 }, &*message)
             })?;
         let head = [
             ("error_code", 200.into()),
@@ -214,7 +227,10 @@ fn respond((cluster, topic): &(String, String), prepared: Vec<Prepared>, sent: V
             ("partition_id", index.0.into()),
             ("offset", offset.0.into()),
         ];
-        Ok(Reply::json(&Json::object(head.into_iter().chain(members))))
+        let mut reply = Reply::json(&Json::object(head));
+        reply.body.pop();
+        reply.body.extend([",", &members[1..]]);
+        Ok(reply)
     };
     let replies =
         prepared.into_iter().map(one).map(|reply: Result<_, Reply>| reply.unwrap_or_else(|error| error));

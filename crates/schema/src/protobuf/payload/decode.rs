@@ -7,18 +7,22 @@ use super::*;
 use crate::json::Members;
 use crate::protobuf::wire::{DEPTH_MAX, Raw, Reader, TOO_DEEP};
 
+/// What a result may take in memory, besides the strings that are copied from the payload.
+const RESULT_BYTES_MAX: usize = 64 << 20;
+/// What a value takes, roughly.
+const VALUE_BYTES: usize = 128;
+
 /// A field with its position in `MessageType::fields`.
 type Found<'a> = (usize, Raw<'a>);
 
 pub(super) fn decode(codec: &Codec, id: MessageId, payload: &[u8]) -> Result<Json, Fault> {
-    let name_bytes_left = (16 << 20) + 32 * payload.len();
-    Decoder { codec, name_bytes_left }.message(id, &[(0, Raw::Bytes(payload))], 1)
+    Decoder { codec, bytes_left: RESULT_BYTES_MAX }.message(id, &[(0, Raw::Bytes(payload))], 1)
 }
 
 struct Decoder<'a> {
     codec: &'a Codec,
     /// Names come from the schema, so two bytes of payload may print a very long one.
-    name_bytes_left: usize,
+    bytes_left: usize,
 }
 
 /// Returns the known fields of a message that may come in several parts, sorted by position.
@@ -34,6 +38,9 @@ fn read<'a>(message: &MessageType, parts: &[Found<'a>]) -> Result<Vec<Found<'a>>
                 && oneofs.get(&oneof).is_none_or(|(set, _)| *set != position)
             {
                 oneofs.insert(oneof, (position, found.len()));
+            }
+            if found.len() == RESULT_BYTES_MAX / VALUE_BYTES {
+                return Err("the JSON would be too large".into());
             }
             found.push((position, raw));
         }
@@ -59,8 +66,8 @@ fn last<'a>(values: &[Found<'a>]) -> Raw<'a> {
 
 impl Decoder<'_> {
     fn spend(&mut self, name: &str) -> Result<(), Fault> {
-        self.name_bytes_left =
-            self.name_bytes_left.checked_sub(name.len()).ok_or("the JSON would be too large")?;
+        self.bytes_left =
+            self.bytes_left.checked_sub(VALUE_BYTES + name.len()).ok_or("the JSON would be too large")?;
         Ok(())
     }
 
@@ -125,6 +132,7 @@ impl Decoder<'_> {
 
     /// Of several values, the last scalar counts, and messages are merged.
     fn single(&mut self, kind: Kind, values: &[Found<'_>], depth: usize) -> Result<Json, Fault> {
+        self.spend("")?;
         match kind {
             Kind::Scalar(scalar) => Ok(scalar::to_json(scalar, last(values))),
             Kind::Enum(index) => {
