@@ -50,7 +50,7 @@ pub use chronik_runtime::heavy::{Meter, Party};
 pub use client::{Identification, Peer};
 pub use connection::{CloseReason, Connection};
 pub use http_client::{HttpClient, ParsedVersion, Schemas};
-pub use login::Credentials;
+pub use login::{Credentials, LOGIN_MAX, LOGIN_REQUESTS_MAX};
 pub use node::{Inspection, Node, NodeOptions, in_force};
 pub use registry::RegistryAnswer;
 pub use replicas::unserved::Unserved;

@@ -31,8 +31,11 @@ use crate::provider_keys::ProviderKeys;
 /// The minimum interval between re-authentications, so that a client cannot keep the node busy with them.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
+/// How long a client has to authenticate.
+pub const LOGIN_MAX: Duration = Duration::from_secs(30);
+
 /// The most requests allowed before authentication, enough for a few ApiVersions retries.
-const REQUESTS_MAX: u32 = 10;
+pub const LOGIN_REQUESTS_MAX: u32 = 10;
 
 /// Authentication state shared by all connections.
 #[derive(Default)]
@@ -132,8 +135,8 @@ impl Login {
         let mut state = self.0.lock();
         if matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
             state.requests += u32::from(state.session.is_none());
-            if state.requests > REQUESTS_MAX {
-                return Err(format!("the client had not logged in after {REQUESTS_MAX} requests"));
+            if state.requests > LOGIN_REQUESTS_MAX {
+                return Err(format!("the client had not logged in after {LOGIN_REQUESTS_MAX} requests"));
             }
             return Ok(());
         }

@@ -89,6 +89,18 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
+    /// Returns whether the value of an HTTP `Host` header names this node. A page of another site can point its own name
+    /// at the node (DNS rebinding), but cannot change that header.
+    pub fn is_own_host(&self, host: &str) -> bool {
+        let name = match host.strip_prefix('[') {
+            Some(rest) => rest.split(']').next().unwrap_or_default(),
+            None => host.split(':').next().unwrap_or_default(),
+        };
+        let advertised = self.listeners.advertised_broker.iter().map(|listener| &*listener.host);
+        let mut names = self.console_hosts.iter().map(|host| &**host).chain(advertised).chain(["localhost"]);
+        name.parse::<std::net::IpAddr>().is_ok() || names.any(|known| known.eq_ignore_ascii_case(name))
+    }
+
     /// Reads the node's static configuration.
     ///
     /// # Errors

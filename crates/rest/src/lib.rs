@@ -14,16 +14,16 @@ mod reply;
 mod stream;
 
 use std::convert::Infallible;
-use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_broker::{HttpClient, Meter, Node, Peer};
+use chronik_broker::{HttpClient, LOGIN_MAX, Meter, Node, Peer};
 use chronik_config::RegistryConfig;
 use chronik_registry::Code;
 use chronik_registry::api::BODY_BYTES_MAX;
 use hyper::body::{Body, Incoming};
-use hyper::header;
+use hyper::header::{self, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -51,8 +51,6 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 pub struct Service {
     node: Arc<Node>,
     config: RegistryConfig,
-    /// Whether the port is bound to the loopback interface.
-    is_local: bool,
     memory: Memory,
     forwarded: Arc<Semaphore>,
 }
@@ -70,10 +68,8 @@ impl Service {
     /// Creates the service of a node, if that has `chronik.registry.listener`.
     pub fn new(node: &Arc<Node>) -> Option<Arc<Service>> {
         let config = node.options().registry.clone()?;
-        let host = &*config.address.0;
         Some(Arc::new(Service {
             node: Arc::clone(node),
-            is_local: host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback()),
             config,
             memory: Memory::default(),
             forwarded: Arc::new(Semaphore::new(FORWARDED_MAX)),
@@ -89,14 +85,24 @@ impl Service {
     ) {
         let session = &Arc::new(Session::new(&self.node, peer, until_authenticated));
         let answer = |request| async move {
-            Ok::<_, Infallible>(self.answer(session, request).await.unwrap_or_else(Reply::into_response))
+            let mut response = self.answer(session, request).await.unwrap_or_else(Reply::into_response);
+            if session.has_no_tries_left() {
+                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            }
+            Ok::<_, Infallible>(response)
         };
         let idle_max = self.node.config().network.idle_ms_max.map(Duration::from_millis);
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new()).header_read_timeout(idle_max).max_buf_size(HEAD_BYTES_MAX);
         // Otherwise a response is copied into a buffer that is not counted, and that the connection keeps.
         http.writev(true);
-        if let Err(error) = http.serve_connection(TokioIo::new(stream), service_fn(answer)).await {
+        let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service_fn(answer)));
+        let ended = match tokio::time::timeout(LOGIN_MAX, &mut connection).await {
+            Ok(ended) => ended,
+            Err(_) if session.is_authenticated() => connection.await,
+            Err(_) => return tracing::debug!("an HTTP client did not log in in time"),
+        };
+        if let Err(error) = ended {
             tracing::debug!(%error, "an HTTP connection ended");
         }
     }
@@ -107,9 +113,6 @@ impl Service {
         request: hyper::Request<Incoming>,
     ) -> Result<HttpResponse, Reply> {
         let (head, body) = request.into_parts();
-        if self.is_local {
-            session.check_host(&head)?;
-        }
         let call = Call::new(self, session.client(&head).await?, head);
         if stream::is_stream(&call.head, &body) {
             return Box::pin(stream::answer(self, session, call.client.party(), call.head, body)).await;

@@ -3,14 +3,16 @@
 //! If that listener has SASL, each request needs an `Authorization` header: `Basic` for PLAIN and SCRAM users,
 //! `Bearer` for OAUTHBEARER tokens. Otherwise the client is known by its certificate, or anonymous. A
 //! connection remembers its last header for a minute, because checking a SCRAM password takes milliseconds.
+//!
+//! As on that listener, a connection has 30 s and ten requests to log in. An anonymous client must use a name of this node.
 
-use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use chronik_broker::{Credentials, HttpClient, Identification, Node, Peer};
+use chronik_broker::{Credentials, HttpClient, Identification, LOGIN_REQUESTS_MAX, Node, Peer};
 use chronik_client::clock;
 use chronik_security::Principal;
 use hyper::header::{self, HeaderValue};
@@ -29,6 +31,8 @@ pub(crate) struct Session {
     connected: HttpClient,
     last_login: Mutex<Option<(HeaderValue, Instant, HttpClient)>>,
     until_authenticated: Mutex<Option<Box<dyn Send>>>,
+    /// How many requests were refused before their client was known.
+    refusals: AtomicU32,
 }
 
 impl Session {
@@ -43,42 +47,51 @@ impl Session {
             peer,
             last_login: Mutex::default(),
             until_authenticated: Mutex::new(Some(until_authenticated)),
+            refusals: AtomicU32::new(0),
         }
     }
 
-    /// Refuses a request to the loopback interface under a foreign name. A page of another site can send one
-    /// by pointing its name there (DNS rebinding), and would need no login.
-    pub(crate) fn check_host(&self, head: &Parts) -> Result<(), Reply> {
-        let host = head.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
-        let name = host.split(':').next().unwrap_or_default();
-        let mut names = self.node.options().console_hosts.iter().map(|name| &**name).chain(["localhost"]);
-        let is_own = host.starts_with('[')
-            || name.parse::<IpAddr>().is_ok()
-            || names.any(|own| own.eq_ignore_ascii_case(name));
-        if is_own || matches!(self.peer.identification, Identification::Sasl) {
-            return Ok(());
-        }
-        Err(Reply::error(
-            403,
-            format!("The host name {name} is not this node's: add it to chronik.console.hosts."),
-        ))
+    /// Returns whether the client needs no login, or has logged in once.
+    pub(crate) fn is_authenticated(&self) -> bool {
+        matches!(self.peer.identification, Identification::Known(_))
+            || self.until_authenticated.lock().is_none()
+    }
+
+    /// Returns whether the connection must be closed after this response.
+    pub(crate) fn has_no_tries_left(&self) -> bool {
+        self.refusals.load(Ordering::Relaxed) >= LOGIN_REQUESTS_MAX
     }
 
     /// Returns the client that sent a request.
     pub(crate) async fn client(&self, head: &Parts) -> Result<HttpClient, Reply> {
-        let client = match self.peer.identification {
-            Identification::Known(_) => self.connected.clone(),
-            Identification::Sasl => self.log_in(head).await.ok_or_else(|| {
-                let message =
-                    "Log in with the user and password (Basic) or the token (Bearer) of a Kafka client.";
-                Reply::error(401, message).with_header(
-                    header::WWW_AUTHENTICATE,
-                    HeaderValue::from_static("Basic realm=\"chronik\""),
-                )
-            })?,
+        let client = match &self.peer.identification {
+            Identification::Known(principal) if principal.is_named("User:ANONYMOUS") => {
+                self.check_host(head).map(|()| self.connected.clone())
+            }
+            Identification::Known(_) => Ok(self.connected.clone()),
+            Identification::Sasl => self.log_in(head).await.ok_or_else(challenge),
         };
-        self.until_authenticated.lock().take();
-        Ok(client.for_next_request())
+        let mut until_authenticated = self.until_authenticated.lock();
+        if client.is_ok() {
+            *until_authenticated = None;
+        } else if until_authenticated.is_some() || head.headers.contains_key(header::AUTHORIZATION) {
+            // Some clients send each request without credentials first. Once they have logged in, that is no try.
+            self.refusals.fetch_add(1, Ordering::Relaxed);
+        }
+        client.map(|client| client.for_next_request())
+    }
+
+    /// Refuses a request under a foreign name, which a page of another site can make a browser send.
+    fn check_host(&self, head: &Parts) -> Result<(), Reply> {
+        let Some(host) = head.headers.get(header::HOST) else { return Ok(()) };
+        let host = String::from_utf8_lossy(host.as_bytes());
+        if self.node.options().is_own_host(&host) {
+            return Ok(());
+        }
+        Err(Reply::error(
+            403,
+            format!("The host {host:.255} is not this node's: add its name to chronik.console.hosts."),
+        ))
     }
 
     async fn log_in(&self, head: &Parts) -> Option<HttpClient> {
@@ -102,6 +115,11 @@ impl Session {
         *self.last_login.lock() = Some((sent.clone(), until, client.clone()));
         Some(client)
     }
+}
+
+fn challenge() -> Reply {
+    Reply::error(401, "Log in with the user and password (Basic) or the token (Bearer) of a Kafka client.")
+        .with_header(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"chronik\""))
 }
 
 fn credentials(header: &str) -> Option<Credentials> {

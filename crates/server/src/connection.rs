@@ -17,7 +17,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_broker::{CloseReason, Connection, Node, Peer};
+use chronik_broker::{CloseReason, Connection, LOGIN_MAX, Node, Peer};
 use chronik_wire::frame::Splitter;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, Sleep};
@@ -39,9 +39,6 @@ const TIME_SLICE: Duration = Duration::from_millis(5);
 /// Permits to handle expensive requests. Like the processors, they are shared by all nodes of the process.
 static EXPENSIVE: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(2 * std::thread::available_parallelism().map_or(1, usize::from).max(2)));
-
-/// How long a client has to authenticate.
-pub(crate) const LOGIN_MAX: Duration = Duration::from_secs(30);
 
 /// A large request that delivers fewer than `STALL_BYTES` within this interval is stalled. Its connection is closed if
 /// others are waiting for memory.

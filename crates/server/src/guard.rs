@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow};
-use chronik_broker::Identification;
+use chronik_broker::{Identification, LOGIN_MAX};
 use chronik_client::connect::stores::Stores;
 use chronik_config::{Endpoint, ListenerSecurity, SecurityConfig, SecurityProtocol};
 use chronik_security::Principal;
@@ -13,7 +13,6 @@ use parking_lot::Mutex;
 use rustls::ServerConfig;
 use tokio::net::TcpStream;
 
-use super::connection::LOGIN_MAX;
 use super::material::Material;
 use super::transport::Tls;
 

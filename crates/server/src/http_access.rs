@@ -35,12 +35,10 @@ pub fn requires_certificate(config: &BrokerConfig, listener: &Endpoint) -> bool 
 
 /// Returns whether the request may see the metrics that name topics and groups.
 pub fn may_see_names(node: &Node, request: &Parts, from: IpAddr) -> bool {
-    let (options, config, name) = (node.options(), node.config(), host_name(request));
-    let advertised = options.listeners.advertised_broker.iter().map(|listener| &*listener.host);
-    let mut names = options.console_hosts.iter().map(|host| &**host).chain(advertised).chain(["localhost"]);
-    let is_own_name = name.parse::<IpAddr>().is_ok() || names.any(|known| known.eq_ignore_ascii_case(name));
+    let (options, config) = (node.options(), node.config());
     let authenticates =
         |listener: &Endpoint| listener.protocol.has_sasl() || requires_certificate(&config, listener);
     let is_restricted = options.authorizer.is_some() || options.listeners.broker.iter().any(authenticates);
-    is_own_name && (!is_restricted || options.metrics_networks.iter().any(|network| network.contains(from)))
+    options.is_own_host(host(request))
+        && (!is_restricted || options.metrics_networks.iter().any(|network| network.contains(from)))
 }

@@ -101,7 +101,7 @@ users: []
 acls: []
 
 console:
-  # Host names under which browsers reach port 9404. `kubectl port-forward` needs none.
+  # Host names under which browsers reach port 9404, or clients without a login the registry. `kubectl port-forward` needs none.
   hosts: []
   # Networks from which the console and `/logs` may be used, such as that of your ingress controller.
   networks: []

@@ -12,7 +12,7 @@ keys! { OWN, Broker;
     "chronik.metrics.kafka.names", Boolean = "false", Any, Low, ReadOnly, public, Acts,
         "Whether /metrics also exports the names of the Prometheus JMX exporter, which Kafka dashboards use.";
     "chronik.console.hosts", List = "", Texts, Medium, ReadOnly, public, Acts,
-        "Host names besides localhost that browsers and Prometheus use for the HTTP port, such as console.example.";
+        "Host names besides localhost under which the HTTP port and the registry are reached, such as console.example.";
     "chronik.console.networks", List = "", Texts, Medium, ReadOnly, public, Acts,
         "Addresses or networks (10.0.0.0/8) of other machines and of proxies that may use the console.";
     "chronik.metrics.networks", List = "", Texts, Medium, ReadOnly, public, Acts,

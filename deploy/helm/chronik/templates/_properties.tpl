@@ -104,6 +104,9 @@
 
 {{- if $v.registry.enabled }}
 {{- $_ := set $own "chronik.registry.listener" ":8081" }}
+{{- $service := printf "%s.%s" $name $root.Release.Namespace }}
+{{- $names := list $name $service (print $service ".svc") (print $name (trimPrefix (print $name "-nodes") $domain)) }}
+{{- $_ := set $own "chronik.console.hosts" (concat $v.console.hosts $names | join ",") }}
 {{- if $isBroker }}
 {{- $_ := set $own "chronik.registry.security.listener" "CLIENTS" }}
 {{- end }}
