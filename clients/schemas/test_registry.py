@@ -129,6 +129,43 @@ def test_mistakes_and_costly_requests_write_nothing(node):
     assert registry.ask("GET", f"/topics/{topic}/partitions/0/records?offset=0")["high_watermark"] == 0
 
 
+def test_a_member_of_another_type_is_converted_or_refused(node):
+    topic, registry = client.create_topic(node.bootstrap, "types"), Registry(node.registry)
+    v3 = f"/v3/clusters/{registry.ask('GET', '/v3/clusters')['data'][0]['cluster_id']}/topics/{topic}/records"
+    old, _ = (registry.register(f"{topic}-value", schema) for schema in ('"int"', '"long"'))
+    for named in {"schema_id": str(old)}, {"schema_version": "1"}:
+        record = {"partition_id": "0", "value": {**named, "data": 1}}
+        assert registry.ask("POST", v3, record)["value"]["schema_id"] == old
+    for name in "type", "subject", "subject_name_strategy", "schema", "schema_id", "schema_version":
+        status, refusal = registry.send("POST", v3, {"value": {name: [1], "data": 1}})
+        assert status == 400 and name in refusal["message"]
+
+    def v2(**named):
+        body = {**named, "records": [{"value": 1, "partition": "0"}]}
+        return registry.send("POST", f"/topics/{topic}", body, "application/vnd.kafka.avro.v2+json")
+
+    assert v2(value_schema_id=str(old))[1]["value_schema_id"] == old
+    assert [v2(value_schema_id=1.5, value_schema='"long"')[0], v2(value_schema={"type": "int"})[0]] == [422, 422]
+
+
+def test_batches_fit_the_topic_and_keys_get_the_proxys_bytes(node):
+    topic = client.create_topic(node.bootstrap, "small", config={"max.message.bytes": 20_000})
+    records = [f'{{"key": [1.10, 1e2], "value": [1.10, "{"x" * size}"]}}' for size in [1000, 30_000] + [1000] * 50]
+    answer = curl(f"{node.registry}/topics/{topic}", f'{{"records": [{",".join(records)}]}}',
+                  "application/vnd.kafka.json.v2+json")
+    assert [sent["offset"] for sent in json.loads(answer)["offsets"]] == [0, None, *range(1, 51)]
+    first = next(iter(client.read_messages(node.bootstrap, topic)))
+    assert (first.key(), first.value()[:6]) == (b"[1.1,100.0]", b"[1.10,")
+
+
+def test_an_extra_member_is_dropped_only_if_a_setting_says_so(node, servers):
+    lenient = servers.broker({"chronik.registry.produce.unknown.members": "drop"}).with_registry().start()
+    body = {"value_schema": ORDER, "records": [{"value": {**VALUE, "more": 1}}]}
+    for at, expected in (node, 422), (lenient, 200):
+        path = f"/topics/{client.create_topic(at.bootstrap, 'extra')}"
+        assert Registry(at.registry).send("POST", path, body, "application/vnd.kafka.avro.v2+json")[0] == expected
+
+
 def test_another_context_does_not_widen_what_a_topic_takes(node):
     topic = client.create_topic(node.bootstrap, "strict", config={"chronik.value.validation": "id"})
     registry = Registry(node.registry)

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_config::{Lookup, NoOverrides, TopicConfig};
 use chronik_registry::api::{Request, may_read};
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::{Code, Error, State, Version};
@@ -17,7 +18,7 @@ use chronik_runtime::topic_client::{Fetched, Read};
 use chronik_schema::Schema;
 use chronik_security::Principal;
 use chronik_security::sasl::Identity;
-use chronik_state::cluster::Topic;
+use chronik_state::cluster::{ConfigResource, Topic};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Name, NodeId, Offset, PartitionIndex};
 use chronik_wire::{ApiKey, Listener, RequestHeader, TopicKey};
@@ -28,6 +29,7 @@ use crate::context::services::Services;
 use crate::context::{HTTP, RequestContext};
 use crate::login::{self, Credentials};
 use crate::registry::{Registry, RegistryAnswer, Snapshot};
+use crate::replicas::settings::with_layers;
 
 /// The client id under which quotas apply.
 const CLIENT_ID: &str = "chronik-http";
@@ -220,6 +222,18 @@ impl HttpClient {
     pub fn topic(&self, name: &str, operation: Operation) -> Result<Topic, ErrorCode> {
         let image = self.services.cluster.image();
         self.context(ApiKey::Metadata).topic(&image.state, &TopicKey::Name(name.into()), operation).cloned()
+    }
+
+    /// Returns the size of the largest batch that a topic takes, as far as this node's configuration tells.
+    pub fn batch_bytes_max(&self, topic: &Topic) -> usize {
+        let cluster = &self.services.cluster;
+        let image = cluster.image();
+        let overrides = image.state.config(&ConfigResource::topic(topic.name.clone()));
+        let overrides: &dyn Lookup = overrides.map_or(&NoOverrides, |overrides| overrides);
+        let config = with_layers(&image, cluster.node_id(), &cluster.file, |layers| {
+            TopicConfig::resolve(overrides, layers)
+        });
+        config.max_message_bytes.min(config.segment_bytes) as usize
     }
 
     /// Returns how long the client must wait before it may produce, or with `reads` read, more bytes.

@@ -30,6 +30,8 @@ pub struct RegistryConfig {
     pub forward_authorization: Option<Secret>,
     /// `chronik.registry.forward.truststore.location`.
     pub forward_truststore: Option<Arc<str>>,
+    /// Whether `chronik.registry.produce.unknown.members` is `drop`.
+    pub drops_unknown_members: bool,
 }
 
 impl RegistryConfig {
@@ -48,6 +50,8 @@ impl RegistryConfig {
             forward_urls: forward_urls.iter().map(|url| forward_url(url)).collect::<Result<_, _>>()?,
             forward_authorization: file.get("chronik.registry.forward.authorization").map(Secret::new),
             forward_truststore: read.some_text("chronik.registry.forward.truststore.location")?,
+            drops_unknown_members: read.text("chronik.registry.produce.unknown.members")?.as_deref()
+                == Some("drop"),
         }))
     }
 

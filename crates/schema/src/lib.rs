@@ -15,10 +15,11 @@ mod protobuf;
 mod schema;
 mod verdict;
 
+pub use avro::respell_as_java;
 pub use json::Json;
 pub use json_schema::Allowance;
 pub use schema::{
     Checks, Dependency, Entity, EntityKind, Format, InvalidPayload, InvalidSchema, Policy, Rendering, Schema,
-    Tagged,
+    Tagged, UnknownMembers,
 };
 pub use verdict::{Hazard, Incompatibility};

@@ -63,6 +63,13 @@ pub enum Policy {
     Lenient,
 }
 
+/// What becomes of a member of a JSON object for which the Avro record has no field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnknownMembers {
+    Refuse,
+    Drop,
+}
+
 /// A form of a schema's text other than the stored one: the `format` parameter of the registry's API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rendering {
@@ -263,6 +270,21 @@ impl Schema {
 
     /// Appends the payload for a value in its format's JSON encoding to `out`.
     pub fn encode(&self, message: &[u32], value: &Json, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
-        each!(self, schema => schema.encode(message, value, out))
+        self.encode_with(message, value, UnknownMembers::Refuse, out)
+    }
+
+    /// Like [`Schema::encode`]. `unknown` applies to Avro.
+    pub fn encode_with(
+        &self,
+        message: &[u32],
+        value: &Json,
+        unknown: UnknownMembers,
+        out: &mut Vec<u8>,
+    ) -> Result<(), InvalidPayload> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.encode(value, unknown, out),
+            Parsed::Json(schema) => schema.encode(value, out),
+            Parsed::Protobuf(schema) => schema.encode(message, value, out),
+        }
     }
 }

@@ -29,6 +29,8 @@ keys! { REGISTRY, Broker;
         "The Authorization header of the writes that are forwarded to that leader.";
     "chronik.registry.forward.truststore.location", String = null, Any, Low, ReadOnly, public, Acts,
         "A file with the certificates to trust for that leader; unset trusts those of the system.";
+    "chronik.registry.produce.unknown.members", String = "refuse", OneOf(&["refuse", "drop"]), Low, ReadOnly, public, Acts,
+        "What producing over HTTP does with a member of a record, or of its Avro data, that has no meaning there.";
 }
 
 keys! { VALIDATION, Topic;

@@ -1,5 +1,6 @@
 //! Turns the JSON of a key or a value into its bytes, with a schema from the registry if it has one.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use base64::Engine;
@@ -8,7 +9,7 @@ use chronik_registry::api::Request;
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::model::{SchemaId, VersionNumber, name};
 use chronik_registry::{State, Version};
-use chronik_schema::{Format, Json, Schema};
+use chronik_schema::{Format, Json, Schema, UnknownMembers, respell_as_java};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::reply::Reply;
@@ -45,6 +46,16 @@ pub(super) fn format_named(name: &str) -> Option<Format> {
     Format::ALL.into_iter().find(|format| format_name(*format).eq_ignore_ascii_case(name))
 }
 
+/// Returns the JSON that is stored for `data`. The bytes of a key choose its partition, so its numbers are spelled as the
+/// proxy spells them. Those of a value keep all their digits.
+pub(super) fn stored_json(part: Part, data: &Json) -> Cow<'_, Json> {
+    let mut data = Cow::Borrowed(data);
+    if part == Part::Key {
+        respell_as_java(data.to_mut());
+    }
+    data
+}
+
 impl Encoding {
     pub(super) fn name(&self) -> &'static str {
         match self {
@@ -59,9 +70,24 @@ impl Encoding {
         if let Encoding::Schema(version, _) = self { Some(version) } else { None }
     }
 
+    fn stores_json(&self) -> bool {
+        match self {
+            Encoding::Binary | Encoding::String => false,
+            Encoding::Json => true,
+            Encoding::Schema(_, schema) => schema.format() == Format::Json,
+        }
+    }
+
     /// Returns the bytes of `data`; `None` for a null. `message` is the position of a Protobuf message in its file.
-    pub(super) fn encode(&self, data: Option<&Json>, message: &[u32]) -> Result<Option<Vec<u8>>, String> {
+    pub(super) fn encode(
+        &self,
+        part: Part,
+        data: Option<&Json>,
+        message: &[u32],
+        unknown: UnknownMembers,
+    ) -> Result<Option<Vec<u8>>, String> {
         let Some(data) = data.filter(|data| !data.is_null()) else { return Ok(None) };
+        let data = &*if self.stores_json() { stored_json(part, data) } else { Cow::Borrowed(data) };
         Ok(Some(match self {
             Encoding::Binary => data
                 .as_str()
@@ -72,7 +98,7 @@ impl Encoding {
             Encoding::Schema(version, schema) => {
                 let mut bytes = Vec::new();
                 Identifier::Id(version.id).write(schema.format(), message, &mut bytes);
-                let encoded = schema.encode(message, data, &mut bytes);
+                let encoded = schema.encode_with(message, data, unknown, &mut bytes);
                 encoded.map_err(|error| format!("it does not match schema {}: {error}", version.id))?;
                 bytes
             }

@@ -2,6 +2,7 @@
 //! clients of that proxy ask for first. There are no consumer instances: no request leaves state behind.
 
 mod encoding;
+mod members;
 mod read;
 mod send;
 mod topics;
@@ -9,7 +10,7 @@ mod v2;
 mod v3;
 
 use chronik_registry::Code;
-use chronik_schema::Json;
+use chronik_schema::UnknownMembers;
 use chronik_state::cluster::Topic;
 use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, PartitionIndex};
@@ -76,13 +77,8 @@ fn text(body: Vec<u8>) -> Result<String, Reply> {
     String::from_utf8(body).map_err(|_| Reply::error(400, "The body is not UTF-8."))
 }
 
-/// Refuses an object with other members than `known`. A misspelt `value` would otherwise write a tombstone.
-fn check_members(object: &Json, known: &[&str], status: i32) -> Result<(), Reply> {
-    let mut names = object.as_object().into_iter().flat_map(|members| members.keys());
-    match names.find(|name| !known.contains(&name.as_str())) {
-        Some(name) => Err(Reply::error(status, format!("'{name}' is none of {}.", known.join(", ")))),
-        None => Ok(()),
-    }
+fn unknown_members(call: &Call<'_>) -> UnknownMembers {
+    if call.service.config.drops_unknown_members { UnknownMembers::Drop } else { UnknownMembers::Refuse }
 }
 
 fn partition(topic: &Topic, index: Option<i64>) -> Result<PartitionIndex, Reply> {

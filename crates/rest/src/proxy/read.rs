@@ -14,7 +14,7 @@ use chronik_schema::{Json, Schema};
 use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, Offset};
 
-use super::encoding::format_name;
+use super::encoding::{format_name, stored_json};
 use crate::Call;
 use crate::reply::Reply;
 
@@ -135,7 +135,7 @@ fn to_json(record: &Record<'_>, topic: &str, decodes: bool, schemas: Option<&Sch
             let indexes = || ("message_indexes", Json::array(message.iter().map(|index| i64::from(*index))));
             Some(Json::object(members.into_iter().chain((!matches!(message[..], [] | [0])).then(indexes))))
         });
-        Some(with_schema.unwrap_or_else(|| without_schema(bytes, decodes)))
+        Some(with_schema.unwrap_or_else(|| without_schema(part, bytes, decodes)))
     };
     let headers = record.headers.iter().map(|header| {
         let name = String::from_utf8_lossy(header.key).into_owned();
@@ -156,11 +156,12 @@ fn to_json(record: &Record<'_>, topic: &str, decodes: bool, schemas: Option<&Sch
 }
 
 /// Shows bytes as JSON or as a string, if producing that would give the same bytes.
-fn without_schema(bytes: &[u8], decodes: bool) -> Json {
+fn without_schema(part: Part, bytes: &[u8], decodes: bool) -> Json {
     let is_text =
         |text: &&str| decodes && !text.chars().any(|char| char.is_control() && !char.is_whitespace());
-    let as_json =
-        |text: &str| Json::parse(text).ok().filter(|json| !json.is_null() && json.to_string() == text);
+    let as_json = |text: &str| {
+        Json::parse(text).ok().filter(|json| !json.is_null() && stored_json(part, json).to_string() == text)
+    };
     let (kind, data) = match str::from_utf8(bytes).ok().filter(is_text) {
         Some(text) => as_json(text).map_or_else(|| ("STRING", text.into()), |json| ("JSON", json)),
         None => ("BINARY", STANDARD.encode(bytes).into()),

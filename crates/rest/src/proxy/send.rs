@@ -1,12 +1,13 @@
 //! Sends the records of one request to their partitions.
 //!
 //! A key chooses its partition as in Kafka's Java client. The request's records without a key share a random
-//! one. Each partition gets its records in order, with acks=all; after a failure the rest is not sent.
+//! one. Each partition gets its records in order, with acks=all; after a failure the rest is not sent, unless
+//! a record was merely too large.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_broker::Meter;
+use chronik_broker::{HttpClient, Meter};
 use chronik_client::records::Partitioner;
 use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_state::cluster::Topic;
@@ -16,8 +17,11 @@ use futures_util::future::join_all;
 use crate::Call;
 use crate::reply::Reply;
 
-/// A batch ends before it would exceed this size, so that topics with Kafka's default limit take it.
+/// A batch ends before it would exceed this size, or what its topic takes.
 const BATCH_BYTES_MAX: usize = 512 << 10;
+/// The most that the framing adds to a record, and to each of its headers.
+const RECORD_OVERHEAD: usize = 36;
+const HEADER_OVERHEAD: usize = 10;
 
 /// What the records of one request may take once they are encoded. With its defaults or its alternatives, a schema can
 /// make both their size and the time for encoding them far larger than the body.
@@ -55,8 +59,11 @@ pub(super) struct Outgoing {
     pub(super) timestamp: Millis,
     pub(super) key: Option<Vec<u8>>,
     pub(super) value: Option<Vec<u8>>,
-    pub(super) headers: Vec<(String, Option<Vec<u8>>)>,
+    pub(super) headers: Vec<Header>,
 }
+
+/// The name and the value of a header.
+pub(super) type Header = (String, Option<Vec<u8>>);
 
 impl Outgoing {
     /// Returns the size of its key, its value and its headers.
@@ -75,19 +82,21 @@ pub(super) struct Batches(BTreeMap<PartitionIndex, Vec<(Vec<usize>, Bytes)>>);
 
 impl Batches {
     /// Assigns records to partitions and builds their batches. This may take long.
-    pub(super) fn new(topic: &Topic, records: &[Outgoing]) -> Batches {
+    pub(super) fn new(client: &HttpClient, topic: &Topic, records: &[Outgoing]) -> Batches {
+        // A topic that compresses makes random bytes a little longer.
+        let bytes_max = BATCH_BYTES_MAX.min(client.batch_bytes_max(topic) / 16 * 15);
         let count = topic.partitions.len() as i32;
         let (partitioner, keyless) = (Partitioner::new(count, None), rand::random_range(0..count));
         let mut builders = BTreeMap::<_, Vec<(Vec<usize>, BatchBuilder)>>::new();
-        for (position, Outgoing { partition, timestamp, key, value, headers }) in records.iter().enumerate() {
+        for (position, record) in records.iter().enumerate() {
+            let Outgoing { partition, timestamp, key, value, headers } = record;
             let (key, value) = (key.as_deref(), value.as_deref());
             let chosen = || PartitionIndex(key.map_or(keyless, |key| partitioner.partition(Some(key))));
             let batches = builders.entry(partition.unwrap_or_else(chosen)).or_default();
             let headers: Vec<_> =
                 headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref())).collect();
-            let parts = headers.iter().flat_map(|(name, value)| [Some(*name), *value]).chain([key, value]);
-            let bytes: usize = parts.flatten().map(<[u8]>::len).sum();
-            if batches.last().is_none_or(|(_, last)| last.size_uncompressed() + bytes > BATCH_BYTES_MAX) {
+            let bytes = record.bytes() + RECORD_OVERHEAD + HEADER_OVERHEAD * headers.len();
+            if batches.last().is_none_or(|(_, last)| last.size_uncompressed() + bytes > bytes_max) {
                 batches.push((Vec::new(), BatchBuilder::new(Compression::None)));
             }
             let (positions, builder) = batches.last_mut().expect("one was just added if there was none");
@@ -117,7 +126,10 @@ impl Batches {
         let partitions = self.0.into_iter().map(async |(index, batches)| {
             let (mut outcomes, mut last) = (Vec::new(), Ok(Offset::ZERO));
             for (positions, batch) in batches {
-                if last.is_ok() {
+                if matches!(
+                    last,
+                    Ok(_) | Err((ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge, _))
+                ) {
                     last = call.client.append(topic, index, batch).await.map_err(explained);
                 }
                 let sent = |delta: i64| last.clone().map(|first| (index, first.plus(delta)));

@@ -6,18 +6,26 @@
 use chronik_broker::Meter;
 use chronik_client::clock;
 use chronik_registry::framing::Part;
-use chronik_schema::Json;
+use chronik_schema::{Json, UnknownMembers};
 use chronik_state::cluster::Topic;
 use chronik_types::PartitionIndex;
 use chronik_types::acl::Operation;
 use hyper::header;
 
 use super::encoding::{Encoding, Wanted, format_named};
+use super::members::Members;
 use super::send::{Batches, Cost, Outgoing, Sent};
 use crate::Call;
 use crate::reply::Reply;
 
 const RECORDS_MAX: usize = 100_000;
+
+/// How all records of a request are encoded.
+struct Encodings {
+    key: Encoding,
+    value: Encoding,
+    unknown: UnknownMembers,
+}
 
 pub(super) async fn produce(
     call: &Call<'_>,
@@ -40,9 +48,12 @@ pub(super) async fn produce(
     let value = encoding(call, embedded, &body, (name, Part::Value)).await?;
     let ids = [&key, &value].map(|encoding| Json::from(encoding.version().map(|version| version.id.0)));
     let target = topic.clone();
+    let client = call.client.clone();
+    let unknown = super::unknown_members(call);
     let memory = call.memory.clone();
     let encode = move |meter: &Meter<'_>| {
-        let batches = Batches::new(&target, &records(&target, fixed, &body, [&key, &value], meter)?);
+        let encodings = Encodings { key, value, unknown };
+        let batches = Batches::new(&client, &target, &records(&target, fixed, &body, &encodings, meter)?);
         memory.resize(batches.memory()).map(|()| batches)
     };
     let sent = call.client.run(encode).await?.send(call, &topic).await;
@@ -86,8 +97,8 @@ async fn encoding(
         return Ok(if embedded == "json" { Encoding::Json } else { Encoding::Binary });
     };
     let name = part.name();
-    let text = body.get(&format!("{name}_schema")).and_then(Json::as_str).map(str::to_owned);
-    let id = body.get(&format!("{name}_schema_id")).and_then(Json::as_i64);
+    let text = Members::of_v2(body).text(&format!("{name}_schema"))?.map(str::to_owned);
+    let id = Members::of_v2(body).integer(&format!("{name}_schema_id"))?;
     if text.is_some() || id.is_some() {
         return Wanted { format: Some(format), subject: part.subject(topic), text, id, version: None }
             .resolve(call, part)
@@ -108,7 +119,7 @@ fn records(
     topic: &Topic,
     fixed: Option<PartitionIndex>,
     body: &Json,
-    [key, value]: [&Encoding; 2],
+    encodings: &Encodings,
     meter: &Meter<'_>,
 ) -> Result<Vec<Outgoing>, Reply> {
     let records = body.get("records").and_then(Json::as_array);
@@ -119,21 +130,25 @@ fn records(
         records.ok_or_else(|| Reply::error(422, "'records' must be an array of 1 to 100000 objects."))?;
     let (timestamp, mut cost) = (clock::now(), Cost::new(meter));
     let one = |(position, record): (usize, &Json)| {
-        super::check_members(record, &["key", "value", "partition"], 422)?;
-        let encode = |encoding: &Encoding, name| {
+        let record = Members::of_v2(record);
+        record.check(&["key", "value", "partition"], encodings.unknown)?;
+        let encode = |part: Part| {
+            let name = part.name();
             let refuse = |problem| {
                 Reply::error(42203, format!("The {name} of record {position} is invalid: {problem}."))
             };
-            encoding.encode(record.get(name), &[0]).map_err(refuse)
+            part.of(&encodings.key, &encodings.value)
+                .encode(part, record.get(name), &[0], encodings.unknown)
+                .map_err(refuse)
         };
-        let own = record.get("partition").filter(|index| !index.is_null());
+        let own = record.integer("partition")?;
         let partition =
-            fixed.map(Ok).or_else(|| own.map(|index| super::partition(topic, index.as_i64()))).transpose()?;
+            fixed.map(Ok).or_else(|| own.map(|index| super::partition(topic, Some(index)))).transpose()?;
         let outgoing = Outgoing {
             partition,
             timestamp,
-            key: encode(key, "key")?,
-            value: encode(value, "value")?,
+            key: encode(Part::Key)?,
+            value: encode(Part::Value)?,
             headers: Vec::new(),
         };
         cost.add(outgoing.bytes()).map(|()| outgoing)

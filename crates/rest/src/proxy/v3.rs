@@ -7,14 +7,15 @@
 use chronik_broker::Meter;
 use chronik_client::clock;
 use chronik_registry::framing::Part;
-use chronik_schema::Json;
+use chronik_schema::{Json, UnknownMembers};
 use chronik_state::cluster::Topic;
 use chronik_types::Millis;
 use chronik_types::acl::Operation;
 use hyper::header;
 
 use super::encoding::{Encoding, Wanted, format_named};
-use super::send::{Batches, Cost, Outgoing, Sent};
+use super::members::Members;
+use super::send::{Batches, Cost, Header, Outgoing, Sent};
 use crate::Call;
 use crate::reply::Reply;
 
@@ -66,9 +67,10 @@ pub(super) async fn produce(
         memory.resize(records.iter().map(Json::memory).sum()).map(|()| records)
     };
     let records = call.client.run(parse).await?;
+    let unknown = super::unknown_members(call);
     let mut schemas: Vec<(Wanted, Encoding)> = Vec::new();
     for (record, part) in records.iter().flat_map(|record| [(record, Part::Key), (record, Part::Value)]) {
-        let Ok(Some(Err(wanted))) = encoding(record, (name, part)) else { continue };
+        let Ok(Some(Err(wanted))) = encoding(record, (name, part), unknown) else { continue };
         if schemas.iter().all(|(known, _)| *known != wanted) {
             if schemas.len() == SCHEMAS_MAX {
                 return Err(invalid("A request may name at most 16 schemas."));
@@ -77,18 +79,19 @@ pub(super) async fn produce(
         }
     }
     let target = topic.clone();
+    let client = call.client.clone();
     let memory = call.memory.clone();
     let encode = move |meter: &Meter<'_>| {
         let (mut outgoing, mut prepared, mut cost) = (Vec::new(), Vec::new(), Cost::new(meter));
         for record in &records {
-            let one = prepare(&target, record, &schemas, &mut outgoing);
+            let one = prepare(&target, record, &schemas, unknown, &mut outgoing);
             cost.add(match &one {
                 Ok(members) => members.len() + outgoing.last().map_or(0, Outgoing::bytes),
                 Err(refusal) => refusal.body.len(),
             })?;
             prepared.push(one);
         }
-        let batches = Batches::new(&target, &outgoing);
+        let batches = Batches::new(&client, &target, &outgoing);
         let said =
             prepared.iter().map(|one| one.as_ref().map_or_else(|refusal| refusal.body.len(), String::len));
         memory.resize(batches.memory() + said.sum::<usize>())?;
@@ -114,11 +117,16 @@ fn parse(mut rest: &str) -> Result<Vec<Json>, Reply> {
 }
 
 /// Returns the encoding that a key or a value asks for, or its schema; `None` if the record has no such part.
-fn encoding(record: &Json, (topic, part): (&str, Part)) -> Result<Option<Result<Encoding, Wanted>>, Reply> {
-    let Some(described) = record.get(part.name()).filter(|part| !part.is_null()) else { return Ok(None) };
-    super::check_members(described, OF_A_PART, 400)?;
-    let text = |name| described.get(name).and_then(Json::as_str).map(str::to_owned);
-    let format = match text("type").as_deref() {
+fn encoding(
+    record: &Json,
+    (topic, part): (&str, Part),
+    unknown: UnknownMembers,
+) -> Result<Option<Result<Encoding, Wanted>>, Reply> {
+    let Some(described) = Members::of_v3(record).get(part.name()).map(Members::of_v3) else {
+        return Ok(None);
+    };
+    described.check(OF_A_PART, unknown)?;
+    let format = match described.text("type")? {
         Some("BINARY") => return Ok(Some(Ok(Encoding::Binary))),
         Some("STRING") => return Ok(Some(Ok(Encoding::String))),
         Some("JSON") => return Ok(Some(Ok(Encoding::Json))),
@@ -127,34 +135,37 @@ fn encoding(record: &Json, (topic, part): (&str, Part)) -> Result<Option<Result<
                 "The type '{other}' is none of BINARY, STRING, JSON, AVRO, PROTOBUF and JSONSCHEMA."
             ))
         })?),
-        None if described.as_object().is_none() => {
-            return Err(invalid(format!("'{}' must be an object with 'type' and 'data'.", part.name())));
-        }
         None => None,
     };
-    let number = |name| described.get(name).and_then(Json::as_i64);
-    let (subject, id) = (text("subject"), number("schema_id"));
+    let subject = described.text("subject")?;
+    let id = described.integer("schema_id")?;
     if subject.is_none()
         && id.is_none()
-        && text("subject_name_strategy").is_some_and(|name| name != "TOPIC_NAME")
+        && described.text("subject_name_strategy")?.is_some_and(|name| name != "TOPIC_NAME")
     {
         return Err(invalid(
             "Only the subject_name_strategy TOPIC_NAME is derived here: give 'subject' or 'schema_id'.",
         ));
     }
-    let subject = subject.unwrap_or_else(|| part.subject(topic));
-    Ok(Some(Err(Wanted { format, subject, text: text("schema"), id, version: number("schema_version") })))
+    Ok(Some(Err(Wanted {
+        format,
+        subject: subject.map_or_else(|| part.subject(topic), str::to_owned),
+        text: described.text("schema")?.map(str::to_owned),
+        id,
+        version: described.integer("schema_version")?,
+    })))
 }
 
 fn prepare(
     topic: &Topic,
     record: &Json,
     schemas: &[(Wanted, Encoding)],
+    unknown: UnknownMembers,
     outgoing: &mut Vec<Outgoing>,
 ) -> Prepared {
-    super::check_members(record, OF_A_RECORD, 400)?;
-    let given = |name| record.get(name).filter(|value| !value.is_null());
-    let timestamp = match given("timestamp") {
+    let given = Members::of_v3(record);
+    given.check(OF_A_RECORD, unknown)?;
+    let timestamp = match given.get("timestamp") {
         None => jiff::Timestamp::from_millisecond(clock::now().0).ok(),
         Some(time) => time.as_str().and_then(|text| text.parse().ok()),
     };
@@ -162,11 +173,11 @@ fn prepare(
         timestamp.ok_or_else(|| invalid("'timestamp' must be a time like 2026-01-31T12:00:00Z."))?;
     let mut members = vec![("timestamp", timestamp.to_string().into())];
     let mut encode = |part: Part| {
-        let Some(encoding) = encoding(record, (&topic.name, part))? else { return Ok(None) };
+        let Some(encoding) = encoding(record, (&topic.name, part), unknown)? else { return Ok(None) };
         let resolved =
             |wanted| schemas.iter().find(|(known, _)| *known == wanted).expect("it was resolved").1.clone();
         let encoding = encoding.unwrap_or_else(resolved);
-        let member = |name| record.get(part.name()).and_then(|part| part.get(name));
+        let member = |name| record.get(part.name()).and_then(|part| Members::of_v3(part).get(name));
         let index = |index: &Json| index.as_i64()?.try_into().ok();
         let message: Option<Vec<u32>> = member("message_indexes")
             .map_or(Some(vec![0]), |indexes| indexes.as_array()?.iter().map(index).collect());
@@ -174,7 +185,7 @@ fn prepare(
         let message =
             message.ok_or_else(|| invalid("'message_indexes' must be an array of numbers, such as [1]."))?;
         let bytes = encoding
-            .encode(member("data"), &message)
+            .encode(part, member("data"), &message, unknown)
             .map_err(|problem| invalid(format!("The {} is invalid: {problem}.", part.name())))?;
         let schema = encoding.version().into_iter().flat_map(|version| {
             [
@@ -191,24 +202,28 @@ fn prepare(
         Ok::<_, Reply>(bytes)
     };
     let (key, value) = (encode(Part::Key)?, encode(Part::Value)?);
-    let header = |header: &Json| {
-        Some((
-            header.get("name")?.as_str()?.to_owned(),
-            Encoding::Binary.encode(header.get("value"), &[]).ok()?,
-        ))
-    };
-    let headers =
-        given("headers").map_or(Some(Vec::new()), |headers| headers.as_array()?.iter().map(header).collect());
     outgoing.push(Outgoing {
-        partition: given("partition_id").map(|index| super::partition(topic, index.as_i64())).transpose()?,
+        partition: given
+            .integer("partition_id")?
+            .map(|index| super::partition(topic, Some(index)))
+            .transpose()?,
         timestamp: Millis(timestamp.as_millisecond()),
-        headers: headers.ok_or_else(|| {
-            invalid("'headers' must be an array of objects with 'name', and 'value' in base64.")
-        })?,
+        headers: given.get("headers").map_or(Ok(Vec::new()), |given| headers(given, unknown))?,
         key,
         value,
     });
     Ok(Json::object(members).to_string())
+}
+
+fn headers(given: &Json, unknown: UnknownMembers) -> Result<Vec<Header>, Reply> {
+    let malformed = || invalid("'headers' must be an array of objects with 'name', and 'value' in base64.");
+    let header = |header: Members<'_>| {
+        header.check(&["name", "value"], unknown)?;
+        let name = header.text("name")?.ok_or_else(malformed)?;
+        let value = Encoding::Binary.encode(Part::Value, header.get("value"), &[], unknown);
+        Ok((name.to_owned(), value.map_err(|_| malformed())?))
+    };
+    given.as_array().ok_or_else(malformed)?.iter().map(Members::of_v3).map(header).collect()
 }
 
 /// The status is that of the only record, and 200 for several.

@@ -1,8 +1,8 @@
 //! Encodes a JSON value as an Avro payload.
 //!
 //! It takes Avro's JSON encoding, and also what a person would write: a field that has a default may be left
-//! out, and a union's value needs no branch name if it fits exactly one branch. Unknown fields are refused,
-//! because a misspelled one would silently get its default.
+//! out, and a union's value needs no branch name if it fits exactly one branch. Unknown fields are refused
+//! unless the caller says otherwise, because a misspelled one would silently get its default.
 
 use super::Schema;
 use super::binary::Fault;
@@ -10,17 +10,22 @@ use super::name::clip;
 use super::number;
 use super::types::{Budget, Kind, Record, TypeId, Types};
 use crate::json::{DEPTH_MAX, Members};
-use crate::{InvalidPayload, Json};
+use crate::{InvalidPayload, Json, UnknownMembers};
 
 /// The most work for one value. Branches are tried one after the other, and defaults contain defaults.
 const STEPS_MAX: usize = 500_000;
 /// What a branch that does not fit costs, as the bytes that take as long to copy.
 const MISFIT_BYTES: usize = 512;
 
-pub(super) fn encode(schema: &Schema, value: &Json, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
+pub(super) fn encode(
+    schema: &Schema,
+    value: &Json,
+    unknown: UnknownMembers,
+    out: &mut Vec<u8>,
+) -> Result<(), InvalidPayload> {
     let start = out.len();
     let mut encoder =
-        Encoder { types: &schema.types, out, budget: Budget::new(STEPS_MAX), in_default: false };
+        Encoder { types: &schema.types, out, budget: Budget::new(STEPS_MAX), unknown, in_default: false };
     encoder.value(schema.root, value, 0).map_err(|fault| {
         out.truncate(start);
         fault.into()
@@ -31,6 +36,7 @@ struct Encoder<'a> {
     types: &'a Types,
     out: &'a mut Vec<u8>,
     budget: Budget,
+    unknown: UnknownMembers,
     /// In a default, a union's value is never wrapped, and belongs to the first branch that it fits.
     in_default: bool,
 }
@@ -139,7 +145,7 @@ impl Encoder<'_> {
     }
 
     fn record(&mut self, record: &Record, members: &Members, depth: usize) -> Result<(), Fault> {
-        if !self.in_default {
+        if !self.in_default && self.unknown == UnknownMembers::Refuse {
             for name in members.keys() {
                 self.spend(name.len())?;
                 if !record.fields.contains_key(name) {
@@ -180,10 +186,14 @@ impl Encoder<'_> {
         if let Some((label, inner)) = wrapper.and_then(Members::first) {
             self.spend(branches.len().saturating_mul(8 + label.len() / 4))?;
             if let Some(index) = branches.iter().position(|&branch| types[branch].label() == label) {
-                // A record or a map may have a single key that happens to name a branch.
-                return self
-                    .branch(index, branches[index], inner, depth)
-                    .or_else(|fault| self.unwrapped(id, branches, value, depth).map_err(|_| fault));
+                // A record or a map may have a single key that happens to name a branch. A record that dropped that
+                // key would hide the mistake.
+                return self.branch(index, branches[index], inner, depth).or_else(|fault| {
+                    let unknown = std::mem::replace(&mut self.unknown, UnknownMembers::Refuse);
+                    let written = self.unwrapped(id, branches, value, depth);
+                    self.unknown = unknown;
+                    written.map_err(|_| fault)
+                });
             }
         }
         self.unwrapped(id, branches, value, depth)

@@ -26,8 +26,10 @@ use self::print::Style;
 use self::types::{Kind, TypeId, Types};
 use crate::{
     Checks, Dependency, Hazard, Incompatibility, InvalidPayload, InvalidSchema, Json, Policy, Rendering,
-    Tagged,
+    Tagged, UnknownMembers,
 };
+
+pub use self::number::respell_as_java;
 
 #[derive(Debug)]
 pub(crate) struct Schema {
@@ -116,7 +118,12 @@ impl Schema {
         decode::decode(self, payload)
     }
 
-    pub(crate) fn encode(&self, _: &[u32], value: &Json, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
-        encode::encode(self, value, out)
+    pub(crate) fn encode(
+        &self,
+        value: &Json,
+        unknown: UnknownMembers,
+        out: &mut Vec<u8>,
+    ) -> Result<(), InvalidPayload> {
+        encode::encode(self, value, unknown, out)
     }
 }

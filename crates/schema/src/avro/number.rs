@@ -69,3 +69,17 @@ pub(super) fn respell(value: &mut Json) {
         _ => {}
     }
 }
+
+/// Turns a value into what a Java program writes that has read it with Jackson's defaults: `1.10` becomes `1.1`.
+pub fn respell_as_java(value: &mut Json) {
+    match value {
+        Json::Array(items) => items.iter_mut().for_each(respell_as_java),
+        Json::Object(members) => members.values_mut().for_each(respell_as_java),
+        scalar => {
+            respell(scalar);
+            if let Json::Number(text) = scalar {
+                *scalar = to_json(std::mem::take(text));
+            }
+        }
+    }
+}

@@ -128,12 +128,7 @@ impl Schema {
         Ok(value)
     }
 
-    pub(crate) fn encode(
-        &self,
-        _message: &[u32],
-        value: &Json,
-        out: &mut Vec<u8>,
-    ) -> Result<(), InvalidPayload> {
+    pub(crate) fn encode(&self, value: &Json, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
         let text = value.to_string();
         self.check(value, text.len(), &mut Allowance::default())?;
         out.extend_from_slice(text.as_bytes());

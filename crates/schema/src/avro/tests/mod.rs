@@ -8,7 +8,7 @@ mod texts;
 mod verdicts;
 
 use super::Schema;
-use crate::{Checks, InvalidSchema, Json};
+use crate::{Checks, InvalidSchema, Json, UnknownMembers};
 
 fn quoted(text: &str) -> String {
     text.replace('\'', "\"")

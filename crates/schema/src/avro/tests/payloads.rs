@@ -20,13 +20,17 @@ fn order() -> Schema {
 fn encodes_what_a_person_writes_and_decodes_as_java_does() {
     let (schema, mut payload, mut again) = (order(), Vec::new(), Vec::new());
     schema
-        .encode(&[], &json("{'id':'ÿ','lines':[{'ok':true,'note':'hi'},{'ok':false}]}"), &mut payload)
+        .encode(
+            &json("{'id':'ÿ','lines':[{'ok':true,'note':'hi'},{'ok':false}]}"),
+            UnknownMembers::Refuse,
+            &mut payload,
+        )
         .unwrap();
     assert_eq!(payload, b"\x04\x01\x02\x04hi\0\0\0\x04\x02\xff\x02\x02k\x02\0\0\xc0\x3f\0");
     assert_eq!(schema.validate(&[], &payload), Ok(()));
     let decoded = schema.decode(&[], &payload).unwrap();
     expect![[r#"{"lines":[{"ok":true,"note":{"string":"hi"}},{"ok":false,"note":null}],"id":{"bytes":"ÿ"},"sizes":{"k":{"float":1.5}}}"#]].assert_eq(&decoded.to_string());
-    schema.encode(&[], &decoded, &mut again).unwrap();
+    schema.encode(&decoded, UnknownMembers::Refuse, &mut again).unwrap();
     assert_eq!(again, payload);
 }
 
@@ -52,7 +56,7 @@ fn names_the_field_of_a_wrong_value() {
     "#]]
     .assert_eq(&lines(values.map(|value| {
         let mut out = vec![7];
-        let error = order().encode(&[], &json(value), &mut out).unwrap_err();
+        let error = order().encode(&json(value), UnknownMembers::Refuse, &mut out).unwrap_err();
         assert_eq!(out, [7], "a failure appends nothing");
         error.to_string()
     })));
