@@ -71,6 +71,9 @@ def test_records_decode_as_in_java_and_encode_again(ask, rng):
         while count:
             generator = Generator(rng)
             schema = generator.schema()
+            # For this schema alone, serializers do not use Avro's encoding.
+            if (schema.get("type") if isinstance(schema, dict) else schema) == "bytes":
+                continue
             with contextlib.suppress(TooDeep):
                 varied, plain = generator.payload(schema)
                 yield {"writer": json.dumps(schema), "payload": varied.hex(), "plain": plain.hex()}

@@ -9,8 +9,9 @@
 //! the message at each level of its file. A count of 0 stands for the first message.
 
 use std::fmt;
+use std::sync::Arc;
 
-use chronik_schema::{Format, InvalidPayload, Schema};
+use chronik_schema::{Format, InvalidPayload, Json, Schema};
 use smallvec::{SmallVec, smallvec};
 use uuid::Uuid;
 
@@ -108,6 +109,27 @@ pub struct Framed<'a> {
     rest: &'a [u8],
 }
 
+/// A key or a value as JSON.
+#[derive(Debug)]
+pub struct Reading {
+    pub data: Json,
+    /// The indexes of a Protobuf message.
+    pub message: Vec<u32>,
+    /// If the indexes may mean several messages that the payload fits, their names. `data` is read as the first.
+    pub possible_messages: Vec<Arc<str>>,
+}
+
+impl Reading {
+    /// Returns a sentence for people, if it is not certain which message this is.
+    pub fn doubt(&self) -> Option<String> {
+        let (shown, others) = self.possible_messages.split_first()?;
+        Some(format!(
+            "It is shown as {shown}, but may be {}: serializers count the messages beside a map or a group differently.",
+            others.join(" or ")
+        ))
+    }
+}
+
 impl<'a> Framed<'a> {
     /// Finds the identifier of a record's key or value: in its header, or else at its start.
     pub fn of(
@@ -126,6 +148,18 @@ impl<'a> Framed<'a> {
                 Identifier::read(bytes).map(|(identifier, rest)| Framed { identifier, in_header: None, rest })
             }
         }
+    }
+
+    /// Decodes the payload.
+    pub fn decode(&self, schema: &Schema) -> Result<Reading, InvalidPayload> {
+        self.read_with(schema, |schema, message, payload| {
+            let data = schema.decode(message, payload)?;
+            Ok(Reading {
+                data,
+                message: message.to_vec(),
+                possible_messages: schema.readings(message, payload),
+            })
+        })
     }
 
     /// Calls `read` ([`Schema::validate`] or [`Schema::decode`]) with the message's indexes and the payload.

@@ -1,6 +1,7 @@
 //! A parsed schema of any format, and what can be done with it.
 
 use std::fmt;
+use std::sync::Arc;
 
 use crate::{Hazard, Incompatibility, Json, avro, json_schema, protobuf};
 
@@ -266,6 +267,18 @@ impl Schema {
     /// Decodes a payload into its format's JSON encoding.
     pub fn decode(&self, message: &[u32], payload: &[u8]) -> Result<Json, InvalidPayload> {
         each!(self, schema => schema.decode(message, payload))
+    }
+
+    /// Returns the Protobuf messages that a payload fits equally well, the one that [`Schema::decode`] takes first.
+    /// Empty if there is no doubt.
+    ///
+    /// Some writers count the entry type of a map among the nested messages and others do not, so indexes can have
+    /// several readings.
+    pub fn readings(&self, message: &[u32], payload: &[u8]) -> Vec<Arc<str>> {
+        match &self.0 {
+            Parsed::Protobuf(schema) => schema.readings(message, payload),
+            _ => Vec::new(),
+        }
     }
 
     /// Appends the payload for a value in its format's JSON encoding to `out`.

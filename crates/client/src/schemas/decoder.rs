@@ -18,6 +18,8 @@ const MISSES_MAX: usize = 100;
 pub struct Decoded {
     pub identifier: Identifier,
     pub data: Json,
+    /// Why the data may be shown as the wrong Protobuf message.
+    pub doubt: Option<String>,
 }
 
 /// The schemas that records have named so far.
@@ -60,7 +62,11 @@ impl Decoder {
     ) -> Result<Option<Decoded>> {
         let Some(framed) = framed(record, place.1) else { return Ok(None) };
         let schema = self.schema(registry, place, framed.identifier)?;
-        let data = schema.and_then(|schema| framed.read_with(schema, Schema::decode).ok());
-        Ok(data.map(|data| Decoded { identifier: framed.identifier, data }))
+        let reading = schema.and_then(|schema| framed.decode(schema).ok());
+        Ok(reading.map(|reading| Decoded {
+            identifier: framed.identifier,
+            doubt: reading.doubt(),
+            data: reading.data,
+        }))
     }
 }

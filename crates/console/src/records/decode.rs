@@ -11,8 +11,7 @@ use chronik_client::records::InternalRecord;
 use chronik_client::schemas::framed;
 use chronik_log::batch::Record;
 use chronik_registry::Version;
-use chronik_registry::framing::{Framed, Identifier, Part};
-use chronik_schema::Schema;
+use chronik_registry::framing::{Framed, Identifier, Part, Reading};
 
 use super::format::Format;
 use crate::registry::Registry;
@@ -26,7 +25,7 @@ const LIKELY_ID_MAX: i32 = 1_000_000;
 pub(crate) struct Decoded {
     pub content: Content,
     pub basis: Basis,
-    /// Why it was not decoded as its first bytes suggest, or as the visitor has asked.
+    /// Why it was not decoded as its first bytes suggest, or as the visitor has asked, or why the result is in doubt.
     pub note: Option<String>,
     /// Its size in the record.
     pub bytes: usize,
@@ -126,7 +125,10 @@ impl<'a> Decoder<'a> {
             match (format, internal, framed(record, part)) {
                 (Format::Auto, Some(internal), _) => text(internal, Basis::Internal),
                 (Format::Auto, None, Some(framed)) => match self.with_schema(part, &framed) {
-                    Ok((json, version)) => text(json, Basis::Schema(version)),
+                    Ok((reading, version)) => Decoded {
+                        note: reading.doubt(),
+                        ..text(reading.data.to_string(), Basis::Schema(version))
+                    },
                     Err(note) => Decoded { note, ..plain() },
                 },
                 _ => plain(),
@@ -135,7 +137,11 @@ impl<'a> Decoder<'a> {
     }
 
     /// Returns the JSON and its schema, or else a note if the bytes probably do name a schema.
-    fn with_schema(&self, part: Part, framed: &Framed<'_>) -> Result<(String, Arc<Version>), Option<String>> {
+    fn with_schema(
+        &self,
+        part: Part,
+        framed: &Framed<'_>,
+    ) -> Result<(Reading, Arc<Version>), Option<String>> {
         let identifier = framed.identifier;
         let is_likely = match identifier {
             // Every small 64-bit number begins like this.
@@ -151,8 +157,8 @@ impl<'a> Decoder<'a> {
         let (version, schema) = schemas
             .of_record((self.topic, part), identifier)
             .ok_or_else(|| is_likely.then(|| note("the registry has no such schema that you may read")))?;
-        match framed.read_with(&schema, Schema::decode) {
-            Ok(json) => Ok((json.to_string(), version)),
+        match framed.decode(&schema) {
+            Ok(reading) => Ok((reading, version)),
             Err(error) => Err(Some(note(&format!("it does not match that schema: {error}")))),
         }
     }

@@ -9,8 +9,8 @@ use base64::engine::general_purpose::STANDARD;
 use chronik_broker::{Meter, Schemas};
 use chronik_client::schemas::framed;
 use chronik_log::batch::Record;
-use chronik_registry::framing::Part;
-use chronik_schema::{Json, Schema};
+use chronik_registry::framing::{Part, Reading};
+use chronik_schema::Json;
 use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, Offset};
 
@@ -123,17 +123,18 @@ fn to_json(record: &Record<'_>, topic: &str, decodes: bool, schemas: Option<&Sch
         let bytes = part.of(record.key, record.value)?;
         let with_schema = framed(record, part).and_then(|framed| {
             let (version, schema) = schemas?.of_record((topic, part), framed.identifier)?;
-            let decode = |schema: &Schema, message: &[u32], payload: &[u8]| {
-                Ok((schema.decode(message, payload)?, message.to_vec()))
-            };
-            let (data, message) = framed.read_with(&schema, decode).ok()?;
+            let Reading { data, message, possible_messages } = framed.decode(&schema).ok()?;
             let members = [
                 ("type", format_name(schema.format()).into()),
                 ("schema_id", version.id.0.into()),
                 ("data", data),
             ];
             let indexes = || ("message_indexes", Json::array(message.iter().map(|index| i64::from(*index))));
-            Some(Json::object(members.into_iter().chain((!matches!(message[..], [] | [0])).then(indexes))))
+            let indexes = (!matches!(message[..], [] | [0])).then(indexes);
+            let doubt = || ("possible_messages", Json::array(possible_messages.iter().map(|name| &**name)));
+            Some(Json::object(
+                members.into_iter().chain(indexes).chain((!possible_messages.is_empty()).then(doubt)),
+            ))
         });
         Some(with_schema.unwrap_or_else(|| without_schema(part, bytes, decodes)))
     };

@@ -32,6 +32,8 @@ const OF_A_PART: &[&str] = &[
     "schema_id",
     "schema_version",
     "message_indexes",
+    // A read returns it, and what was read can be produced again.
+    "possible_messages",
 ];
 
 /// A record that was encoded, and the members of its response that are known before it is sent, as a JSON object.

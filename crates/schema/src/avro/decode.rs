@@ -19,11 +19,18 @@ const STEPS_MAX: usize = 200_000;
 const REAL_BYTES: usize = 64;
 
 pub(super) fn decode(schema: &Schema, payload: &[u8]) -> Result<Json, InvalidPayload> {
+    if schema.is_bare_bytes() {
+        return Ok(latin1(payload));
+    }
     let steps = payload.len().saturating_mul(STEPS_PER_BYTE).saturating_add(STEPS_BASE).min(STEPS_MAX);
     let mut decoder = Decoder { types: &schema.types, input: Input(payload), budget: Budget::new(steps) };
     let value = decoder.value(schema.root, 0)?;
     decoder.input.end()?;
     Ok(value)
+}
+
+fn latin1(bytes: &[u8]) -> Json {
+    Json::String(bytes.iter().copied().map(char::from).collect())
 }
 
 struct Decoder<'a> {
@@ -52,7 +59,6 @@ impl Decoder<'_> {
 
     fn value(&mut self, id: TypeId, depth: usize) -> Result<Json, Fault> {
         self.spend(0)?;
-        let latin1 = |bytes: &[u8]| Json::String(bytes.iter().copied().map(char::from).collect());
         Ok(match self.types.kind(id) {
             Kind::Null => Json::Null,
             Kind::Boolean => self.input.boolean()?.into(),

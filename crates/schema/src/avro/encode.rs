@@ -23,6 +23,10 @@ pub(super) fn encode(
     unknown: UnknownMembers,
     out: &mut Vec<u8>,
 ) -> Result<(), InvalidPayload> {
+    if let Some(bytes) = value.as_str().filter(|_| schema.is_bare_bytes()).and_then(latin1) {
+        out.extend(bytes);
+        return Ok(());
+    }
     let start = out.len();
     let mut encoder =
         Encoder { types: &schema.types, out, budget: Budget::new(STEPS_MAX), unknown, in_default: false };
@@ -30,6 +34,10 @@ pub(super) fn encode(
         out.truncate(start);
         fault.into()
     })
+}
+
+fn latin1(text: &str) -> Option<Vec<u8>> {
+    text.chars().map(|char| u8::try_from(char).ok()).collect()
 }
 
 struct Encoder<'a> {
@@ -84,7 +92,6 @@ impl Encoder<'_> {
     }
 
     fn scalar(&mut self, kind: &Kind, value: &Json) -> Option<()> {
-        let latin1 = |text: &str| text.chars().map(|c| u8::try_from(c).ok()).collect::<Option<Vec<_>>>();
         let real = match value {
             Json::Number(text) => Some(text.as_str()),
             other => other.as_str().filter(|text| matches!(*text, "NaN" | "Infinity" | "-Infinity")),

@@ -110,8 +110,13 @@ impl Schema {
         print::print(&tags::edit(&self.types, add, remove)?, self.root, Style::Stored)
     }
 
+    /// Returns whether a payload is the value itself: for the schema `bytes`, serializers write no length.
+    fn is_bare_bytes(&self) -> bool {
+        matches!(self.types.kind(self.root), Kind::Bytes)
+    }
+
     pub(crate) fn validate(&self, _: &[u32], payload: &[u8]) -> Result<(), InvalidPayload> {
-        validate::validate(self, payload)
+        if self.is_bare_bytes() { Ok(()) } else { validate::validate(self, payload) }
     }
 
     pub(crate) fn decode(&self, _: &[u32], payload: &[u8]) -> Result<Json, InvalidPayload> {

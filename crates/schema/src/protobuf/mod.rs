@@ -17,7 +17,7 @@ mod tags;
 mod tests;
 mod wire;
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_PAD_INDIFFERENT};
@@ -146,6 +146,10 @@ impl Schema {
 
     pub(crate) fn decode(&self, message: &[u32], payload: &[u8]) -> Result<Json, InvalidPayload> {
         self.codec().decode(message, payload)
+    }
+
+    pub(crate) fn readings(&self, message: &[u32], payload: &[u8]) -> Vec<Arc<str>> {
+        self.codec().readings(message, payload)
     }
 
     pub(crate) fn encode(

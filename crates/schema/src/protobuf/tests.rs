@@ -342,6 +342,27 @@ fn nested_messages_may_be_counted_with_or_without_map_entries() {
     assert_eq!(decode(&descriptor, 1, b"\x08\x01"), r#"{"a":1}"#);
 }
 
+#[test]
+fn an_index_with_two_readings_is_reported() {
+    let nested = "message Paid { int64 cents = 1; } message Refunded { int64 days = 1; }";
+    let readings = |field, index| {
+        proto3(&format!("message E {{ {field} {nested} }}")).readings(&[0, index], b"\x08\x05").join(" ")
+    };
+    assert_eq!(readings("map<string, string> tags = 1;", 1), "E.Refunded E.Paid");
+    assert_eq!(readings("map<string, string> tags = 1;", 2), "");
+    assert_eq!(readings("string tag = 1;", 1), "");
+}
+
+#[test]
+fn a_group_is_valid_in_the_text_that_is_stored_for_its_descriptor() {
+    let stored = "message M { optional .M.Part part = 1; message Part { optional int32 a = 2; } }";
+    let payload = b"\x0b\x10\x01\x0c";
+    assert_eq!(parse(stored).unwrap().decode(&[0], payload).unwrap().to_string(), r#"{"part":{"a":1}}"#);
+    assert!(proto3(stored).validate(&[0], payload).is_err(), "proto3 has no groups");
+    let text = parse("message M { optional group G = 1 {} message A { optional int32 a = 1; } }").unwrap();
+    assert_eq!(text.decode(&[0, 1], b"\x08\x01").unwrap().to_string(), r#"{"a":1}"#);
+}
+
 /// Returns `depth` messages, each in field `number` of the next.
 fn nest(number: u32, depth: usize) -> Vec<u8> {
     (0..depth).fold(Vec::new(), |inner, _| {

@@ -2,6 +2,8 @@
 //!
 //! The registry is not contacted before a record seems to name a schema, and a cluster without one is no error.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 use chronik_client::schemas::{Decoded, Decoder, Registry, framed};
 use chronik_client::text::format_error;
@@ -18,6 +20,8 @@ pub struct Decoding<'a> {
     registry: Option<Registry>,
     has_looked: bool,
     decoder: Decoder,
+    /// What has been warned of.
+    doubts: BTreeSet<String>,
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to `unwrap_or_else`")]
@@ -28,7 +32,13 @@ fn warn<T>(error: anyhow::Error) -> Option<T> {
 
 impl<'a> Decoding<'a> {
     pub fn new(arguments: &'a Arguments) -> Decoding<'a> {
-        Decoding { arguments, registry: None, has_looked: arguments.raw, decoder: Decoder::default() }
+        Decoding {
+            arguments,
+            registry: None,
+            has_looked: arguments.raw,
+            decoder: Decoder::default(),
+            doubts: BTreeSet::new(),
+        }
     }
 
     fn decode(&mut self, topic: &str, part: Part, record: &Record<'_>) -> Option<Decoded> {
@@ -36,7 +46,17 @@ impl<'a> Decoding<'a> {
             self.has_looked = true;
             self.registry = self.arguments.location.find(&self.arguments.connect).unwrap_or_else(warn);
         }
-        self.decoder.decode(self.registry.as_mut()?, (topic, part), record).unwrap_or_else(warn)
+        let decoded =
+            self.decoder.decode(self.registry.as_mut()?, (topic, part), record).unwrap_or_else(warn)?;
+        if let Some(doubt) = decoded.doubt.as_ref().filter(|doubt| self.doubts.insert((*doubt).clone())) {
+            eprintln!(
+                "warning: the {} at offset {}, and others like it: {}",
+                part.name(),
+                record.offset,
+                printable(doubt)
+            );
+        }
+        Some(decoded)
     }
 
     /// Prints a record, unless `--key` or `--grep` leave it out. Returns whether it was printed.

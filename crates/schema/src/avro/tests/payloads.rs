@@ -90,3 +90,14 @@ fn names_the_field_of_a_wrong_payload() {
         error.to_string()
     })));
 }
+
+#[test]
+fn the_schema_bytes_has_no_length() {
+    for text in [r#""bytes""#, r#"{"type":"bytes","logicalType":"decimal","precision":9}"#] {
+        let schema = crate::Schema::parse(crate::Format::Avro, text, &[], crate::Checks::New).unwrap();
+        assert_eq!(schema.validate(&[], b"hello"), Ok(()));
+        let mut encoded = Vec::new();
+        schema.encode(&[], &schema.decode(&[], b"\x02\xff").unwrap(), &mut encoded).unwrap();
+        assert_eq!(encoded, b"\x02\xff");
+    }
+}

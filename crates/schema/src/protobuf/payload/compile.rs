@@ -83,11 +83,14 @@ impl<'a> Compiler<'a> {
             fields.extend(declared.iter().filter_map(|field| self.field(field, syntax, oneof)));
             fields.extend(groups.iter().filter_map(|group| self.group(group, syntax, oneof)));
         }
+        let groups =
+            message.groups.len() + message.oneofs.iter().map(|oneof| oneof.groups.len()).sum::<usize>();
         MessageType {
             well_known: well_known(&message.full_name),
             is_map_entry: self.types.map_entries.contains_key(&*message.full_name),
             nested: self.ids(&message.messages),
-            hidden_entries: message.fields.iter().filter(|field| matches!(field.kind, Type::Map(..))).count(),
+            hidden_entries: message.fields.iter().filter(|field| matches!(field.kind, Type::Map(..))).count()
+                + groups,
             ..with_fields(message.full_name.clone(), fields)
         }
     }
@@ -148,6 +151,7 @@ impl<'a> Compiler<'a> {
             kind,
             cardinality,
             wire_type,
+            may_be_group: !proto3 && !is_map && matches!(kind, Kind::Message(_)),
             checks_utf8: proto3 && matches!(kind, Kind::Scalar(Scalar::String)),
             oneof,
             required_bit: u128::from(field.label == Some(Label::Required)),

@@ -46,7 +46,7 @@ struct MessageType {
     is_map_entry: bool,
     /// The nested messages that the text declares.
     nested: Vec<MessageId>,
-    /// How many entry types the text's `map` fields add to those in a descriptor.
+    /// How many types the text's `map` fields and groups add to those in a descriptor.
     hidden_entries: usize,
     /// The index of each field by both of its names. Built for the first value that is encoded.
     by_name: OnceLock<IndexMap<String, usize>>,
@@ -61,6 +61,8 @@ struct FieldType {
     cardinality: Cardinality,
     /// That of a single value.
     wire_type: WireType,
+    /// Whether the value may also come as a group. The text that is stored for a descriptor has lost which fields are.
+    may_be_group: bool,
     /// Whether a string must be UTF-8, as in proto3.
     checks_utf8: bool,
     oneof: Option<usize>,
@@ -118,6 +120,35 @@ impl Codec {
         self.choose(indexes, payload)
             .and_then(|id| decode::decode(self, id, payload))
             .map_err(|fault| *fault.0)
+    }
+
+    /// Returns the names of the messages that a payload may be, if the text cannot tell them apart: the one that
+    /// [`Codec::decode`] takes first. Empty if there is no doubt.
+    pub(super) fn readings(&self, indexes: &[u32], payload: &[u8]) -> Vec<Arc<str>> {
+        if !self.has_hidden_entries(indexes) {
+            return Vec::new();
+        }
+        let fitting = |wanted: validate::Known| {
+            let fits = |id: &MessageId| self.check(*id, payload, 1).is_ok_and(|known| known == wanted);
+            let names = self
+                .candidates(indexes)
+                .into_iter()
+                .filter(fits)
+                .map(|id| Arc::clone(&self.messages[id].name));
+            Some(names.collect::<Vec<_>>()).filter(|names| !names.is_empty())
+        };
+        let names = fitting(validate::Known::All).or_else(|| fitting(validate::Known::NotAll));
+        names.filter(|names| names.len() > 1).unwrap_or_default()
+    }
+
+    /// Returns whether a message that encloses the one at these indexes has types that only a descriptor counts.
+    fn has_hidden_entries(&self, indexes: &[u32]) -> bool {
+        let mut outer = self.outermost(indexes);
+        indexes.iter().skip(1).any(|index| {
+            let Some(message) = outer.map(|id| &self.messages[id]) else { return false };
+            outer = message.nested.get(*index as usize).copied();
+            message.hidden_entries > 0
+        })
     }
 
     pub(super) fn encode(

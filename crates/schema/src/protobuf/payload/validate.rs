@@ -48,7 +48,8 @@ impl Codec {
         reader: &mut Reader<'_>,
         depth: usize,
     ) -> Result<Known, Fault> {
-        let is_packed = wire_type != field.wire_type;
+        let is_packed =
+            wire_type != field.wire_type && !(wire_type == WireType::StartGroup && field.may_be_group);
         if is_packed && !(wire_type == WireType::Delimited && field.is_packable()) {
             return Err(Fault::new(format!(
                 "expected {}, found {}",
