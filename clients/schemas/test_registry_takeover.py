@@ -48,6 +48,10 @@ class StandIn(http.server.HTTPServer):
 
 
 class StandInHandler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        assert self.path == "/config"
+        self.answer({"compatibilityLevel": "FULL_TRANSITIVE"})
+
     def do_POST(self):
         self.server.paths.append(self.path)
         schema = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["schema"]
@@ -81,12 +85,14 @@ def test_takeover_from_a_running_registry(servers):
     assert [registry.register(f"old-{at}", '"int"') for at, registry in enumerate(registries)] == [100] * 3
     assert stand_in.paths == [f"/subjects/old-{at}/versions" for at in range(3)]
     assert [registry.ask("GET", "/subjects/old-2/versions") for registry in registries] == [[1]] * 3
-    assert len(list(client.read_messages(cluster.bootstrap, "_schemas"))) == 3
+    assert sum(b"SCHEMA" in record.key() for record in client.read_messages(cluster.bootstrap, "_schemas")) == 3
 
     stand_in.leave()
     schemas = ['"long"', '"float"', '"double"']
     assert [registry.register(schema[1:-1], schema) for registry, schema in zip(registries, schemas)] == [101, 102, 103]
     assert len(stand_in.paths) == 3
+    widened = ("POST", "/subjects/old-0/versions", {"schema": '"long"'})
+    assert [registry.send(*widened)[0] for registry in registries] == [409] * 3
 
 
 def test_only_what_was_authorized_is_forwarded_and_only_to_a_named_address(servers):

@@ -20,6 +20,14 @@ pub struct RegistryConfig {
     pub security_listener: Option<Arc<str>>,
     /// `chronik.registry.topic`.
     pub topic: Arc<str>,
+    /// `chronik.registry.compatibility.level`.
+    pub level: Option<Arc<str>>,
+    /// `chronik.registry.validate.fields`.
+    pub validates_fields: bool,
+    /// `chronik.registry.validate.new.schemas`.
+    pub validates_new_schemas: bool,
+    /// `chronik.registry.mode.mutability`.
+    pub has_mutable_modes: bool,
     /// `chronik.registry.max.bytes.per.topic`.
     pub topic_bytes_max: u64,
     /// `chronik.registry.group.id`.
@@ -45,6 +53,10 @@ impl RegistryConfig {
                 .some_text("chronik.registry.security.listener")?
                 .map(|name| name.to_uppercase().into()),
             topic: RegistryConfig::topic_in(file).unwrap_or_default().into(),
+            level: read.some_text("chronik.registry.compatibility.level")?,
+            validates_fields: read.flag("chronik.registry.validate.fields")?,
+            validates_new_schemas: read.flag("chronik.registry.validate.new.schemas")?,
+            has_mutable_modes: read.flag("chronik.registry.mode.mutability")?,
             topic_bytes_max: read.size("chronik.registry.max.bytes.per.topic")?,
             group: read.some_text("chronik.registry.group.id")?.unwrap_or_default(),
             forward_urls: forward_urls.iter().map(|url| forward_url(url)).collect::<Result<_, _>>()?,

@@ -11,7 +11,9 @@ use chronik_schema::json::Quoted;
 
 use crate::error::{Code, Error};
 use crate::model::fields::{Fields, Object};
-use crate::model::{Association, AssociationKey, Config, Content, Mode, SchemaId, VersionNumber, name};
+use crate::model::{
+    Association, AssociationKey, Config, Content, Level, Mode, SchemaId, VersionNumber, name,
+};
 
 const TENANT: &str = "default";
 /// The member of a config record that holds the highest id of a context. Other registries ignore it.
@@ -144,6 +146,11 @@ impl Record {
         // With a level, it is an ordinary config record to other registries.
         let value = with_subject(Object::default(), &subject).with(Config::STORED_LEVEL, "BACKWARD");
         Key::Config(subject).with(value.with(HIGHEST_ID, id.0))
+    }
+
+    /// Keeps the level that another registry has in its own file. To that registry it is the config of an unused subject.
+    pub fn kept_level(level: Level) -> Record {
+        Record::config(name::KEPT_LEVEL, &Config { level: Some(level), ..Config::default() })
     }
 
     pub(crate) fn mode(scope: &str, mode: Mode) -> Record {

@@ -16,6 +16,7 @@ mod stream;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use chronik_broker::{HttpClient, LOGIN_MAX, Meter, Node, Peer};
@@ -53,6 +54,8 @@ pub struct Service {
     config: RegistryConfig,
     memory: Memory,
     forwarded: Arc<Semaphore>,
+    /// Whether a forwarded write has asked the other registry for its default level.
+    has_asked_for_level: AtomicBool,
 }
 
 /// An authenticated request.
@@ -73,6 +76,7 @@ impl Service {
             config,
             memory: Memory::default(),
             forwarded: Arc::new(Semaphore::new(FORWARDED_MAX)),
+            has_asked_for_level: AtomicBool::new(false),
         }))
     }
 

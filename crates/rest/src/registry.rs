@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use chronik_broker::RegistryAnswer;
 use chronik_client::connect::url;
@@ -11,6 +13,10 @@ use hyper::{Method, header};
 
 use crate::reply::Reply;
 use crate::{Call, Service};
+
+/// How often to look for another registry, and how often to ask one that is there for its level.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
+const LEVEL_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(crate) async fn answer(call: &Call<'_>, body: Vec<u8>) -> Result<Reply, Reply> {
     let target = call.head.uri.path_and_query().map_or("/", |target| target.as_str());
@@ -33,12 +39,37 @@ pub(crate) async fn ask(call: &Call<'_>, request: Request) -> Result<Response, E
         RegistryAnswer::Response(response) => return Ok(response),
         RegistryAnswer::Forward(leader) => leader,
     };
+    if !call.service.has_asked_for_level.swap(true, Ordering::Relaxed) {
+        // The takeover may end before the next periodic question, which also reports a failure.
+        let _ = keep_level(call.service).await;
+    }
     let method = request.method();
     let Forwarded { target, body } = call.client.run(move |_| request.forwarded()).await?;
     let response = exchange(call.service, method, leader + &target, body).await?;
     // The write stands, even if this node is too slow to read it.
     let _ = call.client.schemas(true).await;
     Ok(response)
+}
+
+impl Service {
+    /// Keeps the default compatibility level of the registry that is being taken over, for as long as the node runs.
+    pub async fn follow_takeover(self: Arc<Self>) {
+        while !self.config.forward_urls.is_empty() {
+            let interval = match keep_level(&self).await {
+                Ok(true) => LEVEL_INTERVAL,
+                Ok(false) | Err(Error { code: Code::NoLeader | Code::Timeout, .. }) => SEARCH_INTERVAL,
+                Err(error) => {
+                    tracing::warn!(%error, "the other registry's default compatibility level is not kept: set chronik.registry.compatibility.level to it");
+                    LEVEL_INTERVAL
+                }
+            };
+            tokio::time::sleep(interval).await;
+        }
+    }
+}
+
+async fn keep_level(service: &Service) -> Result<bool, Error> {
+    service.node.keep_foreign_level(|url| exchange(service, "GET", url, String::new())).await
 }
 
 /// Sends a request to the leader of the other registry, with the operator's credentials and never with a client's.

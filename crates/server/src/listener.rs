@@ -253,6 +253,9 @@ impl Acceptor {
         tasks: Arc<Tasks>,
     ) {
         let listener = bound.listener.lock().take().expect("a listener is served once");
+        if let Some(http) = self.http.as_ref().filter(|_| bound.is_http) {
+            tasks.spawn(Arc::clone(http).follow_takeover());
+        }
         let mut last_warned: Option<Instant> = None;
         let own_next = Mutex::new(Instant::now());
         loop {

@@ -384,6 +384,22 @@ impl Node {
         HttpClient::new(&self.services, listener, address, principal)
     }
 
+    /// Stores the default compatibility level of the schema registry that is being taken over, which `get` asks at a URL.
+    /// Returns whether there is such a registry.
+    ///
+    /// # Errors
+    /// Its leader is unknown or tells no level, or the registry's topic is unavailable.
+    pub async fn keep_foreign_level<F>(
+        &self,
+        get: impl FnOnce(String) -> F,
+    ) -> Result<bool, chronik_registry::Error>
+    where
+        F: Future<Output = Result<chronik_registry::api::Response, chronik_registry::Error>>,
+    {
+        let Some(registry) = &self.services.registry else { return Ok(false) };
+        registry.keep_foreign_level(get).await
+    }
+
     /// Counts a new connection against `connection_creation_rate` (KIP-612). If the address is over its quota, returns
     /// how long to hold the connection before closing it.
     pub fn connection_from(&self, address: IpAddr) -> Option<Duration> {

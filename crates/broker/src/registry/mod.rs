@@ -7,6 +7,7 @@
 
 mod follow;
 mod group;
+mod level;
 pub(crate) mod validate;
 pub(crate) mod write;
 mod writers;
@@ -20,6 +21,7 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use chronik_config::RegistryConfig;
 use chronik_registry::api::{self, Access, Caller, Outcome, Request, Response, Settings};
+use chronik_registry::model::Level;
 use chronik_registry::validation::Parsed;
 use chronik_registry::{Code, Error, Record, State, Version};
 use chronik_runtime::heavy::{Meter, Party};
@@ -155,7 +157,14 @@ impl Registry {
     }
 
     fn settings(&self) -> Settings {
-        Settings { topic_bytes_max: usize::try_from(self.config.topic_bytes_max).unwrap_or(usize::MAX) }
+        let config = &self.config;
+        Settings {
+            level: config.level.as_deref().and_then(|name| Level::parse(name).ok()),
+            validates_fields: config.validates_fields,
+            validates_new_schemas: config.validates_new_schemas,
+            has_mutable_modes: config.has_mutable_modes,
+            topic_bytes_max: usize::try_from(config.topic_bytes_max).unwrap_or(usize::MAX),
+        }
     }
 
     async fn decide(

@@ -16,7 +16,7 @@ use chronik_registry::{Code, Error, Record};
 use chronik_replica::partition::{AppendOptions, Fence, Partition};
 use chronik_runtime::peers::{Encoded, Purpose};
 use chronik_runtime::wait::WaitOrDeadline;
-use chronik_types::{ErrorCode, NodeId, Offset, TopicId};
+use chronik_types::{ErrorCode, Millis, NodeId, Offset, TopicId};
 use chronik_wire::client::{decode_response, encode_request};
 use chronik_wire::messages::EnvelopeRequest;
 
@@ -144,11 +144,8 @@ impl Registry {
         fence: Fence,
         records: &[Record],
     ) -> Result<(), Failure> {
-        let (env, mut builder) = (&self.cluster.env, BatchBuilder::new(Compression::None));
-        for Record { key, value } in records {
-            let (key, value) = (Some(key.as_bytes()), value.as_deref().map(str::as_bytes));
-            builder.push(NewRecord { timestamp: env.now(), key, value, headers: &[] });
-        }
+        let env = &self.cluster.env;
+        let builder = batch_of(records, env.now());
         let options = AppendOptions { fence: Some(fence), ..AppendOptions::of_client(true) };
         let appended = partition.append(&mut builder.build_validated(), options, env.now());
         let appended = appended.map_err(|refusal| self.refused(refusal.code()))?;
@@ -221,6 +218,15 @@ impl Registry {
         bytes.put_slice(text.as_bytes());
         Ok(bytes.into())
     }
+}
+
+pub(super) fn batch_of(records: &[Record], timestamp: Millis) -> BatchBuilder {
+    let mut builder = BatchBuilder::new(Compression::None);
+    for Record { key, value } in records {
+        let (key, value) = (Some(key.as_bytes()), value.as_deref().map(str::as_bytes));
+        builder.push(NewRecord { timestamp, key, value, headers: &[] });
+    }
+    builder
 }
 
 fn read_request(data: &[u8]) -> Option<Request> {

@@ -3,6 +3,8 @@
 use super::rows::*;
 
 const DEPTHS: &[&str] = &["off", "id", "payload"];
+const LEVELS: &[&str] =
+    &["NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE"];
 const STRATEGIES: &[&str] = &[
     "TopicNameStrategy",
     "RecordNameStrategy",
@@ -19,6 +21,14 @@ keys! { REGISTRY, Broker;
         "The broker listener whose TLS and logins the registry uses; unset prefers one that authenticates.";
     "chronik.registry.topic", String = "_schemas", Any, Low, ReadOnly, public, Acts,
         "The topic that holds the schemas; Confluent's kafkastore.topic.";
+    "chronik.registry.compatibility.level", String = null, OneOfAnyCase(LEVELS), Medium, ReadOnly, public, Acts,
+        "The level where no config in the registry has one; unset is the level kept at a takeover, or else BACKWARD.";
+    "chronik.registry.validate.fields", Boolean = "false", Any, Low, ReadOnly, public, Acts,
+        "Whether reserved field names are enforced, where no config in the registry has validateFields.";
+    "chronik.registry.validate.new.schemas", Boolean = "true", Any, Low, ReadOnly, public, Acts,
+        "Whether new schemas are checked strictly, where no config in the registry has validateNewSchemas.";
+    "chronik.registry.mode.mutability", Boolean = "true", Any, Low, ReadOnly, public, Acts,
+        "Whether requests may change the modes of subjects and contexts.";
     "chronik.registry.max.bytes.per.topic", Long = "67108864", Min(1), Low, ReadOnly, public, Acts,
         "The memory that the subjects of one topic may take on each broker, in all contexts; more is refused.";
     "chronik.registry.group.id", String = "schema-registry", Any, Low, ReadOnly, public, Acts,

@@ -2,12 +2,13 @@
 
 use std::borrow::Cow;
 use std::cell::Cell;
+use std::sync::Arc;
 
 use chronik_schema::{Json, Schema};
 
 use super::{Caller, Request};
 use crate::error::{Code, Error};
-use crate::model::{Mode, SchemaId, VersionNumber, name};
+use crate::model::{Config, Level, Mode, SchemaId, VersionNumber, name};
 use crate::record::{Key, Record};
 use crate::state::{State, Version};
 
@@ -93,6 +94,20 @@ impl<'a> Call<'a> {
     pub(super) fn parse(&self, version: &Version) -> Result<Schema, Error> {
         self.check_time()?;
         self.state.parse(version)
+    }
+
+    /// Returns the level where no config has one.
+    pub(super) fn default_level(&self) -> Level {
+        self.caller.settings.level.or(self.state.kept_level()).unwrap_or_default()
+    }
+
+    /// Returns the config in force, with the node's defaults for what it leaves out.
+    pub(super) fn config(&self, scope: &str) -> Config {
+        let mut config = Arc::unwrap_or_clone(self.state.config(scope));
+        config.level.get_or_insert(self.default_level());
+        config.validate_fields.get_or_insert(self.caller.settings.validates_fields);
+        config.validate_new_schemas.get_or_insert(self.caller.settings.validates_new_schemas);
+        config
     }
 
     /// Refuses a change in a scope whose mode allows none.

@@ -128,7 +128,7 @@ fn judge(call: &Call<'_>, config: &Config, new: &Candidate, versions: &[&Arc<Ver
 /// Refuses a schema that is incompatible with the live versions of its subject.
 pub(super) fn require(call: &mut Call<'_>, subject: &str, new: &Candidate) -> Result<(), Error> {
     let versions: Vec<_> = call.state.live(subject).collect();
-    let Verdict { messages, warnings } = judge(call, &call.state.config(subject), new, &versions);
+    let Verdict { messages, warnings } = judge(call, &call.config(subject), new, &versions);
     if messages.is_empty() {
         call.warnings.extend(warnings);
         return Ok(());
@@ -156,7 +156,7 @@ pub(super) fn with_version(call: &mut Call<'_>) -> Result<Response, Error> {
 }
 
 fn test(call: &Call<'_>, subject: &str, versions: &[&Arc<Version>]) -> Result<Response, Error> {
-    let (config, is_verbose) = (call.state.config(subject), call.flag("verbose"));
+    let (config, is_verbose) = (call.config(subject), call.flag("verbose"));
     let checks = if config.validate_new_schemas == Some(false) { Checks::Stored } else { Checks::New };
     let candidate = Content::read(Fields::of("the body", &call.body()?)?).and_then(|content| {
         let candidate = call.candidate(subject, content, call.normalizes(subject), checks)?;

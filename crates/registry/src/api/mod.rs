@@ -22,6 +22,7 @@ mod view;
 use chronik_schema::Json;
 
 use crate::error::{Code, Error};
+use crate::model::Level;
 use crate::model::fields::Object;
 use crate::record::Record;
 use crate::state::State;
@@ -41,13 +42,26 @@ const RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// What the node's configuration decides.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
+    /// The level where no config has one. It takes precedence over the one that was kept at a takeover.
+    pub level: Option<Level>,
+    /// The default of `validateFields`.
+    pub validates_fields: bool,
+    /// The default of `validateNewSchemas`.
+    pub validates_new_schemas: bool,
+    pub has_mutable_modes: bool,
     /// The most that the subjects of one topic may take in memory.
     pub topic_bytes_max: usize,
 }
 
 impl Default for Settings {
     fn default() -> Settings {
-        Settings { topic_bytes_max: usize::MAX }
+        Settings {
+            level: None,
+            validates_fields: false,
+            validates_new_schemas: true,
+            has_mutable_modes: true,
+            topic_bytes_max: usize::MAX,
+        }
     }
 }
 

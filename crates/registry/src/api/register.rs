@@ -64,7 +64,7 @@ pub(super) fn submit(call: &mut Call<'_>, subject: &str, submission: Submission)
     let Submission { mut content, id, version, normalizes } = submission;
     name::check_subject(subject)?;
     content.rule_set.as_deref().map_or(Ok(()), RuleSet::check)?;
-    let (config, mode) = (call.state.config(subject), call.state.mode(subject));
+    let (config, mode) = (call.config(subject), call.state.mode(subject));
     let latest = call.state.version(subject, VersionNumber::LATEST).cloned();
     let has_text = !content.text.trim().is_empty();
     if let Some(latest) = latest.as_ref().filter(|_| !has_text) {

@@ -18,8 +18,8 @@ fn own<T: Default>(scope: &str, value: Option<T>) -> Option<T> {
     value.or_else(|| (scope.is_empty() || scope == GLOBAL).then(T::default))
 }
 
-fn show_config(config: &Config) -> Response {
-    let config = Config { level: Some(config.level.unwrap_or_default()), ..config.clone() };
+fn show_config(call: &Call<'_>, config: &Config) -> Response {
+    let config = Config { level: Some(config.level.unwrap_or(call.default_level())), ..config.clone() };
     Response::ok(config.write(Object::default(), Config::STORED_LEVEL))
 }
 
@@ -27,10 +27,10 @@ pub(super) fn config(call: &mut Call<'_>) -> Result<Response, Error> {
     let scope = call.scope();
     call.require(Right::Describe, &scope)?;
     if call.flag("defaultToGlobal") {
-        return Ok(show_config(&call.state.config(&scope)));
+        return Ok(show_config(call, &call.state.config(&scope)));
     }
     let missing = || Code::ConfigNotFound.with(format!("{} has no config of its own.", describe(&scope)));
-    Ok(show_config(&*own(&scope, call.state.own_config(&scope).cloned()).ok_or_else(missing)?))
+    Ok(show_config(call, &*own(&scope, call.state.own_config(&scope).cloned()).ok_or_else(missing)?))
 }
 
 pub(super) fn set_config(call: &mut Call<'_>) -> Result<Response, Error> {
@@ -56,7 +56,7 @@ pub(super) fn delete_config(call: &mut Call<'_>) -> Result<Response, Error> {
         own(&scope, call.state.own_config(&scope).cloned()).ok_or_else(|| Error::no_subject(&scope))?;
     call.check_writable(&scope)?;
     call.remove(&Key::Config(scope))?;
-    Ok(show_config(&config))
+    Ok(show_config(call, &config))
 }
 
 fn show_mode(name: &str) -> Response {
@@ -73,9 +73,18 @@ pub(super) fn mode(call: &mut Call<'_>) -> Result<Response, Error> {
     Ok(show_mode(own(&scope, call.state.own_mode(&scope)).ok_or_else(missing)?.name()))
 }
 
+fn check_mutable(call: &Call<'_>) -> Result<(), Error> {
+    if call.caller.settings.has_mutable_modes {
+        return Ok(());
+    }
+    Err(Code::NotPermitted
+        .with("Modes cannot be changed, because chronik.registry.mode.mutability is false."))
+}
+
 pub(super) fn set_mode(call: &mut Call<'_>) -> Result<Response, Error> {
     let scope = call.scope();
     call.require(Right::AlterConfigs, &scope)?;
+    check_mutable(call)?;
     let requested = Fields::of("the body", &call.body()?)?.text("mode")?.unwrap_or_default();
     name::check_scope(&scope)?;
     let mode = Mode::parse(&requested)?;
@@ -111,6 +120,7 @@ fn clear(call: &mut Call<'_>, scope: &str) -> Result<(), Error> {
 pub(super) fn delete_mode(call: &mut Call<'_>) -> Result<Response, Error> {
     let scope = call.scope();
     call.require(Right::AlterConfigs, &scope)?;
+    check_mutable(call)?;
     let mode = own(&scope, call.state.own_mode(&scope)).ok_or_else(|| Error::no_subject(&scope))?;
     call.remove(&Key::Mode(scope.clone()))?;
     if let ((context, ""), true) = (name::split(&scope), call.flag("recursive")) {

@@ -13,6 +13,8 @@ pub(crate) const GLOBAL: &str = ":.__GLOBAL:";
 pub(crate) const ALL_CONTEXTS: &str = ":*:";
 /// The subject in each context whose config record keeps the highest id that was ever given out.
 pub(crate) const HIGHEST_ID: &str = "__chronik_highest_id";
+/// The subject whose config record keeps the default level of the registry that was taken over.
+pub(crate) const KEPT_LEVEL: &str = "__chronik_default_level";
 
 /// The longest name of a new subject, in bytes.
 const NAME_BYTES_MAX: usize = 4096;
@@ -65,7 +67,7 @@ pub(crate) fn check_scope(scope: &str) -> Result<(), Error> {
         "is longer than 4096 bytes"
     } else if scope.chars().any(char::is_control) {
         "has a control character"
-    } else if ["__GLOBAL", "__EMPTY", HIGHEST_ID].contains(&name)
+    } else if ["__GLOBAL", "__EMPTY", HIGHEST_ID, KEPT_LEVEL].contains(&name)
         || scope.starts_with(ALL_CONTEXTS)
         || is_qualified(name)
         || canonical(scope) != scope

@@ -12,7 +12,7 @@ use super::usage::Entry;
 use super::{State, Version, VersionKey};
 use crate::error::{Code, Error};
 use crate::model::fields::Fields;
-use crate::model::{Association, Config, Content, Mode, SchemaId, VersionNumber, name};
+use crate::model::{Association, Config, Content, Level, Mode, SchemaId, VersionNumber, name};
 use crate::record::{HIGHEST_ID, Key, Record};
 
 fn parse(what: &str, bytes: &[u8]) -> Result<Json, Error> {
@@ -131,6 +131,9 @@ impl State {
                 ids.kept = SchemaId(value.required_int(HIGHEST_ID)?);
                 ids.highest = ids.highest.max(ids.kept);
             }
+            Key::Config(scope) if scope == name::KEPT_LEVEL => {
+                self.kept_level = Some(Level::parse(&value.required_text(Config::STORED_LEVEL)?)?);
+            }
             Key::Config(scope) => {
                 let mut config = Config::default();
                 config.update(value, Config::STORED_LEVEL)?;
@@ -162,6 +165,7 @@ impl State {
             Key::Config(scope) if name::split(scope).1 == name::HIGHEST_ID => {
                 self.ids.entry(name::split(scope).0.to_owned()).or_default().kept = SchemaId::default();
             }
+            Key::Config(scope) if scope == name::KEPT_LEVEL => self.kept_level = None,
             Key::Config(scope) => {
                 if let Some(config) = self.configs.remove(scope) {
                     self.usage.subtract(Entry::config(scope, &config));

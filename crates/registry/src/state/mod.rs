@@ -12,7 +12,9 @@ use imbl::{OrdMap, OrdSet};
 use smallvec::SmallVec;
 
 use crate::model::name::{self, DEFAULT_CONTEXT, GLOBAL};
-use crate::model::{Association, AssociationKey, Config, Content, Guid, Mode, SchemaId, VersionNumber};
+use crate::model::{
+    Association, AssociationKey, Config, Content, Guid, Level, Mode, SchemaId, VersionNumber,
+};
 use crate::record::{Key, Record};
 
 pub use fold::Decoded;
@@ -74,6 +76,7 @@ pub struct State {
     referrers: OrdMap<VersionKey, OrdSet<VersionKey>>,
     /// The spellings of keys other than ours that have a record with a value.
     spellings: OrdMap<Key, Vec<String>>,
+    kept_level: Option<Level>,
     version_count: usize,
     usage: Usage,
 }
@@ -178,6 +181,24 @@ impl State {
     /// Returns the config in force: that of the subject, its context, or the global scope.
     pub fn config(&self, scope: &str) -> Arc<Config> {
         inherited(&self.configs, scope).cloned().unwrap_or_default()
+    }
+
+    /// Returns the default level of the registry that was taken over, if that was not BACKWARD.
+    pub fn kept_level(&self) -> Option<Level> {
+        self.kept_level
+    }
+
+    /// Returns the GET that another registry on this topic answers with the level in its own file. `None` if configs
+    /// hide that level in all contexts.
+    pub fn default_level_target(&self) -> Option<&'static str> {
+        let has_level = |scope| self.own_config(scope).is_some_and(|config| config.level.is_some());
+        if has_level(GLOBAL) {
+            None
+        } else if has_level("") {
+            Some("/config/%3A.__chronik%3Aunused?defaultToGlobal=true")
+        } else {
+            Some("/config")
+        }
     }
 
     pub(crate) fn own_mode(&self, scope: &str) -> Option<Mode> {

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use chronik_registry::Record;
+use chronik_registry::model::Level;
 use chronik_registry::validation::Parsed;
 use expect_test::expect;
 
@@ -170,4 +172,36 @@ fn the_subjects_of_a_topic_share_a_limit_on_what_they_store() {
     registry.ask("DELETE /subjects/a-value/versions/1", "");
     registry.ask("DELETE /subjects/a-value/versions/1?permanent=true", "");
     registry.register(":.other:a-key", &large);
+}
+
+#[test]
+fn the_default_level_is_the_nodes_or_else_the_one_that_was_kept() {
+    let mut registry = Registry::load([Record::kept_level(Level::FullTransitive)]).compacted();
+    registry.ask("PUT /config/with-config", r#"{"normalize":true}"#);
+    assert_eq!(registry.ask("GET /config", ""), r#"{"compatibilityLevel":"FULL_TRANSITIVE"}"#);
+    assert!(registry.ask("DELETE /config/__chronik_default_level", "").contains("40401"));
+    for subject in ["a", ":.other:a", "with-config"] {
+        registry.settings.level = None;
+        registry.register(subject, r#""int""#);
+        let widen = format!("POST /subjects/{subject}/versions");
+        assert!(registry.ask(&widen, &submission(r#""long""#)).contains("40901"));
+        registry.settings.level = Some(Level::Backward);
+        registry.register(subject, r#""long""#);
+    }
+}
+
+#[test]
+fn the_node_has_defaults_for_what_another_registry_has_in_its_file() {
+    let mut registry = Registry::default();
+    let lax = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int","default":"one"}]}"#;
+    assert!(registry.ask("POST /subjects/a/versions", &submission(lax)).contains("42201"));
+    registry.settings.validates_new_schemas = false;
+    registry.register("a", lax);
+
+    registry.settings.validates_fields = true;
+    let reserved = r#"{"metadata":{"properties":{"confluent:reserved":"a"}}}"#;
+    assert!(registry.ask("POST /subjects/a/versions", reserved).contains("40901"));
+
+    registry.settings.has_mutable_modes = false;
+    assert!(registry.ask("PUT /mode", r#"{"mode":"READONLY"}"#).contains("42205"));
 }
