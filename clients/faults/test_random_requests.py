@@ -1,4 +1,5 @@
-"""Well-formed random requests of every API and version, on a broker listener and a controller listener.
+"""Well-formed random requests of every API and version, on a broker listener and a controller listener, and of
+every route of the registry's port.
 
 The node must stay up, send only responses that can be decoded, stay below the memory in docs/operate/capacity.md,
 and restart after kill -9. A user without rights must not be able to delay another client.
@@ -14,11 +15,13 @@ import time
 
 import pytest
 
+from faults.http_generator import HttpGenerator
 from faults.request_generator import TOPICS, Generator
 from harness import proc
 from harness.brokers import AUTHORIZER, receive
 from harness.options import options, sized
 from harness.protocol import APIS, Connection, decode, frame
+from harness.registry import Registry
 
 pytestmark = pytest.mark.chronik_only
 SECONDS = float(os.environ.get("CHRONIK_RANDOM_SECONDS", sized(5, 60)))
@@ -84,6 +87,24 @@ def send_requests(broker, user, generator):
     print(dict(outcomes))
 
 
+def send_http_requests(broker, user, generator):
+    """Sends requests for a fifth of SECONDS, and at least one for each route."""
+    registry = Registry(broker.registry, f"{user}:{user}")
+    generator = HttpGenerator(generator.random, registry.ask("GET", "/openapi.json"), generator.cluster_id)
+    unsent, statuses, end = list(generator.routes), collections.Counter(), time.monotonic() + SECONDS / 5
+    while unsent or time.monotonic() < end:
+        method, path = unsent.pop() if unsent else generator.random.choice(generator.routes)
+        target, body, media_type = generator.request(method, path)
+        try:
+            status, _ = registry.send(method, target, body, media_type)
+        except ValueError:
+            assert path.endswith("/schema"), f"the response to {method} {target} is not JSON"
+            status = 200
+        statuses[status] += 1
+        assert status < 500, f"{status} for {method} {target} {str(body)[:1500]}"
+    print(dict(statuses))
+
+
 def bystander(address, stop, longest):
     """Sends Metadata, Produce and Fetch requests from another process, and records the longest wait."""
     connection = Connection(address)
@@ -101,7 +122,7 @@ def bystander(address, stop, longest):
 def test_node_survives(servers, user):
     broker = servers.broker(PROPERTIES, listeners={"LOGIN": "SASL_PLAINTEXT", "ADMIN": "SASL_PLAINTEXT"})
     broker.properties["advertised.listeners"] = broker.urls(["PLAINTEXT", "LOGIN"])
-    setup = Connection(broker.start().bootstrap)
+    setup = Connection(broker.with_registry().start().bootstrap)
     topics = [{"name": name, "num_partitions": 2, "replication_factor": 1} for name in [*TOPICS, "bystander"]]
     topic_ids = [topic["topic_id"] for topic in setup.call("CreateTopics", 7, topics=topics)["topics"][:len(TOPICS)]]
     for key_type in (0, 1):
@@ -112,6 +133,8 @@ def test_node_survives(servers, user):
     other = multiprocessing.Process(target=bystander, args=(broker.bootstrap, stop, longest), daemon=True)
     other.start()
     servers.defer(other.kill)
+    # First, because the other requests may give the user a quota.
+    send_http_requests(broker, user, generator)
     send_requests(broker, user, generator)
     stop.set()
     other.join(proc.DEADLINE)

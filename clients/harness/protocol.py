@@ -246,7 +246,7 @@ def _crc_entry(crc):
 _CRC_TABLE = [_crc_entry(byte) for byte in range(256)]
 
 
-def batch(records, timestamp, producer=(-1, -1, -1), attributes=0):
+def batch(records, timestamp, producer=(-1, -1, -1), attributes=0, compress=bytes):
     """A record batch of (key, value) pairs; `producer` is id, epoch and first sequence."""
     def sized(data):
         return b"\x01" if data is None else varint(2 * len(data)) + data
@@ -254,7 +254,7 @@ def batch(records, timestamp, producer=(-1, -1, -1), attributes=0):
     body = b"".join(sized(b"\0\0" + varint(2 * delta) + sized(key) + sized(value) + b"\0")
                     for delta, (key, value) in enumerate(records))
     checked = struct.pack(">hiqqqhii", attributes, len(records) - 1, timestamp, timestamp, *producer,
-                          len(records)) + body
+                          len(records)) + compress(body)
     crc = 0xffffffff
     for byte in checked:
         crc = crc >> 8 ^ _CRC_TABLE[(crc ^ byte) & 0xff]

@@ -65,6 +65,16 @@ def test_records_sent_with_curl_reach_a_consumer_and_come_back(node):
     assert "/topics/{topic}" in json.loads(curl(f"{node.registry}/openapi.json"))["paths"]
 
 
+def test_a_foreign_host_name_is_refused_on_every_interface(servers):
+    node = servers.broker({"chronik.console.hosts": "registry.example"}).with_registry()
+    node.properties["chronik.registry.listener"] = node.registry.replace("http://127.0.0.1", "0.0.0.0")
+    registry = Registry(node.start().registry)
+    hosts = {"other.example:80": 403, "[other.example]": 403, "Registry.example:80": 200, "[::1]": 200}
+    for host, status in hosts.items():
+        registry.headers = {"Host": host}
+        assert registry.send("GET", "/topics")[0] == status
+
+
 def test_a_stream_answers_each_record_before_it_ends(node):
     topic, registry = client.create_topic(node.bootstrap, "stream"), Registry(node.registry)
     v3 = f"/v3/clusters/{registry.ask('GET', '/v3/clusters')['data'][0]['cluster_id']}/topics/{topic}/records"
