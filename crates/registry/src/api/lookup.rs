@@ -1,8 +1,8 @@
 //! Brings a submitted schema into its stored form, and finds the version of a subject that equals it.
 //!
 //! The search is by GUID first. If that fails, the versions are parsed and compared, which finds those that
-//! differ only in the order of Avro properties, in `confluent:version`, or in how another registry printed
-//! them. Confluent's responses show which of the two it was, so ours do too.
+//! differ only in the order of Avro properties, in `confluent:version`, in having their referenced types written out,
+//! or in how another registry printed them. Confluent's responses show which of the two it was, so ours do too.
 
 use std::sync::Arc;
 
@@ -104,8 +104,9 @@ impl Candidate {
                 || other.metadata.as_deref().and_then(Metadata::without_version).as_ref()
                     == own.metadata.as_deref();
             has_metadata
-                && (own.format, &own.references, &own.rule_set)
-                    == (other.format, &other.references, &other.rule_set)
+                && (own.format, &own.rule_set) == (other.format, &other.rule_set)
+                // A generated class knows no references.
+                && (own.references.is_empty() || own.references == other.references)
                 && (own.text == other.text
                     || call.parse(version).is_ok_and(|other| self.schema.is_equivalent(&other)))
         };

@@ -4,6 +4,7 @@
 
 mod access;
 mod dialects;
+mod observed;
 mod recorded;
 mod registry;
 mod rules;

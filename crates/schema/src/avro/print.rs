@@ -16,7 +16,7 @@ pub(super) enum Style {
     Stored,
     /// Types of dependencies are defined in the text.
     Resolved,
-    /// Properties, aliases and the members of values are sorted.
+    /// Resolved, and properties, aliases and the members of values are sorted.
     Comparable,
     /// Sorted as well, with defaults in their field's type, and without `error` and empty namespaces.
     Normalized,
@@ -24,7 +24,7 @@ pub(super) enum Style {
 
 pub(super) fn print(types: &Types, root: TypeId, style: Style) -> Result<String, InvalidSchema> {
     let mut is_defined = vec![false; types.all.len()];
-    if style != Style::Resolved {
+    if matches!(style, Style::Stored | Style::Normalized) {
         is_defined[..types.dependency_count].fill(true);
     }
     let mut printer = Printer { types, style, is_defined, out: String::new(), depth: 0, is_too_deep: false };
