@@ -18,7 +18,8 @@ pub(super) enum Style {
     Resolved,
     /// Resolved, and properties, aliases and the members of values are sorted.
     Comparable,
-    /// Sorted as well, with defaults in their field's type, and without `error` and empty namespaces.
+    /// Sorted, but for the logical type, which comes first. Defaults are in their field's type. Without `error`, empty
+    /// namespaces and the empty doc of a type. A field keeps its own.
     Normalized,
 }
 
@@ -35,6 +36,37 @@ pub(super) fn print(types: &Types, root: TypeId, style: Style) -> Result<String,
         )));
     }
     Ok(printer.out)
+}
+
+/// Returns the properties that make up a type's logical type, if it is one that Avro defines for that type.
+fn logical_properties(ty: &Type) -> &'static [&'static str] {
+    let number = |name: &str| ty.properties.get(name).and_then(Json::as_i64);
+    match (ty.properties.get("logicalType").and_then(Json::as_str).unwrap_or_default(), &ty.kind) {
+        ("decimal", Kind::Bytes | Kind::Fixed(_)) => {
+            match (number("precision"), number("scale").unwrap_or(0)) {
+                (Some(1..), 0) => &["logicalType", "precision"],
+                (Some(precision), scale @ 1..) if scale <= precision => {
+                    &["logicalType", "precision", "scale"]
+                }
+                _ => &[],
+            }
+        }
+        ("big-decimal", Kind::Bytes)
+        | ("uuid", Kind::String | Kind::Fixed(16))
+        | ("duration", Kind::Fixed(12))
+        | ("date" | "time-millis", Kind::Int)
+        | (
+            "time-micros"
+            | "timestamp-millis"
+            | "timestamp-micros"
+            | "timestamp-nanos"
+            | "local-timestamp-millis"
+            | "local-timestamp-micros"
+            | "local-timestamp-nanos",
+            Kind::Long,
+        ) => &["logicalType"],
+        _ => &[],
+    }
 }
 
 struct Printer<'a> {
@@ -95,6 +127,15 @@ impl Printer<'_> {
         }
     }
 
+    fn properties(&mut self, ty: &Type) {
+        let first = if self.style == Style::Normalized { logical_properties(ty) } else { &[] };
+        let mut properties = self.ordered(ty.properties.iter());
+        properties.sort_by_key(|(name, _)| !first.contains(&name.as_str()));
+        for (name, value) in properties {
+            self.key(name).value(value);
+        }
+    }
+
     fn value(&mut self, value: &Json) {
         match value {
             Json::Array(items) => self.array(items, Self::value),
@@ -138,12 +179,12 @@ impl Printer<'_> {
                 this.key("type").string(ty.kind.keyword());
                 this.key(if matches!(ty.kind, Kind::Map(_)) { "values" } else { "items" })
                     .any(*inner, namespace);
-                this.members(&ty.properties);
+                this.properties(ty);
             }),
             (kind, _) if ty.properties.is_empty() => self.string(kind.keyword()),
             (kind, _) => self.object(|this| {
                 this.key("type").string(kind.keyword());
-                this.members(&ty.properties);
+                this.properties(ty);
             }),
         }
     }
@@ -157,7 +198,7 @@ impl Printer<'_> {
         if if is_normalized { !namespace.is_empty() } else { namespace != enclosing } {
             self.key("namespace").string(namespace);
         }
-        self.optional("doc", named.doc.as_deref());
+        self.optional("doc", named.doc.as_deref().filter(|doc| !is_normalized || !doc.is_empty()));
         match &ty.kind {
             Kind::Fixed(size) => self.key("size").value(&Json::from(*size as i64)),
             Kind::Enum(values) => {
@@ -169,7 +210,7 @@ impl Printer<'_> {
             }),
             _ => {}
         }
-        self.members(&ty.properties);
+        self.properties(ty);
         if !named.aliases.is_empty() {
             let aliases = self.ordered(named.aliases.iter());
             self.key("aliases").array(aliases, |this, (_, alias)| this.string(alias.relative_to(namespace)));

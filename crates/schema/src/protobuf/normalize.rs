@@ -192,10 +192,7 @@ fn options(options: &mut Vec<Setting>) {
                 option.path.clear();
             }
             if let Some(last) = options.last_mut().filter(|last| last.custom && last.name == option.name) {
-                match option.value {
-                    Value::Message(_) => last.value.merge(option.value),
-                    _ => last.value = option.value,
-                }
+                join(&mut last.value, option.value);
                 continue;
             }
         }
@@ -203,6 +200,23 @@ fn options(options: &mut Vec<Setting>) {
     }
     for option in options {
         value(&mut option.value);
+    }
+}
+
+/// Joins two parts of an option. Only the first level is merged, and a field that both have becomes a list: the types of
+/// the fields are not looked at, and merging two values of a repeated one would make them one.
+fn join(known: &mut Value, more: Value) {
+    match (known, more) {
+        (Value::Message(fields), Value::Message(more)) => {
+            for (name, value) in *more {
+                match fields.get_mut(&name) {
+                    Some(known) => known.append(value),
+                    None => drop(fields.insert(name, value)),
+                }
+            }
+        }
+        (known, more @ Value::Message(_)) => known.append(more),
+        (known, more) => *known = more,
     }
 }
 

@@ -363,6 +363,25 @@ fn a_group_is_valid_in_the_text_that_is_stored_for_its_descriptor() {
     assert_eq!(text.decode(&[0, 1], b"\x08\x01").unwrap().to_string(), r#"{"a":1}"#);
 }
 
+#[test]
+fn the_parts_of_an_option_are_merged_at_the_first_level_only() {
+    let normalized = |options: &str| {
+        let text = format!(
+            "import 'google/protobuf/descriptor.proto'; message Rules {{}}
+             extend google.protobuf.FieldOptions {{ optional Rules rules = 5000; }}
+             message M {{ optional string a = 1 [{options}]; }}"
+        );
+        parse(&text).unwrap().normalized().unwrap()
+    };
+    for (parts, whole) in [
+        ("(rules).check = {id: 'a'}, (rules).check = {id: 'b'}", "(rules) = {check: [{id: 'a'}, {id: 'b'}]}"),
+        ("(rules).text.min = 1, (rules).text.max = 2", "(rules) = {text: [{min: 1}, {max: 2}]}"),
+        ("(rules).b = 1, (rules) = {a: 2}, (rules).b = 3", "(rules) = {a: 2, b: [1, 3]}"),
+    ] {
+        assert_eq!(normalized(parts), normalized(whole));
+    }
+}
+
 /// Returns `depth` messages, each in field `number` of the next.
 fn nest(number: u32, depth: usize) -> Vec<u8> {
     (0..depth).fold(Vec::new(), |inner, _| {

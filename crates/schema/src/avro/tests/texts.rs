@@ -29,6 +29,18 @@ fn prints_as_java_does() {
 }
 
 #[test]
+fn the_normal_form_has_no_empty_doc_and_the_logical_type_first() {
+    let row = |doc: &str, properties: &str| {
+        format!(
+            "{{'type':'record','name':'Row',{doc}'fields':[{{'name':'at','type':{{'type':'long',{properties}}}}}]}}"
+        )
+    };
+    let normalized =
+        parse(&row("'doc':'',", "'connect.version':1,'logicalType':'timestamp-millis'")).normalized();
+    assert_eq!(normalized.unwrap(), quoted(&row("", "'logicalType':'timestamp-millis','connect.version':1")));
+}
+
+#[test]
 fn spells_numbers_as_java_does() {
     let doubles = [0.0, -0.0, 100.0, 9_999_999.5, 1e7, 0.001, 0.000_99, 5e-324, f64::MAX, f64::NEG_INFINITY];
     expect!["0.0 -0.0 100.0 9999999.5 1.0E7 0.001 9.9E-4 4.9E-324 1.7976931348623157E308 -Infinity"]
