@@ -70,10 +70,12 @@ pub(super) fn delete(call: &mut Call<'_>) -> Result<Response, Error> {
 fn change(call: &mut Call<'_>, fields: Fields<'_>, operation: Option<&'static str>) -> Result<Object, Error> {
     let required =
         |name| fields.text(name)?.filter(|text| !text.is_empty()).ok_or_else(|| invalid(name, "is missing"));
+    let keeps = !call.flag("dryRun");
     let resource = Resource {
         name: required("resourceName")?,
         namespace: required("resourceNamespace")?,
-        id: required("resourceId")?,
+        // A topic that is yet to be created has no id.
+        id: if keeps { required("resourceId")? } else { fields.text("resourceId")?.unwrap_or_default() },
     };
     call.require_on(Right::AlterConfigs, Some(&resource.name), "An association")?;
     if fields.text("resourceType")?.is_some_and(|kind| kind != TOPIC) {
@@ -83,7 +85,6 @@ fn change(call: &mut Call<'_>, fields: Fields<'_>, operation: Option<&'static st
     if entries.is_empty() {
         return Err(invalid("associations", "is missing or empty"));
     }
-    let keeps = !call.flag("dryRun");
     let changed = call.attempt(keeps, |call| {
         let (mut changed, mut seen) = (Vec::new(), BTreeSet::new());
         for entry in entries {
@@ -92,7 +93,7 @@ fn change(call: &mut Call<'_>, fields: Fields<'_>, operation: Option<&'static st
             let operation = operation.or(own).ok_or_else(|| invalid("opType", "is missing"))?;
             if kind != "key" && kind != "value" {
                 return Err(invalid("associationType", "must be 'key' or 'value'"));
-            } else if !seen.insert((kind.clone(), operation == "DELETE")) {
+            } else if !seen.insert((kind.clone(), operation)) {
                 return Err(invalid("associationType", &format!("is '{kind}' twice")));
             }
             let is_same = |found: &&Arc<Association>| {
@@ -122,6 +123,7 @@ fn wanted(
     (resource, kind): (&Resource, &str),
     entry: Fields<'_>,
     changed: Option<&Association>,
+    is_upsert: bool,
 ) -> Result<Association, Error> {
     let has_schema = entry.object("schema", Ok)?.is_some();
     let lifecycle = match (Lifecycle::read(entry)?, changed) {
@@ -133,13 +135,17 @@ fn wanted(
         (None, None) if has_schema => Lifecycle::Strong,
         (None, None) => Lifecycle::Weak,
     };
-    let is_frozen = entry.flag("frozen")?.unwrap_or(changed.map_or(has_schema, |changed| changed.is_frozen));
+    let is_frozen = entry
+        .flag("frozen")?
+        .unwrap_or(changed.map_or(has_schema && !is_upsert, |changed| changed.is_frozen));
     let context = call.parameter("context").map_or_else(|| name::DEFAULT_CONTEXT.to_owned(), name::context);
+    let default_subject =
+        name::join(&name::context(&resource.namespace), &format!("{}-{kind}", resource.name));
     let subject = match (entry.text("subject")?.filter(|subject| !subject.is_empty()), changed) {
         (Some(subject), _) => name::canonical(&name::within(&context, &subject)),
         (None, Some(changed)) => changed.key.subject.clone(),
         (None, None) if lifecycle == Lifecycle::Weak => return Err(invalid("subject", "is needed for WEAK")),
-        (None, None) => name::join(&name::context(&resource.namespace), &format!("{}-{kind}", resource.name)),
+        (None, None) => default_subject.clone(),
     };
     if lifecycle == Lifecycle::Weak && (has_schema || is_frozen) {
         return Err(invalid("lifecycle", "must be STRONG for an association that is frozen or has a schema"));
@@ -147,6 +153,15 @@ fn wanted(
         return Err(invalid("subject", "cannot be changed"));
     } else if changed.is_some_and(|changed| changed.is_frozen != is_frozen) {
         return Err(invalid("frozen", "cannot be changed"));
+    } else if has_schema && !is_frozen && !is_upsert {
+        return Err(invalid("frozen", "must be true for an association that is created with a schema"));
+    } else if is_frozen && changed.is_none() && subject != default_subject {
+        return Err(invalid("subject", &format!("must be '{default_subject}' for a frozen association")));
+    } else if lifecycle == Lifecycle::Weak && subject == default_subject {
+        return Err(invalid(
+            "subject",
+            &format!("cannot be '{default_subject}' for WEAK: that one is the resource's own"),
+        ));
     }
     let random = call.caller.random.wrapping_add(call.records.len() as u128).to_be_bytes();
     Ok(Association {
@@ -177,7 +192,7 @@ fn put(
     existing: Option<&Association>,
     may_change: bool,
 ) -> Result<Option<Object>, Error> {
-    let new = wanted(call, target, entry, existing.filter(|_| may_change))?;
+    let new = wanted(call, target, entry, existing.filter(|_| may_change), may_change)?;
     let subject = &new.key.subject;
     call.require(Right::AlterConfigs, subject)?;
     let is_unchanged = existing.is_some_and(|old| {
@@ -202,6 +217,12 @@ fn put(
         });
     if let Some((code, what)) = conflict {
         return Err(code.with(format!("Subject '{subject}' already has {what} with another resource.")));
+    }
+    if new.is_frozen && existing.is_none() && call.state.has_subject(subject, false) {
+        return Err(invalid(
+            "frozen",
+            &format!("needs a subject without versions, and '{subject}' has some"),
+        ));
     }
     let schema = match entry.object("schema", |schema| Submission::read(call, subject, schema))? {
         Some(mut submission) => {

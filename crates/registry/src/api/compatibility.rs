@@ -80,6 +80,7 @@ fn compare(call: &Call<'_>, config: &Config, new: &Candidate, version: &Version,
     verdict.warnings.truncate(WARNINGS_MAX);
     if !verdict.messages.is_empty() {
         verdict.messages.push(format!("{{oldSchemaVersion: {number}}}"));
+        verdict.messages.push(format!("{{oldSchema: '{}'}}", version.content.text));
     }
 }
 

@@ -63,7 +63,7 @@ impl Request {
     fn forwarded_query(&self) -> String {
         let known: &[&str] = match (self.method(), segments(self.pattern()).next().unwrap_or_default()) {
             ("DELETE", "subjects") => &["permanent"],
-            (_, "subjects") => &["normalize", "format", "referenceFormat"],
+            (_, "subjects") => &["normalize", "format", "referenceFormat", "findTags"],
             (_, "mode") => &["force", "recursive"],
             ("DELETE", "associations") => {
                 &["dryRun", "cascadeLifecycle", "resourceType", "associationType", "lifecycle"]
@@ -74,7 +74,7 @@ impl Request {
         let mut query = form_urlencoded::Serializer::new(String::new());
         for name in known {
             // Of the other parameters, a decision reads only the first value.
-            let is_list = matches!(*name, "resourceType" | "associationType" | "lifecycle");
+            let is_list = matches!(*name, "findTags" | "resourceType" | "associationType" | "lifecycle");
             let given = self.query.iter().filter(|(given, _)| given == name);
             query.extend_pairs(given.take(if is_list { usize::MAX } else { 1 }));
         }

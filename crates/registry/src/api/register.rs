@@ -56,7 +56,8 @@ pub(super) fn register(call: &mut Call<'_>) -> Result<Response, Error> {
 /// Answers a registration. Only a caller that asks for them gets warnings, as a member of their own.
 pub(super) fn respond(call: &Call<'_>, found: &Found) -> Result<Response, Error> {
     let warnings = call.warnings.iter().filter(|_| call.flag("warnings")).cloned();
-    Ok(Response::ok(call.view_found(found, false)?.with_all("warnings", warnings)))
+    let shown = call.view_found(found, false)?.with("schemaTags", tags::find(call, &found.version)?);
+    Ok(Response::ok(shown.with_all("warnings", warnings)))
 }
 
 /// Returns the version that has this schema, and writes it if there is none.

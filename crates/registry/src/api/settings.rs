@@ -85,8 +85,12 @@ pub(super) fn set_mode(call: &mut Call<'_>) -> Result<Response, Error> {
     let scope = call.scope();
     call.require(Right::AlterConfigs, &scope)?;
     check_mutable(call)?;
-    let requested = Fields::of("the body", &call.body()?)?.text("mode")?.unwrap_or_default();
+    let requested = Fields::of("the body", &call.body()?)?.text("mode")?;
     name::check_scope(&scope)?;
+    let Some(requested) = requested else {
+        call.remove(&Key::Mode(scope))?;
+        return Ok(Response::ok(Object::default()));
+    };
     let mode = Mode::parse(&requested)?;
     if mode == Mode::Forward && scope != GLOBAL {
         return Err(Code::InvalidMode.with(format!("FORWARD can be set only for '{GLOBAL}'.")));
@@ -121,9 +125,13 @@ pub(super) fn delete_mode(call: &mut Call<'_>) -> Result<Response, Error> {
     let scope = call.scope();
     call.require(Right::AlterConfigs, &scope)?;
     check_mutable(call)?;
-    let mode = own(&scope, call.state.own_mode(&scope)).ok_or_else(|| Error::no_subject(&scope))?;
+    let (context, subject) = name::split(&scope);
+    let is_recursive = subject.is_empty() && call.flag("recursive");
+    let mode =
+        own(&scope, call.state.own_mode(&scope)).or_else(|| is_recursive.then(|| call.state.mode(&scope)));
+    let mode = mode.ok_or_else(|| Error::no_subject(&scope))?;
     call.remove(&Key::Mode(scope.clone()))?;
-    if let ((context, ""), true) = (name::split(&scope), call.flag("recursive")) {
+    if is_recursive {
         let inside = call.state.scopes_with_mode().filter(|other| name::split(other).0 == context);
         let keys: Vec<_> = inside.map(|subject| Key::Mode(subject.to_owned())).collect();
         keys.iter().try_for_each(|key| call.remove(key))?;

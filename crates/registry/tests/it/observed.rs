@@ -32,3 +32,66 @@ fn a_schema_with_its_references_written_out_is_the_same_version() {
         40403
     );
 }
+
+fn resource(entries: &str) -> String {
+    format!("{{'resourceName':'t','resourceNamespace':'n','resourceId':'1','associations':[{entries}]}}")
+}
+
+const SCHEMA: &str = r"'schema':{'schema':'\'int\''}";
+
+#[test]
+fn the_default_subject_belongs_to_strong_and_frozen_associations() {
+    let mut registry = Registry::default();
+    for subject in ["own", ":.n:t-key"] {
+        registry.register(subject, r#""int""#);
+    }
+    for refused in [
+        format!("{{'subject':'new',{SCHEMA}}}"),
+        format!("{{'associationType':'key',{SCHEMA}}}"),
+        format!("{{'frozen':false,{SCHEMA}}}"),
+        "{'subject':'own','lifecycle':'STRONG','frozen':true}".to_owned(),
+        "{'subject':':.n:t-key','associationType':'key','lifecycle':'WEAK'}".to_owned(),
+    ] {
+        assert_eq!(code(&mut registry, "POST /associations", &resource(&refused)), 42212, "{refused}");
+    }
+    let with_schema = resource(&format!("{{{SCHEMA}}}"));
+    assert_eq!(
+        code(&mut registry, "POST /associations?dryRun=true", &with_schema.replace("'resourceId':'1',", "")),
+        200
+    );
+    assert_eq!(code(&mut registry, "PUT /associations/resources/1", &with_schema), 200);
+    assert!(
+        registry.ask("GET /associations/resources/1", "").contains(r#""lifecycle":"STRONG","frozen":false"#)
+    );
+}
+
+#[test]
+fn one_batch_may_create_update_and_delete_an_association() {
+    let mut registry = Registry::default();
+    registry.register("own", r#""int""#);
+    let entries =
+        "{'opType':'CREATE','subject':'own'},{'opType':'UPSERT','lifecycle':'STRONG'},{'opType':'DELETE'}";
+    let body = format!("{{'requests':[{}]}}", resource(entries)).replace('\'', "\"");
+    assert!(!registry.ask("POST /associations:batchMutate", &body).contains("error"));
+    assert_eq!(registry.ask("GET /associations/resources/1", ""), "[]");
+}
+
+#[test]
+fn modes_are_cleared_by_a_request_without_one_and_recursively() {
+    let mut registry = Registry::default();
+    for (line, body) in [("PUT /mode/:.c:a", "{}"), ("DELETE /mode/:.c:?recursive=true", "")] {
+        assert_eq!(code(&mut registry, "PUT /mode/:.c:a", "{'mode':'READONLY'}"), 200);
+        assert_eq!(code(&mut registry, line, body), 200);
+        assert_eq!(code(&mut registry, "GET /mode/:.c:a", ""), 40409);
+    }
+}
+
+#[test]
+fn editing_tags_answers_with_those_that_are_asked_for() {
+    let mut registry = Registry::default();
+    registry.register("a", r#"{"type":"record","name":"R","fields":[]}"#);
+    let tagged = r#"[{"schemaEntity":{"entityPath":"R","entityType":"sr_record"},"tags":["PII"]}]"#;
+    let answer =
+        registry.ask("POST /subjects/a/versions/1/tags?findTags=*", &format!(r#"{{"tagsToAdd":{tagged}}}"#));
+    assert!(answer.contains(&format!(r#""schemaTags":{tagged}"#)), "{answer}");
+}

@@ -90,7 +90,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 
 /// Unwraps one of the registry's messages; `None` for those that only repeat the request.
 fn plain(message: &str) -> Option<String> {
-    match message.split_once("description:'") {
+    match message.split_once("description:'").filter(|_| message.starts_with("{errorType")) {
         Some((_, text)) => Some(text.trim_end_matches("'}").replace("', remedy:'", "\n    remedy: ")),
         None => (!message.starts_with('{')).then(|| message.to_owned()),
     }
