@@ -75,6 +75,18 @@ def test_a_foreign_host_name_is_refused_on_every_interface(servers):
         assert registry.send("GET", "/topics")[0] == status
 
 
+def test_only_the_listed_sites_may_read_responses_in_a_browser(servers):
+    node = servers.broker({"chronik.registry.cors.origins": "https://ui.example"}).with_registry().start()
+
+    def head(origin, *options):
+        return curl(f"{node.registry}/subjects", None, None, "-i", "-H", f"Origin: {origin}", *options).lower()
+
+    preflight = ["-X", "OPTIONS", "-H", "Access-Control-Request-Method: DELETE"]
+    for options in [], preflight:
+        assert_contains(head("https://ui.example", *options), "200 ok", "allow-origin: https://ui.example", "delete")
+        assert "access-control" not in head("https://other.example", *options)
+
+
 def test_a_stream_answers_each_record_before_it_ends(node):
     topic, registry = client.create_topic(node.bootstrap, "stream"), Registry(node.registry)
     v3 = f"/v3/clusters/{registry.ask('GET', '/v3/clusters')['data'][0]['cluster_id']}/topics/{topic}/records"

@@ -18,6 +18,8 @@ pub struct RegistryConfig {
     pub address: (Arc<str>, u16),
     /// `chronik.registry.security.listener`: the broker listener whose TLS and logins apply.
     pub security_listener: Option<Arc<str>>,
+    /// `chronik.registry.cors.origins`.
+    pub cors_origins: Vec<Arc<str>>,
     /// `chronik.registry.topic`.
     pub topic: Arc<str>,
     /// `chronik.registry.compatibility.level`.
@@ -52,6 +54,7 @@ impl RegistryConfig {
             security_listener: read
                 .some_text("chronik.registry.security.listener")?
                 .map(|name| name.to_uppercase().into()),
+            cors_origins: read.list("chronik.registry.cors.origins")?,
             topic: RegistryConfig::topic_in(file).unwrap_or_default().into(),
             level: read.some_text("chronik.registry.compatibility.level")?,
             validates_fields: read.flag("chronik.registry.validate.fields")?,

@@ -5,6 +5,7 @@
 //! in size and in time, each client has a share of the memory, and whatever may take long runs off the network threads.
 
 mod body;
+mod cors;
 mod login;
 mod memory;
 mod openapi;
@@ -23,6 +24,7 @@ use chronik_broker::{HttpClient, LOGIN_MAX, Meter, Node, Peer};
 use chronik_config::RegistryConfig;
 use chronik_registry::Code;
 use chronik_registry::api::BODY_BYTES_MAX;
+use chronik_schema::Json;
 use hyper::body::{Body, Incoming};
 use hyper::header::{self, HeaderValue};
 use hyper::http::request::Parts;
@@ -89,7 +91,16 @@ impl Service {
     ) {
         let session = &Arc::new(Session::new(&self.node, peer, until_authenticated));
         let answer = |request| async move {
-            let mut response = self.answer(session, request).await.unwrap_or_else(Reply::into_response);
+            let origin = cors::allowed_origin(&self.config.cors_origins, &request);
+            let mut response = if origin.is_some() && cors::is_preflight(&request) {
+                session.count_anonymous_request();
+                Reply::json(&Json::object([])).into_response()
+            } else {
+                self.answer(session, request).await.unwrap_or_else(Reply::into_response)
+            };
+            if let Some(origin) = origin {
+                cors::allow(origin, response.headers_mut());
+            }
             if session.has_no_tries_left() {
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             }

@@ -62,6 +62,11 @@ impl Session {
         self.refusals.load(Ordering::Relaxed) >= LOGIN_REQUESTS_MAX
     }
 
+    /// Counts a request that is answered without a login.
+    pub(crate) fn count_anonymous_request(&self) {
+        self.refusals.fetch_add(u32::from(!self.is_authenticated()), Ordering::Relaxed);
+    }
+
     /// Returns the client that sent a request.
     pub(crate) async fn client(&self, head: &Parts) -> Result<HttpClient, Reply> {
         let client = match &self.peer.identification {

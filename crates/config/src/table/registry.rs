@@ -19,6 +19,8 @@ keys! { REGISTRY, Broker;
         "host:port of the schema registry, and of producing and reading over HTTP; unset serves neither.";
     "chronik.registry.security.listener", String = null, Any, Medium, ReadOnly, public, Acts,
         "The broker listener whose TLS and logins the registry uses; unset prefers one that authenticates.";
+    "chronik.registry.cors.origins", List = "", Texts, Low, ReadOnly, public, Acts,
+        "The sites whose pages may use the registry's port from a browser, such as https://ui.example, or * for all.";
     "chronik.registry.topic", String = "_schemas", Any, Low, ReadOnly, public, Acts,
         "The topic that holds the schemas; Confluent's kafkastore.topic.";
     "chronik.registry.compatibility.level", String = null, OneOfAnyCase(LEVELS), Medium, ReadOnly, public, Acts,

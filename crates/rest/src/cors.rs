@@ -1,0 +1,33 @@
+//! Lets the pages of the sites in `chronik.registry.cors.origins` use the port (the Fetch standard's CORS protocol).
+//!
+//! Credentials that the browser keeps are never allowed, so a page must send an `Authorization` header of its own.
+
+use std::sync::Arc;
+
+use hyper::header::{self, HeaderMap, HeaderValue};
+use hyper::{Method, Request};
+
+/// Returns the origin of a request, if it is one of `allowed`.
+pub(crate) fn allowed_origin<B>(allowed: &[Arc<str>], request: &Request<B>) -> Option<HeaderValue> {
+    let origin = request.headers().get(header::ORIGIN)?;
+    let is_match = |own: &Arc<str>| &**own == "*" || own.as_bytes().eq_ignore_ascii_case(origin.as_bytes());
+    allowed.iter().any(is_match).then(|| origin.clone())
+}
+
+/// Returns whether a browser asks what it may send. It does so without credentials.
+pub(crate) fn is_preflight<B>(request: &Request<B>) -> bool {
+    request.method() == Method::OPTIONS
+        && request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD)
+}
+
+/// Adds the headers that show a response to a page of `origin`.
+pub(crate) fn allow(origin: HeaderValue, headers: &mut HeaderMap) {
+    headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+    for (name, value) in [
+        (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, POST, PUT, DELETE"),
+        (header::ACCESS_CONTROL_ALLOW_HEADERS, "Authorization, *"),
+        (header::VARY, "Origin"),
+    ] {
+        headers.insert(name, HeaderValue::from_static(value));
+    }
+}
