@@ -160,6 +160,13 @@ def unread_responses(node):
     return 100, lambda: send_http(node, "mallory:mallory", f"GET /schemas?subjectPrefix={subject}-")
 
 
+def lookups_of_much_metadata(node):
+    metadata = {"properties": {str(at): "" for at in range(80_000)}}
+    path = f"/subjects/{client.unique('mine')}/versions"
+    as_mallory(node).ask("POST", path, {"schema": '"int"', "metadata": metadata})
+    return 100, lambda: send_http(node, "mallory:mallory", f"GET {path}/1")
+
+
 def unfinished_bodies(node):
     body = b" " * 4_000_000
     return 100, lambda: send_http(node, "nobody:nobody", "POST /", body, missing=1)
@@ -180,7 +187,7 @@ def records_of_tiny_values(node):
 
 
 ATTACKS = [wrong_passwords, costly_reads, costly_validation, compressed_zeros, resolved_schemas, unread_responses,
-           unfinished_bodies, bodies_of_tiny_values, records_of_tiny_values]
+           lookups_of_much_metadata, unfinished_bodies, bodies_of_tiny_values, records_of_tiny_values]
 
 
 def cpu_until_idle(node):

@@ -81,6 +81,27 @@ pub(crate) struct Snapshot {
     next: Offset,
 }
 
+/// What a [`Caller`] borrows, in a form that can go to another thread.
+struct Asker<R> {
+    cluster: Arc<Cluster>,
+    group: Arc<str>,
+    settings: Settings,
+    requester: R,
+}
+
+impl<R: Requester> Asker<R> {
+    fn caller<'a>(&'a self, is_over: &'a dyn Fn() -> bool) -> Caller<'a> {
+        Caller {
+            access: &self.requester,
+            cluster: (&self.cluster.cluster_id, &self.group),
+            settings: self.settings,
+            now_ms: self.cluster.env.now().0,
+            random: self.cluster.env.random(),
+            is_over,
+        }
+    }
+}
+
 pub(crate) struct Registry {
     cluster: Arc<Cluster>,
     coordinators: Arc<Coordinators>,
@@ -173,29 +194,22 @@ impl Registry {
         request: &Arc<Request>,
         on: &Arc<Snapshot>,
     ) -> Outcome {
-        let (cluster, group) = (Arc::clone(&self.cluster), Arc::clone(&self.config.group));
-        let (access, asked, on) = (requester.clone(), Arc::clone(request), Arc::clone(on));
-        let settings = self.settings();
-        let decide = move |is_over: &dyn Fn() -> bool| {
-            let env = &cluster.env;
-            let cluster = (&*cluster.cluster_id, &*group);
-            let caller = Caller {
-                access: &access,
-                cluster,
-                settings,
-                now_ms: env.now().0,
-                random: env.random(),
-                is_over,
-            };
-            api::handle(&on.state, &asked, caller)
+        let asker = Asker {
+            cluster: Arc::clone(&self.cluster),
+            group: Arc::clone(&self.config.group),
+            settings: self.settings(),
+            requester: requester.clone(),
         };
-        if !request.is_quick() {
-            return requester.compute(move |meter| decide(&|| meter.is_over())).await;
-        }
         let began = self.cluster.env.elapsed();
-        let outcome = decide(&|| false);
+        let quick = api::handle_if_quick(&on.state, request, asker.caller(&|| false));
         requester.charge(self.cluster.env.elapsed().saturating_sub(began));
-        outcome
+        if let Some(outcome) = quick {
+            return outcome;
+        }
+        let (request, on) = (Arc::clone(request), Arc::clone(on));
+        requester
+            .compute(move |meter| api::handle(&on.state, &request, asker.caller(&|| meter.is_over())))
+            .await
     }
 
     /// Returns the parsed schema of a version. It may take milliseconds.

@@ -47,13 +47,18 @@ impl Access for Everything {
 
 /// Returns whether the caller may describe the version's subject, or that of a version which refers to it.
 pub fn may_read(state: &State, access: &dyn Access, version: &Version) -> bool {
+    may_read_while(state, access, version, || true)
+}
+
+/// Like [`may_read`], but answers no once `goes_on` does.
+fn may_read_while(state: &State, access: &dyn Access, version: &Version, goes_on: impl Fn() -> bool) -> bool {
     let (mut open, mut seen) = (Vec::new(), BTreeSet::new());
     let mut next = Some(version);
-    while let Some(version) = next {
+    while let Some(version) = next.filter(|_| goes_on()) {
         if access.may(Right::Describe, Some(name::topic_of(&version.subject))) {
             return true;
         }
-        for referrer in state.referrers(version).take(REFERRERS_MAX - seen.len()) {
+        for referrer in state.referrers(version).take(REFERRERS_MAX - seen.len()).take_while(|_| goes_on()) {
             if seen.insert((&referrer.subject, referrer.number)) {
                 open.push(&**referrer);
             }
@@ -69,7 +74,7 @@ impl Call<'_> {
     }
 
     pub(super) fn may_read(&self, version: &Version) -> bool {
-        self.check_time().is_ok() && may_read(&self.state, self.caller.access, version)
+        may_read_while(&self.state, self.caller.access, version, || self.check_time().is_ok())
     }
 
     /// Requires a right on a subject or a context.

@@ -38,8 +38,11 @@ pub(super) fn is_selected(call: &Call<'_>, association: &Association) -> bool {
 }
 
 fn list<'a>(call: &Call<'_>, found: impl Iterator<Item = &'a Arc<Association>>) -> Result<Response, Error> {
+    let found = found.take_while(|_| call.check_time().is_ok());
     let page = call.page(found.filter(|association| is_selected(call, association)), usize::MAX)?;
-    Ok(Response::ok(Json::array(page.iter().map(|association| association.to_json()))))
+    let shown: Result<Vec<_>, Error> =
+        page.iter().map(|association| call.show(association.to_json())).collect();
+    Ok(Response::ok(Json::array(shown?)))
 }
 
 fn named<'a>(

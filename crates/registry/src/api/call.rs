@@ -12,6 +12,8 @@ use crate::model::{Config, Level, Mode, SchemaId, VersionNumber, name};
 use crate::record::{Key, Record};
 use crate::state::{State, Version};
 
+const SHOWN_BYTES_MAX: usize = 32 << 20;
+
 pub(super) struct Call<'a> {
     pub(super) state: Cow<'a, State>,
     pub(super) request: &'a Request,
@@ -22,6 +24,7 @@ pub(super) struct Call<'a> {
     pub(super) is_partial: bool,
     /// The bytes of the response so far.
     pub(super) shown: Cell<usize>,
+    pub(super) shown_max: usize,
 }
 
 impl<'a> Call<'a> {
@@ -34,6 +37,7 @@ impl<'a> Call<'a> {
             warnings: Vec::new(),
             is_partial: false,
             shown: Cell::new(0),
+            shown_max: SHOWN_BYTES_MAX,
         }
     }
 

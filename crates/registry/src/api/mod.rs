@@ -19,6 +19,8 @@ mod subjects;
 mod tags;
 mod view;
 
+use std::cell::Cell;
+
 use chronik_schema::Json;
 
 use crate::error::{Code, Error};
@@ -132,6 +134,25 @@ impl From<Response> for Outcome {
     fn from(response: Response) -> Outcome {
         Outcome { response, records: Vec::new(), warnings: Vec::new(), is_partial: false }
     }
+}
+
+/// Decides a read that turns out to take only a few lookups, and to have a small answer. Otherwise gives up early.
+///
+/// The result is that of [`handle`], but the caller need not leave the thread that serves other connections.
+pub fn handle_if_quick(state: &State, request: &Request, caller: Caller<'_>) -> Option<Outcome> {
+    const STEPS_MAX: usize = 200;
+    const SHOWN_BYTES_MAX: usize = 64 << 10;
+    // A lookup may try every context.
+    if !request.may_be_quick() || state.context_count() > STEPS_MAX {
+        return None;
+    }
+    let steps = Cell::new(0);
+    let is_over = &|| steps.replace(steps.get() + 1) >= STEPS_MAX;
+    let mut call =
+        Call { shown_max: SHOWN_BYTES_MAX, ..Call::new(state, request, Caller { is_over, ..caller }) };
+    let response = (request.handler())(&mut call).unwrap_or_else(Response::from);
+    assert!(call.records.is_empty(), "only a read may be quick");
+    (!is_over() && call.shown.get() <= SHOWN_BYTES_MAX).then(|| response.into())
 }
 
 /// Decides a request.

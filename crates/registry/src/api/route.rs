@@ -171,8 +171,8 @@ impl Request {
         self.pattern().starts_with("/compatibility") || self.pattern().ends_with(":batchMutate")
     }
 
-    /// Returns whether the request takes a few lookups, and parses no schema.
-    pub fn is_quick(&self) -> bool {
+    /// Returns whether the request usually takes a few lookups, and parses no schema.
+    pub(super) fn may_be_quick(&self) -> bool {
         const QUICK: [&str; 5] = [
             "/schemas/ids/{id}",
             "/schemas/guids/{guid}",

@@ -9,8 +9,6 @@ use crate::model::fields::Object;
 use crate::model::{Content, name};
 use crate::state::Version;
 
-const SHOWN_BYTES_MAX: usize = 32 << 20;
-
 /// The members that a response has besides the content and its GUID.
 #[derive(Clone, Copy)]
 pub(super) struct Shape {
@@ -43,13 +41,23 @@ impl Call<'_> {
         Ok(self.parse(version)?.render(rendering)?)
     }
 
-    /// Counts a part of the response, as it is in memory. Parts that a request can multiply must be counted.
+    /// Counts bytes of the response, before they are copied if possible. What a request can multiply must be counted.
+    fn count_shown(&self, bytes: usize) -> Result<(), Error> {
+        self.shown.set(self.shown.get() + bytes);
+        if self.shown.get() > self.shown_max { Err(answer_too_large()) } else { Ok(()) }
+    }
+
+    /// Counts a part of the response that is not a version.
     pub(super) fn show(&self, part: Object) -> Result<Object, Error> {
-        self.shown.set(self.shown.get() + part.memory());
-        if self.shown.get() > SHOWN_BYTES_MAX { Err(answer_too_large()) } else { Ok(part) }
+        self.count_shown(part.memory()).map(|()| part)
     }
 
     pub(super) fn view(&self, version: &Version, shape: Shape) -> Result<Object, Error> {
+        self.count_shown(version.bytes + version.content.references.len() * version.context().len())?;
+        let rendered = self.rendered(version)?;
+        self.count_shown(
+            rendered.as_ref().map_or(0, |text| text.len().saturating_sub(version.content.text.len())),
+        )?;
         let qualified =
             self.parameter("referenceFormat").filter(|form| form.eq_ignore_ascii_case("qualified"));
         let qualified = qualified.map(|_| with_qualified_references(version));
@@ -60,15 +68,13 @@ impl Call<'_> {
             .with("version", shape.version.then_some(version.number.0))
             .with("id", shape.id.then_some(version.id.0))
             .with("guid", guid.to_string());
-        self.show(
-            qualified
-                .as_ref()
-                .unwrap_or(&version.content)
-                .write(object)
-                .with("schema", self.rendered(version)?)
-                .with("ts", shape.status.then_some(version.timestamp_ms))
-                .with("deleted", shape.status.then_some(version.is_deleted)),
-        )
+        Ok(qualified
+            .as_ref()
+            .unwrap_or(&version.content)
+            .write(object)
+            .with("schema", rendered)
+            .with("ts", shape.status.then_some(version.timestamp_ms))
+            .with("deleted", shape.status.then_some(version.is_deleted)))
     }
 }
 

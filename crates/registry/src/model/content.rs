@@ -118,9 +118,10 @@ impl Content {
         self.write(Object::default()).into()
     }
 
-    /// Returns whether there is nothing but the text.
-    pub(crate) fn is_plain(&self) -> bool {
-        self.metadata.is_none() && self.rule_set.is_none() && self.references.is_empty()
+    /// Estimates the bytes that the content takes in memory.
+    pub(crate) fn memory(&self) -> usize {
+        let is_plain = self.metadata.is_none() && self.rule_set.is_none() && self.references.is_empty();
+        if is_plain { self.text.len() } else { self.to_json().memory() }
     }
 
     pub fn guid(&self) -> Guid {

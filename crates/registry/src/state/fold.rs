@@ -214,6 +214,7 @@ impl State {
             number,
             id,
             guid: content.guid(),
+            bytes: content.memory(),
             content,
             is_deleted,
             is_deleted_with_subject: false,

@@ -34,6 +34,8 @@ pub struct Version {
     pub(crate) is_deleted_with_subject: bool,
     /// The timestamp of its record.
     pub timestamp_ms: i64,
+    /// What its content takes in memory, roughly.
+    pub(crate) bytes: usize,
 }
 
 impl Version {
@@ -167,6 +169,10 @@ impl State {
     pub fn contexts(&self) -> impl Iterator<Item = &str> {
         let named = self.contexts.iter().map(String::as_str).filter(|context| *context != DEFAULT_CONTEXT);
         [DEFAULT_CONTEXT].into_iter().chain(named)
+    }
+
+    pub(crate) fn context_count(&self) -> usize {
+        self.contexts.len()
     }
 
     pub(crate) fn has_context(&self, context: &str) -> bool {

@@ -29,9 +29,7 @@ impl<'a> Entry<'a> {
     }
 
     pub(super) fn version(version: &'a Version) -> Entry<'a> {
-        let content = &version.content;
-        let bytes = if content.is_plain() { content.text.len() } else { content.to_json().memory() };
-        Entry::of_scope(&version.subject, bytes)
+        Entry::of_scope(&version.subject, version.bytes)
     }
 
     pub(super) fn config(scope: &'a str, config: &Config) -> Entry<'a> {

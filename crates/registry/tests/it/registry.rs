@@ -12,6 +12,8 @@ pub(crate) struct Registry {
     pub(crate) state: State,
     pub(crate) topic: Vec<Record>,
     pub(crate) settings: Settings,
+    /// Whether the last request could be decided on a network thread.
+    pub(crate) was_quick: bool,
     /// How often a request may ask for the time before it is over; `None` for no limit.
     pub(crate) steps_max: Option<usize>,
 }
@@ -63,7 +65,9 @@ impl Registry {
             random: 7,
             is_over,
         };
-        let outcome = api::handle(&self.state, &request, caller);
+        let quick = api::handle_if_quick(&self.state, &request, caller);
+        self.was_quick = quick.is_some();
+        let outcome = quick.unwrap_or_else(|| api::handle(&self.state, &request, caller));
         outcome.records.into_iter().for_each(|record| self.append(record));
         outcome.response
     }

@@ -205,3 +205,13 @@ fn the_node_has_defaults_for_what_another_registry_has_in_its_file() {
     registry.settings.has_mutable_modes = false;
     assert!(registry.ask("PUT /mode", r#"{"mode":"READONLY"}"#).contains("42205"));
 }
+
+#[test]
+fn only_a_small_answer_is_made_on_a_network_thread() {
+    let mut registry = with_a_large_reference(1);
+    for (line, is_quick) in [("GET /subjects/a/versions/1", true), ("GET /subjects/large/versions/1", false)]
+    {
+        assert!(registry.ask(line, "").contains(r#""version":1"#));
+        assert_eq!(registry.was_quick, is_quick);
+    }
+}
