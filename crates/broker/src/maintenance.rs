@@ -149,7 +149,7 @@ fn retention(replicas: &Arc<Replicas>) {
 
 fn remove_expired(replicas: &Replicas, partition: &Arc<Partition>, now: Millis) -> Result<(), LogError> {
     let expired = partition.with_log(|log, high_watermark| {
-        log.expire_uncopied(now, high_watermark)?;
+        log.expire_local(now, high_watermark)?;
         let tiered_start = log.is_tiered().then(|| log.start_offset());
         Ok::<_, LogError>(log.expired_below(now, high_watermark)?.map(|below| (below, tiered_start)))
     });

@@ -184,11 +184,11 @@ impl Log {
         renamed.map(|()| Some(job))
     }
 
-    /// Raises the start of a tiered log with `remote.log.copy.disable` past the local segments that `retention.ms` or
-    /// `retention.bytes` has expired. Does nothing to other logs, nor while there is a remote part: that expires first,
-    /// and may be younger.
-    pub fn expire_uncopied(&mut self, now: Millis, high_watermark: Offset) -> Result<(), LogError> {
-        if !self.is_tiered() || self.is_offloaded() || self.recall_end().is_some() {
+    /// Raises the start of a tiered log past the local segments that `retention.ms` or `retention.bytes` has expired,
+    /// whether or not they were uploaded. Does nothing to other logs, nor while some records are only remote: those
+    /// expire first, and may be younger.
+    pub fn expire_local(&mut self, now: Millis, high_watermark: Offset) -> Result<(), LogError> {
+        if !self.is_tiered() || self.recall_end().is_some() {
             return Ok(());
         }
         self.refuse_if_poisoned()?;

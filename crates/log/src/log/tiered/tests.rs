@@ -221,14 +221,21 @@ fn without_copying_only_total_retention_applies() {
     offload(&mut log, 3).unwrap();
     log.reconfigure(options(Some(Tiering { copies: false, ..TIERING })).into());
     offload(&mut log, 9).unwrap();
-    log.expire_uncopied(Millis(506), Offset(12)).unwrap();
+    log.expire_local(Millis(506), Offset(12)).unwrap();
     assert_eq!(offsets(&log), [0, 3, 12], "the remote part expires first");
     log.delete_records(Offset(3));
-    log.expire_uncopied(Millis(505), Offset(12)).unwrap();
+    log.expire_local(Millis(505), Offset(12)).unwrap();
     assert_eq!(offsets(&log), [3, 3, 12]);
-    log.expire_uncopied(Millis(506), Offset(12)).unwrap();
+    log.expire_local(Millis(506), Offset(12)).unwrap();
     assert_eq!(log.apply_retention(LATER, Offset(12)).unwrap().unwrap().segments().len(), 3);
     assert_eq!(offsets(&log), [12, 12, 12]);
+}
+
+#[test]
+fn total_retention_does_not_wait_for_an_upload() {
+    let (_, mut log) = written(1);
+    log.expire_local(Millis(506), Offset(12)).unwrap();
+    assert_eq!(log.start_offset(), Offset(12));
 }
 
 #[test]
