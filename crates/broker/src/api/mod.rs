@@ -91,6 +91,7 @@ mod streams_group_describe;
 mod streams_group_heartbeat;
 mod streams_group_topology_description_update;
 mod sync_group;
+mod tiering_off;
 mod topics;
 mod txn_offset_commit;
 mod unregister_broker;

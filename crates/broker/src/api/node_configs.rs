@@ -3,7 +3,8 @@
 //!
 //! A resource that fails validation gets its error here; the rest of the request goes on to the controller. A
 //! cluster-wide change is validated by the node that receives it. A change to another broker's listeners, TLS or SASL
-//! is rejected as long as it could be sent to that broker instead.
+//! is rejected as long as it could be sent to that broker instead. Switching a topic's
+//! tiering off is checked here too ([`super::tiering_off`]).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,12 +43,32 @@ struct Change {
     replaces: bool,
 }
 
-/// Whether the request alters the configuration of a node, or of all brokers.
+const TIERING: &str = "remote.storage.enable";
+const TIERING_CONSENT: &str = "remote.log.delete.on.disable";
+
+impl Change {
+    /// Whether a topic that is tiered now would no longer be.
+    fn ends_tiering(&self) -> bool {
+        let keeps = |(_, operation, value): &(Name, i8, Option<Name>)| {
+            *operation == AlterOp::Set as i8
+                && value.as_ref().is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+        };
+        let named = self.operations.iter().find(|(key, ..)| &**key == TIERING);
+        self.kind == ResourceKind::Topic.code() && named.map_or(self.replaces, |named| !keeps(named))
+    }
+}
+
+/// Whether the request alters the configuration of a node or of all brokers, or may switch a topic's tiering off.
 pub(crate) fn are_altered(request: &Request) -> bool {
     let code = ResourceKind::Broker.code();
     match request {
-        Request::AlterConfigs(all) => all.resources.iter().any(|one| one.resource_type == code),
-        Request::IncrementalAlterConfigs(all) => all.resources.iter().any(|one| one.resource_type == code),
+        Request::AlterConfigs(all) => all.resources.iter().any(|one| {
+            one.resource_type == code || one.configs.iter().any(|key| &*key.name == TIERING_CONSENT)
+        }),
+        Request::IncrementalAlterConfigs(all) => all
+            .resources
+            .iter()
+            .any(|one| one.resource_type == code || one.configs.iter().any(|key| &*key.name == TIERING)),
         _ => false,
     }
 }
@@ -142,7 +163,23 @@ pub(crate) fn start(context: RequestContext, request: Request) -> Started {
 }
 
 async fn validate_all(context: &RequestContext, changes: Vec<Change>) -> Vec<Result<(), CommandError>> {
+    // The controller refuses a topic that the client may not alter, or names twice.
+    let ending = changes.iter().enumerate().filter(|(_, change)| {
+        change.ends_tiering() && context.may(Operation::AlterConfigs, ResourceType::Topic, &change.name)
+    });
+    let ending: BTreeMap<Name, usize> = ending.map(|(at, change)| (change.name.clone(), at)).collect();
+    let mut verdicts = validate_nodes(context, changes).await;
+    for (topic, at) in ending {
+        verdicts[at] = super::tiering_off::check(context, &topic).await;
+    }
+    verdicts
+}
+
+async fn validate_nodes(context: &RequestContext, changes: Vec<Change>) -> Vec<Result<(), CommandError>> {
     let is_node = |change: &Change| change.kind == ResourceKind::Broker.code();
+    if !changes.iter().any(is_node) {
+        return vec![Ok(()); changes.len()];
+    }
     // Authorize before opening any file: validation errors would reveal which files exist.
     if !context.may(Operation::AlterConfigs, ResourceType::Cluster, CLUSTER_NAME) {
         let refusal = context.authorize_cluster(Operation::AlterConfigs).err();

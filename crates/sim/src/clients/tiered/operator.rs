@@ -96,7 +96,7 @@ impl Clients {
         !self.is_stopping()
     }
 
-    /// Sets keys of a resource, retrying until that is acknowledged.
+    /// Sets keys of a resource, retrying until that is acknowledged or refused for the sake of records.
     async fn configure(&self, resource_type: i8, name: &Name, values: &[(&str, &str)]) {
         self.does("change a configuration");
         journal::note(&format!("{name} is to have {values:?}"));
@@ -113,6 +113,10 @@ impl Clients {
                 let answer = &response.responses[0];
                 if answer.error_code == ErrorCode::None {
                     return;
+                }
+                // Tiering stays on while a replica is out of sync, or has skipped what the others keep.
+                if answer.error_code == ErrorCode::PolicyViolation {
+                    return journal::note(&format!("{values:?} is refused: {answer:?}"));
                 }
                 if !answer.error_code.is_retriable() {
                     return journal::forbid(&format!("{values:?} is refused: {answer:?}"));
