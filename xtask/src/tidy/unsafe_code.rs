@@ -10,6 +10,7 @@ use crate::repo::Repo;
 /// Each file that may use `unsafe`, and why it needs to.
 const ALLOWED: &[(&str, &str)] = &[
     ("crates/log/src/disk/page_cache.rs", "a system call that no crate wraps"),
+    ("crates/security/src/tls/short_pss.rs", "RSA-PSS with short keys, which `aws-lc-rs` does not wrap"),
     ("crates/server/src/low_water.rs", "a socket option that no crate wraps"),
     (
         "crates/tier/src/bucket/oaep.rs",

@@ -11,6 +11,7 @@ mod name;
 mod pbe;
 mod pem;
 mod pkcs12;
+mod short_pss;
 mod signature;
 mod store;
 mod trust;

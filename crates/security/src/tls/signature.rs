@@ -5,10 +5,10 @@
 use aws_lc_rs::digest;
 use aws_lc_rs::rsa::{KeySize, RsaPssSaltLength, RsaSignaturePadding};
 use aws_lc_rs::signature::{self, RsaParameters, VerificationAlgorithm};
-use num_bigint::BigUint;
 use rustls::SignatureScheme;
 
 use super::certificate::Certificate;
+use super::short_pss;
 use crate::der::{BIT_STRING, CONTEXT_0, Der, INTEGER, Malformed, OID, SEQUENCE, oid_text};
 
 /// OID prefixes of algorithm families. The last arc selects the algorithm.
@@ -101,7 +101,7 @@ impl<'a> PublicKey<'a> {
         let bytes = info.content(BIT_STRING)?.strip_prefix(&[0]).ok_or(Malformed)?;
         let id = algorithm.content(OID)?;
         let kind = match id.split_last() {
-            Some((1 | 10, PKCS1)) => KeyKind::Rsa { bits: rsa_numbers(bytes)?.0.bits() as usize },
+            Some((1 | 10, PKCS1)) => KeyKind::Rsa { bits: modulus_bits(bytes)? },
             _ if id == ED25519 => KeyKind::Ed25519,
             _ if id == EC_KEY => match algorithm.content(OID)? {
                 P256 => KeyKind::P256,
@@ -189,7 +189,7 @@ impl<'a> PublicKey<'a> {
                 &pss
             }
             (Rsa { .. }, Pss(hash, salt)) => {
-                return Ok(verify_short_pss(self.bytes, hash, salt.into(), message, signed).is_some());
+                return Ok(short_pss::verify(self.bytes, hash, salt, message, signed));
             }
             (P256, Ecdsa(Sha1)) => &signature::ECDSA_P256_SHA1_ASN1,
             (P256, Ecdsa(Sha256)) => &signature::ECDSA_P256_SHA256_ASN1,
@@ -234,7 +234,7 @@ impl Algorithm {
 }
 
 impl Hash {
-    fn digest(self) -> &'static digest::Algorithm {
+    pub(super) fn digest(self) -> &'static digest::Algorithm {
         match self {
             Hash::Sha1 => &digest::SHA1_FOR_LEGACY_USE_ONLY,
             Hash::Sha224 => &digest::SHA224,
@@ -260,33 +260,9 @@ fn pss_parameters(mut identifier: Der<'_>) -> Result<Algorithm, Malformed> {
     Ok(Algorithm::Pss(hash, salt.try_into().map_err(|_| Malformed)?))
 }
 
-/// Modulus and exponent of an `RSAPublicKey`.
-fn rsa_numbers(key: &[u8]) -> Result<(BigUint, BigUint), Malformed> {
-    let mut numbers = Der(key).enter(SEQUENCE)?;
-    let mut next = || numbers.content(INTEGER).map(BigUint::from_bytes_be);
-    Ok((next()?, next()?))
-}
-
-/// RSASSA-PSS (RFC 8017, 8.1.2) for keys below 2048 bits, which AWS-LC's bindings do not offer. TLS 1.3 has no other
-/// padding. All input is public, so the time that it takes does not matter.
-fn verify_short_pss(key: &[u8], hash: Hash, salt_len: usize, message: &[u8], signature: &[u8]) -> Option<()> {
-    let hash_of = |parts: &[&[u8]]| digest::digest(hash.digest(), &parts.concat());
-    let (modulus, exponent) = rsa_numbers(key).ok()?;
-    let (bits, number) = (modulus.bits() as usize - 1, BigUint::from_bytes_be(signature));
-    if signature.len() != (bits + 1).div_ceil(8) || number >= modulus || !(2..=33).contains(&exponent.bits())
-    {
-        return None;
-    }
-    let opened = Some(number.modpow(&exponent, &modulus)).filter(|opened| opened.bits() as usize <= bits)?;
-    let mut encoded = opened.to_bytes_le();
-    encoded.resize(bits.div_ceil(8), 0);
-    encoded.reverse();
-    let encoded = encoded.strip_suffix(&[0xbc])?;
-    let (masked, expected) = encoded.split_at(encoded.len().checked_sub(hash.digest().output_len())?);
-    let mask = (0_u32..).flat_map(|counter| hash_of(&[expected, &counter.to_be_bytes()]).as_ref().to_vec());
-    let mut block: Vec<u8> = masked.iter().zip(mask).map(|(byte, mask)| byte ^ mask).collect();
-    *block.first_mut()? &= 0xff >> (bits.next_multiple_of(8) - bits);
-    let (padding, salt) = block.split_at(block.len().checked_sub(salt_len)?);
-    let is_padded = padding.strip_suffix(&[1])?.iter().all(|byte| *byte == 0);
-    (is_padded && hash_of(&[&[0; 8], hash_of(&[message]).as_ref(), salt]).as_ref() == expected).then_some(())
+/// Returns the size of an `RSAPublicKey`.
+fn modulus_bits(key: &[u8]) -> Result<usize, Malformed> {
+    let modulus = Der(key).enter(SEQUENCE)?.content(INTEGER)?;
+    let first = modulus.iter().position(|byte| *byte != 0).ok_or(Malformed)?;
+    Ok((modulus.len() - first) * 8 - modulus[first].leading_zeros() as usize)
 }
