@@ -2,7 +2,8 @@
 //!
 //! Every name begins with `kafka_client_`, so a client cannot forge a metric of the node. Whatever clients push, the
 //! text is valid OpenMetrics: a scraper refuses the whole page for one bad line. When the page is full, the series that
-//! it has are kept and new ones are left out.
+//! it has are kept and new ones are left out, unless their principal has fewer than another: they then take the place
+//! of that one's.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -24,6 +25,14 @@ pub struct Page {
     clients: BTreeMap<Uuid, Client>,
     series: usize,
     series_max: usize,
+    by_principal: BTreeMap<String, Share>,
+}
+
+/// What one principal has on the page.
+#[derive(Clone, Copy, Default)]
+struct Share {
+    clients: usize,
+    series: usize,
 }
 
 struct Client {
@@ -49,7 +58,7 @@ struct Sample {
 impl Page {
     /// Creates an empty page for at most `series_max` series.
     pub fn new(series_max: usize) -> Page {
-        Page { clients: BTreeMap::new(), series: 0, series_max }
+        Page { clients: BTreeMap::new(), series: 0, series_max, by_principal: BTreeMap::new() }
     }
 
     /// The number of series that clients have pushed.
@@ -65,14 +74,14 @@ impl Page {
         payload: &Payload<'_>,
         now: Duration,
     ) -> usize {
+        self.make_room(origin, payload.points);
         let may_enter =
             payload.points > 0 && self.series < self.series_max && self.clients.len() < CLIENTS_MAX;
         let known = self.clients.get(&origin.instance_id);
         if !known.map_or(may_enter, |client| client.principal == origin.principal) {
             return payload.points;
         }
-        let known = self.clients.remove(&origin.instance_id);
-        self.series -= known.as_ref().map_or(0, |client| client.series.len());
+        let known = self.remove(origin.instance_id);
         let known = known.filter(|client| client.subscription_id == selection.id);
         let mut series = known.map(|client| client.series).unwrap_or_default();
         // Clients omit sums that have not changed. A gauge that is omitted is gone.
@@ -89,8 +98,6 @@ impl Page {
                 left_out += usize::from(!key.is_some_and(|key| apply(&mut series, key, metric, point)));
             }
         }
-        self.series += series.len();
-        assert!(self.series <= self.series_max, "the page never has more series than its limit");
         let client = Client {
             principal: origin.principal.clone(),
             subscription_id: selection.id,
@@ -100,8 +107,54 @@ impl Page {
             expires_at: now + RETENTION_MIN.max(3 * selection.interval()),
             series,
         };
-        self.clients.insert(origin.instance_id, client);
+        self.insert(origin.instance_id, client);
         left_out
+    }
+
+    /// Removes clients of the principal that has the most, while a push of `points` may not fit and its own principal
+    /// would still have less.
+    fn make_room(&mut self, origin: &Origin, points: usize) {
+        let own = self.by_principal.get(&origin.principal).copied().unwrap_or_default();
+        let known = self.clients.get(&origin.instance_id).map(|client| client.series.len());
+        let new = points.min(POINTS_MAX).saturating_sub(known.unwrap_or(0));
+        if new == 0 {
+            return;
+        }
+        loop {
+            let (weight, wanted): (fn(&Share) -> usize, _) = if self.series + new > self.series_max {
+                (|share| share.series, own.series + new)
+            } else if known.is_none() && self.clients.len() >= CLIENTS_MAX {
+                (|share| share.clients, own.clients + 1)
+            } else {
+                return;
+            };
+            let richest = self.by_principal.iter().max_by_key(|(_, share)| weight(share));
+            let Some((richest, _)) = richest.filter(|(_, share)| weight(share) > wanted) else { return };
+            let theirs = self.clients.iter().filter(|(_, client)| client.principal == *richest);
+            let Some((&largest, _)) = theirs.max_by_key(|(_, client)| client.series.len()) else { return };
+            self.remove(largest);
+        }
+    }
+
+    fn insert(&mut self, id: Uuid, client: Client) {
+        let share = self.by_principal.entry(client.principal.clone()).or_default();
+        share.clients += 1;
+        share.series += client.series.len();
+        self.series += client.series.len();
+        assert!(self.series <= self.series_max, "the page never has more series than its limit");
+        self.clients.insert(id, client);
+    }
+
+    fn remove(&mut self, id: Uuid) -> Option<Client> {
+        let client = self.clients.remove(&id)?;
+        let share = self.by_principal.get_mut(&client.principal).expect("each client is counted");
+        share.clients -= 1;
+        share.series -= client.series.len();
+        self.series -= client.series.len();
+        if share.clients == 0 {
+            self.by_principal.remove(&client.principal);
+        }
+        Some(client)
     }
 
     /// Removes a client that has sent its terminating push as soon as a scrape can have seen that.
@@ -114,8 +167,10 @@ impl Page {
 
     /// Removes the clients that have stopped pushing.
     pub fn expire(&mut self, now: Duration) {
-        self.clients.retain(|_, client| now < client.expires_at);
-        self.series = self.clients.values().map(|client| client.series.len()).sum();
+        let expired = self.clients.iter().filter(|(_, client)| client.expires_at <= now);
+        for id in expired.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.remove(id);
+        }
     }
 
     /// Returns the metrics in the OpenMetrics text format, without `# EOF`.
@@ -328,6 +383,18 @@ mod tests {
             page.series()
         });
         assert_eq!((series, page.render(Duration::ZERO)), ([3, 1, 1, 0], String::new()));
+    }
+
+    #[test]
+    fn a_user_who_fills_the_page_makes_room_for_another() {
+        let mut page = Page::new(4);
+        let mut left_out = |user: &str, instance| {
+            let origin = Origin { principal: user.to_owned(), ..Origin::example(instance) };
+            push(&mut page, &origin, vec![metric("m", None, 1, 1)])
+        };
+        assert_eq!([1, 2, 3, 4, 5].map(|instance| left_out("User:mallory", instance)), [0, 0, 0, 0, 1]);
+        assert_eq!([6, 7, 8].map(|instance| left_out("User:alice", instance)), [0, 0, 1]);
+        assert_eq!(left_out("User:mallory", 9), 1);
     }
 
     #[test]
