@@ -12,9 +12,9 @@
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -107,7 +107,11 @@ fn bind_for(
         .with_context(|| format!("listener {} ({})", endpoint.listener, endpoint.protocol.name()))?;
     let listener = match held.remove(&endpoint.port) {
         Some(listener) => TcpListener::from_std(listener)?,
-        None => TcpListener::from_std(open(&endpoint.host, endpoint.port, &now.network, key)?)?,
+        None => {
+            // Java listens on both families for 0.0.0.0 too, so Kafka's clients may be using either.
+            let host = if key == "listeners" && &*endpoint.host == "0.0.0.0" { "" } else { &endpoint.host };
+            TcpListener::from_std(open(host, endpoint.port, &now.network, key)?)?
+        }
     };
     endpoint.port = listener.local_addr()?.port();
     let (endpoint, listener) = (endpoint.clone(), Mutex::new(Some(listener)));
@@ -119,7 +123,7 @@ pub fn hold(port: u16, network: &NetworkConfig) -> anyhow::Result<std::net::TcpL
     Ok(listen(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), network)?)
 }
 
-/// Listens on the host's first address, or on all interfaces if the host is empty. There is no fallback to the next
+/// Listens on the host's first address, or with both IPv4 and IPv6 on all interfaces if the host is empty. There is no fallback to the next
 /// address, since two nodes could then both believe that they own the port. `key` names the config key for error
 /// messages.
 pub(crate) fn open(
@@ -128,14 +132,27 @@ pub(crate) fn open(
     network: &NetworkConfig,
     key: &str,
 ) -> anyhow::Result<std::net::TcpListener> {
-    let host = if host.is_empty() { "0.0.0.0" } else { host };
-    let addresses = names::look_up(host, port).with_context(|| format!("look up {host} ({key})"))?;
-    let address = addresses.first().copied().with_context(|| format!("{host} has no address ({key})"))?;
+    let address = if host.is_empty() {
+        SocketAddr::new(any_address(), port)
+    } else {
+        let addresses = names::look_up(host, port).with_context(|| format!("look up {host} ({key})"))?;
+        addresses.first().copied().with_context(|| format!("{host} has no address ({key})"))?
+    };
     listen(address, network).map_err(|error| {
         let advice = advice(&error);
         anyhow::Error::new(error)
             .context(format!("listen on {host}:{port} ({address}): {advice} with --set {key}=..."))
     })
+}
+
+/// Returns the address that stands for all interfaces: the one of IPv6, which includes IPv4, if the machine has it.
+fn any_address() -> IpAddr {
+    let probe = Socket::new(Domain::IPV6, Type::STREAM, Some(Protocol::TCP));
+    if probe.and_then(|socket| socket.set_only_v6(false)).is_ok() {
+        Ipv6Addr::UNSPECIFIED.into()
+    } else {
+        Ipv4Addr::UNSPECIFIED.into()
+    }
 }
 
 fn advice(error: &io::Error) -> &'static str {
@@ -151,6 +168,10 @@ fn advice(error: &io::Error) -> &'static str {
 
 fn listen(address: SocketAddr, network: &NetworkConfig) -> io::Result<std::net::TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    if address.ip() == Ipv6Addr::UNSPECIFIED {
+        // Whether it includes IPv4 is otherwise a setting of the machine.
+        socket.set_only_v6(false)?;
+    }
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
     if let Some(bytes) = network.receive_buffer_bytes {
@@ -202,6 +223,10 @@ const RATE_MAX: u32 = 1_000_000;
 /// How far the descriptor budget may be exceeded while evicted connections are still closing.
 const CLOSING_MAX: usize = 16;
 
+/// The inter-broker listener has the descriptor budget divided by this to itself, up to [`RESERVED_MAX`].
+const RESERVED_SHARE: usize = 8;
+const RESERVED_MAX: usize = 1024;
+
 /// Accepts connections for a group of listeners that share connection limits: either a node's broker listeners or its
 /// controller listeners.
 pub(crate) struct Acceptor {
@@ -210,6 +235,8 @@ pub(crate) struct Acceptor {
     http: Option<Arc<chronik_rest::Service>>,
     /// The file descriptor budget for connections.
     descriptors: usize,
+    /// The part of that budget that only the inter-broker listener may use.
+    reserved: AtomicUsize,
     /// Whether the warning about exhausted descriptors has been logged.
     has_warned: AtomicBool,
     silent_connections: Arc<NewConnections>,
@@ -232,6 +259,7 @@ impl Acceptor {
             http: chronik_rest::Service::new(&node),
             node,
             descriptors,
+            reserved: AtomicUsize::new(0),
             has_warned: AtomicBool::new(false),
             silent_connections: Arc::default(),
             counts: Mutex::default(),
@@ -242,6 +270,17 @@ impl Acceptor {
             closed: LineLimit::default(),
             since: Instant::now(),
         })
+    }
+
+    /// Sets whether a part of the descriptors is kept for the inter-broker listener, which needs a listener of its own.
+    pub(crate) fn reserve_for_brokers(&self, reserves: bool) {
+        let reserved = if reserves { (self.descriptors / RESERVED_SHARE).min(RESERVED_MAX) } else { 0 };
+        self.reserved.store(reserved, Ordering::Relaxed);
+    }
+
+    /// Returns how many connections may be open when a listener accepts another. `waits` as in [`Acceptor::serve`].
+    fn budget(&self, waits: bool) -> usize {
+        self.descriptors - if waits { self.reserved.load(Ordering::Relaxed) } else { 0 }
     }
 
     /// Accepts connections until the future is dropped. If `waits` is set, the node-wide connection limit and creation
@@ -266,7 +305,9 @@ impl Acceptor {
             }
             self.resolve_overrides();
             match listener.accept().await {
-                Ok((stream, address)) => self.admit(&bound, &tasks, stream, address.ip().to_canonical()),
+                Ok((stream, address)) => {
+                    self.admit(&bound, &tasks, stream, address.ip().to_canonical(), self.budget(waits));
+                }
                 Err(error) => {
                     // Logs cannot roll segments without file descriptors, so close the connections that have never sent
                     // a request.
@@ -330,7 +371,7 @@ impl Acceptor {
             let left = self.left.notified();
             let all = self.counts.lock().all;
             // Evicted connections close in a moment, so let the next client wait for that instead of rejecting it.
-            let is_full = all as usize >= self.descriptors + CLOSING_MAX
+            let is_full = all as usize >= self.budget(with_others) + CLOSING_MAX
                 || with_others && all >= self.node.config().network.connections_max;
             let open = bound.open.load(Ordering::Relaxed);
             if !is_full && self.limits_of(bound).connections_max.is_none_or(|max| open < max) {
@@ -347,9 +388,10 @@ impl Acceptor {
         tasks: &Arc<Tasks>,
         stream: TcpStream,
         address: IpAddr,
+        budget: usize,
     ) {
         let metrics = Arc::clone(&self.node.metrics);
-        if !self.has_descriptor() {
+        if !self.has_descriptor(budget) {
             metrics.connections_refused.inc();
             return;
         }
@@ -382,10 +424,10 @@ impl Acceptor {
     }
 
     /// Returns whether there is a descriptor for another connection, evicting a silent connection if necessary.
-    fn has_descriptor(&self) -> bool {
+    fn has_descriptor(&self, budget: usize) -> bool {
         let open = self.counts.lock().all as usize;
-        if open < self.descriptors {
-            if open < self.descriptors / 2 {
+        if open < budget {
+            if open < budget / 2 {
                 self.has_warned.store(false, Ordering::Relaxed);
             }
             return true;
@@ -397,7 +439,7 @@ impl Acceptor {
                  Raise the limit of open files (ulimit -Hn)"
             );
         }
-        open < self.descriptors + CLOSING_MAX && self.silent_connections.close_oldest(Instant::now())
+        open < budget + CLOSING_MAX && self.silent_connections.close_oldest(Instant::now())
     }
 
     fn enter(&self, address: IpAddr) -> bool {
@@ -523,5 +565,21 @@ impl Drop for CountedConnection {
         drop(counts);
         self.bound.open.fetch_sub(1, Ordering::Relaxed);
         self.acceptor.left.notify_waiters();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_host_serves_every_family_that_the_machine_has() {
+        let network = BrokerConfig::resolve(&chronik_config::Layers::none()).network;
+        let listener = open("", 0, &network, "listeners").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
+        if std::net::TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
+            std::net::TcpStream::connect((Ipv6Addr::LOCALHOST, port)).unwrap();
+        }
     }
 }

@@ -124,6 +124,7 @@ impl BrokerListeners {
                     tracing::info!(listener = %bound.endpoint(), "listening");
                     let waits =
                         wanted.len() == 1 || endpoint.listener != self.node.options().listeners.inter_broker;
+                    self.acceptor.reserve_for_brokers(wanted.len() > 1);
                     let tasks = self.node.tasks().child();
                     tasks.spawn(Arc::clone(&self.acceptor).serve(
                         Arc::clone(&bound),

@@ -61,6 +61,8 @@ impl Listener for PageListener {
         let permit = Arc::clone(&self.permits).acquire_owned().await.expect("nobody closes the semaphore");
         // Use axum's `accept`, which backs off after errors.
         let (stream, address) = Listener::accept(&mut self.listener).await;
+        // A socket for both families shows an IPv4 client under an IPv6 address.
+        let address = SocketAddr::new(address.ip().to_canonical(), address.port());
         let (closer, evicted) = oneshot::channel();
         self.open.push((address.ip(), closer));
         self.evict_if_full();
