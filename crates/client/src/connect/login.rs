@@ -40,6 +40,14 @@ pub enum Next {
     Done(Option<Duration>),
 }
 
+/// The listener does not offer the mechanism.
+#[derive(Debug, thiserror::Error)]
+#[error("{wanted} is not enabled there; {enabled} is")]
+pub(crate) struct NotEnabled {
+    wanted: Mechanism,
+    enabled: String,
+}
+
 impl Login {
     /// Starts a login and returns its first frame. OAUTHBEARER needs `token`, and GSSAPI `ticket`.
     ///
@@ -77,7 +85,7 @@ impl Login {
                 ErrorCode::None => {}
                 ErrorCode::UnsupportedSaslMechanism => {
                     let enabled: Vec<&str> = answer.mechanisms.iter().map(|name| &**name).collect();
-                    bail!("{} is not enabled there; {} is", self.mechanism, enabled.join(", "));
+                    bail!(NotEnabled { wanted: self.mechanism, enabled: enabled.join(", ") });
                 }
                 code => bail!("the SASL handshake was refused: {code}"),
             }

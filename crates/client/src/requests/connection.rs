@@ -89,7 +89,11 @@ impl Connection {
             return Ok(());
         };
         let address = self.address.clone();
-        let refused = |error: anyhow::Error| Error::Login { address, reason: format!("{error:#}") };
+        let refused = |error: anyhow::Error| Error::Login {
+            address,
+            reason: format!("{error:#}"),
+            lacks_mechanism: error.is::<crate::connect::login::NotEnabled>(),
+        };
         let (mut login, mut frame) = security.begin_login(&self.address).map_err(refused.clone())?;
         loop {
             self.write(&frame)?;

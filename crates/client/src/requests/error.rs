@@ -25,7 +25,7 @@ pub enum Error {
     )]
     Tls { address: Address, cause: io::Error },
     #[error("cannot log in at {address}: {reason}")]
-    Login { address: Address, reason: String },
+    Login { address: Address, reason: String, lacks_mechanism: bool },
     #[error("lost the connection to {address}: {cause}")]
     Lost { address: Address, cause: io::Error },
     #[error(

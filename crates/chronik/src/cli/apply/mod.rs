@@ -45,11 +45,12 @@ enum Change {
     CreateTopic(NewTopic),
     AddPartitions { topic: String, count: i32 },
     Configure { topic: String, settings: Vec<(String, Option<String>)> },
-    SetPassword { user: String, password: String },
+    SetPassword { user: String, password: String, hashes: Vec<Hash> },
     AddAcl(Acl),
 }
 
-/// Each change with its line of the diff.
+/// Each change with its line of the diff. The line is empty if the change is made only because nothing shows that it is
+/// needless.
 type Plan = Vec<(String, Change)>;
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
@@ -66,15 +67,15 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         if !arguments.dry_run {
             execute(&mut client, change)?;
         }
-        if !printer.is_json() {
+        if !printer.is_json() && !line.is_empty() {
             printer.line(printable(line))?;
         }
     }
+    let changes: Vec<&String> = plan.iter().map(|(line, _)| line).filter(|line| !line.is_empty()).collect();
     if printer.is_json() {
-        let changes: Vec<&String> = plan.iter().map(|(line, _)| line).collect();
         return printer.document(&json!({ "executed": !arguments.dry_run, "changes": changes }));
     }
-    match (plan.is_empty(), arguments.dry_run) {
+    match (changes.is_empty(), arguments.dry_run) {
         (true, _) => printer.line("nothing to change"),
         (false, true) => printer.line("nothing was changed; run this without --dry-run to do it"),
         (false, false) => Ok(()),
@@ -173,25 +174,36 @@ fn plan_topic(client: &mut Client, wanted: &file::Topic, topic: &Topic, plan: &m
 fn plan_users(connect: &Connect, declared: &[file::User], plan: &mut Plan) -> Result<()> {
     for user in declared {
         let (name, password) = (&user.name, password::read(&user.password_file)?);
+        let mut hashes = HASHES.to_vec();
         let line = match credentials::find(&mut connect.client(), Some(name))? {
             None => format!("+ user {name}"),
-            Some(_) if can_log_in(connect.options(), name, &password) => continue,
-            Some(_) => format!("~ user {name}: password"),
+            Some(_) => match untested_hashes(connect.options(), name, &password) {
+                Some(untested) => {
+                    hashes = untested;
+                    String::new()
+                }
+                None => format!("~ user {name}: password"),
+            },
         };
-        plan.push((line, Change::SetPassword { user: name.clone(), password }));
+        plan.push((line, Change::SetPassword { user: name.clone(), password, hashes }));
     }
     Ok(())
 }
 
-/// Brokers reveal nothing of a stored password, so only a login shows whether it is this one.
-fn can_log_in(options: ClientOptions, user: &str, password: &str) -> bool {
-    let Some(own) = options.security.as_ref().filter(|security| security.protocol.has_sasl()) else {
-        return false;
-    };
-    HASHES.into_iter().rev().any(|hash| {
-        let security = own.as_scram_user(credentials::shown(hash), user, password).ok();
-        security.is_some() && Client::new(ClientOptions { security, ..options.clone() }).brokers().is_ok()
-    })
+/// Brokers reveal nothing of a stored password, so only a login shows whether it is this one, and each hash has its own.
+/// Returns `None` unless the password works with all that the listener offers, and otherwise those that it does not.
+fn untested_hashes(options: ClientOptions, user: &str, password: &str) -> Option<Vec<Hash>> {
+    let own = options.security.as_ref().filter(|security| security.protocol.has_sasl())?;
+    let mut untested = Vec::new();
+    for hash in HASHES {
+        let security = Some(own.as_scram_user(credentials::shown(hash), user, password).ok()?);
+        match Client::new(ClientOptions { security, ..options.clone() }).brokers() {
+            Ok(_) => {}
+            Err(Error::Login { lacks_mechanism: true, .. }) => untested.push(hash),
+            Err(_) => return None,
+        }
+    }
+    (untested.len() < HASHES.len()).then_some(untested)
 }
 
 fn execute(client: &mut Client, change: &Change) -> Result<()> {
@@ -201,8 +213,8 @@ fn execute(client: &mut Client, change: &Change) -> Result<()> {
         Change::Configure { topic, settings } => {
             client.alter_settings(&[(Owner::Topic(topic.clone()), settings.clone())])?;
         }
-        Change::SetPassword { user, password } => {
-            for hash in HASHES {
+        Change::SetPassword { user, password, hashes } => {
+            for &hash in hashes {
                 credentials::set(client, user, hash, &Salted::new(hash, password, ITERATIONS))?;
             }
         }
