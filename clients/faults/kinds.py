@@ -106,7 +106,7 @@ def flip_bit(cluster, victim, rng):
     getattr(node, ending)()
     # A node refuses to start if the files that identify its directory are damaged.
     files = sorted(path for path in node.data.rglob("*") if path.is_file() and path.stat().st_size
-                   and path.name not in ("meta.properties", ".lock") and not path.name.startswith("reserve-"))
+                   and path.name not in ("meta.properties", ".lock") and not path.name.startswith("reserve."))
     path = rng.choice([path for path in files if path.suffix == ".log"] if rng.random() < 0.5 else files)
     at, bit = rng.randrange(path.stat().st_size), rng.randrange(8)
     with open(path, "r+b") as file:

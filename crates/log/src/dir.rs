@@ -20,10 +20,10 @@ use crate::checkpoint::{
     partition_metadata, properties,
 };
 use crate::dir_name::{DirKind, DirName};
-use crate::disk::{FileSystem, Lock, Mode, Space, map_parallel, replace_file, sync_all};
+use crate::disk::{FileSystem, Lock, Mode, Space, is_no_folder, map_parallel, replace_file, sync_all};
 use crate::error::{Context, LogError};
 use crate::files::Files;
-use crate::journal::{self, Journal, Replayed, Resumption};
+use crate::journal::{self, Deferred, Journal, Replayed, Resumption};
 use crate::log::{Folder, is_bare_folder, read_text};
 use crate::segment::Kind;
 use crate::summaries::{ByName, Stamps, Summaries, Summary};
@@ -44,6 +44,12 @@ struct Content {
     segment_len: Option<u64>,
 }
 
+impl Content {
+    /// For a folder that cannot be read.
+    const UNKNOWN: Content =
+        Content { topic_id: None, folder: Folder::Unknown, is_listed: true, segment_len: None };
+}
+
 /// A log directory, held exclusively.
 #[derive(Debug)]
 pub struct LogDir {
@@ -51,6 +57,7 @@ pub struct LogDir {
     path: PathBuf,
     bounds: Arc<LogBounds>,
     journal: Option<Arc<Journal>>,
+    deferred: Deferred,
     summaries: Summaries,
     _lock: Box<dyn Lock>,
 }
@@ -64,6 +71,8 @@ pub struct Found {
     pub listed: Vec<TopicPartition>,
     /// Directories of deleted logs (`-delete`) whose removal was interrupted.
     pub deleted: Vec<PathBuf>,
+    /// The names of the files that are directly in the directory.
+    pub files: Vec<String>,
     /// Whether the previous shutdown was clean, so that the logs need no recovery.
     pub clean: bool,
     /// The broker epoch at the previous clean shutdown (KIP-966).
@@ -126,6 +135,7 @@ impl LogDir {
             path: path.to_owned(),
             bounds,
             journal: None,
+            deferred: Deferred::new(disk, path),
             summaries,
             _lock: lock,
         })
@@ -146,10 +156,31 @@ impl LogDir {
     /// Replays the journal that a crash left behind into the logs, which must all be closed. Returns `None` if there is
     /// no journal.
     ///
-    /// Errors: `Io`, `DiskFull`; `Corrupt` if the journal has an unknown format. On error the journal is kept and
-    /// nothing is lost.
+    /// Errors: `Io`, `DiskFull`; `Corrupt` if the journal has an unknown format. On error the entries that were not
+    /// written are kept, and nothing is lost.
     pub fn replay_journal(&self) -> Result<Option<Replayed>, LogError> {
-        journal::replay(&**self.files.disk(), &self.path, &self.bounds, None)
+        let replayed = journal::replay(&**self.files.disk(), &self.path, &self.bounds, None)?;
+        self.deferred.load()?;
+        match self.deferred.unwritten().keys().find_map(|log| self.deferred.refusal(log)) {
+            Some(error) => Err(error),
+            None => Ok(replayed),
+        }
+    }
+
+    /// Must be called before a log is opened.
+    ///
+    /// Errors: the journal has entries for this log that [`LogDir::scan`] could not write: `DiskFull`, or an
+    /// [obstruction](LogError::is_obstruction).
+    pub fn check_replayed(&self, topic_partition: &TopicPartition) -> Result<(), LogError> {
+        if self.deferred.is_empty() {
+            return Ok(());
+        }
+        self.deferred.refusal(&topic_partition.to_string()).map_or(Ok(()), Err)
+    }
+
+    /// Writes the journal entries that [`LogDir::scan`] could not, if there is room for them now. Blocks.
+    pub fn retry_replay(&self) -> Result<(), LogError> {
+        self.deferred.retry()
     }
 
     /// Returns the path of the log directory.
@@ -186,7 +217,12 @@ impl LogDir {
     /// a later crash is detected as one.
     pub fn scan(&self) -> Result<Found, LogError> {
         let summaries = self.summaries.load();
-        let (replayed, resumed) = self.resume_journal(&summaries)?;
+        let (replayed, mut resumed) = self.resume_journal(&summaries)?;
+        if replayed.as_ref().is_none_or(|replayed| replayed.resumed == 0) {
+            resumed.clear();
+        }
+        let had_deferred = self.deferred.load()?;
+        let unwritten = self.deferred.unwritten();
         let mut found = Found { replayed, ..Found::default() };
         if let Some(text) = self.read_text(clean_shutdown::NAME)? {
             found.clean = true;
@@ -195,6 +231,8 @@ impl LogDir {
             self.files.disk().remove_file(&path).context("remove", &path)?;
         }
         self.bounds.check(found.clean, found.broker_epoch);
+        // A replay changes segments without their indexes.
+        found.clean &= !had_deferred;
         // A killed process may have created log directories whose entries are not durable yet.
         self.files.disk().sync_dir(&self.path).context("sync", &self.path)?;
         let recovery_points = self.read_offsets(CheckpointFile::RecoveryPoints, &mut found)?;
@@ -203,10 +241,17 @@ impl LogDir {
         let cleaned = self.read_offsets(CheckpointFile::CleanedTo, &mut found)?;
         let mut folders: Vec<(PathBuf, DirName)> = Vec::new();
         for entry in self.files.disk().names(&self.path).context("list", &self.path)? {
-            let Some(mut name) = DirName::parse(&entry.name).filter(|_| entry.is_dir) else { continue };
+            if !entry.is_dir {
+                found.files.push(entry.name);
+                continue;
+            }
+            let Some(mut name) = DirName::parse(&entry.name) else { continue };
             let path = self.path.join(&entry.name);
             if name.kind == DirKind::Deleted {
                 found.deleted.push(path);
+                continue;
+            }
+            if unwritten.contains_key(entry.name.as_str()) {
                 continue;
             }
             // The partitions of a topic share its name in memory.
@@ -216,12 +261,21 @@ impl LogDir {
             }
             folders.push((path, name));
         }
+        // These logs exist, whether or not their folders do.
+        folders.extend(
+            unwritten.keys().filter_map(|name| Some((self.path.join(&**name), DirName::parse(name)?))),
+        );
         let look = |(path, DirName { topic_partition, kind }): (PathBuf, DirName)| {
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             let Content { topic_id, folder, is_listed, .. } = match resumed.get(name) {
                 Some(content) => content.clone(),
-                None => self.look_into(&path, summaries.get(name.as_bytes()))?,
+                None => match self.look_into(&path, summaries.get(name.as_bytes())) {
+                    // Opening the log reports the error, for that log alone.
+                    Err(error) if error.is_obstruction() || unwritten.contains_key(name) => Content::UNKNOWN,
+                    content => content?,
+                },
             };
+            let topic_id = unwritten.get(name).copied().or(topic_id);
             let listed = |offsets: &Offsets| offsets.get(&topic_partition).copied().filter(|_| is_listed);
             let of = |offsets: &Offsets| listed(offsets).unwrap_or_default();
             Ok(FoundLog {
@@ -328,7 +382,7 @@ impl LogDir {
     pub fn set_listed(&self, topic_partition: &TopicPartition) -> Result<bool, LogError> {
         let path = self.log_path(topic_partition).join(UNLISTED);
         match self.files.disk().remove_file(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(error) if is_no_folder(&error) => Ok(false),
             other => other.map(|()| true).context("remove", &path),
         }
     }
@@ -336,7 +390,7 @@ impl LogDir {
     /// Syncs the folders of these logs, as far as they exist.
     pub fn sync_logs(&self, logs: &[TopicPartition], whole: Option<&dyn FileSystem>) -> Result<(), LogError> {
         let sync = |log: &TopicPartition| match self.files.disk().sync_dir(&self.log_path(log)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(error) if is_no_folder(&error) => Ok(()),
             other => other,
         };
         let synced: io::Result<()> = sync_all(whole, logs, sync, |error| error).into_iter().collect();
@@ -369,6 +423,27 @@ impl LogDir {
         let logs: Vec<_> = logs.into_iter().collect();
         // Release all first, so that a full disk does not leave some of them renamed.
         self.leave_journal(logs.iter().map(|(name, _)| name))?;
+        self.rename_deleted(logs)
+    }
+
+    /// Like [`LogDir::mark_all_deleted`], for when that has failed because the disk is too full to take the logs out of
+    /// the journal. Their write buffers are dropped. The names must not be used again before
+    /// [`LogDir::mark_all_deleted`] has succeeded for them, since a replay would write to the new logs.
+    pub fn mark_all_deleted_without_room(
+        &self,
+        logs: impl IntoIterator<Item = (TopicPartition, Uuid)>,
+    ) -> Result<Vec<PathBuf>, LogError> {
+        let logs: Vec<_> = logs.into_iter().collect();
+        if let Some(journal) = &self.journal {
+            for (name, _) in &logs {
+                journal.buffers().abandon(&name.to_string());
+            }
+        }
+        self.rename_deleted(logs)
+    }
+
+    fn rename_deleted(&self, logs: Vec<(TopicPartition, Uuid)>) -> Result<Vec<PathBuf>, LogError> {
+        self.deferred.forget(&logs.iter().map(|(name, _)| name.to_string()).collect::<Vec<_>>())?;
         let renamed = logs.into_iter().map(|(name, unique)| self.rename(&name, DirKind::Deleted, unique));
         let renamed = renamed.filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()?;
         if !renamed.is_empty() {
@@ -384,6 +459,8 @@ impl LogDir {
         topic_partition: &TopicPartition,
         unique: Uuid,
     ) -> Result<Option<PathBuf>, LogError> {
+        self.check_replayed(topic_partition)?;
+        self.leave_journal([topic_partition])?;
         let renamed = self.rename(topic_partition, DirKind::Stray, unique)?;
         if renamed.is_some() {
             self.sync_names()?;
@@ -416,6 +493,7 @@ impl LogDir {
 
     /// Durably makes such a copy a future log again. `unique` is any fresh id.
     pub fn demote(&self, topic_partition: &TopicPartition, unique: Uuid) -> Result<(), LogError> {
+        self.leave_journal([topic_partition])?;
         self.rename(topic_partition, DirKind::Future, unique)?;
         self.sync_names()
     }
@@ -426,11 +504,11 @@ impl LogDir {
         kind: DirKind,
         unique: Uuid,
     ) -> Result<Option<PathBuf>, LogError> {
-        self.leave_journal([topic_partition])?;
-        let from = self.log_path(topic_partition);
+        // The slash at the end keeps a file that has the name of the folder from being renamed.
+        let from = self.log_path(topic_partition).join("");
         let to = self.path.join(DirName::with_suffix(topic_partition, kind, unique));
         match self.files.disk().rename(&from, &to) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) if is_no_folder(&error) => return Ok(None),
             other => other.context("rename", &from)?,
         }
         Ok(Some(to))
@@ -458,6 +536,17 @@ impl LogDir {
             other => other,
         }
         .context("remove", path)
+    }
+
+    /// Empties the segments of a log that is marked as deleted. On a full disk the journal cannot let go of the files
+    /// that it holds open, so removing them would not free their space. Errors are left for [`LogDir::remove`].
+    pub fn empty_segments(&self, folder: &Path) {
+        let disk = self.files.disk();
+        for entry in disk.names(folder).unwrap_or_default() {
+            if matches!(Kind::parse(&entry.name), Some((Kind::Log, _))) {
+                let _ = disk.open(&folder.join(&entry.name), Mode::Write).and_then(|file| file.set_len(0));
+            }
+        }
     }
 
     /// Returns the available and total disk space.

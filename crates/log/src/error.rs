@@ -4,9 +4,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_types::{ErrorCode, LeaderEpoch, Offset};
+use chronik_types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
-use crate::disk::{is_exhausted, is_full};
+use crate::dir_name::{DirKind, DirName};
+use crate::disk::{is_exhausted, is_full, is_obstruction};
 use crate::producers::ProducerError;
 
 /// A disk error, or invalid data found on disk.
@@ -32,7 +33,7 @@ pub enum LogError {
         #[source]
         source: Arc<io::Error>,
     },
-    /// A file operation failed. The log directory should go offline.
+    /// A file operation failed. The log directory should go offline, unless this is an [obstruction](Self::is_obstruction).
     #[error("{what} {}: {source}", path.display())]
     Io {
         /// The operation that failed, such as `read`.
@@ -147,6 +148,19 @@ impl LogError {
     /// Whether the error is a temporary shortage of disk space, file descriptors or memory.
     pub fn is_disk_full(&self) -> bool {
         matches!(self, LogError::DiskFull { .. } | LogError::Exhausted { .. })
+    }
+
+    /// Whether one path cannot be used, which says nothing about the disk: something else has its name, the name is too
+    /// long, or its permissions forbid the operation.
+    pub fn is_obstruction(&self) -> bool {
+        matches!(self, LogError::Io { source, .. } if is_obstruction(source))
+    }
+
+    /// For `Io` and `Poisoned`: the partition in the log directory `dir` whose folder the error concerns, if any.
+    pub fn partition_in(&self, dir: &Path) -> Option<TopicPartition> {
+        let (LogError::Io { path, .. } | LogError::Poisoned { path }) = self else { return None };
+        let folder = path.strip_prefix(dir).ok()?.iter().next()?.to_str()?;
+        DirName::parse(folder).filter(|name| name.kind == DirKind::Current).map(|name| name.topic_partition)
     }
 }
 

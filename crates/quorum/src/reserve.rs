@@ -26,7 +26,7 @@ impl Reserve {
     }
 
     fn path(&self, number: u64) -> PathBuf {
-        self.dir.join(format!("reserve-{number}"))
+        path_in(&self.dir, number)
     }
 
     /// Creates the missing files, as far as space allows. Blocks on disk I/O.
@@ -58,6 +58,23 @@ impl Reserve {
     fn delete_file(&self, path: &Path) -> io::Result<()> {
         self.disk.open(path, Mode::Write)?.set_len(0)?;
         self.disk.remove_file(path)
+    }
+}
+
+/// The folder of a partition ends in a dash and a number, so these names must not.
+fn path_in(dir: &Path, number: u64) -> PathBuf {
+    dir.join(format!("reserve.{number}"))
+}
+
+/// Renames the files `reserve-0` to `reserve-7` of earlier versions, which are in the way of a topic called `reserve`.
+/// A file that cannot be renamed stays, and takes only that partition offline.
+pub fn rename_former_files(disk: &dyn Disk, dir: &Path) {
+    for number in 0..FILES {
+        let former = dir.join(format!("reserve-{number}"));
+        // A partition's folder cannot be opened for writing.
+        if disk.open(&former, Mode::Write).is_ok() {
+            let _ = disk.rename(&former, &path_in(dir, number));
+        }
     }
 }
 

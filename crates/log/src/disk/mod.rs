@@ -268,6 +268,21 @@ pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) || is_exhausted(error)
 }
 
+/// Whether an error concerns one path and not the disk: something else has the name, the name is too long, or the
+/// permissions forbid the operation.
+pub(crate) fn is_obstruction(error: &io::Error) -> bool {
+    use io::ErrorKind::{AlreadyExists, InvalidFilename, IsADirectory, NotADirectory, PermissionDenied};
+    matches!(error.kind(), AlreadyExists | InvalidFilename | IsADirectory | NotADirectory | PermissionDenied)
+        || matches!(Errno::from_io_error(error), Some(Errno::LOOP | Errno::MLINK))
+}
+
+/// Whether an error says that there is no folder at a path, or that there cannot be one.
+pub(crate) fn is_no_folder(error: &io::Error) -> bool {
+    use io::ErrorKind::{InvalidFilename, NotADirectory, NotFound};
+    matches!(error.kind(), NotFound | NotADirectory | InvalidFilename)
+        || Errno::from_io_error(error) == Some(Errno::LOOP)
+}
+
 /// Whether an error says that there are no file descriptors or no memory.
 pub fn is_exhausted(error: &io::Error) -> bool {
     let is_short = |errno| matches!(errno, Errno::MFILE | Errno::NFILE | Errno::NOMEM);

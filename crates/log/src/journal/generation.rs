@@ -18,9 +18,9 @@ use smallvec::SmallVec;
 
 use super::file::JournalFile;
 use super::format::{Entry, FIRST_BLOCK, FRAME_LEN, SECTOR, seal};
-use crate::disk::{Disk, File, FileSystem, ONE_BY_ONE_MAX, is_full, sync_all};
+use crate::disk::{Disk, File, FileSystem, ONE_BY_ONE_MAX, is_full, is_no_folder, sync_all};
 use crate::error::SyncError;
-use crate::segment::WriteBuffers;
+use crate::segment::{WriteBuffers, unless_abandoned};
 
 /// How many write buffers are flushed in parallel at a time. Fewer are left to one thread.
 const FLUSHED_TOGETHER: usize = 1024;
@@ -162,7 +162,7 @@ impl Covered {
 
     /// Flushes the write buffers among the files.
     pub(super) fn flush(&self) -> io::Result<()> {
-        self.files.iter().try_for_each(|file| file.flush())
+        self.files.iter().try_for_each(|file| unless_abandoned(file.flush()))
     }
 
     /// Syncs the files, and the folder of a new log in the log directory `dir`.
@@ -180,8 +180,8 @@ impl Covered {
 fn sync_log(disk: &dyn Disk, files: &[Arc<dyn File>], new_folder: Option<PathBuf>) -> io::Result<()> {
     files.iter().try_for_each(|file| file.sync_data())?;
     match new_folder.map_or(Ok(()), |folder| disk.sync_dir(&folder)) {
-        // The log has been released and deleted.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        // The log has been deleted, or its folder could not be created.
+        Err(error) if is_no_folder(&error) => Ok(()),
         other => other,
     }
 }
@@ -387,7 +387,7 @@ impl SegmentSyncer {
             let flushed = if part.len() == FLUSHED_TOGETHER && pace.is_parallel {
                 self.buffers.flush_parallel(&part)
             } else {
-                part.iter().try_for_each(|file| file.flush())
+                part.iter().try_for_each(|file| unless_abandoned(file.flush()))
             };
             flushed.map_err(SyncError::of_flush)?;
             unsynced.extend(part);

@@ -8,9 +8,11 @@
 //! - Replay never restores stale data: a log's entries are cancelled before bytes that they cover are truncated,
 //!   replaced, renamed or removed ([`Journal::release`]).
 //! - While a full disk refuses a write buffer, the entries stay, and emptying the journal fails with `DiskFull`.
+//! - Entries that a replay cannot write are [`deferred`], and keep only their own logs closed.
 //! - After a failure the journal is never emptied again, because it may hold the only good copy.
 //! - Loss of journal data is detected: [`LogBounds`] records which files must exist, and each file has an end marker.
 
+mod deferred;
 mod file;
 mod format;
 mod generation;
@@ -38,6 +40,7 @@ use file::JournalFile;
 use format::{FIRST_BLOCK, SECTOR};
 use generation::{Generation, Pace, Progress, SegmentSyncer};
 
+pub(crate) use deferred::Deferred;
 pub(crate) use format::Entry;
 pub use replay::Replayed;
 pub(crate) use replay::{Resumption, replay};
@@ -268,6 +271,12 @@ impl Journal {
                 return created;
             }
         }
+    }
+
+    /// Returns an error for each log whose folder could not be created since the last call. The journal has given up
+    /// the batches of those logs, so they must be closed.
+    pub fn take_obstructions(&self) -> Vec<LogError> {
+        self.buffers.take_obstructions()
     }
 
     fn unflushed(&self, error: io::Error) -> LogError {

@@ -10,8 +10,8 @@ use bytes::Bytes;
 
 use super::Replayed;
 use super::format::{
-    Entry, FIRST_BLOCK, FORMER_MAGIC, FRAME_LEN, HEADERS, MAGIC, SECTOR, frame_at, generation_at,
-    repaired_frame_at,
+    Entry, FIRST_BLOCK, FIRST_MAGIC, FORMER_MAGIC, FRAME_LEN, HEADERS, MAGIC, SECTOR, frame_at,
+    generation_at, repaired_frame_at,
 };
 use crate::error::LogError;
 
@@ -39,9 +39,13 @@ pub(super) fn parse(file: &Bytes, path: &Path, report: &mut Replayed) -> Result<
         report.damage.push(format!("{name} has no valid header"));
         return Ok(Content::default());
     };
+    if header == FIRST_MAGIC {
+        let newest = headers.iter().map(|(generation, _)| *generation).max();
+        return parse_first_version(file, path, newest.unwrap_or(generation), report);
+    }
     let rest = [MAGIC, FORMER_MAGIC].into_iter().find_map(|magic| header.strip_prefix(magic));
     let Some(len_min) = rest.and_then(<[u8]>::first_chunk) else {
-        let reason = "another version of Chronik wrote it: run `chronik log replay` of that version";
+        let reason = "a newer version of Chronik wrote it: run `chronik log replay` of that version";
         return Err(LogError::corrupt(path, reason));
     };
     let mut content = Content { generation, entries: Vec::new(), len: FIRST_BLOCK };
@@ -85,6 +89,35 @@ pub(super) fn parse(file: &Bytes, path: &Path, report: &mut Replayed) -> Result<
         }
         return Ok(content);
     }
+}
+
+fn parse_first_version(
+    file: &Bytes,
+    path: &Path,
+    generation: u64,
+    report: &mut Replayed,
+) -> Result<Content, LogError> {
+    let name = path.display();
+    let mut content = Content { generation, entries: Vec::new(), len: FIRST_BLOCK };
+    let mut at = FIRST_BLOCK;
+    while at < file.len() {
+        let Some(block) = frame_at(file, at, generation) else {
+            at += SECTOR;
+            continue;
+        };
+        if at > content.len {
+            report.damage.push(format!("{name} is damaged from position {} to {at}", content.len));
+        }
+        let malformed =
+            |error| LogError::corrupt(path, format!("the block at position {at} is malformed: {error}"));
+        content.entries.extend(Entry::all_unframed(block.clone()).map_err(malformed)?);
+        at += (FRAME_LEN + block.len()).next_multiple_of(SECTOR);
+        content.len = at;
+    }
+    report
+        .torn_writes
+        .push(format!("{name} is from an earlier version, which did not mark the end of the file"));
+    Ok(content)
 }
 
 /// Adds every whole entry in `bytes`, skipping what lies between them. Returns the position behind the last one.

@@ -13,6 +13,7 @@ use super::generation::{Covered, Generation};
 use super::{Journal, SINGLY_MAX};
 use crate::disk::{File, map_parallel, sync_all_in_parallel};
 use crate::error::{LogError, SyncError};
+use crate::segment::unless_abandoned;
 
 /// The journal's generations at one moment, and what they cover of the logs to be released.
 struct Release {
@@ -34,7 +35,7 @@ impl Journal {
     /// Like [`Journal::release`] for each log, with shared syncs.
     pub fn release_all(&self, logs: &[impl AsRef<str>], below: Offset) -> Result<(), LogError> {
         let buffers = logs.iter().filter_map(|log| self.buffers.of(log.as_ref(), below)).collect();
-        let flushed = map_parallel(&**self.files.disk(), buffers, |file| file.flush());
+        let flushed = map_parallel(&**self.files.disk(), buffers, |file| unless_abandoned(file.flush()));
         flushed.into_iter().collect::<io::Result<()>>().map_err(|error| self.unflushed(error))?;
         let release = self.plan(logs, below);
         if release.logs.is_empty() || self.cancel(&release)? {

@@ -1,5 +1,6 @@
 //! Journal replay. After a crash, before any log is opened, the journal's entries are written to their segments and the
-//! journal is removed. A node that starts may [resume](super::resume) it instead.
+//! journal is removed. A node that starts may [resume](super::resume) it instead. If some entries cannot be written, the
+//! journal is [deferred](super::deferred).
 //!
 //! A replay can be interrupted and repeated. If entries may be missing, the directory is no longer marked lossless
 //! ([`LogBounds::lossless_epoch`]). Entries after a missing one are still replayed and the logs' bounds are raised to
@@ -17,7 +18,7 @@ use chronik_types::TopicId;
 
 use super::format::Entry;
 use super::resume::Succession;
-use super::{FILES, FOLDER, Journal, SINGLY_MAX, read};
+use super::{FILES, FOLDER, Journal, SINGLY_MAX, deferred, read};
 use crate::batch::Entries;
 use crate::bounds::{Bounds, LogBounds};
 use crate::checkpoint::{clean_shutdown, partition_metadata};
@@ -43,6 +44,12 @@ pub struct Replayed {
     /// Damage that was repaired without a loss.
     pub repairs: Vec<String>,
 }
+
+/// The entries of each log, by the name of its folder.
+pub(super) type ByLog = BTreeMap<Arc<str>, Vec<Entry>>;
+
+/// Why the entries of some logs could not be written: the disk is full, or the log is obstructed.
+pub(super) type Unwritten = BTreeMap<Arc<str>, LogError>;
 
 /// The files and new directory of one log that must be synced after the replay.
 #[derive(Default)]
@@ -81,24 +88,13 @@ pub(crate) fn replay(
         disk.remove_file(&marker).context("remove", &marker)?;
     }
     let mut replayed = Replayed::default();
-    let mut files = Vec::new();
-    for (index, name) in FILES.into_iter().enumerate() {
-        files.push(read_entries(
-            disk,
-            &folder.join(name),
-            bounds.expects_journal_file(index),
-            &mut replayed,
-        )?);
-    }
-    let index = usize::from(files[1].generation < files[0].generation);
-    files.swap(0, index);
-    let after = Succession { index, generation: files[1].generation };
-    let mut logs = by_log(files.into_iter().flat_map(|file| file.entries));
+    let (mut logs, after) =
+        read_folder(disk, &folder, &|index| bounds.expects_journal_file(index), &mut replayed)?;
     replayed.logs = logs.len();
     replayed.bytes = logs.values().flatten().map(|entry| entry.batches.len() as u64).sum();
     let is_complete = replayed.damage.is_empty() && replayed.torn_writes.is_empty();
     let resumption = resumption.filter(|_| is_complete && !has_marker);
-    let resumed = resumption.as_ref().map_or_else(Vec::new, |Resumption { journal, is_bare }| {
+    let mut resumed = resumption.as_ref().map_or_else(Vec::new, |Resumption { journal, is_bare }| {
         let if_bare = |entry: Entry| {
             let lengths = entry.position.into()..=entry.end_position() as u64;
             is_bare(&entry.log, entry.topic_id, lengths).then_some(entry)
@@ -108,9 +104,12 @@ pub(crate) fn replay(
     for entry in &resumed {
         logs.remove(&entry.log);
     }
-    rewrite_all(disk, dir, &mut logs, is_complete)?;
+    let is_written = rewrite_all(disk, dir, &mut logs, is_complete)?.is_empty();
     logs.values().filter_map(|entries| entries.last()).chain(&resumed).for_each(|last| raise(bounds, last));
     bounds.write_noted();
+    if !is_written {
+        resumed.clear();
+    }
     replayed.resumed = resumed.len();
     if let Some(resumption) = resumption.filter(|_| !resumed.is_empty()) {
         resumption.journal.resume_with(resumed, after)?;
@@ -120,26 +119,53 @@ pub(crate) fn replay(
         bounds.mark_lossy()?;
     }
     (0..FILES.len()).try_for_each(|index| bounds.expect_journal_file(index, false))?;
-    // The older file goes first, because the newer one may cancel its entries.
-    let older = folder.join(FILES[index]);
-    unless_missing(disk.remove_file(&older).and_then(|()| disk.sync_dir(&folder)))
-        .context("remove", &older)?;
-    remove_folder(disk, &folder).context("remove", &folder)?;
+    if is_written {
+        remove_journal(disk, &folder, after)?;
+    } else {
+        deferred::set_aside(disk, dir, &folder)?;
+    }
     Ok(Some(replayed))
 }
 
-/// Writes the logs' entries to their segments and syncs those.
-fn rewrite_all(
+/// Reads the entries of a journal's files, without those that are cancelled. `is_expected` says whether the file with
+/// an index must exist.
+pub(super) fn read_folder(
+    disk: &dyn Disk,
+    folder: &Path,
+    is_expected: &dyn Fn(usize) -> bool,
+    report: &mut Replayed,
+) -> Result<(ByLog, Succession), LogError> {
+    let mut files = Vec::new();
+    for (index, name) in FILES.into_iter().enumerate() {
+        files.push(read_entries(disk, &folder.join(name), is_expected(index), report)?);
+    }
+    let index = usize::from(files[1].generation < files[0].generation);
+    files.swap(0, index);
+    let order = Succession { index, generation: files[1].generation };
+    Ok((by_log(files.into_iter().flat_map(|file| file.entries)), order))
+}
+
+/// Durably removes a journal's folder. The older file goes first, because the newer one may cancel its entries.
+pub(super) fn remove_journal(disk: &dyn Disk, folder: &Path, order: Succession) -> Result<(), LogError> {
+    let older = folder.join(FILES[order.index]);
+    unless_missing(disk.remove_file(&older).and_then(|()| disk.sync_dir(folder)))
+        .context("remove", &older)?;
+    remove_folder(disk, folder).context("remove", folder)
+}
+
+/// Writes the logs' entries to their segments and syncs those. Returns the logs for which that must be repeated.
+pub(super) fn rewrite_all(
     disk: &dyn Disk,
     dir: &Path,
-    logs: &mut BTreeMap<Arc<str>, Vec<Entry>>,
+    logs: &mut ByLog,
     is_complete: bool,
-) -> Result<(), LogError> {
+) -> Result<Unwritten, LogError> {
+    let mut unwritten = Unwritten::new();
     if logs.is_empty() {
-        return Ok(());
+        return Ok(unwritten);
     }
     let whole = disk.whole(dir);
-    let rewritten =
+    let results =
         map_parallel(disk, logs.iter_mut().collect(), |(name, entries): (&Arc<str>, &mut Vec<Entry>)| {
             let log = dir.join(&**name);
             if !is_complete {
@@ -150,9 +176,18 @@ fn rewrite_all(
                 let segment = log.join(Kind::Log.name(first.segment));
                 first.is_first |= !disk.exists(&segment).context("stat", &segment)?;
             }
-            rewrite(disk, &log, entries).context("replay the journal (do not delete it) into", &log)
+            rewrite(disk, &log, entries).context("replay the journal into", &log)
         });
-    let rewritten = rewritten.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let mut rewritten = Vec::new();
+    for (name, result) in logs.keys().zip(results) {
+        match result {
+            Ok(log) => rewritten.push(log),
+            Err(error) if error.is_disk_full() || error.is_obstruction() => {
+                unwritten.insert(Arc::clone(name), error);
+            }
+            Err(error) => return Err(error),
+        }
+    }
     let sync = |log: &Rewritten| {
         log.files.iter().try_for_each(|path| disk.open(path, Mode::Write)?.sync_data())?;
         log.new_dir.iter().try_for_each(|dir| disk.sync_dir(dir))
@@ -160,13 +195,19 @@ fn rewrite_all(
     // A sync of the file system would also wait for what the resumed logs have left in the page cache.
     let whole = whole.as_deref().filter(|_| rewritten.len() > SINGLY_MAX);
     let synced: io::Result<()> = sync_all(whole, &rewritten, sync, |error| error).into_iter().collect();
-    synced.and_then(|()| disk.sync_dir(dir)).context("sync the logs in", dir)
+    match synced.and_then(|()| disk.sync_dir(dir)).context("sync the logs in", dir) {
+        // The next attempt writes everything again, so it does not rely on this sync.
+        Err(full) if full.is_disk_full() => {
+            Ok(logs.keys().map(|name| (Arc::clone(name), full.clone())).collect())
+        }
+        synced => synced.map(|()| unwritten),
+    }
 }
 
 /// Groups entries, which are in the order of writing, by log, and leaves out those that are cancelled. A log's entries
 /// are then in the order of their segments and positions.
-fn by_log(entries: impl Iterator<Item = Entry>) -> BTreeMap<Arc<str>, Vec<Entry>> {
-    let mut logs: BTreeMap<Arc<str>, Vec<Entry>> = BTreeMap::new();
+fn by_log(entries: impl Iterator<Item = Entry>) -> ByLog {
+    let mut logs = ByLog::new();
     for entry in entries {
         let earlier = logs.entry(Arc::clone(&entry.log)).or_insert_with(|| Vec::with_capacity(1));
         if entry.is_cancellation() {

@@ -1,6 +1,7 @@
 //! Several logs with one journal. Power failures and errors at every step of one log are in `tests/it/model.rs`.
 
 mod buffers;
+mod deferred;
 mod resume;
 
 use std::io::ErrorKind;

@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 
 use super::Log;
 use crate::bounds::Bounds;
-use crate::disk::{Disk, File, FileSystem, sync_all};
+use crate::disk::{Disk, File, FileSystem, is_obstruction, sync_all};
 use crate::error::{LogError, SyncError};
 use crate::journal::{ENTRY_BYTES_MAX, Entry, PendingEntry};
 use crate::segment::BufferedFile;
@@ -227,6 +227,9 @@ impl Synced {
     /// Returns the failure of a sync in the log directory `dir`, for when its log is no longer there to take it.
     pub fn into_error(self, dir: &Path) -> Option<LogError> {
         let Err(SyncError::Failed(source)) = self.result else { return None };
+        if self.job.creates_files() && is_obstruction(&source) {
+            return None;
+        }
         Some(LogError::Io { what: "sync a log in", path: dir.to_owned(), source })
     }
 }

@@ -8,6 +8,8 @@
 //! - A log has at most one buffer, for its active segment. [`WriteBuffers`] holds it until it is flushed.
 //! - A flush that finds the disk full loses nothing, and can be repeated.
 //! - Appends and reads never wait for a flush.
+//! - A buffer whose folder cannot be created, or whose log is deleted on a full disk, is *abandoned*: its log fails,
+//!   and the journal goes on without it.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -22,7 +24,8 @@ use parking_lot::Mutex;
 
 use super::{Kind, SegmentFiles};
 use crate::checkpoint::partition_metadata;
-use crate::disk::{File, Mode, Space, is_full, map_parallel};
+use crate::disk::{File, Mode, Space, is_full, is_obstruction, map_parallel};
+use crate::error::LogError;
 use crate::files::Files;
 
 /// The most bytes that are buffered for a log whose file exists. Beyond that, opening the file costs little by
@@ -61,6 +64,10 @@ struct Registry {
     by_log: IndexMap<Arc<str>, Arc<BufferedFile>, FixedState>,
     /// The logs that had no folder when their buffer was made, oldest first.
     new: VecDeque<Weak<BufferedFile>>,
+    /// Held so that their logs keep failing, and do not take the missing bytes for written.
+    abandoned: Vec<Arc<BufferedFile>>,
+    /// Why folders could not be created, until [`WriteBuffers::take_obstructions`].
+    obstructions: Vec<LogError>,
 }
 
 impl Registry {
@@ -94,6 +101,35 @@ struct Buffer {
     missing: Option<TopicId>,
     /// Everything is in the file, and no more is accepted.
     is_closed: bool,
+    abandoned: Option<Box<Abandoned>>,
+}
+
+/// Why the bytes of a buffer have been dropped without reaching its file.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{reason}")]
+struct Abandoned {
+    kind: io::ErrorKind,
+    reason: String,
+}
+
+impl Abandoned {
+    fn error(&self) -> io::Error {
+        io::Error::new(self.kind, self.clone())
+    }
+}
+
+impl Buffer {
+    fn refuse_if_abandoned(&self) -> io::Result<()> {
+        self.abandoned.as_ref().map_or(Ok(()), |abandoned| Err(abandoned.error()))
+    }
+}
+
+/// Ignores the error of an abandoned buffer's flush, which concerns only the log of that buffer.
+pub(crate) fn unless_abandoned(flushed: io::Result<()>) -> io::Result<()> {
+    match flushed {
+        Err(error) if error.get_ref().is_some_and(|source| source.is::<Abandoned>()) => Ok(()),
+        other => other,
+    }
 }
 
 /// The files that flushes have written and that are not synced.
@@ -168,7 +204,13 @@ impl WriteBuffers {
             files: Arc::clone(&self.files),
             log: log.into(),
             segment: Arc::clone(segment),
-            buffer: Mutex::new(Buffer { position, bytes: Vec::new(), missing, is_closed: false }),
+            buffer: Mutex::new(Buffer {
+                position,
+                bytes: Vec::new(),
+                missing,
+                is_closed: false,
+                abandoned: None,
+            }),
             flushed: Mutex::default(),
         });
         self.bytes.fetch_add(OVERHEAD, Ordering::Relaxed);
@@ -187,7 +229,7 @@ impl WriteBuffers {
         let has_room = self.has_room(len);
         let mut buffer = file.buffer.lock();
         let fits = buffer.missing.is_some() || buffer.bytes.len() + len <= BUFFER_BYTES_MAX;
-        if buffer.is_closed || !has_room || !fits {
+        if buffer.is_closed || buffer.abandoned.is_some() || !has_room || !fits {
             return false;
         }
         assert_eq!(buffer.position as usize + buffer.bytes.len(), position as usize, "appends leave no gap");
@@ -230,7 +272,7 @@ impl WriteBuffers {
             next
         };
         let files = std::iter::from_fn(next).take(count).filter_map(|file| file.upgrade());
-        files.filter(|file| file.is_missing()).try_for_each(|file| file.flush())
+        files.filter(|file| file.is_missing()).try_for_each(|file| unless_abandoned(file.flush()))
     }
 
     /// Flushes `buffers` on several threads. An append to a page that is not cached waits for the disk to read it, so
@@ -238,10 +280,29 @@ impl WriteBuffers {
     pub(crate) fn flush_parallel(&self, buffers: &[Arc<BufferedFile>]) -> io::Result<()> {
         let flush = |group: &[Arc<BufferedFile>]| {
             let opened: Vec<_> = group.iter().map(|buffer| buffer.prefetch_end()).collect();
-            group.iter().zip(opened).try_for_each(|(buffer, opened)| buffer.flush_to(opened))
+            group
+                .iter()
+                .zip(opened)
+                .try_for_each(|(buffer, opened)| unless_abandoned(buffer.flush_to(opened)))
         };
         let groups = buffers.chunks(self.files.uncounted_max().min(PREFETCHED_MAX)).collect();
         map_parallel(&**self.files.disk(), groups, flush).into_iter().collect()
+    }
+
+    /// Drops the buffer of a deleted log, if it has one. Waits for a flush of it that is running.
+    pub(crate) fn abandon(&self, log: &str) {
+        if let Some(file) = self.of(log, Offset(i64::MAX)) {
+            let _flushed = file.flushed.lock();
+            file.abandon(
+                self,
+                Abandoned { kind: io::ErrorKind::NotFound, reason: "the log is deleted".to_owned() },
+            );
+        }
+    }
+
+    /// Returns an error for each log whose folder could not be created since the last call.
+    pub(crate) fn take_obstructions(&self) -> Vec<LogError> {
+        std::mem::take(&mut self.registry.lock().obstructions)
     }
 
     /// Whether a flush has closed a file without syncing it since the last call. The kernel may forget a failed write
@@ -298,7 +359,8 @@ impl BufferedFile {
         let _flushed = self.flushed.lock();
         let position = {
             let buffer = self.buffer.lock();
-            (!buffer.is_closed && buffer.missing.is_none()).then_some(u64::from(buffer.position))?
+            (!buffer.is_closed && buffer.missing.is_none() && buffer.abandoned.is_none())
+                .then_some(u64::from(buffer.position))?
         };
         if !self.files.is_crowded() {
             self.on_disk().ok()?.prefetch(position);
@@ -313,10 +375,39 @@ impl BufferedFile {
     fn flush_to(&self, opened: Option<Arc<dyn File>>) -> io::Result<()> {
         let Some(owner) = self.owner.upgrade() else { return Err(io::Error::other("the log is closed")) };
         let flushed = &mut *self.flushed.lock();
-        self.flush_locked(&owner, flushed, opened).inspect_err(|error| {
-            flushed.has_failed |= !is_full(error);
-            owner.set_space(None);
-        })
+        self.buffer.lock().refuse_if_abandoned()?;
+        let Err(error) = self.flush_locked(&owner, flushed, opened) else { return Ok(()) };
+        // Only a follower acknowledges batches before their folder exists, and the log's bounds will show their loss.
+        // Batches for a folder that does exist may have no other copy, so the journal must keep them.
+        if is_obstruction(&error) && self.is_missing() {
+            // An error without a kind of its own counts as a name that is taken.
+            let is_known = is_obstruction(&error.kind().into());
+            let kind = if is_known { error.kind() } else { io::ErrorKind::AlreadyExists };
+            let abandoned = Abandoned { kind, reason: error.to_string() };
+            self.abandon(&owner, abandoned.clone());
+            let obstruction = LogError::io("create", &self.segment.path(Kind::Log), error);
+            owner.registry.lock().obstructions.push(obstruction);
+            return Err(abandoned.error());
+        }
+        flushed.has_failed |= !is_full(&error);
+        owner.set_space(None);
+        Err(error)
+    }
+
+    /// Drops the bytes, and makes every later flush and read fail. The caller holds the lock of flushes.
+    fn abandon(&self, owner: &WriteBuffers, why: Abandoned) {
+        let mut buffer = self.buffer.lock();
+        if buffer.is_closed || buffer.abandoned.is_some() {
+            return;
+        }
+        owner.bytes.fetch_sub(std::mem::take(&mut buffer.bytes).len() + OVERHEAD, Ordering::Relaxed);
+        buffer.abandoned = Some(Box::new(why));
+        let registry = &mut *owner.registry.lock();
+        // A segment that only its buffer refers to has no log any more.
+        if registry.abandoned.len() == registry.abandoned.capacity() {
+            registry.abandoned.retain(|file| Arc::strong_count(&file.segment) > 1);
+        }
+        registry.abandoned.extend(registry.by_log.swap_remove(&self.log));
     }
 
     fn flush_locked(
@@ -379,15 +470,16 @@ impl BufferedFile {
     }
 
     /// Copies the buffered bytes of a range. Returns them, and how many bytes of the range come before them.
-    fn buffered(&self, at: u64, len: usize) -> (usize, Vec<u8>) {
+    fn buffered(&self, at: u64, len: usize) -> io::Result<(usize, Vec<u8>)> {
         let buffer = self.buffer.lock();
+        buffer.refuse_if_abandoned()?;
         let position = u64::from(buffer.position);
         if buffer.is_closed || at + len as u64 <= position {
-            return (len, Vec::new());
+            return Ok((len, Vec::new()));
         }
         let (before, from) = (position.saturating_sub(at) as usize, at.saturating_sub(position) as usize);
         let bytes = buffer.bytes.get(from..).unwrap_or_default();
-        (before, bytes[..bytes.len().min(len - before)].to_vec())
+        Ok((before, bytes[..bytes.len().min(len - before)].to_vec()))
     }
 
     fn on_disk(&self) -> io::Result<Arc<dyn File>> {
@@ -397,7 +489,7 @@ impl BufferedFile {
 
 impl File for BufferedFile {
     fn read_append(&self, into: &mut Vec<u8>, at: u64, len: usize) -> io::Result<usize> {
-        let (before, bytes) = self.buffered(at, len);
+        let (before, bytes) = self.buffered(at, len)?;
         let read = if before > 0 { self.on_disk()?.read_append(into, at, before)? } else { 0 };
         if read < before {
             return Ok(read);
@@ -407,7 +499,7 @@ impl File for BufferedFile {
     }
 
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
-        let (before, bytes) = self.buffered(at, buf.len());
+        let (before, bytes) = self.buffered(at, buf.len())?;
         let read = if before > 0 { self.on_disk()?.read_at(&mut buf[..before], at)? } else { 0 };
         if read < before {
             return Ok(read);

@@ -1,0 +1,201 @@
+//! Journal entries that a replay could not write, because the disk is full or a log's folder is obstructed.
+//!
+//! The journal's folder is renamed to `chronik-journal.N`, which needs no space. The node then starts with a new
+//! journal, so that an operator can delete topics to make room. Once the other entries are written, the folder is
+//! replaced by one with the remaining entries, or removed.
+//!
+//! A log is not opened while such a folder has entries for it. So nothing changes under those entries, and their replay
+//! can be repeated at any time.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use chronik_types::TopicId;
+use parking_lot::Mutex;
+
+use super::file::JournalFile;
+use super::format::{Entry, FIRST_BLOCK, FRAME_LEN, SECTOR, seal};
+use super::replay::{ByLog, Unwritten, read_folder, remove_journal, rewrite_all};
+use super::resume::Succession;
+use super::{FILES, FOLDER, Replayed};
+use crate::disk::Disk;
+use crate::error::{Context, LogError};
+
+/// The space that a retry leaves free, so that it does not take what the quorum has just released for itself.
+const MARGIN_BYTES: u64 = 1 << 20;
+/// An upper estimate of the space that a log takes beside its batches.
+const LOG_OVERHEAD_BYTES: u64 = 3 * 4096;
+
+/// The deferred entries of a log directory.
+#[derive(Debug)]
+pub(crate) struct Deferred {
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
+    /// The logs that have entries in the folders, each with the reason why it cannot be opened. Never held during I/O.
+    blocked: Mutex<BTreeMap<Arc<str>, LogError>>,
+    /// Held while entries are written.
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Oldest first.
+    folders: Vec<(PathBuf, Succession)>,
+    /// The entries that remain to be written.
+    entries: ByLog,
+}
+
+/// Returns the numbers of the directory's deferred journals in ascending order.
+fn numbers(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, LogError> {
+    let names = disk.names(dir).context("list", dir)?;
+    let number = |name: &str| name.strip_prefix(FOLDER)?.strip_prefix('.')?.parse().ok();
+    let mut numbers: Vec<u64> = names.iter().filter_map(|entry| number(&entry.name)).collect();
+    numbers.sort_unstable();
+    Ok(numbers)
+}
+
+fn folder_of(dir: &Path, number: u64) -> PathBuf {
+    dir.join(format!("{FOLDER}.{number}"))
+}
+
+fn next_folder(disk: &dyn Disk, dir: &Path) -> Result<PathBuf, LogError> {
+    Ok(folder_of(dir, numbers(disk, dir)?.last().map_or(0, |last| last + 1)))
+}
+
+/// Durably turns the journal in `folder` into a deferred one.
+pub(super) fn set_aside(disk: &dyn Disk, dir: &Path, folder: &Path) -> Result<(), LogError> {
+    let to = next_folder(disk, dir)?;
+    disk.rename(folder, &to).and_then(|()| disk.sync_dir(dir)).context("rename the journal to", &to)
+}
+
+impl Deferred {
+    pub(crate) fn new(disk: &Arc<dyn Disk>, dir: &Path) -> Deferred {
+        Deferred {
+            disk: Arc::clone(disk),
+            dir: dir.to_owned(),
+            blocked: Mutex::default(),
+            state: Mutex::default(),
+        }
+    }
+
+    /// Reads the deferred journals and writes what can be written. Returns whether there were any. Blocks.
+    pub(crate) fn load(&self) -> Result<bool, LogError> {
+        let state = &mut *self.state.lock();
+        *state = State::default();
+        for number in numbers(&*self.disk, &self.dir)? {
+            let folder = folder_of(&self.dir, number);
+            // The bounds cover these entries, so a log that misses some is found to be damaged when it is opened.
+            let (entries, order) = read_folder(&*self.disk, &folder, &|_| false, &mut Replayed::default())?;
+            state.entries.extend(entries);
+            state.folders.push((folder, order));
+        }
+        if state.folders.is_empty() {
+            return Ok(false);
+        }
+        let waits = LogError::DiskFull { what: "replay the journal in", path: self.dir.clone() };
+        *self.blocked.lock() = state.entries.keys().map(|log| (Arc::clone(log), waits.clone())).collect();
+        self.write(state).and_then(|()| self.shrink(state)).map(|()| true)
+    }
+
+    /// Writes the remaining entries, if the disk now has room for all of them. Blocks.
+    pub(crate) fn retry(&self) -> Result<(), LogError> {
+        let state = &mut *self.state.lock();
+        if state.folders.is_empty() {
+            return Ok(());
+        }
+        let bytes = state.entries.values().flatten().map(|entry| entry.len_max() as u64).sum::<u64>();
+        let needed = bytes + state.entries.len() as u64 * LOG_OVERHEAD_BYTES + MARGIN_BYTES;
+        if self.disk.space(&self.dir).is_ok_and(|space| space.available_bytes >= needed) {
+            self.write(state)?;
+        } else if !state.entries.is_empty() {
+            return Ok(());
+        }
+        self.shrink(state)
+    }
+
+    /// Gives up the entries of deleted logs. Their names stay blocked until a folder without them has been written.
+    pub(crate) fn forget(&self, logs: &[String]) -> Result<(), LogError> {
+        if self.blocked.lock().is_empty() {
+            return Ok(());
+        }
+        let state = &mut *self.state.lock();
+        let before = state.entries.len();
+        for log in logs {
+            state.entries.remove(log.as_str());
+        }
+        if state.entries.len() < before { self.shrink(state) } else { Ok(()) }
+    }
+
+    /// Returns why a log cannot be opened, if it has deferred entries.
+    pub(crate) fn refusal(&self, log: &str) -> Option<LogError> {
+        self.blocked.lock().get(log).cloned()
+    }
+
+    /// Whether no log has deferred entries.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.blocked.lock().is_empty()
+    }
+
+    /// Returns the name and the topic of each log whose entries remain to be written.
+    pub(crate) fn unwritten(&self) -> BTreeMap<Arc<str>, TopicId> {
+        let state = self.state.lock();
+        state
+            .entries
+            .iter()
+            .filter_map(|(log, entries)| Some((Arc::clone(log), entries.last()?.topic_id)))
+            .collect()
+    }
+
+    fn write(&self, state: &mut State) -> Result<(), LogError> {
+        // It is not known whether the journal was complete, or whether a log has been deleted since.
+        let unwritten: Unwritten = rewrite_all(&*self.disk, &self.dir, &mut state.entries, false)?;
+        state.entries.retain(|log, _| unwritten.contains_key(log));
+        self.blocked.lock().extend(unwritten);
+        Ok(())
+    }
+
+    /// Replaces the folders by one with the remaining entries, and lets the other logs be opened. Does nothing on a
+    /// disk that has no room for that.
+    fn shrink(&self, state: &mut State) -> Result<(), LogError> {
+        let mut kept = Vec::new();
+        if !state.entries.is_empty() {
+            if state.entries.len() == self.blocked.lock().len() {
+                return Ok(());
+            }
+            let folder = next_folder(&*self.disk, &self.dir)?;
+            let generation = state.folders.last().map_or(0, |(_, order)| order.generation) + 1;
+            let entries = state.entries.values().flatten();
+            if let Err(error) = self.write_folder(&folder, entries, generation).context("write", &folder) {
+                self.disk.remove_dir_all(&folder).context("remove", &folder)?;
+                return if error.is_disk_full() { Ok(()) } else { Err(error) };
+            }
+            kept.push((folder, Succession { index: 0, generation }));
+        }
+        for (folder, order) in &state.folders {
+            remove_journal(&*self.disk, folder, *order)?;
+        }
+        state.folders = kept;
+        self.blocked.lock().retain(|log, _| state.entries.contains_key(log));
+        Ok(())
+    }
+
+    fn write_folder<'a>(
+        &self,
+        folder: &Path,
+        entries: impl Iterator<Item = &'a Entry>,
+        generation: u64,
+    ) -> std::io::Result<()> {
+        let mut block = vec![0; FRAME_LEN];
+        entries.for_each(|entry| entry.write(&mut block, generation));
+        seal(&mut block, generation);
+        let len = FIRST_BLOCK + block.len() + SECTOR;
+        self.disk.create_dir_all(folder)?;
+        let mut file =
+            JournalFile::prepare(&*self.disk, folder.join(FILES[0]), FIRST_BLOCK + SECTOR, generation)?;
+        file.write_block(block, FIRST_BLOCK, len)?;
+        JournalFile::install(&*self.disk, &file.path)?;
+        self.disk.sync_dir(folder)?;
+        self.disk.sync_dir(&self.dir)
+    }
+}
