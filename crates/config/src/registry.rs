@@ -45,6 +45,9 @@ pub struct RegistryConfig {
 }
 
 impl RegistryConfig {
+    /// The topic of a registry that names no other, be it Chronik's or Confluent's.
+    pub const DEFAULT_TOPIC: &str = "_schemas";
+
     pub(super) fn resolve(file: &dyn Lookup) -> Result<Option<RegistryConfig>, ConfigError> {
         let read = FileReader(file);
         let Some(address) = node::address(file, LISTENER)? else { return Ok(None) };
@@ -73,7 +76,7 @@ impl RegistryConfig {
     /// Returns the registry's topic, if this configuration switches the registry on.
     pub fn topic_in(file: &dyn Lookup) -> Option<&str> {
         let set = |name| file.get(name).map(str::trim).filter(|value| !value.is_empty());
-        set(LISTENER).map(|_| set(TOPIC).unwrap_or("_schemas"))
+        set(LISTENER).map(|_| set(TOPIC).unwrap_or(Self::DEFAULT_TOPIC))
     }
 
     /// Returns the one spelling in which the addresses of other registries are compared.

@@ -1,5 +1,7 @@
 //! The typed configuration of transactions.
 
+use chronik_types::ProducerId;
+
 use super::Layers;
 use super::broker::Reader;
 
@@ -30,9 +32,20 @@ pub struct TransactionConfig {
     pub retry_pause_ms: u64,
     /// `add.partitions.to.txn.retry.backoff.max.ms`.
     pub retry_max_ms: u64,
+    /// `chronik.producer.id.min`.
+    pub producer_id_min: ProducerId,
 }
 
 impl TransactionConfig {
+    /// The key of [`TransactionConfig::producer_id_min`].
+    pub const PRODUCER_ID_MIN: &str = "chronik.producer.id.min";
+
+    /// Reads `chronik.producer.id.min`. Only the cluster-wide value counts, so that brokers and controllers agree.
+    pub fn producer_id_min(layers: &Layers<'_>) -> ProducerId {
+        let cluster_wide = Layers { cluster: layers.cluster, ..Layers::none() };
+        ProducerId(Reader(&cluster_wide).size(Self::PRODUCER_ID_MIN).cast_signed())
+    }
+
     /// Resolves the effective transaction configuration from `layers`.
     pub(super) fn resolve(layers: &Layers<'_>) -> TransactionConfig {
         let read = Reader(layers);
@@ -50,6 +63,7 @@ impl TransactionConfig {
             verifies_partitions: read.flag("transaction.partition.verification.enable"),
             retry_pause_ms: read.size("add.partitions.to.txn.retry.backoff.ms"),
             retry_max_ms: read.size("add.partitions.to.txn.retry.backoff.max.ms"),
+            producer_id_min: Self::producer_id_min(layers),
         }
     }
 }

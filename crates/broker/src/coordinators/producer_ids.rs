@@ -20,8 +20,10 @@ pub(crate) struct ProducerIds {
 }
 
 impl ProducerIds {
-    fn take(&self) -> Option<ProducerId> {
+    /// Takes the next id. A block that was allocated before `lowest` was raised is dropped.
+    fn take(&self, lowest: ProducerId) -> Option<ProducerId> {
         let mut left = self.left.lock();
+        left.take_if(|block| block.first < lowest);
         let block = left.as_mut().filter(|block| block.count > 0)?;
         let id = block.first;
         block.first = ProducerId(id.0 + 1);
@@ -37,7 +39,8 @@ impl Coordinators {
     /// Errors: `COORDINATOR_LOAD_IN_PROGRESS` while no controller is available, so that the client retries.
     pub(crate) async fn next_producer_id(&self) -> Result<ProducerId, ErrorCode> {
         loop {
-            if let Some(id) = self.producer_ids.take() {
+            let lowest = self.cluster.config.load().transactions.producer_id_min;
+            if let Some(id) = self.producer_ids.take(lowest) {
                 return Ok(id);
             }
             let request = AllocateProducerIdsRequest {
@@ -54,6 +57,10 @@ impl Coordinators {
                 }
                 code => return Err(code),
             };
+            // A Kafka controller does not know the limit, and asking it again would not help.
+            if first < lowest {
+                return Ok(first);
+            }
             let mut left = self.producer_ids.left.lock();
             if left.is_none_or(|left| left.count == 0) {
                 *left = Some(ProducerIdBlock { first, count: answer.producer_id_len });
@@ -69,8 +76,11 @@ mod tests {
     #[test]
     fn a_block_is_used_up_and_no_id_twice() {
         let ids = ProducerIds::default();
-        assert_eq!(ids.take(), None);
+        let take = |lowest| ids.take(ProducerId(lowest)).map(|id| id.0);
+        assert_eq!(take(0), None);
         *ids.left.lock() = Some(ProducerIdBlock { first: ProducerId(7), count: 2 });
-        assert_eq!([ids.take(), ids.take(), ids.take()], [Some(ProducerId(7)), Some(ProducerId(8)), None]);
+        assert_eq!([take(0), take(0), take(0)], [Some(7), Some(8), None]);
+        *ids.left.lock() = Some(ProducerIdBlock { first: ProducerId(7), count: 2 });
+        assert_eq!([take(100), take(0)], [None, None]);
     }
 }

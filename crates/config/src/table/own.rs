@@ -39,6 +39,8 @@ keys! { OWN, Broker;
         "A log directory whose syncs are slower than this and than other brokers' hands over its partitions; 0 disables it.";
     "chronik.change.feed.enable", Boolean = "true", Any, Low, ReadOnly, public, Acts,
         "Whether a new cluster gets the topic __meta, and this broker writes every change of the cluster's metadata to it.";
+    "chronik.producer.id.min", Long = "0", Range(0, 1 << 62), Low, ClusterWide, public, Acts,
+        "The lowest producer id that is handed out, if set for the whole cluster; chronik tier restore raises it.";
     "chronik.tier.url", String = null, Any, High, ReadOnly, public, Acts,
         "Switches tiered storage on: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER.";
     "chronik.tier.truststore.location", String = null, Any, Low, ReadOnly, public, Acts,
@@ -48,7 +50,7 @@ keys! { OWN, Broker;
     "chronik.tier.read.memory.bytes", Long = "268435456", Min(16_777_216), Medium, ClusterWide, public, Acts,
         "Memory for reading ahead in remote segments, and for their indexes.";
     "chronik.tier.settle.ms", Long = "120000", Min(0), Low, ClusterWide, public, Acts,
-        "How long an abandoned write may still take effect in the object store.";
+        "How long an abandoned write may still take effect, and local retention waits after tiering is switched on.";
     "chronik.tier.save.interval.ms", Long = "60000", Min(0), Medium, ClusterWide, public, Acts,
         "How often committed offsets are saved in the bucket for a restore, if they changed; 0 saves nothing.";
     "chronik.tier.merge.bytes", Long = "134217728", Range(0, 1_073_741_824), Low, ClusterWide, public, Acts,

@@ -43,6 +43,7 @@ const OTHERS: &[&str] = &[
     "chronik.http.listener",
     "chronik.broker.state.listener",
     "chronik.metrics.kafka.names",
+    "chronik.producer.id.min",
     "chronik.ssl.allow.weak.certificates",
     "chronik.telemetry.max.series",
     "chronik.telemetry.otlp.authorization",

@@ -1,10 +1,13 @@
 //! AllocateProducerIds (67): a broker gets a block of producer ids to hand out (KIP-730).
 //!
-//! The record names the first id of the *next* block, so no id is ever given twice.
+//! The record names the first id of the *next* block, so no id is ever given twice. No block begins below
+//! `chronik.producer.id.min`.
 
+use chronik_config::TransactionConfig;
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId, ProducerId};
 
 use super::{Change, CommandError, Context, Decision, broker_in_epoch};
+use crate::cluster::configuration;
 use crate::records::ProducerIdsRecord;
 
 /// How many ids a block has.
@@ -36,7 +39,8 @@ pub(super) fn decide(
     if let Err(refused) = broker_in_epoch(context, broker, broker_epoch) {
         return Decision::reply(Err(refused));
     }
-    let first = context.state.next_producer_id();
+    let lowest = TransactionConfig::producer_id_min(&configuration::layers(context));
+    let first = context.state.next_producer_id().max(lowest);
     let Some(next) = first.0.checked_add(i64::from(PRODUCER_ID_BLOCK)) else {
         let message = format!(
             "Exhausted all producerIds as the next block's end producerId has exceeded the int64 type limit: {first}"
