@@ -17,4 +17,4 @@ pub mod validation;
 
 pub use error::{Code, Error};
 pub use record::Record;
-pub use state::{Decoded, State, Version};
+pub use state::{Decoded, History, IDS_SKIPPED, Logged, State, Version};

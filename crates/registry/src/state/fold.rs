@@ -59,6 +59,11 @@ impl Decoded {
             (key.text().as_bytes() != spelled).then(|| String::from_utf8_lossy(spelled).into_owned());
         Ok(Decoded { key, spelling, value, timestamp_ms })
     }
+
+    /// Returns the key, unless the record is one that changes no state.
+    pub(super) fn effective_key(&self) -> Option<&Key> {
+        (self.key != Key::Noop && !matches!(self.value, Ok(Value::Outraced))).then_some(&self.key)
+    }
 }
 
 impl Value {

@@ -4,6 +4,7 @@
 //! applies its records to a copy while it goes on.
 
 mod fold;
+mod restore;
 mod usage;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use crate::model::{
 use crate::record::{Key, Record};
 
 pub use fold::Decoded;
+pub use restore::{History, IDS_SKIPPED, Logged};
 use usage::Usage;
 
 /// A version of a subject.
