@@ -1,6 +1,6 @@
 //! Parses records in the format of `chronik consume -o json`, so that consumed records can be produced again.
 //!
-//! The key, value, headers and timestamp are used. The other members are ignored.
+//! The key, value, headers and timestamp are written. [`super::exported`] looks at what was decoded.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -24,11 +24,11 @@ pub struct Document {
     #[serde(rename = "keySchema")]
     _key_schema: Option<IgnoredAny>,
     #[serde(rename = "decodedKey")]
-    _decoded_key: Option<IgnoredAny>,
+    decoded_key: Option<IgnoredAny>,
     #[serde(rename = "valueSchema")]
     _value_schema: Option<IgnoredAny>,
     #[serde(rename = "decodedValue")]
-    _decoded_value: Option<IgnoredAny>,
+    decoded_value: Option<IgnoredAny>,
     key: Option<Bytes>,
     value: Option<Bytes>,
     #[serde(default)]
@@ -58,6 +58,8 @@ pub struct Parts {
     pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     /// `None` means the current time.
     pub timestamp: Option<Millis>,
+    /// Whether the line also says what the key or the value was decoded to.
+    pub was_decoded: bool,
 }
 
 impl From<super::input::Record<'_>> for Parts {
@@ -67,6 +69,7 @@ impl From<super::input::Record<'_>> for Parts {
             value: record.value.map(Vec::from),
             headers: Vec::new(),
             timestamp: None,
+            was_decoded: false,
         }
     }
 }
@@ -94,6 +97,7 @@ pub fn parts(line: &[u8]) -> Result<Parts, String> {
         value: read(document.value)?,
         headers: document.headers.into_iter().map(header).collect::<Result<_, String>>()?,
         timestamp: document.timestamp.filter(|timestamp| *timestamp >= 0).map(Millis),
+        was_decoded: document.decoded_key.is_some() || document.decoded_value.is_some(),
     })
 }
 
@@ -108,8 +112,13 @@ mod tests {
         let line = br#"{"topic":"t","partition":2,"offset":7,"timestamp":1000,"timestampType":"CreateTime","key":"k","value":null,
             "headers":[{"key":"a","value":{"base64":"/w=="}},{"key":"b","value":null}]}"#;
         let headers = vec![(b"a".to_vec(), Some(vec![0xff])), (b"b".to_vec(), None)];
-        let expected =
-            Parts { key: Some(b"k".to_vec()), value: None, headers, timestamp: Some(Millis(1000)) };
+        let expected = Parts {
+            key: Some(b"k".to_vec()),
+            value: None,
+            headers,
+            timestamp: Some(Millis(1000)),
+            was_decoded: false,
+        };
         assert_eq!(parts(line).unwrap(), expected);
         let least = parts(br#"{"value":"v","timestamp":-1}"#).unwrap();
         assert_eq!((least.value, least.timestamp), (Some(b"v".to_vec()), None));

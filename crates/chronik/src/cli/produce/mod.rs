@@ -1,12 +1,13 @@
 //! `chronik produce`: writes lines from stdin or a file to a topic.
 
 mod encode;
+mod exported;
 mod input;
 mod json;
 
 use std::path::PathBuf;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use chronik_client::records::{Partitioner, Sender, SenderOptions};
 use chronik_client::text::size;
 use chronik_client::{Error, clock};
@@ -33,6 +34,9 @@ pub struct Arguments {
     /// Each line is a record as `consume -o json` prints it, with its key, headers and timestamp
     #[arg(long, conflicts_with_all = ["key_separator", "null"])]
     json: bool,
+    /// With --json: write a record even if this cluster's registry would not decode it as the line says
+    #[arg(long, requires = "json")]
+    skip_schema_check: bool,
     /// Text between key and value in a line; without it, records have no key
     #[arg(long, short, value_name = "TEXT")]
     key_separator: Option<String>,
@@ -163,6 +167,7 @@ fn produce(
         arguments.header.iter().map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))).collect();
     let count = i32::try_from(sender.topic().partitions.len()).unwrap_or(i32::MAX);
     let mut partitioner = Partitioner::new(count.max(1), arguments.partition);
+    let mut check = exported::Check::new(arguments);
     loop {
         let Some((number, line)) = lines.next()? else { break };
         let is_full = if arguments.json || !encoders.is_empty() {
@@ -175,6 +180,7 @@ fn produce(
                 encoders.iter().try_for_each(|encoder| encoder.encode(&mut parts)).map(|()| parts)
             };
             let parts = parts.and_then(encode).map_err(|reason| anyhow!("line {number}: {reason}"))?;
+            check.run(line, &parts).with_context(|| format!("line {number}"))?;
             let own = parts.headers.iter().map(|(key, value)| (key.as_slice(), value.as_deref()));
             let headers: Vec<_> = own.chain(headers.iter().copied()).collect();
             let (key, value) = (parts.key.as_deref(), parts.value.as_deref());

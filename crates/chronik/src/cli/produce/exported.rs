@@ -1,0 +1,74 @@
+//! Checks that exported records mean the same where they are written.
+//!
+//! A record names its schema by an id, and another registry may have given that id to another schema. `consume -o json`
+//! prints what a record decoded to, so it is decoded again with this cluster's registry, and the two are compared.
+
+use anyhow::{Result, bail};
+use chronik_client::schemas::{Decoder, Registry};
+use chronik_registry::framing::{Framed, Part};
+use chronik_schema::{Json, Schema};
+
+use super::Arguments;
+use super::json::Parts;
+
+const ADVICE: &str = "Copy the schemas first, with `chronik schema export` and `chronik schema import`; or encode the \
+                      decoded records anew with --value-schema; or write the bytes as they are with --skip-schema-check";
+
+pub struct Check<'a> {
+    arguments: &'a Arguments,
+    /// It is looked for at the first record that needs it.
+    registry: Option<Registry>,
+    decoder: Decoder,
+}
+
+impl<'a> Check<'a> {
+    pub fn new(arguments: &'a Arguments) -> Check<'a> {
+        Check { arguments, registry: None, decoder: Decoder::default() }
+    }
+
+    /// Checks the record that was read from `line`.
+    ///
+    /// # Errors
+    /// It would be decoded as something else here, or not at all.
+    pub fn run(&mut self, line: &[u8], record: &Parts) -> Result<()> {
+        if !record.was_decoded || self.arguments.skip_schema_check {
+            return Ok(());
+        }
+        let exported = Json::parse(&String::from_utf8_lossy(line))?;
+        for part in [Part::Key, Part::Value] {
+            let is_encoded_anew = part.of(&self.arguments.key_schema, &self.arguments.value_schema).is_some();
+            if let Some(before) =
+                exported.get(part.of("decodedKey", "decodedValue")).filter(|_| !is_encoded_anew)
+            {
+                self.compare(part, record, before)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn compare(&mut self, part: Part, record: &Parts, before: &Json) -> Result<()> {
+        let headers = record.headers.iter().map(|(key, value)| (key.as_slice(), value.as_deref()));
+        let Some(framed) = Framed::of(part, (record.key.as_deref(), record.value.as_deref()), headers) else {
+            return Ok(());
+        };
+        let Arguments { location, connect, topic, .. } = self.arguments;
+        if self.registry.is_none() {
+            self.registry = location.find(connect)?;
+        }
+        let schema = match &mut self.registry {
+            Some(registry) => self.decoder.schema(registry, (topic, part), framed.identifier)?,
+            None => None,
+        };
+        let named = format!("the {} names the schema {}", part.name(), framed.identifier);
+        let Some(schema) = schema else { bail!("{named}, which this cluster does not have. {ADVICE}") };
+        // Both have then been printed and parsed once.
+        let after = framed
+            .read_with(schema, Schema::decode)
+            .ok()
+            .and_then(|data| Json::parse(&data.to_string()).ok());
+        if after.is_none_or(|after| after.to_string() != before.to_string()) {
+            bail!("{named}, and would be decoded as something else here. {ADVICE}");
+        }
+        Ok(())
+    }
+}
