@@ -20,6 +20,6 @@ mod segment;
 pub use catalog::{Catalog, Position, Segments, Snapshot, Span};
 pub use lineage::Lineage;
 pub use metrics::{TierMetrics, TopicMetrics};
-pub use records::{METADATA_TOPIC, Record, Update, metadata_partition};
+pub use records::{METADATA_TOPIC, Record, STORE_PARTITION, Update, metadata_partition};
 pub use remote::{Followed, Remote};
 pub use segment::{Origin, PartitionId, RemoteSegment, SegmentId, SegmentState};

@@ -173,6 +173,19 @@ mod tests {
     }
 
     #[test]
+    fn a_merge_behind_lost_records_does_not_move_the_start() {
+        let mut catalog = Catalog::default();
+        let inputs = [segment(1, 10..20, &[(0, 10)]), segment(2, 20..30, &[(0, 20)])];
+        for one in inputs.iter().chain([&segment(3, 10..30, &[(0, 10)])]) {
+            finish(&mut catalog, one);
+        }
+        for input in &inputs {
+            step(&mut catalog, input, DeleteStarted);
+        }
+        assert_eq!(expired(&catalog, LOCAL, (None, None)), (0, None));
+    }
+
+    #[test]
     fn only_segments_below_the_start_or_before_the_first_epoch_are_obsolete() {
         let catalog = three();
         let starts =

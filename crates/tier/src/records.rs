@@ -2,12 +2,14 @@
 //!
 //! Kafka's reader stops at a type or version that it does not know, so what Chronik adds travels in tagged fields.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use chronik_types::codec::{DecodeError, Reader, Schema, Writer};
 use chronik_types::{Millis, NodeId, PartitionIndex, TopicId};
+use uuid::Uuid;
 
+use crate::bucket::StoreId;
 use crate::segment::{Origin, PartitionId, RemoteSegment, SegmentId, SegmentState};
 
 pub(crate) mod stored {
@@ -22,6 +24,13 @@ const FRAME_VERSION: u32 = 1;
 const SEGMENT: u32 = 0;
 const UPDATE: u32 = 1;
 
+/// The partition that [`Record::Store`] is about. It has the id of the metadata log, which no topic can have.
+pub static STORE_PARTITION: LazyLock<PartitionId> = LazyLock::new(|| PartitionId {
+    topic: "__cluster_metadata".into(),
+    topic_id: TopicId(Uuid::from_u128(1)),
+    index: PartitionIndex(0),
+});
+
 /// A change of the catalog.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
@@ -32,6 +41,9 @@ pub enum Record {
     /// this as a repeat of [`Record::Segment`].
     Abandon(RemoteSegment),
     Update(Update),
+    /// Names the cluster's store, unless an earlier record has. Kafka reads this as an update in a partition that it
+    /// does not have, and skips it.
+    Store(StoreId),
 }
 
 /// A segment's step to another state (`RemoteLogSegmentMetadataUpdate`).
@@ -76,6 +88,7 @@ impl Record {
         match self {
             Record::Segment(segment) | Record::Abandon(segment) => &segment.partition,
             Record::Update(update) => &update.partition,
+            Record::Store(_) => &STORE_PARTITION,
         }
     }
 
@@ -93,6 +106,16 @@ impl Record {
                     event_time: update.event_time,
                     custom: update.custom.clone(),
                     state: update.state as i8,
+                };
+                frame(UPDATE, &value)
+            }
+            Record::Store(id) => {
+                let value = UpdateValue {
+                    key: SegmentKey { partition: PartitionKey::of(&STORE_PARTITION), id: id.0 },
+                    broker: NodeId::NONE,
+                    event_time: Millis(0),
+                    custom: None,
+                    state: SegmentState::DeleteFinished as i8,
                 };
                 frame(UPDATE, &value)
             }
@@ -116,7 +139,13 @@ impl Record {
                 let record = if value.is_abandoned { Record::Abandon } else { Record::Segment };
                 value.into_segment().filter(|segment| segment.state == SegmentState::CopyStarted).map(record)
             }
-            UPDATE => UpdateValue::read_at(&mut from, version)?.into_update().map(Record::Update),
+            UPDATE => UpdateValue::read_at(&mut from, version)?.into_update().map(|update| {
+                if update.partition == *STORE_PARTITION {
+                    Record::Store(StoreId(update.id.0))
+                } else {
+                    Record::Update(update)
+                }
+            }),
             _ => return Ok(None),
         };
         record.map(Some).ok_or_else(|| from.malformed("remote segment"))

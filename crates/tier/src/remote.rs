@@ -13,11 +13,12 @@ use chronik_runtime::wait::{Changes, Wait};
 use chronik_types::{Offset, PartitionIndex, TopicId};
 use parking_lot::{Mutex, RwLock};
 
-use crate::bucket::Bucket;
+use crate::bucket::{Bucket, StoreId};
 use crate::catalog::{Catalog, Segments};
 use crate::lineage::Lineage;
 use crate::metrics::TierMetrics;
-use crate::records::metadata_partition;
+use crate::records::{STORE_PARTITION, metadata_partition};
+use crate::segment::RemoteSegment;
 
 /// A broker's view of the object store.
 pub struct Remote {
@@ -45,6 +46,8 @@ struct State {
     followed: Vec<Followed>,
     /// The topics whose finished segments may be about to be deleted, each with the elapsed time until which they may.
     distrusted: BTreeMap<TopicId, Duration>,
+    /// The cluster's identity, if the store had it when it last answered.
+    confirmed: Option<StoreId>,
 }
 
 impl State {
@@ -76,7 +79,7 @@ impl Remote {
     }
 
     /// Returns up to where local retention may delete `offsets` of a log: as [`Segments::covered_within`], but
-    /// nothing while the catalog is not loaded or not trusted.
+    /// nothing while the catalog is not loaded or not trusted, or this broker's store is not known to be the cluster's.
     pub fn covered(
         &self,
         topic_id: TopicId,
@@ -85,6 +88,9 @@ impl Remote {
         offsets: Range<Offset>,
     ) -> Offset {
         let state = self.state.read();
+        if state.confirmed.is_none() {
+            return offsets.start;
+        }
         let distrusted = state.distrusted.get(&topic_id);
         let trusted =
             state.segments(topic_id, index).filter(|(_, at)| distrusted.is_none_or(|until| at > until));
@@ -95,6 +101,38 @@ impl Remote {
     /// tiering is switched off and on again, a deletion that was decided in between may still be on its way.
     pub fn distrust(&self, topic_id: TopicId, until: Duration) {
         self.state.write().distrusted.insert(topic_id, until);
+    }
+
+    /// Returns what [`Remote::distrust`] was last told of a topic.
+    pub fn distrusted_until(&self, topic_id: TopicId) -> Option<Duration> {
+        self.state.read().distrusted.get(&topic_id).copied()
+    }
+
+    /// Returns the identity that the catalog gives the cluster's store; `None` also while it is not loaded.
+    pub fn named_store(&self) -> Option<StoreId> {
+        let state = self.state.read();
+        let at = state.place(STORE_PARTITION.topic_id, STORE_PARTITION.index);
+        state.followed.get(at.0 as usize).filter(|one| one.current_at.is_some())?.catalog.store()
+    }
+
+    /// Returns the cluster's identity, if this broker's store had it when it last answered.
+    pub fn confirmed_store(&self) -> Option<StoreId> {
+        self.state.read().confirmed
+    }
+
+    pub fn set_confirmed_store(&self, id: Option<StoreId>) {
+        self.state.write().confirmed = id;
+    }
+
+    /// Returns the last segments that this cluster has uploaded to at most `count_max` partitions; `None` until all
+    /// catalogs are loaded.
+    pub fn sample(&self, count_max: usize) -> Option<Vec<Arc<RemoteSegment>>> {
+        let state = self.state.read();
+        let is_loaded =
+            !state.followed.is_empty() && state.followed.iter().all(|one| one.current_at.is_some());
+        let partitions = state.followed.iter().flat_map(|one| one.catalog.partitions());
+        let last = partitions.filter_map(|(_, all)| all.finished().next_back());
+        is_loaded.then(|| last.filter(|one| one.origin.is_none()).take(count_max).cloned().collect())
     }
 
     /// Forgets what [`Remote::distrust`] was told of a deleted topic.

@@ -44,6 +44,7 @@ impl Reconcile {
         self.settings.swap_remove(&id);
         let Some(topic) = image.state.topic(id) else { return };
         let settings = self.settings_of(image, topic);
+        let mut is_switched_on = false;
         for &index in topic.partitions.keys() {
             if let Some(partition) = self.partitions.get(id, index) {
                 // One image may include both switching tiering off and on again.
@@ -52,8 +53,15 @@ impl Reconcile {
                 if settings.topic.remote_storage && may_have_been_off {
                     self.distrust_remote(id);
                 }
+                is_switched_on |= settings.topic.remote_storage && !partition.settings().topic.remote_storage;
                 partition.reconfigure(Arc::clone(&settings));
             }
+        }
+        if is_switched_on {
+            tracing::info!(
+                topic = %topic.name, wait_ms = self.config.load().tier.settle_ms,
+                "tiering is switched on: uploads begin now, and local retention after chronik.tier.settle.ms"
+            );
         }
     }
 

@@ -38,6 +38,9 @@ struct Cleanup {
     noticed: BTreeMap<SegmentId, Duration>,
     /// Those of them that could not be deleted, each with the elapsed time of the next attempt.
     postponed: BTreeMap<SegmentId, Duration>,
+    /// The partitions in which a deletion has failed, each with the elapsed time of the next attempt. Their segments
+    /// come last in a round, so that they use up its failures only when the others are done.
+    failing: BTreeMap<Key, Duration>,
     /// The metrics in which those segments count.
     lagging: BTreeMap<Arc<str>, Arc<TopicMetrics>>,
 }
@@ -115,6 +118,10 @@ impl Cleanup {
         let condemned = self.condemn_unwanted(tiering).await;
         let due = self.due(tiering);
         let is_full = due.len() == ROUND_MAX;
+        if !due.is_empty() {
+            // Deleting succeeds in a wrong store too, and the objects would then stay for ever.
+            tiering.confirm_store().await?;
+        }
         let deletions = due.into_iter().map(|(segment, metrics)| async move {
             metrics.delete_requests.inc();
             let deleted = tiering.remote.bucket.delete(&segment).await;
@@ -123,9 +130,9 @@ impl Cleanup {
         let deletions: Vec<_> = deletions.collect();
         let mut deletions =
             stream::iter(deletions).buffer_unordered(tiering.setting(|tier| tier.deletions_max) as usize);
-        let (mut deleted, mut failures) = (BTreeMap::<PartitionId, Vec<_>>::new(), Vec::new());
+        let (mut deleted, mut failures) = (BTreeMap::<PartitionId, Vec<_>>::new(), 0);
         // One object that cannot be deleted must not keep the others, and a store that is down is not asked for all.
-        while failures.len() < FAILURES_MAX
+        while failures < FAILURES_MAX
             && let Some((segment, outcome)) = deletions.next().await
         {
             match outcome {
@@ -133,11 +140,16 @@ impl Cleanup {
                 Err(error) => {
                     self.postponed
                         .insert(segment.id, tiering.env().elapsed() + 2 * tiering.backoff(u32::MAX));
-                    failures.push(Failure::Store(error));
+                    let key = (segment.partition.topic_id, segment.partition.index);
+                    self.failing.insert(key, tiering.env().elapsed() + tiering.backoff(u32::MAX));
+                    let what = format_args!("deleting a remote segment of {}", segment.partition);
+                    tiering.warn(what, &Failure::Store(error));
+                    failures += 1;
                 }
             }
         }
         drop(deletions);
+        let mut outcome = condemned;
         for some in deleted.values().flat_map(|segments| segments.chunks(RECORDS_MAX / 2)) {
             let mut records = Vec::new();
             for segment in some {
@@ -146,9 +158,9 @@ impl Cleanup {
                 records.extend(is_abandoned.then(|| tiering.update(segment, SegmentState::DeleteStarted)));
                 records.push(tiering.update(segment, SegmentState::DeleteFinished));
             }
-            failures.extend(tiering.write(&records).await.err());
+            outcome = tiering.write(&records).await.and(outcome);
         }
-        failures.pop().map_or(condemned.map(|()| is_full), Err)
+        outcome.map(|()| is_full && failures == 0)
     }
 
     /// Begins the deletion of all segments of the topics that are gone or no longer tiered, oldest first.
@@ -178,9 +190,12 @@ impl Cleanup {
         let (image, now, settle) = (tiering.cluster.image(), tiering.env().elapsed(), tiering.settle());
         let (noticed, mut due) = (std::mem::take(&mut self.noticed), Vec::new());
         self.postponed.retain(|_, until| *until > now);
+        let mut retries = Vec::new();
         let mut lags = BTreeMap::<Arc<str>, (i64, i64)>::new();
         self.pending.retain(|&(topic_id, index)| {
             let is_wanted = tiering.is_wanted(&image, topic_id);
+            let resumes = self.failing.get(&(topic_id, index)).copied();
+            let due = if resumes.is_some() { &mut retries } else { &mut due };
             let stays = tiering.remote.with(topic_id, index, |segments| {
                 let mut stays = !is_wanted && !segments.is_empty();
                 for segment in
@@ -195,6 +210,7 @@ impl Cleanup {
                         segments.finish(segment.id).is_some() && is_chronik(&image.state, segment.broker);
                     if (is_settled || now >= since + settle)
                         && due.len() < ROUND_MAX
+                        && resumes.is_none_or(|resumes| resumes <= now)
                         && !self.postponed.contains_key(&segment.id)
                     {
                         due.push(Arc::clone(segment));
@@ -204,6 +220,9 @@ impl Cleanup {
             });
             stays == Some(true)
         });
+        self.failing.retain(|key, _| self.pending.contains(key));
+        due.extend(retries);
+        due.truncate(ROUND_MAX);
         for topic in lags.keys() {
             self.lagging.entry(Arc::clone(topic)).or_insert_with(|| tiering.remote.metrics.topic(topic));
         }

@@ -4,6 +4,7 @@
 //! - [`catalogs`] follows and writes the metadata topic.
 //! - [`turns`] gives each tiered replica a [`turn`] when it has something to do: a leader uploads, expires and
 //!   rewrites.
+//! - [`store`] decides whether the store is the cluster's, and whether it takes writes.
 //! - [`cleanup`] deletes objects, also those of topics that are gone.
 //! - [`save`] keeps in the bucket what a restore needs besides the segments.
 //!
@@ -16,6 +17,7 @@ mod restored;
 mod rewrite;
 mod save;
 mod status;
+mod store;
 mod turn;
 mod turns;
 mod upload;
@@ -52,6 +54,7 @@ pub(crate) struct Tiering {
     client: TopicClient,
     catalogs: Mutex<catalogs::Shared>,
     turns: Mutex<turns::Turns>,
+    store: Mutex<store::Health>,
     /// The rate of uploaded bytes, for the copy quota.
     copied: Rate,
     /// The number of running compaction passes.
@@ -64,6 +67,17 @@ pub(crate) struct Tiering {
 enum Failure {
     #[error(transparent)]
     Store(#[from] bucket::Error),
+    /// The store lacks this.
+    #[error(
+        "it is not this cluster's store, since it lacks {0}. This broker uploads nothing and keeps its local \
+         segments until its mount, URL and prefix are those of the others"
+    )]
+    WrongStore(String),
+    #[error(
+        "only {sharing} of {brokers} brokers have written to this store, so it is not used yet: all brokers need the \
+         same bucket and prefix, or the same mounted folder"
+    )]
+    Unshared { sharing: usize, brokers: usize },
     #[error("__remote_log_metadata answers {0}")]
     Catalog(ErrorCode),
     #[error(transparent)]
@@ -87,6 +101,7 @@ impl Tiering {
             coordinators: Arc::clone(coordinators),
             catalogs: Mutex::default(),
             turns: Mutex::default(),
+            store: Mutex::default(),
             copied: Rate::default(),
             compactions: AtomicU32::new(0),
             warnings: LineLimit::default(),
@@ -97,9 +112,11 @@ impl Tiering {
     pub(crate) fn start(self: &Arc<Self>) {
         let tasks = &self.cluster.tasks;
         tasks.spawn(catalogs::run(Arc::clone(self)));
+        tasks.spawn(store::run(Arc::clone(self)));
         tasks.spawn(turns::run(Arc::clone(self)));
         tasks.spawn(cleanup::run(Arc::clone(self)));
         tasks.spawn(save::run(Arc::clone(self)));
+        tasks.spawn(save::schemas::run(Arc::clone(self)));
     }
 
     fn env(&self) -> &dyn Env {

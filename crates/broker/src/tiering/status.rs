@@ -11,6 +11,9 @@ use chronik_wire::messages::describe_log_dirs_response::{TierState, TieredPartit
 
 use super::Tiering;
 
+/// Work that has failed this often in a row is reported. A recall's first failure is, since an operator waits for it.
+const FAILURES_REPORTED: u32 = 3;
+
 /// What a partition adds to its topic's gauges.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Amounts {
@@ -69,16 +72,22 @@ impl Tiering {
             deletes: counters.deletes.get().cast_signed(),
             lists: counters.lists.get().cast_signed(),
             failures: counters.failures.get().cast_signed(),
-            failure: counters.failure.lock().clone().unwrap_or_default().into(),
+            failure: self
+                .store_failure()
+                .or_else(|| counters.failure.lock().clone())
+                .unwrap_or_default()
+                .into(),
             ..TierState::default()
         };
         for partition in partitions {
             let leads = partition.check_leads(LeaderEpoch::NONE).is_ok();
-            let (amounts, failure) = self.last_seen((partition.topic_id, partition.name.partition));
+            let failures_min =
+                if partition.settings().topic.remote_copy_disabled { 1 } else { FAILURES_REPORTED };
+            let (amounts, failure) =
+                self.last_seen((partition.topic_id, partition.name.partition), failures_min);
             partition.with_log(|log, high_watermark| {
                 if log.is_tiered() {
-                    let is_recalling = !log.is_offloaded();
-                    let failure = failure.filter(|_| is_recalling).unwrap_or_default().into();
+                    let failure = failure.unwrap_or_default().into();
                     state.replicas.push(TieredReplica { failure, ..self.describe_replica(partition, log) });
                     if leads {
                         state.partitions.extend(self.describe_led(partition, log, high_watermark, amounts));
@@ -110,7 +119,17 @@ impl Tiering {
         amounts: Amounts,
     ) -> Option<TieredPartition> {
         let lineage = Lineage::of(log);
+        let remote_part = Lineage { end: log.local_start_offset(), ..lineage.clone() };
+        let unlisted = |segments: &Segments| {
+            let listed =
+                segments.spans(&remote_part, remote_part.start).map(|span| span.end.0 - span.start.0);
+            remote_part.end.0 - remote_part.start.0 - listed.sum::<i64>()
+        };
+        let settles_at = self.remote.distrusted_until(partition.topic_id).unwrap_or_default();
+        let settles_in = settles_at.saturating_sub(self.env().elapsed());
         self.remote.with(partition.topic_id, partition.name.partition, |segments| TieredPartition {
+            unlisted_offsets: unlisted(segments),
+            settles_in_ms: i64::try_from(settles_in.as_millis()).unwrap_or(i64::MAX),
             topic: (&*partition.name.topic).into(),
             partition_index: partition.name.partition,
             start: lineage.start,

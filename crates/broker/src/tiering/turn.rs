@@ -33,8 +33,6 @@ pub(super) struct Turn {
     pub(super) metrics: Arc<TopicMetrics>,
     /// Whether it may merge, compact or recall.
     pub(super) may_rewrite: bool,
-    /// Whether the store has taken an upload.
-    pub(super) has_used_store: bool,
     pub(super) wish: Wish,
 }
 
@@ -84,17 +82,7 @@ impl Turn {
     ) -> Turn {
         let (topic, index) = (Arc::clone(&partition.name.topic), partition.name.partition);
         let (tiering, id) = (Arc::clone(tiering), PartitionId { topic, topic_id: partition.topic_id, index });
-        Turn {
-            tiering,
-            partition,
-            id,
-            leads,
-            memory,
-            metrics,
-            may_rewrite,
-            has_used_store: false,
-            wish: Wish::default(),
-        }
+        Turn { tiering, partition, id, leads, memory, metrics, may_rewrite, wish: Wish::default() }
     }
 
     /// Does the work, unless the partition's leader changes first.

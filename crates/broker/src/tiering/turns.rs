@@ -2,11 +2,11 @@
 //!
 //! A replica has one turn at a time. It gets one when its role, its settings, its closed segments or its remote
 //! segments have changed, or a deadline has passed; appends alone give it one every
-//! `remote.log.manager.task.interval.ms`. Turns that rewrite have places of their own, so that they never delay
-//! uploads. While the store fails, one turn of each kind runs at a time, after a backoff, so that an outage does not
-//! fill the metadata topic with the attempts of every partition.
+//! `remote.log.manager.task.interval.ms`. Turns that rewrite, and those of topics whose uploads fail, wait in lines of
+//! their own, so that they never delay the uploads of others. Turns go on while the store is down, since retention
+//! does not need it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use chronik_config::TieringConfig;
 use chronik_replica::partition::{Partition, persist_starts};
 use chronik_replica::schedule::{Next, Work};
 use chronik_runtime::env::Urgency;
-use chronik_tier::{TopicMetrics, bucket};
-use chronik_types::{LeaderEpoch, Millis, Offset, PartitionIndex};
+use chronik_tier::TopicMetrics;
+use chronik_types::{LeaderEpoch, Millis, Offset, PartitionIndex, TopicId};
 
 use super::status::Amounts;
 use super::turn::{Memory, Turn, Wish};
@@ -24,18 +24,29 @@ use crate::replicas::replication::Key;
 
 /// The most turns at a time that merge, compact or recall.
 const REWRITES_MAX: u32 = 4;
+/// The most turns at a time of topics whose uploads fail. Each may keep its place until a time-out.
+const RETRIES_MAX: u32 = 4;
 
 /// The replicas that take turns.
 #[derive(Default)]
 pub(super) struct Turns {
     replicas: BTreeMap<Key, Entry>,
-    ordinary: Line,
-    rewriting: Line,
-    /// How many turns in a row the store has failed, and the elapsed time before which no other begins.
-    outage: Option<(u32, Duration)>,
-    /// Likewise for each partition of the metadata topic that does not answer. Each turn that needs it would keep its
-    /// place until a time-out.
+    /// By [`Kind`].
+    lines: [Line; 3],
+    /// The partitions whose last turn failed in the store, while that was not known to be down.
+    troubled: BTreeSet<Key>,
+    /// For each partition of the metadata topic that does not answer: the failures in a row, and the elapsed time before
+    /// which no turn that needs it begins. Each would keep its place until a time-out.
     stalled: BTreeMap<PartitionIndex, (u32, Duration)>,
+}
+
+/// The kinds of turns, each of which has its own places.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Ordinary,
+    /// An ordinary turn in a topic that has a troubled partition.
+    Retry,
+    Rewrite,
 }
 
 /// The replicas that wait for one kind of turn.
@@ -54,7 +65,7 @@ struct Entry {
     /// The state at the last visit; `None` if something else has changed since.
     seen: Option<Outline>,
     is_due: bool,
-    /// Whether it is in the ordinary line, and in the other.
+    /// Whether it waits for an ordinary turn or a retry, and for a rewrite.
     waits: [bool; 2],
     deadline: Option<Millis>,
     /// When the last turn was due, and the log's end then.
@@ -76,6 +87,17 @@ struct Outline {
     active_start: Option<Offset>,
     /// The address of the settings.
     settings: usize,
+}
+
+impl Turns {
+    fn remove(&mut self, key: Key) {
+        self.replicas.remove(&key);
+        self.troubled.remove(&key);
+    }
+}
+
+fn is_troubled(troubled: &BTreeSet<Key>, topic_id: TopicId) -> bool {
+    troubled.range((topic_id, PartitionIndex(0))..).next().is_some_and(|(of, _)| *of == topic_id)
 }
 
 impl Drop for Entry {
@@ -100,11 +122,13 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
 }
 
 impl Tiering {
-    /// Returns what was last measured of a partition that is led here, and why a replica's last turn failed.
-    pub(super) fn last_seen(&self, key: Key) -> (Amounts, Option<String>) {
+    /// Returns what was last measured of a partition that is led here, and why a replica's turns fail, if at least
+    /// `failures_min` in a row have.
+    pub(super) fn last_seen(&self, key: Key, failures_min: u32) -> (Amounts, Option<String>) {
         let turns = self.turns.lock();
-        let seen = |entry: &Entry| (entry.amounts, entry.failure.as_ref().map(|(_, reason)| reason.clone()));
-        turns.replicas.get(&key).map(seen).unwrap_or_default()
+        let Some(entry) = turns.replicas.get(&key) else { return Default::default() };
+        let failure = entry.failure.as_ref().filter(|(failures, _)| *failures >= failures_min);
+        (entry.amounts, failure.map(|(_, reason)| reason.clone()))
     }
 
     /// Blocks.
@@ -117,7 +141,7 @@ impl Tiering {
         }
         for key in touched {
             let Some(partition) = partitions.get(key.0, key.1) else {
-                self.turns.lock().replicas.remove(&key);
+                self.turns.lock().remove(key);
                 continue;
             };
             self.turns.lock().replicas.entry(key).and_modify(|entry| entry.seen = None);
@@ -155,7 +179,7 @@ impl Tiering {
             (outline, log.end_offset())
         };
         let Some((outline, end)) = takes_turns.then(|| partition.with_log(look)).flatten() else {
-            self.turns.lock().replicas.remove(&key);
+            self.turns.lock().remove(key);
             return Next::Idle;
         };
         let is_same = |entry: &Entry| entry.leads == leads && Arc::ptr_eq(&entry.partition, partition);
@@ -192,7 +216,7 @@ impl Tiering {
         }
         (entry.deadline, entry.last) = (None, (now, end));
         if entry.memory.is_some() && !std::mem::replace(&mut entry.waits[0], true) {
-            turns.ordinary.waiting.push_back(key);
+            turns.lines[Kind::Ordinary as usize].waiting.push_back(key);
         }
         Next::Idle
     }
@@ -216,29 +240,34 @@ impl Tiering {
 
     /// Starts as many of the waiting turns as may run.
     fn start_turns(self: &Arc<Self>) {
-        while let Some(turn) = self.next_turn() {
+        while let Some((turn, kind)) = self.next_turn() {
             let here = Arc::clone(self);
             self.cluster.tasks.spawn(async move {
                 let mut turn = turn;
                 let outcome = turn.run().await;
-                here.end_turn(turn, outcome);
+                here.end_turn(turn, kind, outcome);
                 here.start_turns();
             });
         }
     }
 
-    fn next_turn(self: &Arc<Self>) -> Option<Turn> {
-        let Turns { replicas, ordinary, rewriting, outage, stalled } = &mut *self.turns.lock();
-        if outage.is_some_and(|(_, until)| self.env().elapsed() < until) {
-            return None;
-        }
-        for (may_rewrite, line, most) in
-            [(false, ordinary, self.setting(|tier| tier.copies_max)), (true, rewriting, REWRITES_MAX)]
-        {
-            while line.running < if outage.is_some() { 1 } else { most }
-                && let Some(key) = line.waiting.pop_front()
+    fn next_turn(self: &Arc<Self>) -> Option<(Turn, Kind)> {
+        let Turns { replicas, lines, troubled, stalled } = &mut *self.turns.lock();
+        let copies_max = self.setting(|tier| tier.copies_max);
+        for (kind, most) in [
+            (Kind::Ordinary, copies_max),
+            (Kind::Retry, RETRIES_MAX.min(copies_max)),
+            (Kind::Rewrite, REWRITES_MAX),
+        ] {
+            let may_rewrite = kind == Kind::Rewrite;
+            while lines[kind as usize].running < most
+                && let Some(key) = lines[kind as usize].waiting.pop_front()
             {
                 let Some(entry) = replicas.get_mut(&key) else { continue };
+                if kind == Kind::Ordinary && is_troubled(troubled, key.0) {
+                    lines[Kind::Retry as usize].waiting.push_back(key);
+                    continue;
+                }
                 if let Some((_, until)) = stalled.get_mut(&self.remote.place(key.0, key.1)) {
                     if self.env().elapsed() < *until {
                         (entry.is_due, entry.waits, entry.resumes) = (true, [false; 2], *until);
@@ -252,23 +281,26 @@ impl Tiering {
                 if std::mem::take(&mut entry.waits[usize::from(may_rewrite)])
                     && let Some(memory) = entry.memory.take()
                 {
-                    (entry.is_due, line.running) = (false, line.running + 1);
+                    entry.is_due = false;
+                    lines[kind as usize].running += 1;
                     let replica = (Arc::clone(&entry.partition), entry.leads);
-                    return Some(Turn::new(self, replica, memory, Arc::clone(&entry.metrics), may_rewrite));
+                    let metrics = Arc::clone(&entry.metrics);
+                    return Some((Turn::new(self, replica, memory, metrics, may_rewrite), kind));
                 }
             }
         }
         None
     }
 
-    fn end_turn(&self, turn: Turn, outcome: Result<Wish, Failure>) {
-        let Turn { partition, leads, memory, may_rewrite, has_used_store, .. } = turn;
+    fn end_turn(&self, turn: Turn, kind: Kind, outcome: Result<Wish, Failure>) {
+        let Turn { partition, leads, memory, .. } = turn;
         let (key, now) = ((partition.topic_id, partition.name.partition), self.env().elapsed());
         if let Err(failure) = &outcome {
             self.warn(format_args!("tiering {}", partition.name), failure);
         }
-        let Turns { replicas, ordinary, rewriting, outage, stalled } = &mut *self.turns.lock();
-        if may_rewrite { &mut *rewriting } else { &mut *ordinary }.running -= 1;
+        let is_own_trouble = matches!(outcome, Err(Failure::Store(_))) && self.is_store_usable();
+        let Turns { replicas, lines, troubled, stalled } = &mut *self.turns.lock();
+        lines[kind as usize].running -= 1;
         let at = self.remote.place(key.0, key.1);
         if let Err(Failure::Catalog(_)) = outcome {
             let failures = stalled.get(&at).map_or(1, |(failures, _)| failures.saturating_add(1));
@@ -276,30 +308,26 @@ impl Tiering {
         } else {
             stalled.remove(&at);
         }
-        if let Err(Failure::Store(bucket::Error::Refused(_) | bucket::Error::Unavailable(_))) = outcome {
-            // Turns that fail together count once.
-            if outage.is_none_or(|(_, until)| until <= now) {
-                let failures = outage.map_or(1, |(failures, _)| failures.saturating_add(1));
-                *outage = Some((failures, now + self.backoff(failures)));
-            }
-        } else if has_used_store || self.remote.bucket.counters().failure.lock().is_none() {
-            *outage = None;
-        }
         let is_same = |entry: &&mut Entry| entry.leads == leads && Arc::ptr_eq(&entry.partition, &partition);
         let Some(entry) = replicas.get_mut(&key).filter(is_same).filter(|entry| entry.memory.is_none())
         else {
             return;
         };
         entry.memory = Some(memory);
+        if is_own_trouble && kind != Kind::Rewrite {
+            troubled.insert(key);
+        } else if outcome.is_ok() {
+            troubled.remove(&key);
+        }
         match outcome {
             Ok(wish) => {
                 (entry.failure, entry.deadline) =
                     (entry.failure.take().filter(|_| wish.rewrites), wish.deadline);
                 if (wish.goes_on || entry.is_due) && !std::mem::replace(&mut entry.waits[0], true) {
-                    ordinary.waiting.push_back(key);
+                    lines[Kind::Ordinary as usize].waiting.push_back(key);
                 }
                 if wish.rewrites && !std::mem::replace(&mut entry.waits[1], true) {
-                    rewriting.waiting.push_back(key);
+                    lines[Kind::Rewrite as usize].waiting.push_back(key);
                 }
             }
             Err(failure) => {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use chronik_log::{LocalSegment, SegmentExport};
 use chronik_runtime::blocking;
 use chronik_runtime::env::{Task, Urgency};
-use chronik_tier::bucket::{Content, Throttle};
+use chronik_tier::bucket::{Content, Error, Throttle};
 use chronik_tier::planner::{Limits, upload_time};
 use chronik_tier::restore::describe_aborted;
 use chronik_tier::{Record, RemoteSegment, SegmentId, SegmentState, Segments};
@@ -64,7 +64,8 @@ impl Turn {
             bytes_after,
             now,
         ) {
-            Some(due) if due <= now => self.upload_local(export, from).await?,
+            Some(due) if due <= now && self.may_upload() => self.upload_local(export, from).await?,
+            Some(due) if due <= now => {}
             due => self.wake_at(due),
         }
         Ok(())
@@ -148,12 +149,13 @@ impl Turn {
 
     /// Uploads a segment, if `is_wanted` holds once it is announced. It is finished when this returns.
     pub(super) async fn upload(
-        &mut self,
+        &self,
         mut segment: RemoteSegment,
         content: Content,
         is_wanted: impl FnOnce(&Segments) -> bool,
     ) -> Result<(), Failure> {
         let tiering = Arc::clone(&self.tiering);
+        tiering.confirm_store().await?;
         tiering.write(&[Record::Segment(segment.clone())]).await?;
         let mut attempt = Attempt { tiering: &tiering, segment: Some(segment.clone()), may_finish: false };
         if !self.segments(is_wanted)? {
@@ -170,8 +172,12 @@ impl Turn {
             Either::Left((uploaded, _)) => uploaded.map_err(Failure::from),
             Either::Right((failure, _)) => Err(failure),
         };
+        if let Err(Failure::Store(Error::Refused(_) | Error::Unavailable(_))) = uploaded {
+            tiering.suspect_store();
+        }
         segment.custom = uploaded.inspect_err(|_| _ = self.metrics.copy_errors.inc())?.custom;
-        self.has_used_store = true;
+        // A file system may have been unmounted during the upload.
+        tiering.confirm_store().await?;
         let custom_bytes_max = tiering.remote.bucket.options().layout.custom_bytes_max;
         if segment.custom.as_ref().is_some_and(|custom| custom.len() > custom_bytes_max) {
             self.metrics.copy_errors.inc();

@@ -58,6 +58,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("transaction why", "chronik transaction why orders"),
     ("tier status", "chronik tier status orders"),
     ("tier verify", "chronik tier verify --config server.properties"),
+    ("tier rebuild", "chronik tier rebuild --config server.properties --dry-run"),
     ("tier cat", "chronik tier cat orders --url s3://bucket/prefix --partition 0 --from 1000 -n 10"),
     ("tier restore", "chronik tier restore --url s3://bucket/prefix --dry-run"),
     ("tier recall", "chronik tier recall orders --disable"),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chronik_types::NodeId;
 use chronik_wire::messages::describe_log_dirs_response::TierState;
-pub use chronik_wire::messages::describe_log_dirs_response::TieredPartition;
+pub use chronik_wire::messages::describe_log_dirs_response::{TieredPartition, TieredReplica};
 
 use crate::{Client, Error, Owner, Topic, Wanted, in_requests, led_partitions};
 
@@ -48,6 +48,8 @@ pub struct Status {
     pub brokers: BTreeMap<NodeId, Result<Option<TierState>, Error>>,
     /// What the leaders report, by topic and partition.
     pub partitions: BTreeMap<String, BTreeMap<i32, TieredPartition>>,
+    /// The leaders whose work fails again and again.
+    pub failures: Vec<TieredReplica>,
 }
 
 impl Status {
@@ -66,6 +68,8 @@ impl Status {
                         .or_default()
                         .insert(one.partition_index.0, one);
                 }
+                let replicas = state.iter_mut().flat_map(|state| std::mem::take(&mut state.replicas));
+                status.failures.extend(replicas.filter(|one| !one.failure.is_empty()));
                 Ok(state)
             });
             status.brokers.insert(broker, answer);

@@ -2,15 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
+use chronik_tier::bucket::StoreId;
 use chronik_tier::{Catalog, METADATA_TOPIC, Record, RemoteSegment, Segments};
 use chronik_types::{PartitionIndex, TopicId};
 
-use super::{From, Span, fetch_one, positions};
-use crate::admin::group::Offsets;
-use crate::{Client, Error, Isolation};
-
-const FETCH_BYTES_MAX: i32 = 4 << 20;
+use super::read_to_end;
+use crate::{Client, Error};
 
 /// A copy of the catalog that can be brought up to date.
 #[derive(Default)]
@@ -30,29 +28,18 @@ impl CatalogReader {
             Err(Error::MissingTopic { .. }) => return Ok(false),
             topic => topic?,
         };
-        let indexes: Vec<i32> = topic.partitions.iter().map(|partition| partition.index).collect();
-        let span = Span { from: From::Beginning, until: None, committed: &Offsets::new() };
-        for mut position in positions(client, &topic, &indexes, &span, Isolation::ReadUncommitted)? {
-            let next = self.next.entry(position.partition).or_default();
-            position.next = position.next.max(*next);
-            while position.next < position.end {
-                let from = position.next;
-                let fetched =
-                    fetch_one(client, &topic, position, Isolation::ReadUncommitted, FETCH_BYTES_MAX)?;
-                let read = fetched.read(&mut position, |_, record| {
-                    if let Some(record) = record.value.map(Record::decode).transpose()?.flatten() {
-                        self.catalog.apply(record);
-                    }
-                    Ok(true)
-                });
-                *next = position.next;
-                let at =
-                    || format!("read {METADATA_TOPIC}-{} at offset {}", position.partition, position.next);
-                read.with_context(at)?;
-                ensure!(position.next > from, "{}: its leader sent nothing; try again", at());
+        read_to_end(client, &topic, &mut self.next, |record| {
+            if let Some(record) = record.value.map(Record::decode).transpose()?.flatten() {
+                self.catalog.apply(record);
             }
-        }
+            Ok(())
+        })?;
         Ok(true)
+    }
+
+    /// Returns the identity of the cluster's store, if a broker has named it.
+    pub fn store(&self) -> Option<StoreId> {
+        self.catalog.store()
     }
 
     /// Returns a partition's segments in any state, ascending by start.

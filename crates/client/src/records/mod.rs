@@ -7,6 +7,7 @@ mod outcome;
 mod partitioner;
 mod position;
 mod sender;
+mod whole;
 
 pub use catalog::CatalogReader;
 pub(crate) use fetch::fetch_one;
@@ -16,3 +17,4 @@ pub use outcome::{Outcome, Outcomes};
 pub use partitioner::Partitioner;
 pub use position::{From, Position, Span, positions};
 pub use sender::{Sender, SenderOptions};
+pub use whole::read_to_end;

@@ -252,7 +252,8 @@ fn sync(folder: &Path) -> io::Result<()> {
 
 fn unless_gone<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     match outcome {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        // A file whose name is too long was never created.
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidFilename) => Ok(None),
         other => other.map(Some),
     }
 }

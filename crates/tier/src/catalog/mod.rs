@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use chronik_types::{Millis, PartitionIndex, TopicId};
 
+use crate::bucket::StoreId;
 use crate::records::Record;
 use crate::segment::{PartitionId, RemoteSegment, SegmentId, SegmentState};
 pub use segments::{Segments, Span};
@@ -30,6 +31,7 @@ pub struct Catalog {
     deleted: BTreeSet<SegmentId>,
     /// The same ids, oldest first.
     deletions: VecDeque<(Millis, SegmentId)>,
+    store: Option<StoreId>,
 }
 
 impl Catalog {
@@ -51,7 +53,17 @@ impl Catalog {
                 }
                 is_applied
             }
+            Record::Store(id) => {
+                let is_first = self.store.is_none();
+                self.store.get_or_insert(id);
+                is_first
+            }
         }
+    }
+
+    /// Returns the identity of the cluster's store, if these records have named it.
+    pub fn store(&self) -> Option<StoreId> {
+        self.store
     }
 
     /// Returns a partition's segments; none if it is unknown.

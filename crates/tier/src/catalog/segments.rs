@@ -129,7 +129,8 @@ impl Segments {
         self.entries.get(&id)?.finished
     }
 
-    /// Returns the highest end of a finished segment whose deletion has begun since.
+    /// Returns the highest end of the offsets that were deleted with their segment. A segment that another has replaced
+    /// does not count: its deletion says nothing about the log's start.
     pub fn removed_end(&self) -> Offset {
         self.removed_end
     }
@@ -287,12 +288,12 @@ impl Segments {
         if self.finished.remove(&key).is_some() {
             self.size_bytes -= u64::from(segment.size_bytes);
             self.restored -= usize::from(segment.origin.is_some());
-            self.removed_end = self.removed_end.max(segment.end);
             for (epoch, run) in runs_of(segment) {
                 let within = (epoch, run.start)..(epoch, run.end);
                 let freed: Vec<_> =
                     self.pieces.extract_if(within, |_, piece| piece.segment.id == id).collect();
                 for ((_, first), piece) in freed {
+                    self.removed_end = self.removed_end.max(piece.end);
                     self.reassign(epoch, &(first..piece.end));
                 }
             }

@@ -11,6 +11,7 @@ use chronik_types::{Millis, Offset, PartitionIndex, TopicId};
 
 use super::Catalog;
 use super::segments::Entry;
+use crate::bucket::StoreId;
 use crate::records::stored::{
     DeletedValue, EntryValue, PartitionKey, PartitionValue, SegmentValue, SnapshotValue,
 };
@@ -31,6 +32,7 @@ pub struct Position {
 pub struct Snapshot {
     partitions: Vec<(PartitionId, Offset, Vec<Entry>)>,
     deleted: Vec<DeletedValue>,
+    store: Option<StoreId>,
 }
 
 impl Catalog {
@@ -39,7 +41,7 @@ impl Catalog {
             (id.clone(), segments.removed_end, segments.entries.values().cloned().collect())
         });
         let deleted = self.deletions.iter().map(|&(time, id)| DeletedValue { id: id.0, time });
-        Snapshot { partitions: partitions.collect(), deleted: deleted.collect() }
+        Snapshot { partitions: partitions.collect(), deleted: deleted.collect(), store: self.store }
     }
 }
 
@@ -64,6 +66,7 @@ impl Snapshot {
             last_value: position.value.clone(),
             partitions: partitions.collect(),
             deleted: self.deleted,
+            store: self.store.map(|id| id.0).unwrap_or_default(),
         };
         let mut frame = zstd::Encoder::new(Vec::new(), 1)?;
         frame.include_checksum(true)?;
@@ -76,7 +79,8 @@ impl Snapshot {
         let value = SnapshotValue::decode_versioned(zstd::decode_all(file).ok()?.into()).ok()?;
         // A slice would keep the whole content in memory.
         let copy = |bytes: Bytes| Bytes::copy_from_slice(&bytes);
-        let mut catalog = Catalog::default();
+        let store = (!value.store.is_nil()).then_some(StoreId(value.store));
+        let mut catalog = Catalog { store, ..Catalog::default() };
         for partition in value.partitions {
             let (id, segments) = catalog.entry(&partition.key.to_id()?);
             segments.removed_end = partition.removed_end;

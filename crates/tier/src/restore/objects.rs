@@ -11,9 +11,9 @@ use super::Saved;
 use crate::bucket::{Bucket, Error, OWN_FOLDER};
 
 const FOLDER: &str = "saved/";
-const SUFFIX: &str = ".json.zst";
+pub(super) const SUFFIX: &str = ".json.zst";
 /// How often [`load`] begins again because a broker has replaced its object.
-const ATTEMPTS_MAX: usize = 5;
+pub(super) const ATTEMPTS_MAX: usize = 5;
 
 /// The name of an object with saved state.
 #[derive(Clone, Debug, PartialEq, Eq)]

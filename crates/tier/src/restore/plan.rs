@@ -11,6 +11,7 @@ use chronik_types::{Millis, NodeId, Offset};
 use uuid::Uuid;
 
 use super::choose::{cut, holes, reduce};
+use super::rebuild::{addition, removal};
 use crate::{Origin, PartitionId, Record, RemoteSegment, SegmentId, SegmentState};
 
 /// What can be restored of one partition: all offsets from `start` to `end`.
@@ -116,10 +117,6 @@ impl Restorable {
         if self.end < reached {
             return Err(Obstacle::Behind { bucket: self.end, present: reached });
         }
-        let update = |segment: &RemoteSegment, state| Record::update(segment, state, NodeId::NONE, now);
-        let removal = |segment: &RemoteSegment| {
-            vec![update(segment, SegmentState::DeleteStarted), update(segment, SegmentState::DeleteFinished)]
-        };
         let mut others: BTreeMap<SegmentId, &RemoteSegment> =
             present.segments.iter().map(|segment| (segment.id, segment)).collect();
         let mut step = Step::default();
@@ -128,21 +125,14 @@ impl Restorable {
                 Some(known) if (known.state, known.end) == (SegmentState::CopyFinished, segment.end) => {
                     continue;
                 }
-                Some(known) => removal(known),
+                Some(known) => removal(known, now),
                 None => Vec::new(),
             };
-            let entry = RemoteSegment {
-                partition: present.id.clone(),
-                broker: NodeId::NONE,
-                custom: None,
-                state: SegmentState::CopyStarted,
-                ..segment.clone()
-            };
-            let finish = update(&entry, SegmentState::CopyFinished);
-            records.extend([Record::Segment(entry), finish]);
+            records
+                .extend(addition(&RemoteSegment { partition: present.id.clone(), ..segment.clone() }, now));
             step.additions.push(records);
         }
-        step.removals = others.into_values().map(removal).collect();
+        step.removals = others.into_values().map(|segment| removal(segment, now)).collect();
         Ok(step)
     }
 }

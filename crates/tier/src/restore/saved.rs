@@ -1,14 +1,15 @@
-//! What the manifests lack: topics with their settings, log starts and committed offsets.
+//! What the manifests lack: topics and groups with their settings, log starts, and the positions of groups.
 //!
 //! Each broker saves what it knows. Every part carries a version, and [`Saved::merge`] keeps the highest, so neither
 //! the order of writes nor a deposed writer matters. The encoding is JSON in a zstd frame with a checksum; readers
 //! ignore members that they do not know.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 
 use bytes::Bytes;
 use chronik_types::{Offset, PartitionIndex, TopicId, uuid_from_text};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::RemoteSegment;
@@ -45,15 +46,45 @@ pub struct Saved {
     pub partitions: BTreeMap<Id, BTreeMap<i32, SavedPartition>>,
     /// By partition of `__consumer_offsets`.
     pub offsets: BTreeMap<i32, SavedOffsets>,
+    /// The start offsets of share groups, by partition of `__share_group_state`.
+    #[serde(default)]
+    pub share_offsets: BTreeMap<i32, SavedOffsets>,
 }
 
-/// The topics at one offset of the metadata log. A topic that is not among them is not restored.
+/// The topics, and the other metadata, at one offset of the metadata log. A topic that is not among them is not
+/// restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topics {
     pub version: i64,
-    /// The brokers' values of the topic settings that decide which records are kept.
+    /// The brokers' values of the topic settings that decide which records are taken and kept.
     pub defaults: BTreeMap<String, String>,
     pub all: BTreeMap<Id, SavedTopic>,
+    /// The settings of each group that has any.
+    #[serde(default)]
+    pub group_settings: BTreeMap<String, BTreeMap<String, String>>,
+    /// The cluster has handed out no producer id at or above this one.
+    #[serde(default)]
+    pub producer_ids_end: Option<i64>,
+    /// The name of the topic that holds the schemas, if there is one.
+    #[serde(default)]
+    pub schemas_topic: Option<String>,
+    #[serde(default)]
+    pub unsaved: Unsaved,
+}
+
+/// What a cluster has besides, so that a restore can say what it does not bring back. The bucket is no place for
+/// credentials, and whoever can write to it must not be able to grant rights.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Unsaved {
+    pub acls: usize,
+    pub scram_credentials: usize,
+    pub delegation_tokens: usize,
+    pub quotas: usize,
+    pub client_metrics_subscriptions: usize,
+    /// The keys that are set dynamically, for the cluster or for a broker.
+    pub broker_settings: BTreeSet<String>,
+    pub has_transactional_ids: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,7 +122,7 @@ pub type Groups = BTreeMap<String, BTreeMap<Id, BTreeMap<i32, SavedOffset>>>;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedOffset(pub i64, pub String);
 
-/// The offsets in tiered topics that one shard of the group coordinator holds.
+/// The offsets in tiered topics that one shard of a coordinator holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedOffsets {
     /// The leader epoch and the end offset of the shard's log.
@@ -162,9 +193,13 @@ impl Saved {
                 self.merge_partition(id.0, PartitionIndex(index), partition);
             }
         }
-        for (shard, offsets) in other.offsets {
-            if self.offsets.get(&shard).is_none_or(|known| known.version < offsets.version) {
-                self.offsets.insert(shard, offsets);
+        for (own, others) in
+            [(&mut self.offsets, other.offsets), (&mut self.share_offsets, other.share_offsets)]
+        {
+            for (shard, offsets) in others {
+                if own.get(&shard).is_none_or(|known| known.version < offsets.version) {
+                    own.insert(shard, offsets);
+                }
             }
         }
     }
@@ -173,7 +208,7 @@ impl Saved {
     pub fn forget_deleted(&mut self) {
         let all = &self.topics.all;
         self.partitions.retain(|id, _| all.contains_key(id));
-        for offsets in self.offsets.values_mut() {
+        for offsets in self.offsets.values_mut().chain(self.share_offsets.values_mut()) {
             offsets.groups.retain(|_, topics| {
                 topics.retain(|id, _| all.contains_key(id));
                 !topics.is_empty()
@@ -182,23 +217,30 @@ impl Saved {
     }
 
     pub fn encode(&self) -> Bytes {
-        let json = serde_json::to_vec(self).expect("all keys are strings or numbers");
-        let compress = || {
-            let mut encoder = zstd::Encoder::new(Vec::new(), 1)?;
-            encoder.include_checksum(true)?;
-            encoder.write_all(&json)?;
-            encoder.finish()
-        };
-        compress().expect("compressing into memory does not fail").into()
+        encode(self)
     }
 
     /// # Errors
     /// Why the bytes are not a saved state.
     pub fn decode(bytes: &[u8]) -> Result<Saved, String> {
-        let mut json = Vec::new();
-        let read =
-            zstd::Decoder::new(bytes).and_then(|all| all.take(DECODED_BYTES_MAX).read_to_end(&mut json));
-        read.map_err(|error| error.to_string())?;
-        serde_json::from_slice(&json).map_err(|error| error.to_string())
+        decode(bytes)
     }
+}
+
+pub(super) fn encode(value: &impl Serialize) -> Bytes {
+    let json = serde_json::to_vec(value).expect("all keys are strings or numbers");
+    let compress = || {
+        let mut encoder = zstd::Encoder::new(Vec::new(), 1)?;
+        encoder.include_checksum(true)?;
+        encoder.write_all(&json)?;
+        encoder.finish()
+    };
+    compress().expect("compressing into memory does not fail").into()
+}
+
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    let mut json = Vec::new();
+    let read = zstd::Decoder::new(bytes).and_then(|all| all.take(DECODED_BYTES_MAX).read_to_end(&mut json));
+    read.map_err(|error| error.to_string())?;
+    serde_json::from_slice(&json).map_err(|error| error.to_string())
 }

@@ -50,7 +50,7 @@ impl Turn {
         }
         self.delete(&due).await?;
         let topic = &settings.topic;
-        if topic.remote_copy_disabled {
+        if topic.remote_copy_disabled || !self.may_upload() {
             return Ok(());
         }
         let is_settled = || replaced.is_empty() && are_all_chronik(&self.tiering.cluster.image().state);

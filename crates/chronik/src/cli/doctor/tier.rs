@@ -1,7 +1,7 @@
-//! Checks tiered storage: the store, the upload lag, Kafka brokers, and the way back to Kafka.
+//! Checks tiered storage: the store, the catalog, the uploads, Kafka brokers, and the way back to Kafka.
 
 use chronik_client::admin::facts::Facts;
-use chronik_client::admin::tier::{Status, TieredTopic, tiered};
+use chronik_client::admin::tier::{Status, TieredPartition, TieredTopic, tiered};
 use chronik_client::text::{counted, named};
 use chronik_client::{Client, Error};
 
@@ -27,6 +27,11 @@ pub fn check(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     })
 }
 
+fn partitions_with(status: &Status, is_so: fn(&TieredPartition) -> bool) -> Vec<String> {
+    let all = status.partitions.values().flat_map(|partitions| partitions.values());
+    all.filter(|one| is_so(one)).map(|one| format!("{}-{}", one.topic, one.partition_index)).collect()
+}
+
 fn judge(topics: &[TieredTopic], status: &Status) -> Vec<Finding> {
     let (mut findings, mut kafka) = (Vec::new(), Vec::new());
     for (id, answer) in &status.brokers {
@@ -39,17 +44,34 @@ fn judge(topics: &[TieredTopic], status: &Status) -> Vec<Finding> {
             Ok(Some(state)) if !state.failure.is_empty() => findings.push(Finding::wrong(
                 ABOUT,
                 format!("broker {id}: the object store fails: {}", &*state.failure),
-                "check the store, the network and the credentials; the disks keep what is not uploaded",
+                "check the store, its address or mount, and the credentials; the disks keep what is not uploaded",
             )),
             Ok(None) => kafka.push(id.to_string()),
             // A broker that does not answer is another check's finding.
             Ok(Some(_)) | Err(_) => {}
         }
     }
-    let all = status.partitions.values().flat_map(|partitions| partitions.values());
-    let late =
-        all.filter(|one| one.lag_ms > LAG_MS).map(|one| format!("{}-{}", one.topic, one.partition_index));
-    let late: Vec<String> = late.collect();
+    if let Some(first) = status.failures.first().filter(|_| findings.is_empty()) {
+        let names: Vec<_> =
+            status.failures.iter().map(|one| format!("{}-{}", one.topic, one.partition_index)).collect();
+        findings.push(Finding::wrong(
+            ABOUT,
+            format!("tiering fails in {}: {}", named(&names), &*first.failure),
+            "their disks keep what is not uploaded, and other topics go on; see the leaders' logs",
+        ));
+    }
+    let unlisted = partitions_with(status, |one| one.unlisted_offsets > 0);
+    if !unlisted.is_empty() {
+        findings.push(Finding::wrong(
+            ABOUT,
+            format!(
+                "the catalog has lost segments of {}, so their remote records cannot be read",
+                named(&unlisted)
+            ),
+            "delete nothing in the bucket, and run `chronik tier rebuild`",
+        ));
+    }
+    let late = partitions_with(status, |one| one.lag_ms > LAG_MS);
     if !late.is_empty() {
         findings.push(Finding::warning(
             ABOUT,
@@ -92,7 +114,6 @@ fn judge(topics: &[TieredTopic], status: &Status) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use chronik_client::Topic;
-    use chronik_client::admin::tier::TieredPartition;
     use chronik_types::{ErrorCode, NodeId, TopicId};
     use chronik_wire::messages::describe_log_dirs_response::TierState;
 
@@ -105,7 +126,10 @@ mod tests {
         let topics = [TieredTopic { topic, is_read_only: false, is_compacted: false }];
         let told = |state: Option<TierState>, partition: TieredPartition| {
             let partitions = [("orders".to_owned(), [(0, partition)].into())].into();
-            let findings = judge(&topics, &Status { brokers: [(NodeId(1), Ok(state))].into(), partitions });
+            let findings = judge(
+                &topics,
+                &Status { brokers: [(NodeId(1), Ok(state))].into(), partitions, failures: Vec::new() },
+            );
             assert_eq!(findings.len(), 1);
             format!("{} {}", findings[0].severity.word(), findings[0].text)
         };
@@ -120,6 +144,11 @@ mod tests {
                 "wrong broker 1: the object store",
             ),
             (Some(state.clone()), TieredPartition { lag_ms: LAG_MS + 1, ..idle() }, "warning uploads"),
+            (
+                Some(state.clone()),
+                TieredPartition { unlisted_offsets: 1, ..idle() },
+                "wrong the catalog has lost",
+            ),
             (Some(state), TieredPartition { restored_segments: 1, ..idle() }, "warning Kafka cannot"),
         ] {
             assert!(told(state, partition).starts_with(expected), "{expected}");

@@ -1,15 +1,16 @@
 //! `chronik tier status`: how much of each tiered topic is local, remote and waiting, and each broker's requests.
 
 use anyhow::{Result, ensure};
-use chronik_client::Client;
 use chronik_client::admin::tier::{Status, TieredPartition, TieredTopic, tiered};
 use chronik_client::text::{size, time};
+use chronik_client::{Client, Topic};
 use chronik_types::Millis;
 use serde_json::{Value, json};
 
 use crate::cli::Printer;
 use crate::cli::candidates::topics;
 use crate::cli::connect::Connect;
+use crate::cli::print::printable;
 
 const AMOUNTS: [&str; 5] = ["LOCAL", "REMOTE", "SEGMENTS", "LAG", "LAG TIME"];
 
@@ -57,6 +58,12 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             })
         });
         printer.table(&headings, rows.collect())?;
+        for tiered in &topics {
+            let note = note(tiered, &status);
+            if !note.is_empty() {
+                printer.line(format!("{}: {}", tiered.topic.name, printable(&note)))?;
+            }
+        }
     }
     printer.line("")?;
     let rows = status.brokers.iter().map(|(id, answer)| {
@@ -79,11 +86,30 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     printer.table(&["BROKER", "GET", "PUT", "DELETE", "LIST", "FAILED", "NOTE"], rows.collect())
 }
 
-fn topic_row(TieredTopic { topic, is_read_only, .. }: &TieredTopic, status: &Status) -> Vec<String> {
-    let found: Vec<_> =
-        topic.partitions.iter().filter_map(|one| status.partition(&topic.name, one.index)).collect();
+fn reported<'a>(topic: &Topic, status: &'a Status) -> Vec<&'a TieredPartition> {
+    topic.partitions.iter().filter_map(|one| status.partition(&topic.name, one.index)).collect()
+}
+
+fn note(TieredTopic { topic, is_read_only, .. }: &TieredTopic, status: &Status) -> String {
+    let found = reported(topic, status);
     let unknown = topic.partitions.len() - found.len();
+    let settles_in_ms = found.iter().map(|one| one.settles_in_ms).max().unwrap_or(0);
     let notes = [
+        found
+            .iter()
+            .any(|one| one.unlisted_offsets > 0)
+            .then(|| "the catalog lacks segments: see `chronik tier verify`".to_owned()),
+        status
+            .failures
+            .iter()
+            .find(|one| *one.topic == *topic.name)
+            .map(|one| format!("fails: {}", &*one.failure)),
+        (settles_in_ms > 0).then(|| {
+            format!(
+                "local retention begins in {} s (chronik.tier.settle.ms)",
+                settles_in_ms.unsigned_abs().div_ceil(1000)
+            )
+        }),
         is_read_only.then(|| "read-only".to_owned()),
         found
             .iter()
@@ -91,11 +117,15 @@ fn topic_row(TieredTopic { topic, is_read_only, .. }: &TieredTopic, status: &Sta
             .then(|| "reads another cluster's objects".to_owned()),
         (unknown > 0).then(|| format!("{unknown} of its partitions not reported")),
     ];
-    let note = notes.into_iter().flatten().collect::<Vec<_>>().join("; ");
+    notes.into_iter().flatten().collect::<Vec<_>>().join("; ")
+}
+
+fn topic_row(tiered: &TieredTopic, status: &Status) -> Vec<String> {
+    let topic = &tiered.topic;
     [topic.name.clone(), topic.partitions.len().to_string()]
         .into_iter()
-        .chain(amounts(&found))
-        .chain([note])
+        .chain(amounts(&reported(topic, status)))
+        .chain([note(tiered, status)])
         .collect()
 }
 
@@ -132,6 +162,8 @@ fn document(topics: &[TieredTopic], status: &Status) -> Value {
                     "restoredSegments": one.restored_segments,
                     "lagBytes": one.lag_bytes,
                     "lagMs": one.lag_ms,
+                    "unlistedOffsets": one.unlisted_offsets,
+                    "settlesInMs": one.settles_in_ms,
                 }),
             });
         json!({ "name": topic.name, "readOnly": is_read_only, "partitions": partitions.collect::<Vec<_>>() })

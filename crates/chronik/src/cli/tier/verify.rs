@@ -12,11 +12,13 @@ use chronik_client::text::{counted, size};
 use chronik_client::{At, Client, Topic, by_topic};
 use chronik_runtime::store::Object;
 use chronik_tier::bucket::{Bucket, Error};
-use chronik_tier::{RemoteSegment, SegmentId, SegmentState};
+use chronik_tier::{PartitionId, RemoteSegment, SegmentId, SegmentState};
 use chronik_types::{Offset, PartitionIndex};
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
+use super::catalog::{check_store, holes};
+use super::rebuild;
 use super::source::{READS_MAX, Source, runtime};
 use crate::cli::Printer;
 use crate::cli::candidates::topics;
@@ -48,7 +50,9 @@ struct Report {
     holes: Vec<String>,
     missing: Vec<String>,
     damaged: Vec<String>,
-    /// The keys of the objects that the catalog does not name.
+    /// The segments that the catalog lacks, and that may be the only copy of their records.
+    unlisted: Vec<String>,
+    /// The keys of the other objects that the catalog does not name.
     foreign: Vec<String>,
 }
 
@@ -58,7 +62,12 @@ struct Report {
 /// The bucket or the cluster fails, or there is a hole or a missing or damaged object.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let report = examine(arguments)?;
-    let faults = [("hole", &report.holes), ("missing", &report.missing), ("damaged", &report.damaged)];
+    let faults = [
+        ("hole", &report.holes),
+        ("missing", &report.missing),
+        ("damaged", &report.damaged),
+        ("unlisted", &report.unlisted),
+    ];
     if printer.is_json() {
         printer.document(&report)?;
     } else {
@@ -80,6 +89,12 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
     printer.flush()?;
     ensure!(
+        report.unlisted.is_empty(),
+        "the catalog lacks {} that the bucket has, which may be the only copy of their records. Delete nothing, and run \
+         `chronik tier rebuild`",
+        counted(report.unlisted.len(), "segment")
+    );
+    ensure!(
         faults.iter().all(|(_, all)| all.is_empty()),
         "some records cannot be read from the store. Put the objects back from a backup or an earlier version, or delete \
          the records up to their end with kafka-delete-records.sh"
@@ -99,15 +114,18 @@ fn examine(arguments: &Arguments) -> Result<Report> {
     );
     let local_starts = client.every_offset(&partitions, At::LocalBeginning)?;
     let mut catalog = CatalogReader::default();
-    let mut read_catalog = |client: &mut Client| -> Result<BTreeMap<SegmentId, RemoteSegment>> {
+    let read_catalog = |catalog: &mut CatalogReader,
+                        client: &mut Client|
+     -> Result<BTreeMap<SegmentId, RemoteSegment>> {
         catalog.catch_up(client)?;
         let is_wanted =
             |one: &RemoteSegment| arguments.topic.as_ref().is_none_or(|name| **name == *one.partition.topic);
         Ok(catalog.all().filter(is_wanted).map(|segment| (segment.id, segment)).collect())
     };
-    let before = read_catalog(&mut client)?;
+    let before = read_catalog(&mut catalog, &mut client)?;
     let listing = runtime.block_on(bucket.list(arguments.topic.as_deref())).context("list the bucket")?;
-    let mut named: BTreeSet<SegmentId> = read_catalog(&mut client)?.into_keys().collect();
+    runtime.block_on(check_store(&bucket, &listing, &catalog, &topics))?;
+    let mut named: BTreeSet<SegmentId> = read_catalog(&mut catalog, &mut client)?.into_keys().collect();
     named.extend(before.keys());
     let objects: BTreeMap<SegmentId, &[Object]> =
         listing.segments.iter().map(|one| (one.id, &one.objects[..])).collect();
@@ -121,13 +139,13 @@ fn examine(arguments: &Arguments) -> Result<Report> {
     });
     let checked: Vec<_> =
         runtime.block_on(checks.buffered(if arguments.deep { 4 } else { READS_MAX }).collect());
-    let (after, mut report) = (read_catalog(&mut client)?, Report::default());
+    let (after, mut report) = (read_catalog(&mut catalog, &mut client)?, Report::default());
     for (segment, outcome) in checked {
         if after.get(&segment.id).is_none_or(|now| now.state != SegmentState::CopyFinished) {
             continue;
         }
         (report.segments, report.bytes) = (report.segments + 1, report.bytes + u64::from(segment.size_bytes));
-        let place = format!("{}, offsets {} to {}", segment.partition, segment.start, segment.end.plus(-1));
+        let place = place(segment);
         match outcome {
             Ok(()) => {}
             Err(Error::Missing(key)) => report.missing.push(format!("{place}: {key}")),
@@ -135,23 +153,33 @@ fn examine(arguments: &Arguments) -> Result<Report> {
             Err(error) => return Err(error).context(place),
         }
     }
-    let strangers =
-        listing.segments.iter().filter(|one| !named.contains(&one.id)).flat_map(|one| &one.objects);
-    report.foreign = strangers.chain(&listing.foreign).map(|object| object.key.clone()).collect();
     let starts = client.every_offset(&partitions, At::Beginning)?;
     for (topic, index) in
         topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one.index)))
     {
         let key = (topic.name.clone(), index);
         if let (Some(&Some(start)), Some(&Some(local_start))) = (starts.get(&key), local_starts.get(&key)) {
-            let found =
-                holes(&catalog.segments(topic.id, PartitionIndex(index)), Offset(start)..Offset(local_start));
-            report.holes.extend(found.iter().map(|hole| {
-                format!("{}-{index}, offsets {} to {}", topic.name, hole.start, hole.end.plus(-1))
-            }));
+            let index = PartitionIndex(index);
+            let partition = PartitionId { topic: topic.name.as_str().into(), topic_id: topic.id, index };
+            let segments = catalog.segments(topic.id, index);
+            report.holes.extend(holes(&partition, segments.iter(), Offset(start)..Offset(local_start)));
         }
     }
+    if !report.holes.is_empty() || !report.missing.is_empty() {
+        let plans = rebuild::plan(&bucket, &runtime, &mut client, arguments.topic.as_deref())?;
+        for segment in plans.iter().flat_map(|plan| &plan.changes.additions) {
+            report.unlisted.push(format!("{}: {}", place(segment), bucket.keys(segment)[0]));
+            named.insert(segment.id);
+        }
+    }
+    let strangers =
+        listing.segments.iter().filter(|one| !named.contains(&one.id)).flat_map(|one| &one.objects);
+    report.foreign = strangers.chain(&listing.foreign).map(|object| object.key.clone()).collect();
     Ok(report)
+}
+
+fn place(segment: &RemoteSegment) -> String {
+    format!("{}, offsets {} to {}", segment.partition, segment.start, segment.end.plus(-1))
 }
 
 async fn check(
@@ -174,16 +202,4 @@ async fn check(
         }
     }
     Ok(())
-}
-
-/// Returns the parts of `offsets` that no finished one of `segments` has, which ascend by start.
-fn holes(segments: &[RemoteSegment], offsets: std::ops::Range<Offset>) -> Vec<std::ops::Range<Offset>> {
-    let (mut holes, mut next) = (Vec::new(), offsets.start);
-    for segment in segments.iter().filter(|segment| segment.state == SegmentState::CopyFinished) {
-        holes.push(next..segment.start.min(offsets.end));
-        next = next.max(segment.end);
-    }
-    holes.push(next..offsets.end);
-    holes.retain(|hole| !hole.is_empty());
-    holes
 }

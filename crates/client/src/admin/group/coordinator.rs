@@ -25,6 +25,7 @@ pub struct Listed {
 }
 
 /// A committed offset.
+#[derive(Clone)]
 pub struct Committed {
     pub offset: i64,
     pub leader_epoch: i32,

@@ -57,7 +57,7 @@ impl Catalog {
                             changes.push((before, segment.clone()));
                         }
                     }
-                    None => {}
+                    Some(Record::Store(_)) | None => {}
                 }
             }
         }

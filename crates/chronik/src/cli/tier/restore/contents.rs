@@ -7,8 +7,9 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail};
 use chronik_client::admin::tier::ENABLE_KEY;
 use chronik_client::text::{counted, named, time};
+use chronik_config::RegistryConfig;
 use chronik_tier::bucket::{Bucket, Error, Listed};
-use chronik_tier::restore::{self, Id, Restorable, Saved, SavedTopic};
+use chronik_tier::restore::{self, Id, Restorable, Saved, SavedSchemas, SavedTopic};
 use chronik_tier::{PartitionId, RemoteSegment, SegmentId};
 use chronik_types::{Millis, Offset, PartitionIndex, TopicId};
 use futures_util::{StreamExt, stream};
@@ -37,6 +38,15 @@ pub struct Contents {
     pub topics: BTreeMap<String, SourceTopic>,
     /// The topics of any cluster that have segments or are saved as tiered.
     pub live: BTreeSet<TopicId>,
+    /// `None` if the cluster had no registry, or it is left out.
+    pub registry: Option<SourceRegistry>,
+}
+
+/// The schema registry to restore.
+pub struct SourceRegistry {
+    pub topic: SavedTopic,
+    /// `None` if its records did not reach the bucket.
+    pub schemas: Option<SavedSchemas>,
 }
 
 /// Reads a bucket again and again, but each manifest only once.
@@ -68,13 +78,24 @@ impl Reader {
         let mut live: BTreeSet<TopicId> = own.keys().copied().collect();
         let all = self.clusters.values().flat_map(|saved| &saved.topics.all);
         live.extend(all.filter(|(_, topic)| topic.is_tiered).map(|(id, _)| id.0));
-        let found = match &saved {
+        let mut found = match &saved {
             Some(saved) => {
                 self.report_unsaved(own, warnings);
                 saved.topics.all.clone()
             }
             None => guess_topics(own, warnings),
         };
+        let registry = match &saved {
+            Some(saved) => self.registry(saved, selection).await?,
+            None => None,
+        };
+        // Without a copy of its records, only a tiered topic has anything to restore.
+        let name = saved.as_ref().map(schemas_topic);
+        let has_copy = registry.as_ref().is_some_and(|registry| registry.schemas.is_some());
+        found.retain(|_, topic| {
+            name != Some(&topic.name) || (topic.is_tiered && !has_copy && !selection.skip_schemas)
+        });
+        let registry = registry.filter(|registry| has_copy || !registry.topic.is_tiered);
         let (mut topics, mut known) = (BTreeMap::new(), std::mem::take(&mut self.manifests));
         for (id, mut topic) in found.into_iter().filter(|(_, topic)| selection.includes(&topic.name)) {
             let mut of_topic = SourceTopic::new(id.0);
@@ -112,7 +133,19 @@ impl Reader {
             topic.partitions = topic.partitions.max(highest);
             topics.insert(topic.name.clone(), SourceTopic { saved: topic, ..of_topic });
         }
-        Ok(Contents { prefix, saved, topics, live })
+        Ok(Contents { prefix, saved, topics, live, registry })
+    }
+
+    async fn registry(&self, saved: &Saved, selection: &Selection) -> Result<Option<SourceRegistry>> {
+        let Some(cluster) = self.chosen.as_ref().filter(|_| !selection.skip_schemas) else { return Ok(None) };
+        let schemas = SavedSchemas::load(&self.bucket, cluster).await;
+        let schemas = schemas.context("read the saved schemas (--skip-schemas does without them)")?;
+        let name = schemas_topic(saved);
+        let topic = saved.topics.all.values().find(|topic| topic.name == name).cloned();
+        // The first schema may be in the bucket before the list of topics that has its topic.
+        let unlisted = || SavedTopic { name: name.to_owned(), ..SavedTopic::default() };
+        let topic = topic.or_else(|| schemas.is_some().then(unlisted));
+        Ok(topic.map(|topic| SourceRegistry { topic, schemas }))
     }
 
     async fn saved(&mut self, selection: &Selection, target: Option<TopicId>) -> Result<Option<Saved>> {
@@ -237,6 +270,10 @@ impl SourceTopic {
     }
 }
 
+fn schemas_topic(saved: &Saved) -> &str {
+    saved.topics.schemas_topic.as_deref().unwrap_or(RegistryConfig::DEFAULT_TOPIC)
+}
+
 async fn list(bucket: &Bucket, selection: &Selection) -> Result<Listing> {
     let names: BTreeSet<Option<&str>> = selection.topic.iter().map(|name| Some(name.as_str())).collect();
     let mut listing = Listing::new();
@@ -273,7 +310,8 @@ fn guess_topics(listing: &Listing, warnings: &mut Warnings) -> BTreeMap<Id, Save
         warnings.add(
             "only the segments are used, without saved state: topics get default settings and retention.ms=-1, \
              partitions above the last with segments are missing, deleted records and topics return if their segments \
-             are still there, and no group gets offsets",
+             are still there, and no group gets offsets. No schemas are restored either: if records name any, \
+             import them with their ids before anything else is registered, or they will be decoded wrongly",
         );
     }
     let settings = [(ENABLE_KEY, "true"), ("retention.ms", "-1"), ("retention.bytes", "-1")];

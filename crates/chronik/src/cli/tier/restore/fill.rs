@@ -4,22 +4,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use chronik_client::admin::tier::{READ_ONLY_KEY, tiered};
-use chronik_client::records::{CatalogReader, Sender, SenderOptions};
+use chronik_client::records::CatalogReader;
 use chronik_client::text::{format_error, named};
 use chronik_client::{At, Changes, Client, Error, NewTopic, Owner, Source, Topic, Wanted, by_topic, clock};
-use chronik_log::batch::{Compression, NewRecord};
+use chronik_tier::PartitionId;
 use chronik_tier::restore::{Obstacle, Present, Step};
-use chronik_tier::{METADATA_TOPIC, PartitionId, Record, metadata_partition};
 use chronik_types::{Offset, PartitionIndex, TopicId};
 
 use super::contents::{Contents, SourceTopic};
 use super::{Arguments, Outcome, Warnings};
+use crate::cli::tier::catalog::{POLL, write};
 
-const POLL: Duration = Duration::from_millis(100);
 /// Settings that name the brokers of the other cluster.
 const NOT_RESTORED: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
@@ -139,12 +138,10 @@ impl<'a> Target<'a> {
     fn create(&mut self, contents: &Contents, source: &SourceTopic, brokers: usize) -> Result<(), Error> {
         let mut settings = self.settings(contents, source);
         settings.extend(source.saved.is_tiered.then(|| (READ_ONLY_KEY.to_owned(), "0".to_owned())));
-        let possible =
-            source.saved.replication_factor.map(|factor| factor.min(brokers.try_into().unwrap_or(factor)));
         let topic = NewTopic {
             name: source.saved.name.clone(),
             partitions: Some(source.saved.partitions),
-            replication_factor: self.arguments.replication_factor.or(possible),
+            replication_factor: self.replication_factor(source.saved.replication_factor, brokers),
             settings: settings.into_iter().collect(),
         };
         self.client.create_topic(&topic, false).map(drop)
@@ -226,50 +223,23 @@ impl<'a> Target<'a> {
             }
             raised.extend((!new_starts.is_empty()).then_some((topic, new_starts)));
         }
-        self.write(steps.additions)?;
+        write(self.connect(), steps.additions)?;
         self.await_ends(awaited)?;
         for (topic, starts) in raised {
             self.client.delete_records(topic, &starts)?;
         }
-        self.write(steps.removals)
+        write(self.connect(), steps.removals)
     }
 
-    /// Appends to the catalog. The records of one list stay in one batch.
-    fn write(&mut self, lists: Vec<Vec<Record>>) -> Result<()> {
-        if lists.is_empty() {
-            return Ok(());
-        }
-        // Wait for the brokers to create the topic: a producer would create it with the wrong settings.
-        let deadline = self.client.deadline();
-        while let Err(error) = self.client.topic(METADATA_TOPIC, false) {
-            if Instant::now() > deadline {
-                return Err(error)
-                    .context("the brokers have not set up tiered storage; see `chronik doctor`");
-            }
-            thread::sleep(POLL);
-        }
-        let options = SenderOptions {
-            acks: -1,
-            compression: Compression::None,
-            batch_bytes_max: 256 << 10,
-            timeout_ms: 10_000,
-        };
-        let mut sender = Sender::open(self.arguments.connect.client(), METADATA_TOPIC, options)?;
-        let count = u32::try_from(sender.topic().partitions.len())?;
-        let timestamp = clock::now();
-        for records in lists {
-            let mut is_full = false;
-            for record in records {
-                let PartitionId { topic_id, index, .. } = record.partition();
-                let (partition, value) = (metadata_partition(*topic_id, *index, count), record.encode());
-                is_full |= sender
-                    .push(partition.0, NewRecord { timestamp, value: Some(&value), ..NewRecord::default() });
-            }
-            if is_full {
-                sender.flush()?;
-            }
-        }
-        Ok(sender.flush()?)
+    /// Returns another client of the cluster, for a producer to own.
+    pub fn connect(&self) -> Client {
+        self.arguments.connect.client()
+    }
+
+    /// Returns the replication factor for a topic that had `saved`; `None` is the cluster's default.
+    pub fn replication_factor(&self, saved: Option<i16>, brokers: usize) -> Option<i16> {
+        let possible = saved.map(|factor| factor.min(brokers.try_into().unwrap_or(factor)));
+        self.arguments.replication_factor.or(possible)
     }
 
     /// Waits for the high watermarks, as long as some partition makes progress.

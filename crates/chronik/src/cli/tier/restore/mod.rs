@@ -6,6 +6,8 @@
 
 mod contents;
 mod fill;
+mod ids;
+mod missing;
 mod promote;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +32,7 @@ use crate::cli::print::printable;
 pub(super) use contents::choose;
 use contents::{Contents, Reader, SourceTopic};
 use fill::Target;
+use promote::Groups;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -68,6 +71,9 @@ struct Selection {
     /// Leave out damaged segments, and begin each partition after its last hole [default: restore no such topic]
     #[arg(long)]
     accept_holes: bool,
+    /// Leave the schema registry as it is; restored records that name a schema may then be decoded with another
+    #[arg(long)]
+    skip_schemas: bool,
 }
 
 impl Selection {
@@ -181,6 +187,19 @@ impl Restore<'_> {
         }
         let is_known = contents.saved.is_some() || !contents.topics.is_empty();
         ensure!(is_known || !is_first, "the bucket has nothing under the prefix `{}`", contents.prefix);
+        if let Some(saved) = &contents.saved {
+            missing::warn(&saved.topics.unsaved, &mut self.warnings);
+        }
+        Ok(contents)
+    }
+
+    /// Reads the bucket, and keeps the cluster from giving out the ids that its records carry.
+    fn begin(&mut self, target: &mut Target<'_>, is_first: bool) -> Result<Contents> {
+        let contents = self.read(Some(target), is_first)?;
+        ids::skip_producer_ids(&mut target.client, &contents)?;
+        if let Some(registry) = &contents.registry {
+            ids::restore_schemas(target, registry, &mut self.warnings)?;
+        }
         Ok(contents)
     }
 
@@ -196,23 +215,34 @@ impl Restore<'_> {
             outcomes
                 .insert(name.clone(), if topic.saved.is_tiered { Outcome::Planned } else { Outcome::Empty });
         }
-        report(&contents, &outcomes, promote::offsets(&contents, |_| true).len(), printer)
+        report(&contents, &outcomes, &Groups::of(&contents, |_| true), printer)
     }
 
     fn finish(&mut self, target: &mut Target<'_>, printer: &mut Printer) -> Result<()> {
-        let (contents, mut outcomes) = (self.read(Some(target), true)?, BTreeMap::new());
+        let (contents, mut outcomes) = (self.begin(target, true)?, BTreeMap::new());
         let mut topics = target.prepare(&contents, &mut outcomes)?;
         target.fill(&contents, &topics, &mut outcomes, &mut self.warnings)?;
         topics.retain(|topic| !matches!(outcomes.get(&topic.name), Some(Outcome::Failed(_))));
         outcomes.extend(topics.iter().map(|topic| (topic.name.clone(), Outcome::Restored)));
         promote::end_transactions(target, (&self.bucket, &self.runtime), &topics, &mut self.warnings)?;
-        let groups = promote::offsets(&contents, |topic| outcomes.get(topic) == Some(&Outcome::Restored));
-        let count = groups.len();
-        for (group, offsets) in groups {
-            promote::commit(&mut target.client, group, offsets, &mut self.warnings)?;
+        let is_kept = |(name, outcome): (&String, &Outcome)| {
+            *outcome == Outcome::Exists && contents.topics[name].saved.is_tiered
+        };
+        if outcomes.iter().any(is_kept) {
+            self.warnings
+                .add("if remote records of a topic that exists cannot be read, run `chronik tier rebuild`");
         }
+        let groups = Groups::of(&contents, |topic| outcomes.get(topic) == Some(&Outcome::Restored));
+        // A run that restores no topic must not bring back settings that were removed since.
+        let takes_all = self.arguments.selection.topic.is_empty() && !topics.is_empty();
+        for (group, settings) in contents.saved.iter().flat_map(|saved| &saved.topics.group_settings) {
+            if takes_all || groups.contains(group) {
+                promote::configure(&mut target.client, group, settings, &mut self.warnings);
+            }
+        }
+        groups.restore(&mut target.client, &mut self.warnings)?;
         promote::make_writable(target, &contents, &topics)?;
-        report(&contents, &outcomes, count, printer)?;
+        report(&contents, &outcomes, &groups, printer)?;
         printer.flush()?;
         let failures = outcomes.values().filter_map(|outcome| match outcome {
             Outcome::Failed(why) => Some(format!("\n  {why}")),
@@ -230,7 +260,7 @@ impl Restore<'_> {
 
     /// Makes one pass, and prints a line for each topic that changed; in the first pass, for each.
     fn follow(&mut self, target: &mut Target<'_>, is_first: bool, printer: &mut Printer) -> Result<()> {
-        let (contents, mut outcomes) = (self.read(Some(target), is_first)?, BTreeMap::new());
+        let (contents, mut outcomes) = (self.begin(target, is_first)?, BTreeMap::new());
         let topics = target.prepare(&contents, &mut outcomes)?;
         outcomes
             .extend(topics.iter().filter(|_| is_first).map(|topic| (topic.name.clone(), Outcome::Advanced)));
@@ -280,16 +310,21 @@ fn document(name: &str, topic: Option<&SourceTopic>, outcome: &Outcome) -> serde
 fn report(
     contents: &Contents,
     outcomes: &BTreeMap<String, Outcome>,
-    groups: usize,
+    groups: &Groups<'_>,
     printer: &mut Printer,
 ) -> Result<()> {
     let saved_at = contents.saved.as_ref().map(|saved| saved.time);
+    let schemas = contents.registry.as_ref().map(|registry| ids::history(registry.schemas.as_ref()).counts());
     if printer.is_json() {
         let topics =
             outcomes.iter().map(|(name, outcome)| document(name, contents.topics.get(name), outcome));
-        return printer.document(
-            &json!({ "savedAt": saved_at, "groups": groups, "topics": topics.collect::<Vec<_>>() }),
-        );
+        return printer.document(&json!({
+            "savedAt": saved_at,
+            "groups": groups.consumers.len(),
+            "shareGroups": groups.shares.len(),
+            "schemaVersions": schemas.map(|(_, versions)| versions),
+            "topics": topics.collect::<Vec<_>>(),
+        }));
     }
     let rows = outcomes.iter().map(|(name, outcome)| {
         let topic = contents.topics.get(name);
@@ -305,12 +340,18 @@ fn report(
         ]
     });
     printer.table(&["TOPIC", "PARTITIONS", "SEGMENTS", "SIZE", "OFFSETS", "RESULT"], rows.collect())?;
-    match saved_at {
-        Some(at) => printer.line(format!(
-            "offsets of {}, as saved at {}",
-            counted(groups, "group"),
-            time::format(Millis(at))
-        )),
-        None => Ok(()),
+    if let Some((subjects, versions)) = schemas {
+        printer.line(format!(
+            "schemas: {} of {}",
+            counted(versions, "version"),
+            counted(subjects, "subject")
+        ))?;
     }
+    let Some(at) = saved_at else { return Ok(()) };
+    let shares = match groups.shares.len() {
+        0 => String::new(),
+        count => format!(" and {}", counted(count, "share group")),
+    };
+    let consumers = counted(groups.consumers.len(), "group");
+    printer.line(format!("offsets of {consumers}{shares}, as saved at {}", time::format(Millis(at))))
 }

@@ -1,15 +1,16 @@
-//! The end of a restore: ends open transactions, commits the groups' offsets, and only then makes the topics writable.
+//! The end of a restore: ends open transactions, gives the groups their settings and offsets, and only then
+//! makes the topics writable.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
-use chronik_client::admin::group::{self, Committed, Offsets};
+use chronik_client::admin::group::{self, Committed, Offsets, share};
 use chronik_client::admin::tier::READ_ONLY_KEY;
-use chronik_client::text::{counted, named};
+use chronik_client::text::{counted, format_error, named};
 use chronik_client::{Client, Owner, Topic};
 use chronik_log::batch::EndTxnMarker;
 use chronik_tier::bucket::Bucket;
-use chronik_tier::restore::{SavedOffset, aborted_later};
+use chronik_tier::restore::{Saved, SavedOffset, SavedOffsets, aborted_later};
 use chronik_types::{PartitionIndex, TopicId};
 use tokio::runtime::Runtime;
 
@@ -54,11 +55,50 @@ pub fn end_transactions(
     Ok(())
 }
 
-/// Returns each group's saved offsets in the topics that `includes` accepts, moved into the range that is restored.
-pub fn offsets(contents: &Contents, includes: impl Fn(&str) -> bool) -> BTreeMap<&str, Offsets> {
-    let Some(saved) = &contents.saved else { return BTreeMap::new() };
-    let mut groups = BTreeMap::new();
-    for (group, topics) in saved.offsets.values().flat_map(|shard| &shard.groups) {
+/// The saved offsets of each group, moved into the ranges that are restored.
+#[derive(Default)]
+pub struct Groups<'a> {
+    pub consumers: BTreeMap<&'a str, Offsets>,
+    pub shares: BTreeMap<&'a str, Offsets>,
+}
+
+impl<'a> Groups<'a> {
+    /// Takes the offsets in the topics that `includes` accepts.
+    pub fn of(contents: &'a Contents, includes: impl Fn(&str) -> bool) -> Groups<'a> {
+        let Some(saved) = &contents.saved else { return Groups::default() };
+        Groups {
+            consumers: offsets(contents, saved, &saved.offsets, &includes),
+            shares: offsets(contents, saved, &saved.share_offsets, &includes),
+        }
+    }
+
+    pub fn contains(&self, group: &str) -> bool {
+        self.consumers.contains_key(group) || self.shares.contains_key(group)
+    }
+
+    pub fn restore(&self, client: &mut Client, warnings: &mut Warnings) -> Result<()> {
+        for (group, offsets) in &self.consumers {
+            commit(client, group, offsets, warnings).with_context(|| advice(group))?;
+        }
+        for (group, offsets) in &self.shares {
+            start_shares(client, group, offsets, warnings).with_context(|| advice(group))?;
+        }
+        Ok(())
+    }
+}
+
+fn advice(group: &str) -> String {
+    format!("restore the offsets of group {group}; stop its consumers and run the command again")
+}
+
+fn offsets<'a>(
+    contents: &Contents,
+    saved: &Saved,
+    shards: &'a BTreeMap<i32, SavedOffsets>,
+    includes: impl Fn(&str) -> bool,
+) -> BTreeMap<&'a str, Offsets> {
+    let mut groups = BTreeMap::<_, Offsets>::new();
+    for (group, topics) in shards.values().flat_map(|shard| &shard.groups) {
         let mut offsets = Offsets::new();
         for (id, partitions) in topics {
             let source = saved.topic(id.0).and_then(|topic| contents.topics.get(&topic.name));
@@ -72,13 +112,17 @@ pub fn offsets(contents: &Contents, includes: impl Fn(&str) -> bool) -> BTreeMap
                 offsets.insert((source.saved.name.clone(), *index), committed);
             }
         }
-        groups.extend((!offsets.is_empty()).then_some((group.as_str(), offsets)));
+        // The partitions of a share group are spread over all shards.
+        if !offsets.is_empty() {
+            groups.entry(group.as_str()).or_default().extend(offsets);
+        }
     }
     groups
 }
 
 /// Commits a group's offsets, except where it has committed in this cluster.
-pub fn commit(client: &mut Client, group: &str, mut offsets: Offsets, warnings: &mut Warnings) -> Result<()> {
+fn commit(client: &mut Client, group: &str, saved: &Offsets, warnings: &mut Warnings) -> Result<()> {
+    let mut offsets = saved.clone();
     let own = client.retry(|client| group::committed(client, group))?;
     let mut differs = false;
     offsets.retain(|key, saved| {
@@ -89,9 +133,53 @@ pub fn commit(client: &mut Client, group: &str, mut offsets: Offsets, warnings: 
     if differs {
         warnings.add(format!("group {group} keeps the offsets that it has committed in this cluster"));
     }
-    group::commit_all(client, group, &offsets).with_context(|| {
-        format!("restore the offsets of group {group}; stop its consumers and run the command again")
-    })
+    Ok(group::commit_all(client, group, &offsets)?)
+}
+
+/// Sets a share group's start offsets, except where it has some in this cluster.
+fn start_shares(client: &mut Client, group: &str, saved: &Offsets, warnings: &mut Warnings) -> Result<()> {
+    let own = share::starts(client, group, None)?;
+    let mut due = BTreeMap::new();
+    for (key, saved) in saved {
+        match own.get(key).and_then(|start| start.offset) {
+            None => drop(due.insert(key.clone(), saved.offset)),
+            Some(own) if own == saved.offset => {}
+            Some(_) => warnings
+                .add(format!("share group {group} keeps the start offsets that it has in this cluster")),
+        }
+    }
+    if !due.is_empty() {
+        share::alter(client, group, &due)?;
+    }
+    Ok(())
+}
+
+/// Gives a group those of its saved settings that it has not set in this cluster.
+pub fn configure(
+    client: &mut Client,
+    group: &str,
+    saved: &BTreeMap<String, String>,
+    warnings: &mut Warnings,
+) {
+    let mut add_missing = || {
+        let own = group::own_settings(client, group)?.unwrap_or_default();
+        let missing = saved.iter().filter(|(key, _)| !own.contains_key(*key));
+        let changes: Vec<_> = missing.map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
+        if changes.is_empty() {
+            Ok(())
+        } else {
+            client.alter_settings(&[(Owner::Group(group.to_owned()), changes)])
+        }
+    };
+    // The bounds of this cluster's brokers may be others.
+    if let Err(error) = add_missing() {
+        let settings: Vec<_> = saved.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        warnings.add(format!(
+            "not restored: the settings of group {group} ({}), which runs with the defaults: {}",
+            settings.join(", "),
+            format_error(&error.into())
+        ));
+    }
 }
 
 pub fn make_writable(target: &mut Target<'_>, contents: &Contents, topics: &[Topic]) -> Result<()> {

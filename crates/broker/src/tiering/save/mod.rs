@@ -1,26 +1,27 @@
-//! Saves in the bucket what a restore needs besides the segments: the topics, the log starts and the committed offsets
-//! (docs/design/tier-restore.md). Each broker keeps one object, which it replaces only when something has changed.
+//! Saves in the bucket what a restore needs besides the segments: the [`metadata`], the log starts and the positions of
+//! groups (docs/design/tier-restore.md). Each broker keeps one object, which it replaces only when something has
+//! changed. The [`schemas`] have an object of their own.
+
+mod metadata;
+pub(super) mod schemas;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_config::{NoOverrides, TopicConfig};
 use chronik_coordinator::group::Groups;
+use chronik_coordinator::share_state::ShareStates;
+use chronik_replica::partition::Partition;
 use chronik_replica::schedule::{Next, Work};
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
-use chronik_state::cluster::{ConfigResource, Topic, can_be_tiered};
 use chronik_state::image::MetadataImage;
 use chronik_tier::Segments;
 use chronik_tier::bucket::Error;
-use chronik_tier::restore::{
-    self, Id, Saved, SavedObject, SavedOffset, SavedOffsets, SavedPartition, SavedTopic, Topics,
-};
-use chronik_types::{LeaderEpoch, TopicId};
+use chronik_tier::restore::{self, Id, Saved, SavedObject, SavedOffset, SavedOffsets, SavedPartition};
+use chronik_types::{LeaderEpoch, Offset, TopicId};
 
-use super::{Failure, Tiering, is_tiered};
-use crate::replicas::settings::with_layers;
+use super::{Failure, Tiering};
 
 /// How often changed topics and starts are saved, unless offsets are saved more often.
 const INTERVAL_MAX: Duration = Duration::from_secs(5);
@@ -45,11 +46,10 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
     let mut saver = Saver::default();
     loop {
         let interval = Duration::from_millis(tiering.setting(|tier| tier.save_interval_ms));
-        let Some(topic) = tiering.metadata_topic().filter(|_| !interval.is_zero()) else {
+        let Some(cluster) = tiering.saving_name() else {
             tiering.env().sleep(tiering.tick()).await;
             continue;
         };
-        let cluster = format!("{}.{topic}", tiering.cluster.cluster_id);
         if saver.cluster != cluster {
             saver = Saver { cluster, saved: saver.saved, has_changed: true, ..Saver::default() };
         }
@@ -62,8 +62,8 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
         };
         let encoded;
         (encoded, saver) = blocking::run_as(tiering.env(), Urgency::Maintenance, collect).await;
-        if let Err(error) = saver.write(&tiering, encoded).await.and(adopted) {
-            tiering.warn(format_args!("saving the state for a restore"), &Failure::Store(error));
+        if let Err(failure) = saver.write(&tiering, encoded).await.and(adopted.map_err(Failure::Store)) {
+            tiering.warn(format_args!("saving the state for a restore"), &failure);
         }
         tiering.env().sleep(interval.min(INTERVAL_MAX)).await;
     }
@@ -103,9 +103,9 @@ impl Saver {
     fn collect(&mut self, tiering: &Tiering, interval: Duration) {
         let (image, env) = (tiering.cluster.image(), tiering.env());
         if image.end.0 > self.saved.topics.version {
-            let topics = tiering.topics(&image);
-            self.has_changed |=
-                (&topics.all, &topics.defaults) != (&self.saved.topics.all, &self.saved.topics.defaults);
+            let topics = metadata::describe(&tiering.cluster, &image);
+            self.saved.topics.version = topics.version;
+            self.has_changed |= topics != self.saved.topics;
             self.saved.topics = topics;
         }
         tiering.replicas.partitions.visit(Work::SavedStart, env.now(), |partition| {
@@ -136,29 +136,24 @@ impl Saver {
     }
 
     fn collect_offsets(&mut self, tiering: &Tiering, image: &MetadataImage) {
-        let tiered_id = |name: &str| {
-            let id = image.state.topic_id(name)?;
-            self.saved.topic(id).is_some_and(|topic| topic.is_tiered).then_some(id)
-        };
-        let mut collected = Vec::new();
-        for shard in tiering.coordinators.engine.shards::<Groups>().all() {
-            let Some(end) = shard.partition().with_log(|log, _| log.end_offset()) else { continue };
-            let (index, version) = (shard.partition().name.partition.0, (shard.epoch().0, end.0));
-            if self.saved.offsets.get(&index).is_none_or(|known| known.version <= version) {
-                let groups = shard.inspect(|groups| committed(groups, tiered_id));
-                collected.extend(groups.map(|groups| (index, SavedOffsets { version, groups })));
-            }
+        let Saved { topics, offsets, share_offsets, .. } = &mut self.saved;
+        let is_tiered = |id: TopicId| topics.all.get(&Id(id)).is_some_and(|topic| topic.is_tiered);
+        let tiered_id = |name: &str| image.state.topic_id(name).filter(|id| is_tiered(*id));
+        let engine = &tiering.coordinators.engine;
+        for shard in engine.shards::<Groups>().all() {
+            let read = || shard.inspect(|groups| committed(groups, tiered_id));
+            self.has_changed |= update_shard(offsets, shard.partition(), shard.epoch(), read);
         }
-        for (index, offsets) in collected {
-            self.has_changed |=
-                self.saved.offsets.get(&index).is_none_or(|known| known.groups != offsets.groups);
-            self.saved.offsets.insert(index, offsets);
+        for shard in engine.shards::<ShareStates>().all() {
+            let read = || shard.inspect(|states| share_starts(states, is_tiered));
+            self.has_changed |= update_shard(share_offsets, shard.partition(), shard.epoch(), read);
         }
     }
 
-    async fn write(&mut self, tiering: &Tiering, encoded: Option<bytes::Bytes>) -> Result<(), Error> {
+    async fn write(&mut self, tiering: &Tiering, encoded: Option<bytes::Bytes>) -> Result<(), Failure> {
         let bucket = &tiering.remote.bucket;
         if let Some(encoded) = encoded {
+            tiering.confirm_store().await?;
             // The clock keeps the number above that of a write of the last run that has yet to land.
             self.sequence = self.sequence.saturating_add(1).max(tiering.env().now().0.unsigned_abs());
             let object = SavedObject {
@@ -178,6 +173,37 @@ impl Saver {
         }
         Ok(())
     }
+}
+
+/// Replaces what is known of a coordinator's shard, unless that is newer. Returns whether an offset has changed.
+fn update_shard(
+    known: &mut BTreeMap<i32, SavedOffsets>,
+    partition: &Partition,
+    epoch: LeaderEpoch,
+    read: impl FnOnce() -> Option<restore::Groups>,
+) -> bool {
+    let Some(end) = partition.with_log(|log, _| log.end_offset()) else { return false };
+    let index = partition.name.partition.0;
+    let version = (epoch.0, end.0);
+    if known.get(&index).is_some_and(|known| known.version > version) {
+        return false;
+    }
+    let Some(groups) = read() else { return false };
+    let has_changed = known.get(&index).is_none_or(|known| known.groups != groups);
+    known.insert(index, SavedOffsets { version, groups });
+    has_changed
+}
+
+/// Returns the start offsets of a shard's share partitions in tiered topics.
+fn share_starts(states: &ShareStates, is_tiered: impl Fn(TopicId) -> bool) -> restore::Groups {
+    let mut all = restore::Groups::new();
+    for (key, state) in &states.state().partitions {
+        if is_tiered(key.topic) && state.start_offset != Offset::NONE {
+            let partitions = all.entry(key.group.to_string()).or_default().entry(Id(key.topic)).or_default();
+            partitions.insert(key.partition.0, SavedOffset(state.start_offset.0, String::new()));
+        }
+    }
+    all
 }
 
 /// Returns a shard's offsets in the topics to which `tiered_id` gives an id.
@@ -200,32 +226,11 @@ fn committed(groups: &Groups, tiered_id: impl Fn(&str) -> Option<TopicId>) -> re
 }
 
 impl Tiering {
-    fn topics(&self, image: &MetadataImage) -> Topics {
-        let describe = |topic: &Arc<Topic>| {
-            let overrides = image.state.config(&ConfigResource::topic(topic.name.clone()));
-            let settings =
-                overrides.into_iter().flatten().map(|(key, value)| (key.to_string(), value.to_string()));
-            let settled = topic.partitions.values().find(|partition| !partition.is_reassigning());
-            let saved = SavedTopic {
-                name: topic.name.to_string(),
-                partitions: topic.partitions.len() as i32,
-                replication_factor: settled.map(|partition| partition.replicas.len() as i16),
-                is_tiered: overrides.is_some_and(is_tiered),
-                settings: settings.collect(),
-            };
-            (Id(topic.id), saved)
-        };
-        let own = image.state.topics().filter(|topic| can_be_tiered(&topic.name));
-        let resolve = |layers: &chronik_config::Layers<'_>| TopicConfig::resolve(&NoOverrides, layers);
-        let plain = with_layers(image, self.cluster.node_id(), &self.cluster.file, resolve);
-        let limit = |limit: Option<u64>| limit.map_or(-1, u64::cast_signed).to_string();
-        let policies = [plain.cleanup_compact.then_some("compact"), plain.cleanup_delete.then_some("delete")];
-        let defaults = [
-            ("retention.ms", limit(plain.retention_ms)),
-            ("retention.bytes", limit(plain.retention_bytes)),
-            ("cleanup.policy", policies.into_iter().flatten().collect::<Vec<_>>().join(",")),
-        ];
-        let defaults = defaults.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
-        Topics { version: image.end.0, defaults, all: own.map(describe).collect() }
+    /// Returns the name under which this cluster saves; `None` if it saves nothing, or not yet.
+    fn saving_name(&self) -> Option<String> {
+        let is_due =
+            self.setting(|tier| tier.save_interval_ms > 0) && self.remote.confirmed_store().is_some();
+        let topic = self.metadata_topic().filter(|_| is_due)?;
+        Some(format!("{}.{topic}", self.cluster.cluster_id))
     }
 }
