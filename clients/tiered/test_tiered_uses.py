@@ -13,25 +13,9 @@ from harness.tools import chronik
 from migration.origins import ORIGINS
 from migration.test_origins import AGED
 from tiered import tiering
+from tiered.tiering import AT_ONCE, QUICK, commands, create, folder
 
 pytestmark = pytest.mark.chronik_only
-QUICK = tiering.BROKER | tiering.HURRIED | {"chronik.tier.settle.ms": 0, "chronik.tier.replace.delay.ms": 100,
-                                            "log.cleaner.backoff.ms": 200}
-AT_ONCE = tiering.TOPIC | {"local.retention.ms": 1}
-
-
-def folder(servers):
-    (servers.directory / "bucket").mkdir(exist_ok=True)
-    return {"chronik.tier.url": f"file://{servers.directory}/bucket"}
-
-
-def commands(broker):
-    return lambda line, **process: chronik(*line.split(), "--bootstrap-server", broker.bootstrap, **process)
-
-
-def create(broker, topic, config):
-    commands(broker)(f"topic create {topic} " + " ".join(f"--config {key}={value}" for key, value in config.items()))
-    return topic
 
 
 def test_transactions_are_read_from_an_encrypted_store_and_a_second_cluster_follows(servers):

@@ -10,6 +10,23 @@ TOPIC = {"remote.storage.enable": "true", "segment.ms": 1000, "local.retention.m
 # For a Chronik broker: what normally takes minutes takes seconds.
 HURRIED = {"chronik.tier.save.interval.ms": 500, "chronik.tier.settle.ms": 2000, "chronik.tier.replace.delay.ms": 2000,
            "remote.log.manager.task.retry.backoff.max.ms": 2000}
+QUICK = BROKER | HURRIED | {"chronik.tier.settle.ms": 0, "chronik.tier.replace.delay.ms": 100,
+                            "log.cleaner.backoff.ms": 200}
+AT_ONCE = TOPIC | {"local.retention.ms": 1}
+
+
+def folder(servers, name="bucket"):
+    (servers.directory / name).mkdir(exist_ok=True)
+    return {"chronik.tier.url": f"file://{servers.directory / name}"}
+
+
+def commands(broker):
+    return lambda line, **process: chronik(*line.split(), "--bootstrap-server", broker.bootstrap, **process)
+
+
+def create(broker, topic, config):
+    commands(broker)(f"topic create {topic} " + " ".join(f"--config {key}={value}" for key, value in config.items()))
+    return topic
 
 
 def offset(bootstrap, topic, which, index=0):
@@ -22,6 +39,12 @@ def offset(bootstrap, topic, which, index=0):
         return found["offset"]
 
     return proc.eventually(attempt)
+
+
+def wait_uploaded(bootstrap, topic):
+    """Waits until the store has all records that the first partition has now."""
+    end = offset(bootstrap, topic, LATEST)
+    proc.wait_until(f"{topic} is uploaded below {end}", lambda: offset(bootstrap, topic, LATEST_TIERED) >= end - 1)
 
 
 def wait_offloaded(bootstrap, topic, partitions=1):
