@@ -1,9 +1,9 @@
 """One client takes all the time or memory that it can get, and another must not notice.
 
-Beside each attack, the other client sends a gzip batch, asks for the metadata of 2,000 partitions, and looks up a
-schema over a new connection. It may wait 250 ms in the long form; the short one shares its machine with other suites,
-and allows more. The node stays below the memory in docs/operate/capacity.md, and is idle soon after the attacker has
-left. Both clients have the same address.
+Beside each attack, the other client sends a gzip batch, asks for the metadata of 2,000 partitions, looks up a schema
+over a new connection, and sends an administrative request. It may wait 250 ms in the long form; the short one shares
+its machine with other suites, and allows more. The node stays below the memory in docs/operate/capacity.md, and is idle
+soon after the attacker has left. Both clients have the same address.
 """
 
 import base64
@@ -30,6 +30,7 @@ pytestmark = pytest.mark.chronik_only
 SECONDS = sized(0.5, 5)
 WAIT_MAX = sized(5, 0.25)
 MEMORY_MIB_MAX = 1024
+STEPS = ["produce", "metadata", "schema", "admin"]
 GZIP = {"attributes": 1, "compress": gzip.compress}
 V2 = "application/vnd.kafka.json.v2+json"
 USERS = 'x.PlainLoginModule required user_mallory="mallory" user_nobody="nobody" user_alice="alice";'
@@ -67,7 +68,8 @@ def bystander(node, is_ready, stop, longest):
         receive(kafka)
 
     steps = [lambda: call(zipped), lambda: call(metadata),
-             lambda: Registry(node.registry, "alice:alice").ask("GET", f"/schemas/ids/{node.schema_id}")]
+             lambda: Registry(node.registry, "alice:alice").ask("GET", f"/schemas/ids/{node.schema_id}"),
+             lambda: call(frame(APIS["ListGroups"], 0, {}))]
     while not stop.wait(0.02):
         for at, step in enumerate(steps):
             began = time.monotonic()
@@ -140,6 +142,11 @@ def compressed_zeros(node):
     return 10, lambda: send_kafka(node, request)
 
 
+def administrative_requests(node):
+    request = frame(APIS["ListTransactions"], 2, {"transactional_id_pattern": r"\w{100}" * 20, "duration_filter": -1})
+    return 100, lambda: send_kafka(node, request * 10)
+
+
 def resolved_schemas(node):
     registry, subject = as_mallory(node), client.unique("mine")
     for name in "ABCD":
@@ -186,8 +193,9 @@ def records_of_tiny_values(node):
     return 20, lambda: send_http(node, "mallory:mallory", f"GET /topics/{topic}/partitions/0/records")
 
 
-ATTACKS = [wrong_passwords, costly_reads, costly_validation, compressed_zeros, resolved_schemas, unread_responses,
-           lookups_of_much_metadata, unfinished_bodies, bodies_of_tiny_values, records_of_tiny_values]
+ATTACKS = [wrong_passwords, costly_reads, costly_validation, compressed_zeros, administrative_requests,
+           resolved_schemas, unread_responses, lookups_of_much_metadata, unfinished_bodies, bodies_of_tiny_values,
+           records_of_tiny_values]
 
 
 def cpu_until_idle(node):
@@ -206,7 +214,7 @@ def cpu_until_idle(node):
 @pytest.mark.parametrize("prepare", short_form(ATTACKS, wrong_passwords, costly_reads, unfinished_bodies))
 def test_another_client_is_served(node, servers, prepare):
     kept, attack = prepare(node)
-    is_ready, stop, longest = multiprocessing.Event(), multiprocessing.Event(), multiprocessing.Array("d", 3)
+    is_ready, stop, longest = multiprocessing.Event(), multiprocessing.Event(), multiprocessing.Array("d", len(STEPS))
     other = multiprocessing.Process(target=bystander, args=(node, is_ready, stop, longest), daemon=True)
     other.start()
     servers.defer(other.kill)
@@ -225,7 +233,7 @@ def test_another_client_is_served(node, servers, prepare):
         sock.close()
 
     left, peak_mib = cpu_until_idle(node), proc.memory_kib(node.pid, "VmHWM") >> 10
-    waits = ", ".join(f"{name} {wait * 1000:.0f} ms" for name, wait in zip(["produce", "metadata", "schema"], longest))
+    waits = ", ".join(f"{name} {wait * 1000:.0f} ms" for name, wait in zip(STEPS, longest))
     print(f"\n{prepare.__name__}: {waits}; {left:.2f} s of CPU after it left; peak memory so far {peak_mib} MiB")
     assert other.exitcode == 0, "the other client was refused"
     assert max(longest) <= WAIT_MAX

@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_replica::partition::sync_together;
 use chronik_runtime::env::Task;
+use chronik_runtime::heavy::Party;
 use chronik_runtime::requests::Requests;
 use chronik_runtime::wait::Wait;
 use chronik_types::{ErrorCode, Name};
@@ -26,6 +27,7 @@ use chronik_wire::{
 use crate::api::{loggers, node_configs};
 use crate::client::{Client, Peer};
 use crate::context::RequestContext;
+use crate::context::heavy::party_of;
 use crate::context::quotas::Throttle;
 use crate::context::services::Services;
 use crate::cost;
@@ -147,6 +149,15 @@ impl Connection {
     /// Whether the client is authenticated.
     pub fn is_authenticated(&self) -> bool {
         self.client.login.as_ref().is_none_or(Login::is_done)
+    }
+
+    /// Returns whose share of the node the connection uses.
+    pub fn party(&self) -> Party {
+        if self.is_authenticated() {
+            party_of(&self.client.principal.load(), self.client.peer.address)
+        } else {
+            Party::Strangers
+        }
     }
 
     /// Returns the reason, if the connection must be closed once its responses are written.

@@ -12,19 +12,19 @@ use std::future::Future;
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_broker::{CloseReason, Connection, LOGIN_MAX, Node, Peer};
 use chronik_wire::frame::Splitter;
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, Sleep};
 
 use super::low_water::LowWater;
 use super::new_connections::NewConnection;
 use super::outbox::Outbox;
+use super::permits::{EXPENSIVE, Permit};
 use super::spare_buffers::{Incoming, SpareBuffers};
 use super::transport::Transport;
 
@@ -35,10 +35,6 @@ const UNSENT_BYTES_MAX: usize = 4 << 20;
 
 /// How long a connection may keep its thread before it lets others run.
 const TIME_SLICE: Duration = Duration::from_millis(5);
-
-/// Permits to handle expensive requests. Like the processors, they are shared by all nodes of the process.
-static EXPENSIVE: LazyLock<Semaphore> =
-    LazyLock::new(|| Semaphore::new(2 * std::thread::available_parallelism().map_or(1, usize::from).max(2)));
 
 /// A large request that delivers fewer than `STALL_BYTES` within this interval is stalled. Its connection is closed if
 /// others are waiting for memory.
@@ -108,7 +104,7 @@ pub(crate) async fn serve<T: Transport>(
         match poll_fn(|cx| socket.poll(cx)).await {
             Some(ended) => return ended,
             None if std::mem::take(&mut socket.needs_permit) => {
-                socket.permit = EXPENSIVE.acquire().await.ok();
+                socket.permit = Some(EXPENSIVE.acquire(socket.connection.party()).await);
             }
             // Unlike waking the task directly, `yield_now` lets the runtime poll the sockets first.
             None => tokio::task::yield_now().await,
@@ -132,7 +128,7 @@ struct Socket<T> {
     idle_max: Option<Duration>,
     slice_end: Instant,
     /// The permit for expensive requests, held until the end of the time slice.
-    permit: Option<SemaphorePermit<'static>>,
+    permit: Option<Permit>,
     needs_permit: bool,
     /// An expensive request that waits for the permit.
     deferred: Option<Bytes>,
@@ -200,7 +196,7 @@ impl<T: Transport> Socket<T> {
 
     /// Tries to get a permit for an expensive request. On failure, the connection yields and waits for one.
     fn has_permit(&mut self) -> bool {
-        self.permit = self.permit.take().or_else(|| EXPENSIVE.try_acquire().ok());
+        self.permit = self.permit.take().or_else(|| EXPENSIVE.try_acquire(self.connection.party()));
         self.needs_permit = self.permit.is_none();
         !self.needs_permit
     }

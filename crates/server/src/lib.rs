@@ -25,6 +25,7 @@ mod new_connections;
 mod notify;
 mod outbox;
 mod page_listener;
+mod permits;
 mod process_metrics;
 mod registry_listener;
 mod spare_buffers;

@@ -1,24 +1,31 @@
 //! The CPU-bound work of a request: it waits for its client's turn, ends when the request is dropped, is charged to
 //! the request quota, and has one budget, however many jobs and items it consists of.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_runtime::heavy::{self, Meter, Owner, Party};
+use chronik_security::Principal;
 
 use super::RequestContext;
 
 /// For how long the jobs of one request may run together.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
 
+/// Returns the party of an authenticated client.
+pub(crate) fn party_of(principal: &Principal, address: IpAddr) -> Party {
+    if principal.is_named("User:ANONYMOUS") {
+        Party::Anonymous(address)
+    } else {
+        Party::User(Arc::clone(&principal.name))
+    }
+}
+
 impl RequestContext {
     /// Returns whose share of the node the request uses.
     pub(crate) fn party(&self) -> Party {
-        if self.principal.is_named("User:ANONYMOUS") {
-            Party::Anonymous(self.address)
-        } else {
-            Party::User(Arc::clone(&self.principal.name))
-        }
+        party_of(&self.principal, self.address)
     }
 
     pub(crate) fn owner(&self) -> Owner {

@@ -4,7 +4,7 @@
 //! client and not the forwarding broker (KIP-590).
 
 pub(crate) mod authorize;
-mod heavy;
+pub(crate) mod heavy;
 pub(crate) mod quotas;
 mod registry;
 pub(crate) mod services;
