@@ -175,7 +175,7 @@ def lookups_of_much_metadata(node):
 
 
 def unfinished_bodies(node):
-    body = b" " * 4_000_000
+    body = b" " * ((4 << 20) - 1)
     return 100, lambda: send_http(node, "nobody:nobody", "POST /", body, missing=1)
 
 
@@ -237,7 +237,7 @@ def test_another_client_is_served(node, servers, prepare):
     print(f"\n{prepare.__name__}: {waits}; {left:.2f} s of CPU after it left; peak memory so far {peak_mib} MiB")
     assert other.exitcode == 0, "the other client was refused"
     assert max(longest) <= WAIT_MAX
-    assert left < 2 and peak_mib < MEMORY_MIB_MAX
+    assert left < sized(0.4, 2) and peak_mib < MEMORY_MIB_MAX
 
 
 def test_what_a_registration_stores_is_charged_to_the_quota(node):
