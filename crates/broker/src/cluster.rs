@@ -18,7 +18,7 @@ use chronik_runtime::suspects::SuspectedBrokers;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::topic_client::{Leader, Leaders, TopicClient};
 use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline};
-use chronik_state::cluster::{Ask, ConfigResource, ResourceKind, SHARE_VERSION};
+use chronik_state::cluster::{Ask, ConfigResource, InternalTopic, ResourceKind, SHARE_VERSION};
 use chronik_state::image::MetadataImage;
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId, Offset, PartitionIndex, TopicId};
 use chronik_wire::client::PeerVersions;
@@ -114,6 +114,11 @@ impl Leaders for Cluster {
 }
 
 impl Cluster {
+    /// Returns the row of an internal topic, or `None` for an ordinary one.
+    pub(crate) fn internal_topic(&self, name: &str) -> Option<&'static InternalTopic> {
+        InternalTopic::find(name, self.options.registry.as_ref().map(|registry| &*registry.topic))
+    }
+
     pub(crate) fn node_id(&self) -> NodeId {
         self.options.node_id
     }

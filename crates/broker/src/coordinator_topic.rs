@@ -1,16 +1,17 @@
 //! The coordinators' internal topics: mapping a key to its partition and leader, and creating the topics.
 //!
 //! A topic is created by the controller on the first coordinator lookup (Kafka's `AutoTopicCreationManager`), with the
-//! requesting broker's `offsets.topic.*`, `transaction.state.log.*` or `share.coordinator.state.topic.*` settings.
+//! requesting broker's `offsets.topic.*`, `transaction.state.log.*` or `share.coordinator.state.topic.*` settings, and
+//! with those that [`InternalTopic`] pins.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_config::{BrokerConfig, NodeConfig};
+use chronik_config::{BrokerConfig, NoOverrides, NodeConfig};
 use chronik_runtime::peers::Purpose;
 use chronik_runtime::wait::WaitOrDeadline;
-use chronik_state::cluster::ClusterState;
+use chronik_state::cluster::{ClusterState, InternalTopic};
 use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicPartition};
 use chronik_wire::messages::CreateTopicsRequest;
 use chronik_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -22,7 +23,6 @@ use crate::cluster::Cluster;
 #[derive(Clone, Copy)]
 pub(crate) struct CoordinatorTopic {
     pub(crate) name: &'static str,
-    replication_factor_key: &'static str,
     /// Returns the partition count, replication factor and configs that the topic is created with.
     layout: fn(&BrokerConfig, &NodeConfig) -> (u32, u16, TopicSettings),
 }
@@ -51,10 +51,8 @@ pub(crate) fn partition_of(key: &str, partitions: usize) -> PartitionIndex {
 impl CoordinatorTopic {
     pub(crate) const GROUPS: CoordinatorTopic = CoordinatorTopic {
         name: "__consumer_offsets",
-        replication_factor_key: "offsets.topic.replication.factor",
         layout: |BrokerConfig { groups, .. }, _| {
             let settings = vec![
-                ("cleanup.policy", "compact".to_owned()),
                 ("compression.type", "producer".to_owned()),
                 ("segment.bytes", groups.topic_segment_bytes.to_string()),
             ];
@@ -64,10 +62,8 @@ impl CoordinatorTopic {
 
     pub(crate) const TRANSACTIONS: CoordinatorTopic = CoordinatorTopic {
         name: "__transaction_state",
-        replication_factor_key: "transaction.state.log.replication.factor",
         layout: |BrokerConfig { transactions, .. }, _| {
             let settings = vec![
-                ("cleanup.policy", "compact".to_owned()),
                 ("compression.type", "uncompressed".to_owned()),
                 ("min.insync.replicas", transactions.topic_min_in_sync.to_string()),
                 ("segment.bytes", transactions.topic_segment_bytes.to_string()),
@@ -79,17 +75,12 @@ impl CoordinatorTopic {
 
     pub(crate) const SHARE_STATE: CoordinatorTopic = CoordinatorTopic {
         name: "__share_group_state",
-        replication_factor_key: "share.coordinator.state.topic.replication.factor",
-        layout: |BrokerConfig { shares, defaults, .. }, _| {
-            let mut settings = vec![
-                ("cleanup.policy", "delete".to_owned()),
+        layout: |BrokerConfig { shares, .. }, _| {
+            let settings = vec![
                 ("compression.type", "producer".to_owned()),
                 ("min.insync.replicas", shares.state.topic_min_in_sync.to_string()),
-                ("retention.ms", "-1".to_owned()),
                 ("segment.bytes", shares.state.topic_segment_bytes.to_string()),
             ];
-            // Only the coordinator may remove records, so the broker's `log.retention.bytes` must not apply.
-            settings.extend(defaults.retention_bytes.map(|_| ("retention.bytes", "-1".to_owned())));
             (shares.state.topic_partitions, shares.state.topic_replication_factor, settings)
         },
     };
@@ -97,23 +88,14 @@ impl CoordinatorTopic {
     /// The catalog of tiered storage. It has no coordinator, but is created in the same way.
     pub(crate) const REMOTE_LOG_METADATA: CoordinatorTopic = CoordinatorTopic {
         name: chronik_tier::METADATA_TOPIC,
-        replication_factor_key: "rlmm.config.remote.log.metadata.topic.replication.factor",
-        layout: |BrokerConfig { defaults, .. }, node| {
+        layout: |_, node| {
             let topic =
                 node.tier.as_ref().expect("only a broker with an object store creates it").metadata_topic;
-            let mut settings = vec![
-                ("cleanup.policy", "delete".to_owned()),
+            let settings = vec![
                 ("min.insync.replicas", topic.min_isr.to_string()),
                 ("remote.storage.enable", "false".to_owned()),
                 ("retention.ms", topic.retention_ms.to_string()),
             ];
-            // The broker's defaults must not cost it a record.
-            settings.extend(defaults.retention_bytes.map(|_| ("retention.bytes", "-1".to_owned())));
-            settings.extend(
-                defaults
-                    .unclean_leader_election
-                    .then(|| ("unclean.leader.election.enable", "false".to_owned())),
-            );
             (topic.partitions, topic.replication_factor, settings)
         },
     };
@@ -121,15 +103,16 @@ impl CoordinatorTopic {
     /// The schema registry's topic, whose name can be configured.
     pub(crate) const SCHEMAS: CoordinatorTopic = CoordinatorTopic {
         name: "_schemas",
-        replication_factor_key: "offsets.topic.replication.factor",
-        layout: |BrokerConfig { groups, .. }, _| {
-            let settings = vec![
-                ("cleanup.policy", "compact".to_owned()),
-                ("unclean.leader.election.enable", "false".to_owned()),
-            ];
-            (1, groups.topic_replication_factor, settings)
-        },
+        layout: |BrokerConfig { groups, .. }, _| (1, groups.topic_replication_factor, Vec::new()),
     };
+
+    fn row(self) -> &'static InternalTopic {
+        InternalTopic::find(self.name, Some(self.name)).expect("a coordinator's topic is internal")
+    }
+
+    fn replication_factor_key(self) -> &'static str {
+        self.row().replication_factor_key.expect("a topic that brokers create has a setting for its replicas")
+    }
 
     /// Returns the partition that `key` belongs to, or `None` if the topic does not exist.
     pub(crate) fn partition(self, state: &ClusterState, key: &str) -> Option<TopicPartition> {
@@ -186,7 +169,7 @@ impl CoordinatorTopics {
                         topic = name, code = %code.unwrap_or(ErrorCode::UnknownServerError),
                         reason = reason.unwrap_or_default(),
                         "an internal topic cannot be created; with fewer brokers than that, set {}",
-                        topic.replication_factor_key
+                        topic.replication_factor_key()
                     );
                 }
                 return Err(ErrorCode::CoordinatorNotAvailable);
@@ -208,14 +191,15 @@ impl CoordinatorTopics {
     }
 
     /// Returns the replication factor to create the topic with. Unless set explicitly, it is lowered to the number of
-    /// brokers if the controller will add replicas later (`GrowInternalTopics`), or in a cluster of one broker and one
+    /// brokers if the controller will add replicas later (`MaintainInternalTopics`), or in a cluster of one broker and one
     /// controller.
     fn replication_factor(&self, topic: CoordinatorTopic, configured: u16) -> i16 {
         let state = &self.cluster.image().state;
         let voters = self.cluster.quorum.voter_ids();
         let grows = voters.iter().any(|id| state.broker(*id).is_some());
         let is_alone = voters.len() == 1 && state.brokers().len() == 1;
-        let may_lower = (grows || is_alone) && !self.cluster.file.contains_key(topic.replication_factor_key);
+        let may_lower =
+            (grows || is_alone) && !self.cluster.file.contains_key(topic.replication_factor_key());
         let most = if may_lower { state.brokers().len().max(1) } else { usize::MAX };
         usize::from(configured).min(most) as i16
     }
@@ -224,6 +208,11 @@ impl CoordinatorTopics {
     pub(crate) fn wanted(&self, topic: CoordinatorTopic) -> CreatableTopic {
         let (partitions, replication_factor, configs) =
             (topic.layout)(&self.cluster.config.load(), &self.cluster.options);
+        // The controller may be Kafka's, which would not add them.
+        let mut configs: BTreeMap<&str, String> = configs.into_iter().collect();
+        for (key, value) in topic.row().missing_settings(&NoOverrides) {
+            configs.entry(key).or_insert_with(|| value.to_owned());
+        }
         let configs = configs
             .into_iter()
             .map(|(key, value)| CreatableTopicConfig { name: key.into(), value: Some(value.into()) });

@@ -5,13 +5,18 @@
 //! (`TOPIC_ALREADY_EXISTS`), as in Kafka. If the controller refuses the envelope, as an older one does for a version
 //! that it lacks, the client's connection is closed, so that the client negotiates versions again.
 
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_runtime::peers::Purpose;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_types::ErrorCode;
+use chronik_wire::client::{decode_response, encode_request};
+use chronik_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use chronik_wire::{ApiKey, Listener, RequestHeader, Response, decode_request, throttle_time};
+use futures_util::future::{Either, select};
 
 use crate::client::Client;
 use crate::context::RequestContext;
@@ -33,6 +38,33 @@ pub(crate) fn may_forward(client: &Client, frame: &[u8]) -> bool {
 /// prefix.
 pub(crate) fn start(context: RequestContext, frame: Bytes) -> Started {
     Started::Parked(Box::pin(async move { forward(&context, frame).await }))
+}
+
+/// Creates topics that a client's request calls for, as if the client had asked for them: the controller authorizes
+/// them, and charges them to the client's mutation quota.
+///
+/// Errors: `REQUEST_TIMED_OUT` after the request's timeout; the topics may be created even so.
+pub(crate) async fn create_topics(
+    context: &RequestContext,
+    request: CreateTopicsRequest,
+) -> Result<CreateTopicsResponse, ErrorCode> {
+    /// The first version in which the quota refuses a request.
+    const VERSION: i16 = 6;
+    let timeout =
+        context.cluster().env.sleep(Duration::from_millis(request.timeout_ms.unsigned_abs().into()));
+    let frame = encode_request(VERSION, context.header.correlation_id, &context.header.client_id, &request);
+    let frame = frame.map_err(|_| ErrorCode::InvalidRequest)?.slice(4..);
+    let (header, _) = RequestHeader::parse(frame.clone()).map_err(|_| ErrorCode::InvalidRequest)?;
+    // The refusal is enough: throttling would also hold up the client's other requests.
+    let context = RequestContext { header, throttle: Arc::default(), ..context.clone() };
+    match select(pin!(forward(&context, frame)), timeout).await {
+        Either::Left((Reply::Response(Response::CreateTopics(response)), _)) => Ok(response),
+        Either::Left((Reply::Raw(frame), _)) => decode_response::<CreateTopicsRequest>(VERSION, frame)
+            .map(|(_, response)| response)
+            .map_err(|_| ErrorCode::UnknownServerError),
+        Either::Left(_) => Err(ErrorCode::UnknownServerError),
+        Either::Right(_) => Err(ErrorCode::RequestTimedOut),
+    }
 }
 
 async fn forward(context: &RequestContext, frame: Bytes) -> Reply {

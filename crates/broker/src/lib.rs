@@ -53,5 +53,6 @@ pub use http_client::{HttpClient, ParsedVersion, Schemas};
 pub use login::{Credentials, LOGIN_MAX, LOGIN_REQUESTS_MAX};
 pub use node::{Inspection, Node, NodeOptions, in_force};
 pub use registry::RegistryAnswer;
+pub use replicas::replication::stalls::Stall;
 pub use replicas::unserved::Unserved;
 pub use start_error::StartError;

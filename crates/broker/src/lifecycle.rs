@@ -22,7 +22,6 @@ use chronik_wire::messages::controller_registration_request as of_controller;
 use chronik_wire::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, ControllerRegistrationRequest,
 };
-use uuid::Uuid;
 
 use crate::admission;
 use crate::cluster::Cluster;
@@ -230,9 +229,19 @@ impl Lifecycle {
         }
     }
 
-    /// Sends an immediate heartbeat to report a failed log directory. Later heartbeats repeat the report.
+    /// Reports a failed log directory at once. Halts the node if no controller has accepted that within
+    /// `log.dir.failure.timeout.ms`: its partitions there would otherwise keep a leader that cannot serve them.
     pub(crate) async fn directory_failed(&self) {
-        self.send_heartbeat(DesiredState::Serve).await;
+        let env = &self.cluster.env;
+        let deadline = env.elapsed() + Duration::from_millis(self.cluster.options.log_dir_failure_timeout_ms);
+        while self.readiness.stage() != Stage::Leaving
+            && self.send_heartbeat(DesiredState::Serve).await.is_none()
+        {
+            if env.elapsed() >= deadline {
+                return env.halt("a log directory has failed, and no controller could be told within log.dir.failure.timeout.ms");
+            }
+            self.pause(&self.cluster.quorum.leader_changed(), BACKOFF).await;
+        }
     }
 
     /// Sends a heartbeat. Returns `None` if no controller accepted it.
@@ -258,7 +267,7 @@ impl Lifecycle {
                 || (desired == DesiredState::Serve && cannot_serve),
             want_shut_down: matches!(desired, DesiredState::Leave | DesiredState::Linger),
             offline_log_dirs: failed,
-            cordoned_log_dirs: self.cordoned_log_dirs(&image),
+            cordoned_log_dirs: self.replicas.unreported_cordons(&image),
             clock_ms: self.cluster.env.now().0,
             failure_timeout_ms: failure_timeout.map_or(0, millis),
             sync_latency_ms: millis(report.sync_latency),
@@ -292,17 +301,6 @@ impl Lifecycle {
         }
     }
 
-    /// Returns the ids of the cordoned directories, or `None` if the controller has them or cannot store them.
-    fn cordoned_log_dirs(&self, image: &MetadataImage) -> Option<Vec<Uuid>> {
-        let config = self.cluster.config.load();
-        let cordoned = self.replicas.broker_dirs().filter(|dir| config.log_dirs.is_cordoned(&dir.data.path));
-        let cordoned: Vec<Uuid> = cordoned.map(|dir| dir.data.id).collect();
-        let known =
-            image.state.broker(self.cluster.node_id())?.cordoned_log_dirs.as_deref().unwrap_or_default();
-        let is_known = known.len() == cordoned.len() && known.iter().all(|id| cordoned.contains(id));
-        (!is_known && image.state.metadata_version().has_cordoned_directories()).then_some(cordoned)
-    }
-
     async fn run_heartbeats(&self) {
         let interval = Duration::from_millis(self.cluster.options.heartbeat_interval_ms);
         // Stop during shutdown: a normal heartbeat would make the controller assign leadership to this broker again.
@@ -321,15 +319,18 @@ impl Lifecycle {
     }
 
     /// Like [`Lifecycle::pause`], but ends early if metadata beyond `reported` is loaded during another broker's
-    /// controlled shutdown. That broker may stop only when all others have reported that they know the new leaders.
+    /// controlled shutdown. That broker may stop only when all others have reported that they know the new leaders. It
+    /// also ends early if this broker's cordons have changed.
     async fn until_next_heartbeat(&self, changed: &Wait, most: Duration, reported: Offset) {
         let mut deadline = self.cluster.env.sleep(most);
         let is_leaving = |broker: &Broker| broker.in_controlled_shutdown && !broker.fenced;
         loop {
             let loaded = self.cluster.images.next();
-            if self.cluster.images.end() > reported
-                && self.cluster.image().state.brokers().any(|one| is_leaving(one))
-            {
+            let is_news = |image: &MetadataImage| {
+                image.state.brokers().any(|one| is_leaving(one))
+                    || self.replicas.unreported_cordons(image).is_some()
+            };
+            if self.cluster.images.end() > reported && is_news(&self.cluster.image()) {
                 return;
             }
             let is_over = poll_fn(|cx| {

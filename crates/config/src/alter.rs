@@ -151,7 +151,11 @@ pub fn check_change<'a>(
             check_combinations()
         }
         Resource::ClientMetrics => {
-            check_each(resource, &set).map_err(|error| ConfigError::Request(error.to_string()))?;
+            check_each(resource, &set).map_err(|error| match error {
+                // A value that is no number at all is an invalid config, and one out of range an invalid request.
+                ConfigError::Invalid { ref value, .. } if value.trim().parse::<i32>().is_err() => error,
+                other => ConfigError::Request(other.to_string()),
+            })?;
             super::Subscription::resolve(&set).map(drop)
         }
     }
@@ -568,6 +572,7 @@ mod tests {
         let (code, text) = refused(Resource::ClientMetrics, &[("match", "bad")]);
         assert_eq!((code, text.as_str()), (ErrorCode::InvalidConfig, "Illegal client matching pattern: bad"));
         assert_eq!(refused(Resource::ClientMetrics, &[("interval.ms", "1")]).0, ErrorCode::InvalidRequest);
+        assert_eq!(refused(Resource::ClientMetrics, &[("interval.ms", "bbb")]).0, ErrorCode::InvalidConfig);
         check_overrides(Resource::ClientMetrics, [("match", "client_id=a.*")], &Layers::none()).unwrap();
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::layers::FileReader;
-use super::{ConfigError, ListenerConfig, Lookup};
+use super::{ConfigError, ListenerConfig, Lookup, RegistryConfig};
 
 /// The only supported value of `authorizer.class.name`.
 pub(super) const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -19,6 +19,10 @@ pub struct AuthorizerConfig {
     /// `early.start.listeners`: controller listeners that accept connections before the ACLs are loaded. Empty means
     /// all.
     pub early_listeners: Vec<Arc<str>>,
+    /// `chronik.registry.topic`, if the node has a registry.
+    pub schemas_topic: Option<Arc<str>>,
+    /// Whether a takeover is set up, so that another registry may still be writing `schemas_topic`.
+    pub has_other_registry: bool,
 }
 
 impl AuthorizerConfig {
@@ -62,7 +66,14 @@ impl AuthorizerConfig {
                 });
             }
         }
-        Ok(Some(AuthorizerConfig { super_users, allow_if_no_acl, early_listeners }))
+        Ok(Some(AuthorizerConfig {
+            super_users,
+            allow_if_no_acl,
+            early_listeners,
+            schemas_topic: RegistryConfig::topic_in(file).map(Arc::from),
+            has_other_registry: RegistryConfig::resolve(file)?
+                .is_some_and(|registry| !registry.forward_urls.is_empty()),
+        }))
     }
 
     /// Whether this controller listener accepts connections before the ACLs are loaded.

@@ -68,6 +68,18 @@ pub fn describe_topic(overrides: &dyn Lookup, layers: &Layers<'_>, names: Option
         .collect()
 }
 
+/// Like [`describe_topic`], for the response to its creation. There a value's source is also reported if it comes from a
+/// broker key in another unit, such as `log.roll.hours`.
+pub fn describe_new_topic(overrides: &dyn Lookup, layers: &Layers<'_>) -> Vec<Described> {
+    selected(Scope::Topic, overrides, None)
+        .map(|key| {
+            let all =
+                fallback_keys(Scope::Topic, key.name).first().map(|(first, _)| all_synonyms(first, layers));
+            with_overrides(key, overrides, Source::Topic, all.unwrap_or_default(), layers)
+        })
+        .collect()
+}
+
 /// Describes the configuration of a group.
 pub fn describe_group(overrides: &dyn Lookup, layers: &Layers<'_>, names: Option<&[&str]>) -> Vec<Described> {
     selected(Scope::Group, overrides, names)
@@ -193,7 +205,7 @@ fn described(key: &'static Key, value: Option<String>, synonyms: Vec<Synonym>) -
     Described {
         name: key.name.into(),
         key,
-        value: value.filter(|_| !key.is_sensitive()),
+        value: value.and_then(|value| key.shown(&value)),
         source: synonyms.first().map_or(Source::Default, |synonym| synonym.source),
         read_only: !key.is_dynamic(),
         synonyms,
@@ -203,6 +215,10 @@ fn described(key: &'static Key, value: Option<String>, synonyms: Vec<Synonym>) -
 /// Builds the synonym chain of a broker key: every source that has a value, starting at the first entry for `name`
 /// itself.
 fn chain(name: &'static str, layers: &Layers<'_>) -> Vec<Synonym> {
+    all_synonyms(name, layers).into_iter().skip_while(|synonym| synonym.name != name).collect()
+}
+
+fn all_synonyms(name: &'static str, layers: &Layers<'_>) -> Vec<Synonym> {
     let names = synonyms_of(name);
     let places = [
         (layers.broker, Source::DynamicBroker),
@@ -216,11 +232,11 @@ fn chain(name: &'static str, layers: &Layers<'_>) -> Vec<Synonym> {
             place.get(name).map(|text| synonym(key, *name, text, source))
         })
     });
-    all.skip_while(|synonym| synonym.name != name).collect()
+    all.collect()
 }
 
 fn synonym(key: &Key, name: impl Into<Cow<'static, str>>, text: &str, source: Source) -> Synonym {
-    Synonym { name: name.into(), value: (!key.is_sensitive()).then(|| text.to_owned()), source }
+    Synonym { name: name.into(), value: key.shown(text), source }
 }
 
 struct Defaults;

@@ -240,4 +240,25 @@ impl Key {
     pub fn is_sensitive(&self) -> bool {
         self.kind == Kind::Password
     }
+
+    /// Returns a value as it may be shown: `None` for a password, and otherwise without the passwords in its URLs.
+    pub fn shown(&self, value: &str) -> Option<String> {
+        (!self.is_sensitive()).then(|| hide_url_passwords(value))
+    }
+}
+
+/// Replaces the password of each `scheme://user:password@host` in a text.
+pub fn hide_url_passwords(text: &str) -> String {
+    let hide = |rest: &str| {
+        // A password may have an unescaped slash, so this errs on the side of hiding too much.
+        let url = &rest[..rest.find(|next: char| next.is_whitespace() || next == '?').unwrap_or(rest.len())];
+        let at = url.rfind('@')?;
+        let colon = url[..at].find(':').filter(|colon| !url[..*colon].contains('/'))?;
+        Some(format!("{}:[hidden]{}", &rest[..colon], &rest[at..]))
+    };
+    let mut parts = text.split("://");
+    let first = parts.next().map(str::to_owned);
+    let parts: Vec<_> =
+        first.into_iter().chain(parts.map(|rest| hide(rest).unwrap_or_else(|| rest.to_owned()))).collect();
+    parts.join("://")
 }

@@ -48,12 +48,12 @@ pub use concern::{Concern, concern, outdated};
 pub use coordinator::CoordinatorConfig;
 pub use describe::{
     Described, Source, Synonym, describe_broker, describe_client_metrics, describe_cluster, describe_group,
-    describe_topic,
+    describe_new_topic, describe_topic,
 };
 pub use error::ConfigError;
 pub use finding::{Finding, Occasion, Severity, Validator};
 pub use groups::{Bounded, GroupConfig, MigrationPolicy};
-pub use key::{Importance, Key, Kind, Resource, Scope, Support, UpdateMode, Valid};
+pub use key::{Importance, Key, Kind, Resource, Scope, Support, UpdateMode, Valid, hide_url_passwords};
 pub use layers::{Layers, Lookup, NoOverrides};
 pub use listener::{Endpoint, ListenerConfig, SecurityProtocol, parse_address, parse_endpoint};
 pub use log_dirs::LogDirsConfig;

@@ -22,6 +22,16 @@ pub struct LogDirsConfig {
     pub move_quota: QuotaWindows,
 }
 
+/// Resolves a relative path against the working directory. Clients name log directories by their absolute paths.
+pub(crate) fn absolute(path: &str) -> PathBuf {
+    let path = Path::new(path);
+    if path.is_absolute() {
+        path.to_owned()
+    } else {
+        std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+    }
+}
+
 impl LogDirsConfig {
     /// Resolves the effective settings from `layers`.
     pub fn resolve(layers: &Layers<'_>) -> LogDirsConfig {
@@ -40,7 +50,7 @@ impl LogDirsConfig {
 
     /// Whether a log directory takes no new replicas.
     pub fn is_cordoned(&self, dir: &Path) -> bool {
-        self.cordoned.iter().any(|entry| &**entry == ALL || Path::new(&**entry) == dir)
+        self.cordoned.iter().any(|entry| &**entry == ALL || absolute(entry) == dir)
     }
 
     /// Checks that only the node's own `log_dirs` are cordoned.
@@ -48,7 +58,7 @@ impl LogDirsConfig {
     /// # Errors
     /// An entry is no log directory, or stands beside `*`.
     pub fn check(&self, log_dirs: &[PathBuf]) -> Result<(), ConfigError> {
-        let is_known = |entry: &str| log_dirs.iter().any(|dir| dir == Path::new(entry));
+        let is_known = |entry: &str| log_dirs.iter().any(|dir| *dir == absolute(entry));
         let message = match self.cordoned.iter().find(|entry| !is_known(entry)).map(|entry| &**entry) {
             None => return Ok(()),
             Some(ALL) if self.cordoned.len() == 1 => return Ok(()),
@@ -78,6 +88,7 @@ mod tests {
         assert_eq!(cordoned(""), Some([false, false]));
         assert_eq!(cordoned("/b"), Some([false, true]));
         assert_eq!(cordoned("*"), Some([true, true]));
+        assert_eq!(absolute("logs"), std::env::current_dir().unwrap().join("logs"));
         assert_eq!([cordoned("/c"), cordoned("*,/a"), cordoned("/a,*")], [None; 3]);
     }
 }

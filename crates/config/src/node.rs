@@ -13,6 +13,7 @@ use super::RegistryConfig;
 use super::checks::check_values;
 use super::layers::{FileReader, missing};
 use super::listener::parse_address;
+use super::log_dirs::absolute;
 use super::{
     AuthorizerConfig, ConfigError, Layers, ListenerConfig, Lookup, QuorumConfig, TelemetryConfig, TierConfig,
 };
@@ -68,6 +69,8 @@ pub struct NodeConfig {
     pub journal_bytes: usize,
     /// `chronik.log.dirs.lost`: directory ids, as `meta.properties` has them.
     pub lost_log_dirs: Vec<Arc<str>>,
+    /// `log.dir.failure.timeout.ms`.
+    pub log_dir_failure_timeout_ms: u64,
     /// `chronik.failure.timeout.ms`; `None` if it is 0.
     pub failure_timeout: Option<Duration>,
     /// `chronik.disk.slow.ms`; `None` if it is 0.
@@ -115,8 +118,8 @@ impl NodeConfig {
             dirs if dirs.is_empty() => read.list("log.dir")?,
             dirs => dirs,
         };
-        let log_dirs: Vec<PathBuf> = log_dirs.iter().map(|dir| PathBuf::from(&**dir)).collect();
-        let metadata_log_dir = read.some_text("metadata.log.dir")?.map(|dir| PathBuf::from(&*dir));
+        let log_dirs: Vec<PathBuf> = log_dirs.iter().map(|dir| absolute(dir)).collect();
+        let metadata_log_dir = read.some_text("metadata.log.dir")?.map(|dir| absolute(&dir));
         let quorum = QuorumConfig::resolve(file)?;
         check_quorum(&quorum, node_id, is_controller)?;
         check_values(&Layers { file, ..Layers::none() })?;
@@ -144,6 +147,7 @@ impl NodeConfig {
             feeds_changes: read.flag("chronik.change.feed.enable")?,
             journal_bytes: read.size("chronik.journal.bytes")? as usize,
             lost_log_dirs: lost_log_dirs(&read)?,
+            log_dir_failure_timeout_ms: read.size("log.dir.failure.timeout.ms")?,
             failure_timeout: unless_zero(read.size("chronik.failure.timeout.ms")?),
             slow_disk: unless_zero(read.size("chronik.disk.slow.ms")?),
             heartbeat_interval_ms: read.size("broker.heartbeat.interval.ms")?,

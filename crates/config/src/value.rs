@@ -267,17 +267,13 @@ impl Key {
 
     /// Builds the error for an unsupported value. `name` is the key as given, possibly with a listener prefix.
     pub(super) fn unsupported(&self, name: &str, value: &str, what: &'static str) -> ConfigError {
-        let value = if self.is_sensitive() { "[hidden]" } else { value };
-        ConfigError::Unsupported { name: name.to_owned(), value: value.to_owned(), what }
+        let value = self.shown(value).unwrap_or_else(|| "[hidden]".to_owned());
+        ConfigError::Unsupported { name: name.to_owned(), value, what }
     }
 
     pub(super) fn invalid(&self, value: &str, reason: &str) -> ConfigError {
-        let value = if self.is_sensitive() { "[hidden]" } else { value };
-        ConfigError::Invalid {
-            name: self.name.to_owned(),
-            value: value.to_owned(),
-            reason: reason.to_owned(),
-        }
+        let value = self.shown(value).unwrap_or_else(|| "[hidden]".to_owned());
+        ConfigError::Invalid { name: self.name.to_owned(), value, reason: reason.to_owned() }
     }
 }
 

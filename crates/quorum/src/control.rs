@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use chronik_state::cluster::{
     Activate, Activated, Ask, BalanceLeaders, ClusterMachine, ClusterOptions, CommandReply, CreateMetaTopic,
-    ElectLeaderless, ElectUncleanLeaders, Elected, GrowInternalTopics, Heartbeat, META_TOPIC, RegisterBroker,
-    RemoveExpiredTokens, Seed, Sessions,
+    ElectLeaderless, ElectUncleanLeaders, Elected, Heartbeat, META_TOPIC, MaintainInternalTopics,
+    RegisterBroker, RemoveExpiredTokens, Seed, Sessions,
 };
 use chronik_state::leader::Leader;
 use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex};
@@ -72,7 +72,6 @@ pub(super) struct ActiveController {
     pub(super) detached: BTreeSet<(NodeId, BrokerEpoch)>,
     pub(super) silences: BrokerSilences,
     since: Duration,
-    meta_is_formed: bool,
     balanced_at: Duration,
     /// Brokers that have restarted and wait for their leaderships, each with the time since which it is in sync.
     returning: BTreeMap<NodeId, Option<Duration>>,
@@ -203,7 +202,7 @@ impl Quorum {
                     }
                     this.fence_expired(&mut state);
                     this.create_meta_topic(&mut state);
-                    this.grow_internal_topics(&mut state);
+                    this.maintain_internal_topics(&mut state);
                     this.elect(&mut state);
                     this.expire_tokens(&mut state);
                     let now = this.millis();
@@ -246,21 +245,18 @@ impl Quorum {
         }
     }
 
-    /// Adds replicas to the coordinators' topics after brokers join. Combined mode only: a pure controller does not
-    /// know the replication factor that brokers configure for them.
-    fn grow_internal_topics(&self, state: &mut State) {
+    /// Gives the internal topics their pinned settings, and the replicas that the cluster's brokers call for.
+    fn maintain_internal_topics(&self, state: &mut State) {
         let Some(controlling) = &state.controlling else { return };
-        if state.controller_options.is_combined
-            && controlling.backlog.is_empty()
-            && GrowInternalTopics::is_due(controlling.state(), &state.controller_options.cluster)
+        let command = MaintainInternalTopics { is_broker: state.controller_options.is_combined };
+        if controlling.backlog.is_empty()
+            && !state.is_waiting_for_disk()
+            && command.is_due(controlling.state(), &state.controller_options.cluster)
         {
-            let asked = self.ask_locked(state, GrowInternalTopics);
+            let asked = self.ask_locked(state, command);
             self.tasks.spawn(async move {
-                if let Ok(partitions) = asked.await {
-                    tracing::info!(
-                        partitions,
-                        "adding replicas to the coordinator topics, because brokers have joined"
-                    );
+                if let Ok(changes @ 1..) = asked.await {
+                    tracing::info!(changes, "adjusting the replicas or settings of internal topics");
                 }
             });
         }
@@ -299,16 +295,12 @@ impl Quorum {
         if state.is_waiting_for_disk() || !state.controller_options.feeds_changes {
             return;
         }
-        let is_combined = state.controller_options.is_combined;
-        let voters: Vec<NodeId> = state.raft.voters().iter().map(|voter| voter.key.id).collect();
-        let Some(controlling) = state.controlling.as_mut().filter(|controlling| !controlling.meta_is_formed)
-        else {
+        let controlling = state.controlling.as_ref();
+        let Some(controlling) = controlling.filter(|now| now.state().topic_id(META_TOPIC).is_none()) else {
             return;
         };
-        if controlling.state().topic_id(META_TOPIC).is_some() {
-            controlling.meta_is_formed = true;
-            return;
-        }
+        let is_combined = state.controller_options.is_combined;
+        let voters: Vec<NodeId> = state.raft.voters().iter().map(|voter| voter.key.id).collect();
         let command = CreateMetaTopic {
             expected: if is_combined { voters } else { Vec::new() },
             led_ms: (self.env.elapsed().saturating_sub(controlling.since)).as_millis() as i64,
@@ -318,7 +310,6 @@ impl Quorum {
         if !controlling.backlog.is_empty() || !command.is_due(controlling.state()) {
             return;
         }
-        controlling.meta_is_formed = true;
         tracing::info!("This node is Raft leader - initializing partition metadata");
         drop(self.ask_locked(state, command));
         let proposed = state.controlling.as_ref().and_then(|controlling| {
@@ -380,7 +371,6 @@ impl Quorum {
             detached: BTreeSet::new(),
             silences: BrokerSilences::default(),
             since: self.env.elapsed(),
-            meta_is_formed: false,
             balanced_at: self.env.elapsed(),
             returning,
             unclean_at: self.env.elapsed(),

@@ -76,8 +76,7 @@ fn warn_of_config(record: &ConfigRecord) {
 /// Returns a message if the setting has no effect. Values that may be passwords are hidden.
 fn ignored(scope: Scope, name: &str, value: &str) -> Option<String> {
     let Ok(Some(Concern::Ignored(why))) = concern(scope, name, value) else { return None };
-    let is_public = find(scope, name).is_some_and(|key| !key.is_sensitive());
-    let value = if is_public { value } else { "[hidden]" };
+    let value = find(scope, name).and_then(|key| key.shown(value)).unwrap_or_else(|| "[hidden]".to_owned());
     Some(format!("{name}={value} is ignored: {why}"))
 }
 

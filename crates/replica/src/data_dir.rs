@@ -1,9 +1,10 @@
 //! The runtime state of one log directory (`log.dirs`). It goes offline when I/O on it fails.
 //!
 //! An offline directory stays offline until the process restarts, because its content is unknown. Its partitions answer
-//! KAFKA_STORAGE_ERROR. A full disk is not a failure: writes are refused until there is space again.
+//! KAFKA_STORAGE_ERROR. A full disk is not a failure: writes are refused until there is space again. Nor is a log whose
+//! folder is obstructed: only its partition goes offline.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IoSlice;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use chronik_log::disk::{Disk, FileSystem, Mode};
 use chronik_log::{Journal, LogBounds, LogDir, LogError};
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::wait::{Changes, Wait};
-use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId, TopicPartition};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -24,6 +25,9 @@ use crate::sync_rounds::{SyncRounds, Unsynced};
 
 /// The number of synced bytes that triggers an early checkpoint, which bounds the work of recovery after a crash.
 const RECOVERED_BYTES_MAX: u64 = 128 << 20;
+
+/// A file that is written to test the directory.
+const PROBE: &str = "sync-probe";
 
 /// A log directory.
 pub struct DataDir {
@@ -70,7 +74,10 @@ pub struct DataDir {
     reserve_bytes: u64,
     /// The logs in which a read found damage, each with the affected offset.
     damaged: Mutex<BTreeMap<(TopicId, PartitionIndex), Offset>>,
-    /// Notified when a read finds damage.
+    /// The logs that have been found obstructed, and those of them that the broker has not closed yet.
+    obstructed: Mutex<BTreeSet<TopicPartition>>,
+    newly_obstructed: Mutex<BTreeSet<TopicPartition>>,
+    /// Notified when a read finds damage, or a log is found obstructed.
     pub found_damage: Changes,
     /// Bytes that have been synced since the last checkpoint began.
     synced_bytes: AtomicU64,
@@ -105,6 +112,8 @@ impl DataDir {
             handovers: AtomicU64::new(0),
             reserve_bytes,
             damaged: Mutex::default(),
+            obstructed: Mutex::default(),
+            newly_obstructed: Mutex::default(),
             found_damage: Changes::default(),
             synced_bytes: AtomicU64::new(0),
             on_failure: Mutex::default(),
@@ -123,7 +132,8 @@ impl DataDir {
 
     /// Runs `work` on the journal, if there is one. An error is reported as a failure of the directory.
     pub fn with_journal(&self, work: impl FnOnce(&Journal) -> Result<(), LogError>) {
-        if let Some(Err(error)) = self.journal.as_deref().filter(|_| !self.is_offline()).map(work) {
+        let Some(journal) = self.journal.as_deref().filter(|_| !self.is_offline()) else { return };
+        for error in work(journal).err().into_iter().chain(journal.take_obstructions()) {
             self.failed(&error);
         }
     }
@@ -177,7 +187,7 @@ impl DataDir {
     /// Overwrites and syncs one byte of the file `sync-probe`, so that the caller can measure the latency. Errors are
     /// ignored: a disk that returns one is not hung, and the logs will detect it. Blocks.
     pub fn probe(&self) {
-        let file = self.disk.open(&self.path.join("sync-probe"), Mode::Create);
+        let file = self.disk.open(&self.path.join(PROBE), Mode::Create);
         let _ = file.and_then(|file| {
             file.write_all_at(&mut [IoSlice::new(b"\n")], 0).and_then(|()| file.sync_data())
         });
@@ -237,7 +247,8 @@ impl DataDir {
     }
 
     /// Handles a storage error. A full disk is logged once until there is space again, and a lack of file descriptors
-    /// or memory once per checkpoint. Any other error takes the directory offline.
+    /// or memory once per checkpoint. An obstructed log is noted for [`DataDir::take_obstructed`]. Any other error takes
+    /// the directory offline.
     pub fn failed(&self, error: &LogError) {
         if let LogError::Exhausted { .. } = error {
             if !self.is_exhausted.swap(true, Ordering::AcqRel) {
@@ -255,7 +266,7 @@ impl DataDir {
             }
             return;
         }
-        if !self.offline.swap(true, Ordering::AcqRel) {
+        if !self.confine(error) && !self.offline.swap(true, Ordering::AcqRel) {
             tracing::error!(
                 dir = %self.path.display(), %error,
                 "log directory failed and is offline: check the disk, then restart the node"
@@ -264,6 +275,32 @@ impl DataDir {
                 wait.complete(ErrorCode::KafkaStorageError);
             }
         }
+    }
+
+    /// Notes the log that an error concerns and returns true, if that log is obstructed and the directory still works.
+    fn confine(&self, error: &LogError) -> bool {
+        let Some(partition) = error.partition_in(&self.path) else { return false };
+        if let LogError::Poisoned { .. } = error {
+            return self.obstructed.lock().contains(&partition);
+        }
+        if !error.is_obstruction() || self.disk.open(&self.path.join(PROBE), Mode::Create).is_err() {
+            return false;
+        }
+        if self.obstructed.lock().insert(partition.clone()) {
+            tracing::error!(
+                %partition, %error,
+                "the log's folder cannot be used, so this replica is offline; other partitions are not affected. Remove what \
+                 has the folder's name, or correct its permissions, and restart the node"
+            );
+        }
+        self.newly_obstructed.lock().insert(partition);
+        self.found_damage.notify();
+        true
+    }
+
+    /// The logs found to be obstructed since this was asked last.
+    pub fn take_obstructed(&self) -> BTreeSet<TopicPartition> {
+        std::mem::take(&mut *self.newly_obstructed.lock())
     }
 
     /// Clears the full flag after a successful write, unless the disk still has no free space and the write merely fit

@@ -101,6 +101,8 @@ pub struct Metrics {
     pub isr_expansions: Counter,
     /// The longest time that an open transaction has held back a last stable offset, in seconds.
     pub last_stable_offset_age: Gauge,
+    /// The number of followers that have not fetched for several seconds.
+    pub replicas_stalled: Gauge,
     pub dirs_full: Gauge,
     pub dirs_degraded: Gauge,
     /// The longest recent probe sync of a log directory, in milliseconds.
@@ -176,6 +178,7 @@ impl Default for Metrics {
             isr_shrinks: Counter::default(),
             isr_expansions: Counter::default(),
             last_stable_offset_age: Gauge::default(),
+            replicas_stalled: Gauge::default(),
             dirs_full: Gauge::default(),
             dirs_degraded: Gauge::default(),
             sync_probe_latency: Gauge::default(),
@@ -270,6 +273,11 @@ impl Metrics {
             "log_dirs_full",
             "Log directories that refuse writes because their disk is full",
             &self.dirs_full,
+        );
+        gauge(
+            "replicas_stalled",
+            "Followers that have not fetched for several seconds",
+            &self.replicas_stalled,
         );
         gauge("log_dirs_degraded", "Log directories whose syncs hang or are slow", &self.dirs_degraded);
         let latency = "Longest recent probe sync of a log directory; 0 while the directories are idle";

@@ -8,17 +8,21 @@
 //!   stops applying once any entry, literal or prefixed and for any principal, matches the resource.
 //! - A host is an address or a network in CIDR notation (KIP-1276).
 //!
-//! One rule is Chronik's own. The change feed exposes ACLs, users and configurations, so READ on all topics is not
-//! enough to read it. The ACL must name the topic exactly, or the user must also have DESCRIBE and DESCRIBE_CONFIGS on
-//! the cluster.
+//! Two rules are Chronik's own, and make an ACL for all topics or for a prefix mean less than in Kafka:
+//!
+//! - The change feed exposes ACLs, users and configurations. Reading it needs an ACL that names it exactly, or also
+//!   DESCRIBE and DESCRIBE_CONFIGS on the cluster.
+//! - Brokers trust what the internal topics hold. Changing one needs an ACL that names it exactly, or also
+//!   CLUSTER_ACTION. While Kafka's brokers or another registry may be writing one, its writes follow Kafka's rule.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use chronik_config::AuthorizerConfig;
 use chronik_state::acl::{Acl, CLUSTER_NAME, WILDCARD, WILDCARD_PRINCIPAL};
-use chronik_state::cluster::{ClusterState, META_TOPIC};
+use chronik_state::cluster::{ClusterState, InternalTopic, META_TOPIC, REMOTE_LOG_METADATA_TOPIC};
 use chronik_types::Network;
 use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
 
@@ -68,6 +72,8 @@ pub enum Reason {
     ChangeFeed,
     /// The group elects the writer of the registry's topic, and the user may not write that topic.
     RegistryGroup,
+    /// A wildcard or prefix ACL covers an internal topic, but the user lacks CLUSTER_ACTION.
+    InternalTopic,
 }
 
 impl fmt::Display for Reason {
@@ -86,6 +92,10 @@ impl fmt::Display for Reason {
                 f,
                 "{META_TOPIC} shows ACLs, users and configurations: it needs an ACL with exactly its name, or \
                  DESCRIBE and DESCRIBE_CONFIGS on the cluster"
+            ),
+            Reason::InternalTopic => f.write_str(
+                "the brokers trust what this topic holds: changing it needs an ACL with exactly its name, or \
+                 CLUSTER_ACTION on the cluster",
             ),
             Reason::NoneExists => {
                 f.write_str("the resource has no ACL, so the setting allow.everyone.if.no.acl.found decides")
@@ -111,21 +121,67 @@ pub fn authorize(
         return Verdict { is_allowed: true, because: Reason::SuperUser };
     }
     let verdict = by_acls(rules, state, requester, action);
-    let reads_feed =
-        action == Action { operation: Operation::Read, resource: ResourceType::Topic, name: META_TOPIC };
-    if !reads_feed || !verdict.is_allowed {
+    if !verdict.is_allowed || action.resource != ResourceType::Topic {
         return verdict;
     }
-    // Literal entries are visited first, so if one allows the read, it is the reported reason.
-    let is_named = matches!(&verdict.because, Reason::Entry(acl) if &*acl.name == META_TOPIC);
-    let on_cluster = |operation| {
+    let (on_cluster, because): (&[Operation], _) =
+        if action.operation == Operation::Read && action.name == META_TOPIC {
+            (&[Operation::Describe, Operation::DescribeConfigs], Reason::ChangeFeed)
+        } else if is_guarded(rules, state, action) {
+            (&[Operation::ClusterAction], Reason::InternalTopic)
+        } else {
+            return verdict;
+        };
+    // Literal entries are visited first, so if one allows the action, it is the reported reason.
+    let is_named = matches!(
+        &verdict.because, Reason::Entry(acl) if acl.pattern == PatternType::Literal && &*acl.name == action.name
+    );
+    let is_allowed = |&operation: &Operation| {
         let action = Action { operation, resource: ResourceType::Cluster, name: CLUSTER_NAME };
         by_acls(rules, state, requester, action).is_allowed
     };
-    if is_named || (on_cluster(Operation::Describe) && on_cluster(Operation::DescribeConfigs)) {
-        return verdict;
+    if is_named || on_cluster.iter().all(is_allowed) {
+        verdict
+    } else {
+        Verdict { is_allowed: false, because }
     }
-    Verdict { is_allowed: false, because: Reason::ChangeFeed }
+}
+
+/// Whether an action on a topic changes what the brokers trust, so that an ACL for many topics is not enough.
+pub fn is_guarded(rules: &AuthorizerConfig, state: &ClusterState, action: Action<'_>) -> bool {
+    use Operation::{Alter, AlterConfigs, Create, Delete, Write};
+    if !matches!(action.operation, Write | Create | Delete | Alter | AlterConfigs) {
+        return false;
+    }
+    let Some(topic) = InternalTopic::find(action.name, rules.schemas_topic.as_deref()) else { return false };
+    let is_left_to_others = || match topic.name {
+        // Produce refuses these by itself, and a client's Metadata request may have the brokers create them.
+        _ if topic.is_marked => true,
+        REMOTE_LOG_METADATA_TOPIC => state.brokers().any(|broker| !broker.fenced && !broker.is_chronik()),
+        _ => rules.has_other_registry,
+    };
+    !(matches!(action.operation, Write | Create) && is_left_to_others())
+}
+
+/// Returns the principals that may write `topic` by Kafka's rules, but not once Kafka's brokers and other registries are
+/// gone: their ACL does not name it, and they lack CLUSTER_ACTION.
+pub fn writers_without_own_acl(
+    rules: &AuthorizerConfig,
+    state: &ClusterState,
+    topic: &str,
+) -> BTreeSet<Arc<str>> {
+    let allowed = |resource, name, operation| {
+        let allows = move |acl: &&Arc<Acl>| acl.permission == Permission::Allow && covers(acl, operation);
+        state.acls_of(resource, name).filter(allows)
+    };
+    let writers = || allowed(ResourceType::Topic, topic, Operation::Write);
+    let named = writers().filter(|acl| acl.pattern == PatternType::Literal && &*acl.name == topic);
+    let entitled = named.chain(allowed(ResourceType::Cluster, CLUSTER_NAME, Operation::ClusterAction));
+    let entitled: BTreeSet<&str> =
+        entitled.map(|acl| &*acl.principal).chain(rules.super_users.iter().map(|user| &**user)).collect();
+    let lacks =
+        |principal: &Arc<str>| !entitled.contains(&**principal) && !entitled.contains(WILDCARD_PRINCIPAL);
+    writers().map(|acl| Arc::from(&*acl.principal)).filter(lacks).collect()
 }
 
 fn by_acls(
@@ -208,7 +264,8 @@ fn covers(acl: &Acl, wanted: Operation) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use chronik_state::records::{AccessControlEntryRecord, Change};
+    use chronik_state::cluster::chronik_incarnation;
+    use chronik_state::records::{AccessControlEntryRecord, Change, RegisterBrokerRecord};
     use uuid::Uuid;
 
     use super::*;
@@ -321,5 +378,43 @@ mod tests {
             state(&["ALLOW * ALL * 10.0.0.0/24", "DENY a READ t 10.0.0.0/8", "DENY b READ t 11.0.0.0/8"]);
         assert!(!may(&state, "a", Operation::Read, "t"));
         assert!(may(&state, "b", Operation::Read, "t"));
+    }
+
+    #[test]
+    fn only_an_acl_that_names_an_internal_topic_lets_a_client_change_it() {
+        use Operation::{AlterConfigs, Create, Delete, Read, Write};
+        const CATALOG: &str = REMOTE_LOG_METADATA_TOPIC;
+        let named = format!("ALLOW tiering WRITE {CATALOG}");
+        let mut state = state(&["ALLOW all ALL *", "ALLOW prefix ALL _+", "ALLOW tiering WRITE *", &named]);
+        let rules =
+            AuthorizerConfig { schemas_topic: Some("_schemas".into()), ..AuthorizerConfig::default() };
+        let is_allowed = |state: &ClusterState, user, operation, name| {
+            verdict(&rules, state, user, operation, name).is_allowed
+        };
+        for (user, name) in
+            [("all", CATALOG), ("all", "_schemas"), ("prefix", CATALOG), ("prefix", "_schemas")]
+        {
+            let allowed = [Read, Write, Create, Delete, AlterConfigs]
+                .map(|operation| is_allowed(&state, user, operation, name));
+            assert_eq!(allowed, [true, false, false, false, false], "{user} on {name}");
+        }
+        assert!(!is_allowed(&state, "all", Delete, "__consumer_offsets"));
+        assert!(is_allowed(&state, "tiering", Write, CATALOG));
+        let writers = writers_without_own_acl(&rules, &state, CATALOG);
+        assert_eq!(writers, ["User:all".into(), "User:prefix".into()].into());
+
+        // During a takeover, writes follow Kafka's rule.
+        let taking_over = AuthorizerConfig { has_other_registry: true, ..rules.clone() };
+        assert!(verdict(&taking_over, &state, "all", Write, "_schemas").is_allowed);
+        for (incarnation_id, may_write) in [(Uuid::from_u128(4 << 76), true), (chronik_incarnation(7), false)]
+        {
+            state.apply(&Change::new(RegisterBrokerRecord {
+                incarnation_id,
+                fenced: false,
+                ..Default::default()
+            }));
+            assert_eq!(is_allowed(&state, "all", Write, CATALOG), may_write);
+            assert!(!is_allowed(&state, "all", Delete, CATALOG));
+        }
     }
 }

@@ -6,6 +6,7 @@
 //! `http_access.rs` allows them.
 
 use std::collections::BTreeSet;
+use std::fmt::Write;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
-use chronik_broker::Node;
+use chronik_broker::{Node, Stall};
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 
@@ -145,13 +146,20 @@ async fn healthz(
     request: Parts,
 ) -> impl IntoResponse {
     let problem = node.health_problem().map(|problem| format!("{problem}: see the log\n"));
-    match problem.unwrap_or_default() + &unserved(&node, &request, from.ip()).await {
+    let mut problems = problem.unwrap_or_default();
+    for Stall { leader, replicas, .. } in node.stalled_replicas() {
+        let _ = writeln!(
+            problems,
+            "replicas that have stopped fetching from broker {leader}: {replicas}; see the log"
+        );
+    }
+    match problems + &unserved(&node, &request, from.ip()).await {
         problems if problems.is_empty() => (StatusCode::OK, "ok\n".to_owned()),
         problems => (StatusCode::SERVICE_UNAVAILABLE, problems),
     }
 }
 
-/// Like `/healthz`, but a replica that is not served is no failure: a restart would not help it.
+/// Like `/healthz`, but a replica that is not served or does not fetch is no failure: a restart would not help it.
 async fn livez(State(node): State<Arc<Node>>) -> impl IntoResponse {
     match node.health_problem() {
         None => (StatusCode::OK, "ok\n".to_owned()),
@@ -200,7 +208,7 @@ async fn logs(
     ConnectInfo(Address(from)): ConnectInfo<Address>,
     request: Parts,
 ) -> impl IntoResponse {
-    let from = from.ip().to_canonical();
+    let from = from.ip();
     let is_near =
         from.is_loopback() || node.options().console_networks.iter().any(|near| near.contains(from));
     if is_near && may_see_names(&node, &request, from) {

@@ -27,7 +27,7 @@ use chronik_sim::{journal, search};
 /// One seed in this many is run twice, to detect nondeterminism.
 const TWICE: u64 = 16;
 /// The scenarios by name.
-const SCENARIOS: [(&str, Scenario); 15] = [
+const SCENARIOS: [(&str, Scenario); 16] = [
     ("single-node", scenarios::single_node::run),
     ("cluster", scenarios::cluster::run),
     ("groups", scenarios::groups::run),
@@ -40,6 +40,7 @@ const SCENARIOS: [(&str, Scenario); 15] = [
     ("gray-failure", scenarios::gray_failure::run),
     ("disk-moves", scenarios::disk_moves::run),
     ("lost-writes", scenarios::lost_writes::run),
+    ("flush-settings", scenarios::flush_settings::run),
     ("absence", scenarios::absence::run),
     ("tiered", scenarios::tiered::run),
     ("topic-client", scenarios::topic_client::run),

@@ -46,6 +46,11 @@ fn one_node_keeps_what_it_acknowledged() {
 }
 
 #[test]
+fn followers_go_on_when_syncs_are_demanded_again() {
+    run(scenarios::flush_settings::run, 0);
+}
+
+#[test]
 fn a_seed_is_one_run() {
     let runs = [7, 7, 8].map(|seed| run(scenarios::single_node::run, seed));
     assert_eq!(runs[0], runs[1]);

@@ -63,6 +63,14 @@ pub struct StateBatch {
     pub delivery_count: i16,
 }
 
+/// The header of a dead letter that lacks the copy which its group asks for. Its value is the reason: `too_large`,
+/// `unreadable` or `refused`. Kafka has no such header.
+pub const COPY_OMITTED_HEADER: &str = "__dlq.errors.copy.omitted";
+
+/// The header of a dead letter whose key the broker has made up, because the topic is compacted and the letter would
+/// have none. Its value is then never null, but empty. Kafka has no such header.
+pub const GENERATED_KEY_HEADER: &str = "__dlq.errors.key.generated";
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,11 +4,10 @@
 //! IncrementalAlterConfigs.
 
 use chronik_state::cluster::ReplaceConfigs;
-use chronik_state::records::Name;
 use chronik_wire::messages::alter_configs_response::AlterConfigsResourceResponse;
 use chronik_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use super::configs::alter;
+use super::configs::{alter, authorize_dead_letters};
 use super::topics::outcome;
 use crate::context::RequestContext;
 
@@ -19,13 +18,15 @@ async fn handle(context: RequestContext, request: AlterConfigsRequest) -> AlterC
     let names: Vec<(i8, &str)> =
         resources.iter().map(|wanted| (wanted.resource_type, &*wanted.resource_name)).collect();
     let validate_only = request.validate_only;
-    let whole = |at: usize| -> Vec<(Name, Option<Name>)> {
+    let whole = |at: usize| {
+        let (kind, name) = names[at];
         let configs = resources[at].configs.iter();
-        configs.map(|config| (config.name.clone(), config.value.clone())).collect()
+        let set = configs.clone().map(|config| (&*config.name, config.value.as_deref()));
+        authorize_dead_letters(&context, kind, name, set)?;
+        Ok(configs.map(|config| (config.name.clone(), config.value.clone())).collect())
     };
     let results =
-        alter(&context, &names, |at| Ok(whole(at)), |resources| ReplaceConfigs { resources, validate_only })
-            .await;
+        alter(&context, &names, whole, |resources| ReplaceConfigs { resources, validate_only }).await;
     let responses = resources.iter().zip(&results).map(|(wanted, result)| {
         let (code, message) = outcome(result);
         AlterConfigsResourceResponse {

@@ -26,7 +26,9 @@ super::serve!(AlterReplicaLogDirsRequest => async handle);
 
 async fn handle(context: RequestContext, request: AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
     let allowed = context.authorize_cluster(Operation::Alter);
-    let (mut results, mut wanted) = (Vec::new(), BTreeMap::new());
+    let mut results: Vec<AlterReplicaLogDirTopicResult> = Vec::new();
+    let mut places = BTreeMap::new();
+    let mut wanted = BTreeMap::new();
     for dir in request.dirs {
         let to = allowed.and_then(|()| find(context.replicas(), &dir.path));
         for topic in dir.topics {
@@ -40,10 +42,13 @@ async fn handle(context: RequestContext, request: AlterReplicaLogDirsRequest) ->
             let partitions = topic.partitions.into_iter();
             let partitions = partitions
                 .map(|partition_index| AlterReplicaLogDirPartitionResult { partition_index, error_code });
-            results.push(AlterReplicaLogDirTopicResult {
-                topic_name: topic.name,
-                partitions: partitions.collect(),
-            });
+            // A topic has one entry, however many directories the request names it for.
+            let at = *places.entry(topic.name.clone()).or_insert(results.len());
+            if at == results.len() {
+                results
+                    .push(AlterReplicaLogDirTopicResult { topic_name: topic.name, partitions: Vec::new() });
+            }
+            results[at].partitions.extend(partitions);
         }
     }
     if !wanted.is_empty() {

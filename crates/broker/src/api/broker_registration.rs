@@ -8,12 +8,20 @@ use std::sync::Arc;
 use chronik_state::cluster::RegisterBroker;
 use chronik_state::records::{EndpointRecord, FeatureRangeRecord};
 use chronik_types::BrokerEpoch;
+use chronik_types::ErrorCode;
 use chronik_wire::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 
 use crate::cluster::Cluster;
 use crate::cluster::ControllerRequest;
 
 async fn register(cluster: Arc<Cluster>, request: BrokerRegistrationRequest) -> BrokerRegistrationResponse {
+    if request.is_migrating_zk_broker {
+        tracing::info!(broker = %request.broker_id.0, "a broker that still uses ZooKeeper was not registered");
+        return BrokerRegistrationResponse {
+            error_code: ErrorCode::BrokerIdNotRegistered,
+            ..Default::default()
+        };
+    }
     let endpoint = |listener: chronik_wire::messages::broker_registration_request::Listener| EndpointRecord {
         name: listener.name.clone(),
         host: listener.host.clone(),

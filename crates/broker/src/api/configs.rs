@@ -53,6 +53,40 @@ pub(super) fn authorize(
     context.authorize(operation, resource, name).map_err(CommandError::code)
 }
 
+/// Authorizes the writes that a change of a group's settings has the brokers make. Whoever names a dead-letter topic, or
+/// has records copied to it, needs Write on that topic. `set` has the keys that the request sets, with their values.
+///
+/// Errors: `TOPIC_AUTHORIZATION_FAILED`.
+pub(super) fn authorize_dead_letters<'a>(
+    context: &RequestContext,
+    kind: i8,
+    group: &str,
+    set: impl Iterator<Item = (&'a str, Option<&'a str>)>,
+) -> Result<(), CommandError> {
+    const TOPIC: &str = "errors.deadletterqueue.topic.name";
+    const COPIES: &str = "errors.deadletterqueue.copy.record.enable";
+    if ResourceKind::from_code(kind) != ResourceKind::Group {
+        return Ok(());
+    }
+    let image = context.image();
+    let stored = image.state.config(&ConfigResource::new(ResourceKind::Group, group));
+    let before = |key: &str| stored.and_then(|stored| stored.get(key)).map_or("", |value| value.trim());
+    let set: BTreeMap<&str, &str> = set.filter_map(|(key, value)| Some((key, value?.trim()))).collect();
+    let after = |key: &str| set.get(key).copied().unwrap_or_else(|| before(key));
+    let starts_copying =
+        after(COPIES).eq_ignore_ascii_case("true") && !before(COPIES).eq_ignore_ascii_case("true");
+    let topic = after(TOPIC);
+    if topic.is_empty() || topic == before(TOPIC) && !starts_copying {
+        return Ok(());
+    }
+    context.authorize_topic(Operation::Write, topic).map_err(|code| {
+        CommandError::new(
+            code,
+            format!("The dead letters of this group would go to {topic}: that needs Write on it."),
+        )
+    })
+}
+
 /// Rejects any broker id but this node's, because only a broker itself knows its static configuration. The empty name,
 /// which means all brokers, is accepted.
 pub(super) fn check_broker(cluster: &Cluster, name: &str) -> Result<(), CommandError> {

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_config::describe_topic;
+use chronik_config::describe_new_topic;
 use chronik_state::cluster::{CommandError, CreateTopics, CreatedTopic, NewTopic, Seed};
 use chronik_state::records::Name;
 use chronik_types::ErrorCode;
@@ -137,7 +137,7 @@ fn configs(cluster: &Cluster, created: &CreatedTopic) -> Vec<CreatableTopicConfi
     let overrides: BTreeMap<Name, Name> = created.configs.iter().cloned().collect();
     let image = cluster.image();
     let described = with_layers(&image, cluster.node_id(), &cluster.file, |layers| {
-        describe_topic(&overrides, layers, None)
+        describe_new_topic(&overrides, layers)
     });
     let config = |described: chronik_config::Described| CreatableTopicConfigs {
         name: described.key.name.into(),

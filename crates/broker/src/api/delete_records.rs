@@ -118,7 +118,8 @@ fn delete(
     let partition = replicas.led_partition(&replicas.cluster.image(), topic, index)?;
     // Deleting records is allowed if `cleanup.policy` is empty (`Partition.deleteRecordsOnLeader`).
     let settings = partition.settings();
-    if settings.topic.cleanup_compact && !settings.topic.cleanup_delete {
+    let is_compacted = settings.topic.cleanup_compact && !settings.topic.cleanup_delete;
+    if is_compacted || replicas.cluster.internal_topic(topic).is_some() {
         return Err(ErrorCode::PolicyViolation);
     }
     let offsets = partition.offsets()?;

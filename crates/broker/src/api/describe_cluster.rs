@@ -41,6 +41,17 @@ fn handle(context: &RequestContext, request: DescribeClusterRequest) -> Describe
         }
         return response;
     }
+    let state = &cluster.image().state;
+    if served == CONTROLLERS && !state.is_empty() && !state.metadata_version().has_controller_registration() {
+        let message =
+            "Controllers register from metadata.version 3.7 on. Until then, connect to a broker instead.";
+        let error_message = Some(message.into());
+        return DescribeClusterResponse {
+            error_code: ErrorCode::UnsupportedVersion,
+            error_message,
+            ..Default::default()
+        };
+    }
     let mut response =
         DescribeClusterResponse { cluster_id: cluster.cluster_id.clone(), ..Default::default() };
     if version >= 1 {

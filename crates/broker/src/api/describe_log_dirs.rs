@@ -1,8 +1,8 @@
 //! DescribeLogDirs (35), versions 1-5.
 //!
 //! v2 is flexible, v3 adds a top-level error, v4 the size of the volume (KIP-827), v5 whether it is cordoned
-//! (KIP-1066). A null topic list means all topics. A failed directory is reported with `KAFKA_STORAGE_ERROR` and no
-//! partitions. A replica that moves is listed twice: its copy is a future replica, with an estimate of its lag.
+//! (KIP-1066). A null topic list means all topics. A failed directory is reported with `KAFKA_STORAGE_ERROR`, and neither
+//! partitions nor sizes. A replica that moves is listed twice: its copy is a future replica, with an estimate of its lag.
 //!
 //! A tagged field of our own lists the replicas that the broker cannot serve, whichever topics were asked for. Another
 //! has the state of tiered storage.
@@ -58,8 +58,9 @@ fn handle(context: &RequestContext, request: DescribeLogDirsRequest) -> Describe
 }
 
 fn describe(replicas: &Replicas, dir: &Dir, partitions: &[Arc<Partition>]) -> DescribeLogDirsResult {
-    let space = dir.log_dir.space();
-    let offline = dir.data.is_offline() || space.is_err();
+    let space = (!dir.data.is_offline()).then(|| dir.log_dir.space().ok()).flatten();
+    let offline = space.is_none();
+    let has_cordons = replicas.cluster.image().state.metadata_version().has_cordoned_directories();
     let mut topics: BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for partition in partitions.iter().filter(|_| !offline) {
         let Some(answer) = describe_replica(replicas, dir, partition) else { continue };
@@ -74,7 +75,7 @@ fn describe(replicas: &Replicas, dir: &Dir, partitions: &[Arc<Partition>]) -> De
         topics: topics.collect(),
         total_bytes: space.as_ref().map_or(-1, |space| space.total_bytes as i64),
         usable_bytes: space.as_ref().map_or(-1, |space| space.available_bytes as i64),
-        is_cordoned: replicas.cluster.config.load().log_dirs.is_cordoned(&dir.data.path),
+        is_cordoned: has_cordons && replicas.cluster.config.load().log_dirs.is_cordoned(&dir.data.path),
     }
 }
 

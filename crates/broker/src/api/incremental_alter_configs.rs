@@ -12,7 +12,7 @@ use chronik_wire::messages::incremental_alter_configs_request::AlterConfigsResou
 use chronik_wire::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use chronik_wire::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
-use super::configs::{alter, authorize};
+use super::configs::{alter, authorize, authorize_dead_letters};
 use super::loggers::{self, is_logger};
 use super::topics::outcome;
 use crate::context::RequestContext;
@@ -30,7 +30,7 @@ async fn handle(
     let results = alter(
         &context,
         &names,
-        |at| changes(&resources[at]),
+        |at| changes(&context, &resources[at]),
         |resources| AlterConfigs { resources, validate_only },
     )
     .await;
@@ -54,7 +54,10 @@ async fn handle(
     IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() }
 }
 
-fn changes(wanted: &AlterConfigsResource) -> Result<Vec<ConfigChange>, CommandError> {
+fn changes(
+    context: &RequestContext,
+    wanted: &AlterConfigsResource,
+) -> Result<Vec<ConfigChange>, CommandError> {
     let change = |config: &chronik_wire::messages::incremental_alter_configs_request::AlterableConfig| {
         let operation = AlterOp::from_code(config.config_operation).ok_or_else(|| {
             let message = format!("Unknown operation {} on {}", config.config_operation, &*config.name);
@@ -62,5 +65,10 @@ fn changes(wanted: &AlterConfigsResource) -> Result<Vec<ConfigChange>, CommandEr
         })?;
         Ok((config.name.clone(), operation, config.value.clone()))
     };
-    wanted.configs.iter().map(change).collect()
+    let changes: Vec<ConfigChange> =
+        wanted.configs.iter().map(change).collect::<Result<_, CommandError>>()?;
+    let set = changes.iter().filter(|(_, operation, _)| *operation != AlterOp::Delete);
+    let set = set.map(|(key, _, value)| (&**key, value.as_deref()));
+    authorize_dead_letters(context, wanted.resource_type, &wanted.resource_name, set)?;
+    Ok(changes)
 }

@@ -21,7 +21,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_config::TopicCreation;
-use chronik_runtime::peers::Purpose;
 use chronik_runtime::suspects::Address;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_state::acl::CLUSTER_NAME;
@@ -42,6 +41,7 @@ use super::topics::listed;
 use crate::cluster::Cluster;
 use crate::context::RequestContext;
 use crate::coordinator_topic::CoordinatorTopic;
+use crate::forward;
 use crate::recently_fenced::serves_at;
 use crate::reply::Reply;
 
@@ -170,14 +170,14 @@ fn by_id_or_name(mut wanted: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTo
 }
 
 /// Returns the settings for an auto-created topic. Coordinator topics have their own
-/// (`DefaultAutoTopicCreationManager.creatableTopic`). `__share_group_state` is created by its coordinators only, and
-/// `__remote_log_metadata` with the first tiered topic: with the default retention it would forget remote segments.
+/// (`DefaultAutoTopicCreationManager.creatableTopic`). The other internal topics are created only by the part of the
+/// broker that uses them.
 fn to_create(context: &RequestContext, name: &str) -> Option<CreatableTopic> {
-    match (CoordinatorTopic::named(name), name) {
-        (Some(topic), _) => Some(context.coordinators().topics.wanted(topic)),
-        (None, "__share_group_state" | chronik_tier::METADATA_TOPIC) => None,
-        (None, name) => Some(plain(name, &context.cluster().config.load().topics)),
+    if let Some(topic) = CoordinatorTopic::named(name) {
+        return Some(context.coordinators().topics.wanted(topic));
     }
+    let cluster = context.cluster();
+    cluster.internal_topic(name).is_none().then(|| plain(name, &cluster.config.load().topics))
 }
 
 /// Uses this broker's defaults where they are set, and otherwise -1 for the controller's, as Kafka does.
@@ -203,7 +203,7 @@ async fn create_missing(context: &RequestContext, wanted: &[MetadataRequestTopic
     }
     let timeout_ms = CREATION_TIMEOUT.as_millis() as i32;
     let request = CreateTopicsRequest { topics, timeout_ms, ..Default::default() };
-    let answer = match cluster.ask_controller(Purpose::Forwarding, CREATION_TIMEOUT, request).await {
+    let answer = match forward::create_topics(context, request).await {
         Ok(answer) => answer,
         Err(code) => return tracing::debug!(%code, "topics were not created automatically"),
     };

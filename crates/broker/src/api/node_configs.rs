@@ -5,14 +5,18 @@
 //! cluster-wide change is validated by the node that receives it. A change to another broker's listeners, TLS or SASL
 //! is rejected as long as it could be sent to that broker instead. Switching a topic's
 //! tiering off is checked here too ([`super::tiering_off`]).
+//!
+//! A broker reports its cordons to the controller by heartbeat, and answers a change of them only after that.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_config::{
     AlterOp, Altered, ConfigError, Finding, Layers, Occasion, Resource, Scope, Severity, alter, check_change,
     check_supported, find,
 };
+use chronik_runtime::wait::WaitOrDeadline;
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_state::cluster::{CommandError, ConfigResource, ResourceKind};
 use chronik_types::acl::{Operation, ResourceType};
@@ -28,10 +32,14 @@ use super::topics::outcome;
 use crate::cluster::Cluster;
 use crate::context::RequestContext;
 use crate::forward;
+use crate::replicas::Replicas;
 use crate::replicas::settings::with_layers;
 use crate::reply::{Reply, Started, parked};
 
 type Overrides = BTreeMap<String, String>;
+
+const CORDONS: &str = "cordoned.log.dirs";
+const CORDON_WAIT: Duration = Duration::from_secs(5);
 
 /// The requested change to one resource.
 struct Change {
@@ -105,6 +113,7 @@ macro_rules! validate_and_pass_on {
                 refused.push((at, answer));
             }
             let header = $context.header.clone();
+            let replicas = Arc::clone($context.replicas());
             let started = if $request.resources.is_empty() {
                 Started::from(Response::$api(Default::default()))
             } else if $context.client.peer.listener == Listener::Controller {
@@ -125,6 +134,7 @@ macro_rules! validate_and_pass_on {
                 },
                 other => return other,
             };
+            await_cordons(&replicas).await;
             let mut decided = std::mem::take(&mut response.responses).into_iter();
             for (at, answer) in refused {
                 response.responses.extend(decided.by_ref().take(at.saturating_sub(response.responses.len())));
@@ -159,6 +169,20 @@ pub(crate) fn start(context: RequestContext, request: Request) -> Started {
             |key: &AlterableConfig| key.config_operation
         ),
         other => context.start(other),
+    }
+}
+
+/// Waits until the controller has this broker's cordons, or for at most [`CORDON_WAIT`].
+async fn await_cordons(replicas: &Replicas) {
+    let cluster = &replicas.cluster;
+    let deadline = &mut cluster.env.sleep(CORDON_WAIT);
+    loop {
+        let loaded = cluster.images.next();
+        if replicas.unreported_cordons(&cluster.image()).is_none()
+            || (WaitOrDeadline { wait: &loaded, deadline }).await != ErrorCode::None
+        {
+            return;
+        }
     }
 }
 
@@ -213,6 +237,9 @@ fn validate(cluster: &Cluster, listener: Listener, change: &Change) -> Result<()
     let named = change.operations.iter().map(|(key, ..)| &**key);
     let concerns_listeners =
         named.chain(before.keys().map(String::as_str).filter(|_| change.replaces)).any(is_of_listeners);
+    if change.operations.iter().any(|(key, ..)| &**key == CORDONS) {
+        check_cordons(cluster, &before, &apply(resource, &before, change).map_err(refused)?)?;
+    }
     if resource == Resource::Broker && name != cluster.node_id().to_string() {
         let broker = name.parse().ok().and_then(|id| image.state.broker(NodeId(id)));
         // A fenced broker may be altered through a controller listener, so that settings that keep it from starting can
@@ -249,6 +276,26 @@ fn validate(cluster: &Cluster, listener: Listener, change: &Change) -> Result<()
         check_supported(resource, pairs().filter(|(key, _)| !before.contains_key(*key))).map_err(refused)?;
         Err(invalid(message))
     })
+}
+
+/// Refuses new cordons where they cannot be checked or would have no effect. Lifting them is always possible, also for a
+/// broker that is down.
+fn check_cordons(cluster: &Cluster, before: &Overrides, after: &Overrides) -> Result<(), CommandError> {
+    fn entries(overrides: &Overrides) -> Vec<&str> {
+        let value = overrides.get(CORDONS).map_or("", String::as_str);
+        value.split(',').map(str::trim).filter(|entry| !entry.is_empty()).collect()
+    }
+    let before = entries(before);
+    let reason = if before == ["*"] || entries(after).iter().all(|entry| before.contains(entry)) {
+        return Ok(());
+    } else if !cluster.image().state.metadata_version().has_cordoned_directories() {
+        "Cordons need metadata.version 4.3 or later: raise it with `chronik cluster features --upgrade`."
+    } else if !cluster.options.is_broker {
+        "A controller can only lift cordons, since it does not know a broker's log.dirs. Send the request to the broker."
+    } else {
+        return Ok(());
+    };
+    Err(CommandError::new(ErrorCode::InvalidConfig, reason))
 }
 
 /// The overrides after the change.

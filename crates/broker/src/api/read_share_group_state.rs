@@ -20,12 +20,12 @@ async fn handle(context: RequestContext, request: ReadShareGroupStateRequest) ->
 }
 
 fn fill(stored: StoredState, result: PartitionResult) -> PartitionResult {
-    let StoredState { state_epoch, start_offset, batches } = stored;
+    let StoredState { state_epoch, start_offset, batches, log_epoch } = stored;
     let batches = batches.into_iter().map(|batch| read_share_group_state_response::StateBatch {
         first_offset: batch.first,
         last_offset: batch.last,
         delivery_state: batch.state as i8,
         delivery_count: batch.delivery_count,
     });
-    PartitionResult { state_epoch, start_offset, state_batches: batches.collect(), ..result }
+    PartitionResult { state_epoch, start_offset, state_batches: batches.collect(), log_epoch, ..result }
 }

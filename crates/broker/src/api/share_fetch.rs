@@ -95,7 +95,9 @@ fn begin(
         INITIAL_EPOCH if batches.clone().next().is_some() => {
             return Err(invalid("A request that opens a share session cannot acknowledge records."));
         }
-        INITIAL_EPOCH => sessions.open(sender, context.client.number, config.shares.sessions_max),
+        INITIAL_EPOCH => {
+            sessions.open(sender, context.client.number, &context.principal.name, config.shares.sessions_max)
+        }
         epoch => sessions.resume(&sender, epoch),
     };
     let session = session.map_err(refusal)?;

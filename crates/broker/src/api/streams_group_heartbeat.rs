@@ -8,11 +8,9 @@
 //! is added to the status `MISSING_INTERNAL_TOPICS`, and the next heartbeat tries again.
 
 use std::collections::BTreeSet;
-use std::pin::pin;
 use std::time::Duration;
 
 use chronik_coordinator::group::{GroupError, StreamsHeartbeatReply, StreamsStatus, summarize};
-use chronik_runtime::peers::Purpose;
 use chronik_state::cluster::{META_TOPIC, PARTITIONS_MAX, check_topic_name, is_internal_topic};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Name};
@@ -21,11 +19,11 @@ use chronik_wire::messages::streams_group_heartbeat_request::Topology;
 use chronik_wire::messages::{
     CreateTopicsRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
 };
-use futures_util::future::{Either, select};
 
 use super::groups::{ask, from_member};
 use crate::context::RequestContext;
 use crate::coordinators::groups;
+use crate::forward;
 
 /// How long a heartbeat waits for the controller. It is well below any session timeout.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -102,13 +100,12 @@ async fn create(context: &RequestContext, mut topics: Vec<CreatableTopic>) -> Re
     if !forbidden.is_empty() {
         return Err(format!("Unauthorized to CREATE on topics {forbidden}"));
     }
-    let cluster = context.cluster();
     let timeout_ms = CREATION_TIMEOUT.as_millis() as i32;
     let request = CreateTopicsRequest { topics, timeout_ms, ..Default::default() };
-    let asked = pin!(cluster.ask_controller(Purpose::Forwarding, CREATION_TIMEOUT, request));
-    let Either::Left((answer, _)) = select(asked, cluster.env.sleep(CREATION_TIMEOUT)).await else {
+    let answer = forward::create_topics(context, request).await;
+    if answer.as_ref().is_err_and(|code| *code == ErrorCode::RequestTimedOut) {
         return Ok(());
-    };
+    }
     let mut failed = Vec::new();
     for topic in
         answer.map_err(|code| format!("Creation failed: no answer from the controller ({code})"))?.topics

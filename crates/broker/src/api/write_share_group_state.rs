@@ -39,5 +39,6 @@ fn call(data: &PartitionData) -> Option<Write> {
         start_offset: data.start_offset,
         delivery_complete_count: data.delivery_complete_count,
         batches: data.state_batches.iter().map(batch).collect::<Option<_>>()?,
+        log_epoch: data.log_epoch,
     })
 }

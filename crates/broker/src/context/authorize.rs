@@ -142,7 +142,11 @@ impl RequestContext {
     /// Errors: `TOPIC_AUTHORIZATION_FAILED`.
     pub(crate) fn authorize_creation(&self, name: &str) -> Result<(), ErrorCode> {
         let (operation, resource) = (Operation::Create, ResourceType::Topic);
-        if !self.may(operation, ResourceType::Cluster, CLUSTER_NAME) {
+        let is_guarded =
+            |rules| acl::is_guarded(rules, &self.image().state, Action { operation, resource, name });
+        let needs_own_acl = self.cluster().options.authorizer.as_ref().is_some_and(is_guarded)
+            && !self.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
+        if needs_own_acl || !self.may(operation, ResourceType::Cluster, CLUSTER_NAME) {
             return self.authorize(operation, resource, name);
         }
         self.audit_change(operation, || AuditedAction { operation: &operation, resource: &resource, name });

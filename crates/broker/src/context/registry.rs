@@ -12,7 +12,7 @@ use chronik_wire::messages::EnvelopeRequest;
 use chronik_wire::{ApiKey, RequestHeader};
 
 use super::RequestContext;
-use crate::registry::Requester;
+use crate::registry::{Compute, Requester};
 
 fn action(right: Right, topic: Option<&str>) -> (Operation, ResourceType, &str) {
     let operation = match right {
@@ -62,7 +62,9 @@ impl Requester for RequestContext {
         self.throttle.throttle_for(producer.throttle.duration().min(wait_max));
         Ok(())
     }
+}
 
+impl Compute for RequestContext {
     async fn compute<T: Send + 'static>(&self, work: impl FnOnce(&Meter<'_>) -> T + Send + 'static) -> T {
         RequestContext::compute(self, work).await
     }

@@ -24,13 +24,14 @@ use uuid::Uuid;
 use super::NodeOptions;
 use crate::replicas::found::{FoundLog, Unclaimed};
 use crate::replicas::moves::found::{FoundFuture, FoundFutures};
+use crate::replicas::moves::markers::Markers;
 use crate::start_error::StartError;
 use crate::storage::{self, Storage};
 
 /// With less free space than this, a start first removes the logs that are marked as deleted.
 const ROOM_BYTES_MIN: u64 = 1 << 30;
 
-type Scanned = (Vec<Dir>, (Unclaimed, FoundFutures), FoundMetadata);
+type Scanned = (Vec<Dir>, (Unclaimed, FoundFutures, Markers), FoundMetadata);
 
 /// What the checkpoints say about the metadata log.
 pub(super) struct FoundMetadata {
@@ -63,11 +64,13 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
     let mut metadata =
         FoundMetadata { clean: false, recovery_point: Offset::ZERO, broker_epoch: BrokerEpoch(-1) };
     let mut epochs = Vec::new();
+    let mut markers = Markers::default();
     for (at, opened) in storage.dirs.into_iter().enumerate() {
         let found = opened.log_dir.scan()?;
         if let Some(replayed) = &found.replayed {
             log_replay(opened.log_dir.path(), replayed);
         }
+        found.files.iter().for_each(|name| markers.add_file(at, name));
         let (mut unrecovered, mut entries) = (0, Vec::new());
         // A killed run still counts as lossless if its directory can prove that. A log that did lose records is
         // detected as damaged.
@@ -119,7 +122,7 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
     }
     epochs.truncate(broker_dirs);
     metadata.broker_epoch = last_epoch(&epochs);
-    Ok((dirs, (unclaimed, futures), metadata))
+    Ok((dirs, (unclaimed, futures, markers), metadata))
 }
 
 fn log_replay(dir: &Path, replayed: &Replayed) {

@@ -25,6 +25,9 @@ impl Node {
         self.metrics.partitions_leaderless.set(image.state.leaderless_count() as i64);
         self.measure_partitions();
         self.measure_unserved();
+        self.metrics
+            .replicas_stalled
+            .set(self.stalled_replicas().iter().map(|stall| stall.replicas as i64).sum());
         self.measure_usage();
         self.services.coordinators.measure_share_state();
         self.metrics.set_group_counts(self.services.coordinators.count_groups());

@@ -41,7 +41,6 @@ use chronik_runtime::topic_client::TopicClient;
 use chronik_security::Principal;
 use chronik_types::{NodeId, TopicPartition, uuid_from_text};
 use indexmap::IndexMap;
-use uuid::Uuid;
 
 use crate::change_feed;
 use crate::client::Peer;
@@ -69,6 +68,7 @@ use crate::replicas::found::Opened;
 use crate::replicas::moves::{self, Moves};
 use crate::replicas::outdated::OutdatedSettings;
 use crate::replicas::reconcile::Reconcile;
+use crate::replicas::replication::stalls::{self, Stall};
 use crate::replicas::replication::{self, Replication};
 use crate::replicas::unserved::Unserved;
 use crate::replicas::{QuorumLog, Replicas, damage, remote_reads};
@@ -155,7 +155,7 @@ impl Node {
         let partitions = Arc::new(Partitions::default());
         let cluster_id = storage.cluster_id.clone();
         let metadata_dir = storage.metadata_dir;
-        let (dirs, (unclaimed, futures), metadata) =
+        let (dirs, (unclaimed, futures, markers), metadata) =
             boot::scan(storage, options.config.log_dirs.len(), options.reserve_bytes)?;
         #[cfg(debug_assertions)]
         let metadata = metadata.with_planted_claim(env.planted_fault(), &dirs);
@@ -189,6 +189,7 @@ impl Node {
             dirs: Arc::clone(&dirs),
             unclaimed,
             futures,
+            markers,
             opened: Opened::default(),
             unopened: IndexMap::default(),
             unserved: Arc::clone(&unserved),
@@ -242,7 +243,7 @@ impl Node {
         let bytes_max =
             limits.network.queued_request_bytes_max.map_or(IN_FLIGHT_BYTES_MAX, |max| max as usize);
         let cluster = Arc::new(Cluster {
-            incarnation: Uuid::from_u128(env.random()),
+            incarnation: chronik_state::cluster::chronik_incarnation(env.random()),
             env,
             tasks,
             options: options.config,
@@ -292,11 +293,12 @@ impl Node {
             last_txn_offset_commit: Default::default(),
             share_state_outboxes: Outboxes::default(),
         });
+        let registry = Registry::new(&coordinators);
         let services = Arc::new(Services {
             liveness_probes: LivenessProbes::new(&cluster),
-            shares: Shares::new(&coordinators),
+            shares: Shares::new(&coordinators, registry.clone()),
             telemetry: Telemetry::new(&cluster, &metrics),
-            registry: Registry::new(&coordinators),
+            registry,
             tiering: Tiering::new(&coordinators),
             cluster,
             replicas,
@@ -458,6 +460,11 @@ impl Node {
     /// Returns the replicas that this broker should serve and cannot, sorted by name.
     pub fn unserved_replicas(&self) -> Vec<(TopicPartition, Unserved)> {
         self.services.replicas.unserved()
+    }
+
+    /// Returns the followers here that have not fetched for several seconds, grouped by fetcher.
+    pub fn stalled_replicas(&self) -> Vec<Stall> {
+        stalls::all(&self.services.replicas)
     }
 
     /// Whether [`Node::unserved_replicas`] may take long, so that it must not be called on a network thread.

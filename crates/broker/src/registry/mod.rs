@@ -43,7 +43,7 @@ const PARTITION: PartitionIndex = PartitionIndex(0);
 const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The client on whose behalf a request is decided.
-pub(crate) trait Requester: Access + Clone + Send + Sync + 'static {
+pub(crate) trait Requester: Access + Compute + Clone + Send + Sync + 'static {
     /// Wraps a forwarded request, together with the client's principal and address.
     fn envelope(&self, data: Bytes) -> EnvelopeRequest;
 
@@ -56,8 +56,11 @@ pub(crate) trait Requester: Access + Clone + Send + Sync + 'static {
     /// Charges records that are about to be written to the client's produce quota, and holds back its response for at
     /// most `wait_max`. Fails with the client's debt if that is longer already.
     fn charge_write(&self, bytes: usize, wait_max: Duration) -> Result<(), Duration>;
+}
 
-    /// Runs `work` on another thread, within the request's budget, and charges its time.
+/// Somebody for whom heavy work is done.
+pub(crate) trait Compute: Sync {
+    /// Runs `work` on another thread, within the budget that it has, and charges its time.
     fn compute<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Meter<'_>) -> T + Send + 'static,

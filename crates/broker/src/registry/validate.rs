@@ -16,7 +16,7 @@ use chronik_schema::{Allowance, Format, Schema};
 use chronik_types::ErrorCode;
 use smallvec::SmallVec;
 
-use super::{Registry, Requester};
+use super::{Compute, Registry};
 
 /// The most payload bytes of a request that are decoded on the connection's thread.
 pub(crate) const INLINE_BYTES_MAX: usize = 256 << 10;
@@ -183,7 +183,7 @@ impl Registry {
     /// retries, while the registry is unavailable; `REQUEST_TIMED_OUT` once the request's budget is spent.
     pub(crate) async fn validate(
         self: &Arc<Self>,
-        requester: &impl Requester,
+        requester: &impl Compute,
         produced: Produced,
     ) -> Result<(), BatchError> {
         let examine = async |snapshot: Arc<super::Snapshot>| {

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_log::{Folder, OnDamage, Open, Repairs};
+use chronik_replica::partition::{LogCheckpoint, Partition};
 use chronik_state::cluster::{LOST_DIRECTORY, Partition as Registered, Topic};
 use chronik_state::image::MetadataImage;
 use chronik_types::{NodeId, Offset, PartitionIndex, TopicId, TopicPartition};
@@ -53,7 +54,7 @@ pub(crate) fn log_repair(partition: &TopicPartition, repairs: &Repairs) {
 /// may be found again.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Starts tasks that close logs found to be damaged at runtime.
+/// Starts tasks that close logs found to be damaged or obstructed at runtime.
 pub(crate) fn watch(replicas: &Arc<Replicas>) {
     for at in 0..replicas.broker_dirs().count() {
         let here = Arc::clone(replicas);
@@ -89,14 +90,29 @@ impl Reconcile {
             partition = %partition.name, dir = %partition.dir().path.display(), offset = %at,
             "the log is damaged here: leadership moves away, and the log is copied again from the other replicas"
         );
+        let checkpoint = LogCheckpoint { recovery_point: checkpoint.recovery_point.min(at), ..checkpoint };
+        self.keep_closed(&partition, &checkpoint, OpenFailure::Damaged);
+    }
+
+    /// Closes the log of a partition whose folder cannot be used. Another replica takes over, if there is one.
+    pub(crate) fn close_obstructed(&mut self, name: &TopicPartition) {
+        let id = self.image.as_ref().and_then(|image| image.state.topic_id(&name.topic));
+        let Some(partition) = id.and_then(|id| self.partitions.get(id, name.partition)) else { return };
+        let Some(checkpoint) = partition.checkpoint() else { return };
+        self.dirs[partition.dir_index(&self.dirs)].needs_recovery();
+        self.keep_closed(&partition, &checkpoint, OpenFailure::Obstructed);
+    }
+
+    /// Closes a partition without syncing its log, and reports that.
+    fn keep_closed(&mut self, partition: &Partition, checkpoint: &LogCheckpoint, why: OpenFailure) {
+        let id = partition.topic_id;
+        let index = partition.name.partition;
+        let Some(image) = self.image.clone() else { return };
+        let Some(topic) = image.state.topic(id) else { return };
         let Some(dir) = self.close_partition(id, index) else { return };
-        let found = FoundLog {
-            recovery_point: checkpoint.recovery_point.min(at),
-            ..FoundLog::closed(dir, id, &checkpoint)
-        };
+        let found = FoundLog::closed(dir, id, checkpoint);
         self.dirs[dir].entries.lock().set(&partition.name, &found.checkpoint());
-        let unopened = Unopened { name: partition.name.clone(), found, why: OpenFailure::Damaged };
-        self.unopened.insert((id, index), unopened);
+        self.unopened.insert((id, index), Unopened { name: partition.name.clone(), found, why });
         self.note_closed(topic, index);
         self.report_assignment(&image, topic, index, None);
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use chronik_log::LogError;
 use chronik_replica::dirs::Dir;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
@@ -22,26 +23,34 @@ impl Reconcile {
     }
 
     /// Renames the directories of all logs queued for deletion, and removes them after their delay
-    /// (`LogManager.asyncDelete`). If the node stops first, its next start removes them. Logs that cannot be renamed on a
-    /// full disk stay queued.
+    /// (`LogManager.asyncDelete`). If the node stops first, its next start removes them. Logs that cannot leave the
+    /// journal on a full disk are removed all the same, to make room, and stay queued so that their names are not reused.
     pub(super) fn start_deletions(&mut self) {
         for ((at, delay_ms), names) in std::mem::take(&mut self.pending_deletions) {
             let dir = &self.dirs[at];
             for name in &names {
                 dir.entries.lock().remove(name);
             }
-            let unique = names.iter().map(|name| (name.clone(), Uuid::from_u128(self.env.random())));
-            match dir.log_dir.mark_all_deleted(unique) {
+            let unique = || names.iter().map(|name| (name.clone(), Uuid::from_u128(self.env.random())));
+            let mut marked = dir.log_dir.mark_all_deleted(unique());
+            let is_full = marked.as_ref().is_err_and(LogError::is_disk_full);
+            if let Err(error) = &marked
+                && is_full
+            {
+                dir.data.failed(error);
+                marked = dir.log_dir.mark_all_deleted_without_room(unique());
+            }
+            match marked {
                 Ok(paths) if paths.is_empty() => {}
                 Ok(paths) => self.remove_later(delay_ms, at, paths),
                 Err(error) => {
                     dir.has_unknown_folders.store(true, Ordering::Relaxed);
                     dir.data.failed(&error);
-                    if error.is_disk_full() {
-                        dir.awaits_room.store(true, Ordering::Release);
-                        self.pending_deletions.insert((at, delay_ms), names);
-                    }
                 }
+            }
+            if is_full {
+                dir.awaits_room.store(true, Ordering::Release);
+                self.pending_deletions.insert((at, delay_ms), names);
             }
         }
     }
@@ -76,6 +85,9 @@ impl Reconcile {
 
 /// Removes a folder or a file that is marked as deleted. Blocks.
 pub(super) fn remove(dir: &Dir, path: &Path) {
+    if dir.data.is_full() {
+        dir.log_dir.empty_segments(path);
+    }
     if let Err(error) = dir.log_dir.remove(path) {
         tracing::warn!(path = %path.display(), %error, "files of a deleted log were not removed");
     }

@@ -75,6 +75,8 @@ pub(crate) struct Unopened {
 pub(crate) enum OpenFailure {
     /// The log is corrupt, or its directory has failed.
     Offline,
+    /// The log's folder cannot be created or used, although its directory works.
+    Obstructed,
     /// The disk is full, or the process has no file descriptors or memory left. Opening is retried.
     NoRoom,
     /// The log has lost durable records, and must be refetched from other replicas (`damage.rs`).
@@ -103,11 +105,13 @@ pub(crate) struct ToOpen {
 
 /// Opens logs of one directory. Also returns the files that they no longer need. Blocks for the duration of their
 /// recovery.
-pub(crate) fn open_logs(dir: &Dir, logs: Vec<ToOpen>) -> (Vec<(LogKey, OpenResult)>, Vec<PathBuf>) {
+pub(crate) fn open_logs(dir: &Dir, mut logs: Vec<ToOpen>) -> (Vec<(LogKey, OpenResult)>, Vec<PathBuf>) {
     let key = |log: &ToOpen| (log.open.topic_id, log.name.partition);
     if dir.data.is_offline() {
         return (logs.iter().map(|log| (key(log), Err(OpenFailure::Offline))).collect(), Vec::new());
     }
+    // `open_log` reports those whose journal entries are not written yet.
+    logs.retain(|log| dir.log_dir.check_replayed(&log.name).is_ok());
     let whole = (logs.len() > SINGLY_MAX).then(|| dir.log_dir.whole()).flatten();
     let wanted = logs.iter().map(|log| (&log.open, &log.folder)).collect();
     let results = Log::open_together(dir.log_dir.files(), wanted, whole.as_deref());
@@ -130,7 +134,8 @@ pub(crate) fn open_log(
     if dir.data.is_offline() {
         return Err(OpenFailure::Offline);
     }
-    let opened = Log::open_in(dir.log_dir.files(), &open, folder);
+    let opened =
+        dir.log_dir.check_replayed(name).and_then(|()| Log::open_in(dir.log_dir.files(), &open, folder));
     finish_open(name, dir, open, opened)
 }
 
@@ -172,7 +177,13 @@ fn finish_open(
         }
         Err(error) => {
             dir.data.failed(&error);
-            Err(if error.is_disk_full() { OpenFailure::NoRoom } else { OpenFailure::Offline })
+            Err(if error.is_disk_full() {
+                OpenFailure::NoRoom
+            } else if error.is_obstruction() && !dir.data.is_offline() {
+                OpenFailure::Obstructed
+            } else {
+                OpenFailure::Offline
+            })
         }
     }
 }

@@ -35,6 +35,7 @@ use chronik_state::image::MetadataImage;
 use chronik_tier::Remote;
 use chronik_tier::reader::Readers;
 use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
+use uuid::Uuid;
 
 use crate::cluster::Cluster;
 use found::{Opened, open_logs};
@@ -82,6 +83,17 @@ impl Replicas {
         self.dirs.iter().take(self.cluster.options.log_dirs.len())
     }
 
+    /// Returns the ids of the cordoned directories, or `None` if the controller has them or cannot store them.
+    pub(crate) fn unreported_cordons(&self, image: &MetadataImage) -> Option<Vec<Uuid>> {
+        let config = self.cluster.config.load();
+        let cordoned = self.broker_dirs().filter(|dir| config.log_dirs.is_cordoned(&dir.data.path));
+        let cordoned: Vec<Uuid> = cordoned.map(|dir| dir.data.id).collect();
+        let known =
+            image.state.broker(self.cluster.node_id())?.cordoned_log_dirs.as_deref().unwrap_or_default();
+        let is_known = known.len() == cordoned.len() && known.iter().all(|id| cordoned.contains(id));
+        (!is_known && image.state.metadata_version().has_cordoned_directories()).then_some(cordoned)
+    }
+
     /// Opens this broker's partitions, once the image includes its registration. Log recovery may take long, so it runs
     /// in the background while the quorum keeps running.
     pub(crate) async fn begin_partitions(&self) {
@@ -115,7 +127,8 @@ impl Replicas {
         self.reconcile.lock().report_directories();
     }
 
-    /// Closes the logs in which reads found damage, so that they are refetched from other replicas.
+    /// Closes the logs in which reads found damage, so that they are refetched from other replicas, and those that are
+    /// obstructed.
     pub(crate) fn close_damaged(&self) {
         for dir in self.dirs.iter() {
             let damaged = dir.data.take_damaged();
@@ -128,11 +141,19 @@ impl Replicas {
             for (key, offset) in damaged {
                 self.reconcile.lock().close_damaged(key, offset);
             }
+            for name in dir.data.take_obstructed() {
+                self.reconcile.lock().close_obstructed(&name);
+            }
         }
     }
 
     /// Retries opening the logs that failed because the disk was full.
     pub(crate) fn reopen_partitions(&self) {
+        for dir in self.dirs.iter().filter(|dir| !dir.data.is_offline()) {
+            if let Err(error) = dir.log_dir.retry_replay() {
+                dir.data.failed(&error);
+            }
+        }
         let waiting = self.reconcile.lock().waiting_for_space();
         // Lock once per log, so that other users of the lock wait for at most one.
         for key in waiting {

@@ -6,14 +6,16 @@
 //!   while another replica leads. Otherwise it would hand out used offsets again, or become the leader and truncate the
 //!   others.
 
+use chronik_replica::partition::Partition;
 use chronik_replica::settings::Settings;
-use chronik_state::cluster::{Partition as Registered, RESERVED_DIRECTORIES, Topic};
+use chronik_state::cluster::{LOST_DIRECTORY, Partition as Registered, RESERVED_DIRECTORIES, Topic};
 use chronik_state::image::MetadataImage;
 use chronik_types::{PartitionIndex, TopicPartition, uuid_to_text};
 use uuid::Uuid;
 
 use super::found::{FoundLog, OpenFailure, Unopened};
 use super::reconcile::Reconcile;
+use super::replication::Key;
 
 impl Reconcile {
     /// Whether the topic is tiered, and this broker has no object store.
@@ -62,16 +64,41 @@ impl Reconcile {
         Some(FoundLog::closed(at, topic.id, &checkpoint))
     }
 
-    /// Returns the directory id that the controller has for this replica, if the broker has no such directory.
-    pub(super) fn missing_directory(&self, registered: &Registered) -> Option<Uuid> {
-        let assigned = registered.directory(self.node).filter(|id| *id >= RESERVED_DIRECTORIES)?;
-        self.dirs[..self.load.len()].iter().all(|dir| dir.data.id != assigned).then_some(assigned)
+    /// For a replica whose log was not found: the directory that should have it, if the broker has no such directory.
+    /// That is the one that the controller has for it, or one that it has moved to since.
+    pub(super) fn missing_directory(&self, key: Key, registered: &Registered) -> Option<Uuid> {
+        let assigned = registered.directory(self.node).filter(|id| *id >= RESERVED_DIRECTORIES);
+        let moved_to = self.markers.of(key).iter().map(|marker| marker.to);
+        assigned.into_iter().chain(moved_to).find(|id| !self.has_directory(*id))
+    }
+
+    pub(super) fn has_directory(&self, id: Uuid) -> bool {
+        self.dirs[..self.load.len()].iter().any(|dir| dir.data.id == id)
+    }
+
+    /// Removes the markers of a log's moves once the controller has its directory, or knows that it is not here.
+    pub(super) fn remove_markers_if_known(
+        &mut self,
+        key: Key,
+        registered: &Registered,
+        here: Option<&Partition>,
+    ) {
+        if self.markers.of(key).is_empty() || self.moves.get(key).is_some() {
+            return;
+        }
+        let is_known = registered.directory(self.node).is_some_and(|known| match here {
+            Some(partition) => known == partition.dir().id,
+            None => known == LOST_DIRECTORY || known >= RESERVED_DIRECTORIES && !self.has_directory(known),
+        });
+        if is_known {
+            self.markers.remove(&self.dirs, key);
+        }
     }
 
     /// Whether an empty log may be created for a replica whose log was not found.
     pub(super) fn may_create(&mut self, topic: &Topic, index: PartitionIndex, settings: &Settings) -> bool {
         let Some(registered) = topic.partition(index) else { return false };
-        let Some(missing) = self.missing_directory(registered) else { return true };
+        let Some(missing) = self.missing_directory((topic.id, index), registered) else { return true };
         #[cfg(debug_assertions)]
         if self.env.planted_fault() == Some(chronik_runtime::PlantedFault::RecreateMissingLogs) {
             return true;

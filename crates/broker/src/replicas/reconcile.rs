@@ -39,6 +39,7 @@ use super::damage::trusts_damage;
 use super::found::{FoundLog, OpenFailure, Opened, ToOpen, Unclaimed, Unopened, open_log};
 use super::moves::Moves;
 use super::moves::found::FoundFutures;
+use super::moves::markers::Markers;
 use super::outdated::OutdatedSettings;
 use super::replication::Replication;
 use super::unserved::UnservedReplicas;
@@ -66,6 +67,7 @@ pub(crate) struct Reconcile {
     pub(crate) dirs: Arc<Vec<Dir>>,
     pub(crate) unclaimed: Unclaimed,
     pub(crate) futures: FoundFutures,
+    pub(crate) markers: Markers,
     pub(crate) opened: Opened,
     /// Logs that could not be opened or are kept closed, each with the reason. Their partitions stay offline until the
     /// cause is gone or the node restarts. An empty log in their place would make followers truncate theirs.
@@ -188,6 +190,9 @@ impl Reconcile {
         for key in self.opened.keys().filter(is_gone).collect::<Vec<_>>() {
             self.opened.remove(&key);
         }
+        for key in self.markers.keys().into_iter().filter(|(id, _)| image.state.topic(*id).is_none()) {
+            self.markers.remove(&self.dirs, key);
+        }
         self.sort_out_futures(&image);
         self.is_beginning = true;
         for topic in image.state.topics() {
@@ -265,7 +270,9 @@ impl Reconcile {
         self.check_tiered(image, topic, index);
         let existing = self.partitions.get(topic.id, index);
         self.reopen_damaged(image, topic, index);
+        self.remove_markers_if_known((topic.id, index), registered, existing.as_deref());
         let partition = existing.or_else(|| self.open(image, topic, index));
+        self.remove_markers_if_known((topic.id, index), registered, partition.as_deref());
         self.report_assignment(image, topic, index, partition.as_deref());
         let Some(partition) = partition else { return self.note_closed(topic, index) };
         if registered.leader == self.node {
@@ -350,7 +357,8 @@ impl Reconcile {
                     dir.unrecovered.fetch_add(1, Ordering::AcqRel);
                 }
                 // A damaged log may have no files left at all.
-                let is_kept = matches!(why, OpenFailure::Damaged | OpenFailure::NoRoom);
+                let is_kept =
+                    matches!(why, OpenFailure::Damaged | OpenFailure::NoRoom | OpenFailure::Obstructed);
                 let claimed = claimed.or_else(|| is_kept.then(|| FoundLog::nothing(at)));
                 if let Some(found) = claimed {
                     dir.awaits_room.fetch_or(why == OpenFailure::NoRoom, Ordering::AcqRel);
@@ -485,12 +493,13 @@ impl Reconcile {
                 UNAVAILABLE_DIRECTORY
             }
             (None, Some(_)) if others => UNAVAILABLE_DIRECTORY,
-            (None, None)
-                if self.missing_directory(registered).is_some() && self.is_led_elsewhere(registered) =>
-            {
-                LOST_DIRECTORY
-            }
-            _ => return,
+            (None, None) => match self.missing_directory((topic.id, index), registered) {
+                Some(_) if self.is_led_elsewhere(registered) => LOST_DIRECTORY,
+                // The controller may not know yet that the log has moved there.
+                Some(missing) => missing,
+                None => return,
+            },
+            (None, Some(_)) => return,
         };
         let differs = registered.directory(self.node).is_some_and(|known| known != directory);
         if differs && image.state.metadata_version().has_directories() {
@@ -589,6 +598,7 @@ impl Reconcile {
             self.dirs[found.dir].recovered();
         }
         self.discard_futures((id, index));
+        self.markers.remove(&self.dirs, (id, index));
         let open = self.partitions.get(id, index).zip(self.close_partition(id, index));
         self.dirs.iter().for_each(|dir| dir.data.bounds.forget(id, index));
         let Some((partition, at)) = open else { return };

@@ -25,6 +25,8 @@ pub enum Unserved {
     DirectoryMissing,
     /// The disk is too full to recover the log.
     DiskFull,
+    /// The log's folder cannot be created or used.
+    Obstructed,
     /// The log has lost records, and waits to be copied again.
     Damaged,
     /// The only replica has a batch that cannot be read, at or after this offset.
@@ -44,6 +46,7 @@ impl Unserved {
             Unserved::DirectoryFailed => "directory_failed",
             Unserved::DirectoryMissing => "directory_missing",
             Unserved::DiskFull => "disk_full",
+            Unserved::Obstructed => "obstructed",
             Unserved::Damaged => "damaged",
             Unserved::Unreadable(_) => "unreadable",
             Unserved::Tiered => "tiered",
@@ -62,6 +65,9 @@ impl Unserved {
                 "the log directory is missing; mount its disk or correct log.dirs, then restart the node"
             }
             Unserved::DiskFull => "the disk is too full to open the log; free disk space",
+            Unserved::Obstructed => {
+                "the log's folder cannot be used; remove what has its name or correct its permissions, then restart the node"
+            }
             Unserved::Damaged => {
                 "the log is damaged and waits for another replica; start the brokers that are down"
             }
@@ -100,10 +106,15 @@ impl Reconcile {
                 OpenFailure::Tiered => Unserved::Tiered,
                 _ if self.dirs[unopened.found.dir].data.is_offline() => Unserved::DirectoryFailed,
                 OpenFailure::NoRoom => Unserved::DiskFull,
+                OpenFailure::Obstructed => Unserved::Obstructed,
                 OpenFailure::Damaged => Unserved::Damaged,
                 OpenFailure::Offline => Unserved::Unopened,
             },
-            None if topic.partition(index).and_then(|one| self.missing_directory(one)).is_some() => {
+            None if topic
+                .partition(index)
+                .and_then(|one| self.missing_directory((topic.id, index), one))
+                .is_some() =>
+            {
                 Unserved::DirectoryMissing
             }
             None if self.dirs.iter().any(|dir| dir.data.is_offline()) => Unserved::DirectoryFailed,

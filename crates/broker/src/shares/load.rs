@@ -3,17 +3,21 @@
 //! Reading the state stores this leader's epoch, which fences the writes of the former leader. If no start offset is
 //! stored yet, `share.auto.offset.reset` chooses one, and that is durable before the first record is delivered.
 //!
+//! After an unclean election the state may refer to records that this log lacks, and whose offsets it gives to others.
+//! The state then goes back to where the logs diverge, as a consumer's position does (KIP-320).
+//!
 //! A coordinator that is away is waited for, and fetches come back empty meanwhile: Java's consumer treats a
 //! coordinator's error codes in a partition of a ShareFetch response as fatal.
 
 use std::time::Duration;
 
 use chronik_config::OffsetReset;
-use chronik_coordinator::share_state::{Read, StoredState};
+use chronik_coordinator::share_state::{Initialize, Read, StoredState};
 use chronik_log::TimestampQuery;
 use chronik_replica::share::{Refusal, SharePartition, StateChange};
 use chronik_runtime::heavy::Owner;
 use chronik_tier::reader::Client;
+use chronik_types::share::DeliveryState;
 use chronik_types::{ErrorCode, Millis, Offset};
 
 use super::queue::{Closure, Queue};
@@ -72,7 +76,7 @@ impl Queue {
             let before =
                 self.look(|state| state.machine.as_ref().map_or(0, SharePartition::durable_progress));
             match self.read_state().await {
-                Ok(StoredState { state_epoch, start_offset, batches }) => {
+                Ok(StoredState { state_epoch, start_offset, batches, .. }) => {
                     // A group that was deleted and created again may have the same state epoch.
                     let is_own =
                         |machine: &SharePartition| machine.could_have_stored(start_offset, &batches, before);
@@ -101,7 +105,7 @@ impl Queue {
     async fn read_or_initialize(&self, chosen: &mut Option<Offset>) -> Result<StoredState, ErrorCode> {
         let stored = self.read_state().await?;
         if stored.start_offset >= Offset::ZERO {
-            return Ok(stored);
+            return self.undo_divergence(stored).await;
         }
         let start_offset = match *chosen {
             Some(offset) => offset,
@@ -110,6 +114,32 @@ impl Queue {
         let change = StateChange { start_offset, delivery_complete_count: 0, batches: Vec::new() };
         self.submit(None, (stored.state_epoch, change)).await?;
         Ok(StoredState { start_offset, ..stored })
+    }
+
+    /// Removes from the stored state what it says about records that this log does not have.
+    async fn undo_divergence(&self, stored: StoredState) -> Result<StoredState, ErrorCode> {
+        self.source.check_leads(self.epoch())?;
+        let end = self.source.with_log(|log, _| log.end_offset_for_epoch(stored.log_epoch)).flatten();
+        let Some(kept) = end.and_then(|end| stored.truncated(end.end_offset)) else { return Ok(stored) };
+        tracing::warn!(
+            group = &*self.key.group, partition = %self.source.name, from = %stored.start_offset, to = %kept.start_offset,
+            "the log has lost records that the share group had received: the records at their offsets are delivered"
+        );
+        // Only a new state epoch can move the start back. If the write after it is lost, records are delivered twice.
+        let state_epoch = stored.state_epoch.saturating_add(1);
+        let start_offset = kept.start_offset;
+        self.coordinators
+            .ask_share_state(None, self.key.clone(), Initialize { state_epoch, start_offset })
+            .await?;
+        let finished = kept
+            .batches
+            .iter()
+            .filter(|batch| matches!(batch.state, DeliveryState::Acknowledged | DeliveryState::Archived));
+        let finished: i64 = finished.map(|batch| batch.last.0 - batch.first.0 + 1).sum();
+        let delivery_complete_count = i32::try_from(finished).unwrap_or(i32::MAX);
+        let change = StateChange { start_offset, delivery_complete_count, batches: kept.batches.clone() };
+        self.submit(None, (state_epoch, change)).await?;
+        Ok(StoredState { state_epoch, ..kept })
     }
 
     async fn choose_start(&self) -> Result<Offset, ErrorCode> {

@@ -29,6 +29,7 @@ use parking_lot::Mutex;
 
 use crate::cluster::Cluster;
 use crate::coordinators::Coordinators;
+use crate::registry::Registry;
 use crate::unsent::{Unread, Unsent};
 use dead_letters::DeadLetters;
 use queue::Queue;
@@ -75,13 +76,13 @@ pub(crate) fn rules(cluster: &Cluster, group: &str) -> Rules {
 }
 
 impl Shares {
-    pub(crate) fn new(coordinators: &Arc<Coordinators>) -> Arc<Shares> {
+    pub(crate) fn new(coordinators: &Arc<Coordinators>, registry: Option<Arc<Registry>>) -> Arc<Shares> {
         Arc::new(Shares {
             coordinators: Arc::clone(coordinators),
             sessions: Sessions::default(),
             queues: Mutex::default(),
             buffers: Unsent::default().connection(),
-            dead_letters: DeadLetters::new(&coordinators.replicas),
+            dead_letters: DeadLetters::new(&coordinators.replicas, registry),
         })
     }
 

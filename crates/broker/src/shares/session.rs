@@ -1,7 +1,10 @@
 //! Share sessions (KIP-932): the partitions that a member fetches from this broker, and the epoch of its next request.
 //!
 //! A member has one session. It ends with the final epoch or with the connection that opened it, and the member's
-//! records are then released. A session that the member replaces releases nothing. Sessions are never evicted.
+//! records are then released. A session that the member replaces releases nothing.
+//!
+//! One principal may use all sessions while nobody else needs any. Once they are used up, a principal that has fewer
+//! takes them from the one that has the most. The same holds for the partitions in all sessions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use chronik_replica::share::Refusal;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, Name};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::inbox::Inbox;
 use super::queue::Queue;
@@ -47,6 +50,9 @@ struct Registry {
 pub(crate) struct Session {
     pub(super) number: u64,
     connection: u64,
+    principal: Name,
+    /// The number of its partitions.
+    size: AtomicUsize,
     pub(crate) group: Name,
     pub(crate) member: Name,
     pub(crate) inbox: Arc<Inbox>,
@@ -72,6 +78,19 @@ impl Registry {
     fn of_connection(&self, connection: u64) -> impl Iterator<Item = &Arc<Session>> {
         self.by_connection.range((connection, 0)..=(connection, u64::MAX)).map(|(_, session)| session)
     }
+
+    /// Returns the session to close so that `needy` gets room: the largest, and then the newest, of the principal that
+    /// has the most by `weight`. `None` if that would leave it with less than `needy`.
+    fn victim(&self, needy: &str, weight: impl Fn(&Session) -> usize) -> Option<Arc<Session>> {
+        let mut totals: BTreeMap<&str, usize> = BTreeMap::new();
+        for session in self.by_member.values() {
+            *totals.entry(&session.principal).or_default() += weight(session);
+        }
+        let own = totals.get(needy).copied().unwrap_or(0);
+        let (richest, total) = totals.into_iter().max_by_key(|(_, total)| *total)?;
+        let sessions = self.by_member.values().filter(|session| *session.principal == *richest);
+        sessions.max_by_key(|session| (weight(session), session.number)).filter(|_| total > own + 1).cloned()
+    }
 }
 
 impl Sessions {
@@ -82,6 +101,7 @@ impl Sessions {
         &self,
         (group, member): (Name, Name),
         connection: u64,
+        principal: &Name,
         sessions_max: usize,
     ) -> Result<Arc<Session>, ErrorCode> {
         let key = (group.clone(), member.clone());
@@ -90,8 +110,15 @@ impl Sessions {
             self.end(&former, false);
         }
         let mut registry = self.registry.lock();
+        let is_connection_full = registry.of_connection(connection).count() >= CONNECTION_SESSIONS_MAX;
+        if !is_connection_full
+            && registry.by_member.len() >= sessions_max
+            && let Some(victim) = registry.victim(principal, |_| 1)
+        {
+            MutexGuard::unlocked(&mut registry, || self.close(&victim));
+        }
         if registry.by_member.len() >= sessions_max
-            || registry.of_connection(connection).count() >= CONNECTION_SESSIONS_MAX
+            || is_connection_full
             // Another connection has opened one for the member meanwhile.
             || registry.by_member.contains_key(&key)
         {
@@ -99,7 +126,16 @@ impl Sessions {
         }
         registry.opened += 1;
         let (number, state) = (registry.opened, Mutex::new(State { epoch: 1, ..State::default() }));
-        let session = Arc::new(Session { number, connection, group, member, inbox: Arc::default(), state });
+        let session = Arc::new(Session {
+            number,
+            connection,
+            principal: principal.clone(),
+            size: AtomicUsize::new(0),
+            group,
+            member,
+            inbox: Arc::default(),
+            state,
+        });
         registry.by_member.insert(key, Arc::clone(&session));
         registry.by_connection.insert((connection, number), Arc::clone(&session));
         Ok(session)
@@ -142,8 +178,10 @@ impl Sessions {
             let was_known = is_known(id);
             state.partitions.insert(id, Entry { queue: None, was_known });
             state.unknown += usize::from(!was_known);
-            if self.partitions.fetch_add(1, Ordering::Relaxed) >= PARTITIONS_MAX
-                || state.unknown > UNKNOWN_MAX
+            session.size.store(state.partitions.len(), Ordering::Relaxed);
+            let is_full = self.partitions.fetch_add(1, Ordering::Relaxed) >= PARTITIONS_MAX;
+            if state.unknown > UNKNOWN_MAX
+                || is_full && !MutexGuard::unlocked(&mut state, || self.make_room(session))
             {
                 drop(state);
                 self.close(session);
@@ -161,8 +199,16 @@ impl Sessions {
             }
             session.inbox.remove(id);
         }
+        session.size.store(state.partitions.len(), Ordering::Relaxed);
         added.retain(|id| state.partitions.contains_key(id));
         Ok(added)
+    }
+
+    /// Closes a session of a principal that has more partitions than that of `needy`. Returns whether there is one.
+    fn make_room(&self, needy: &Session) -> bool {
+        let victim =
+            self.registry.lock().victim(&needy.principal, |session| session.size.load(Ordering::Relaxed));
+        victim.inspect(|victim| self.close(victim)).is_some()
     }
 
     /// Closes a session and releases the member's records.
@@ -233,5 +279,24 @@ impl Session {
             entry.queue.insert(shares.open(self.key(id))?).subscribe(self);
         }
         Ok(entry.queue.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_principal_that_has_all_sessions_shares_them_with_the_next() {
+        let sessions = Sessions::default();
+        let mut number = 0;
+        let mut open = |principal: &str| {
+            number += 1;
+            sessions.open(("g".into(), number.to_string().into()), number, &principal.into(), 10).is_ok()
+        };
+        assert_eq!((0..20).filter(|_| open("mallory")).count(), 10);
+        assert_eq!((0..20).filter(|_| open("alice")).count(), 5);
+        assert!(!open("mallory"));
+        assert_eq!(sessions.count(), 10);
     }
 }

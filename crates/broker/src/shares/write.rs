@@ -165,8 +165,15 @@ impl Queue {
         (state_epoch, change): (i32, StateChange),
     ) -> Writing {
         let StateChange { start_offset, delivery_complete_count, batches } = change;
-        let write =
-            Write { state_epoch, leader_epoch: self.epoch(), start_offset, delivery_complete_count, batches };
+        let epoch = self.epoch();
+        let write = Write {
+            state_epoch,
+            leader_epoch: epoch,
+            start_offset,
+            delivery_complete_count,
+            batches,
+            log_epoch: epoch,
+        };
         Box::pin(self.coordinators.ask_share_state(client, self.key.clone(), write))
     }
 

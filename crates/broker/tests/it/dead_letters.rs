@@ -6,14 +6,14 @@ use std::task::{Context, Waker};
 use chronik_broker::Node;
 use chronik_log::batch::{BatchIter, Codec, Compression, Records};
 use chronik_log::disk::memory::MemoryDisk;
-use chronik_types::{ErrorCode, TopicId};
+use chronik_types::{ErrorCode, LeaderEpoch, TopicId};
 use chronik_wire::Listener;
 use chronik_wire::messages::*;
 
 use crate::support::records::{
     batch, compressed, create, create_request, delete_records, fetch_request, produce,
 };
-use crate::support::{Client, TestEnv, encode, node_and_tasks, share_state, shares, transactions};
+use crate::support::{Client, TestEnv, encode, node_and_tasks, requests, share_state, shares, transactions};
 
 const REJECT: i8 = 3;
 const ARCHIVING: i8 = 3;
@@ -64,13 +64,8 @@ impl World {
         World::start(disk, topic)
     }
 
-    fn try_set(&mut self, (resource_type, name): (i8, &str), key: &str, value: &str) -> ErrorCode {
-        use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-        let configs =
-            vec![AlterableConfig { name: key.into(), config_operation: 0, value: Some(value.into()) }];
-        let resources = vec![AlterConfigsResource { resource_type, resource_name: name.into(), configs }];
-        self.client.call(1, &IncrementalAlterConfigsRequest { resources, validate_only: false }).responses[0]
-            .error_code
+    fn try_set(&mut self, resource: (i8, &str), key: &str, value: &str) -> ErrorCode {
+        self.client.call(1, &requests::set_config(resource, key, value)).responses[0].error_code
     }
 
     fn set(&mut self, resource: (i8, &str), key: &str, value: &str) {
@@ -148,16 +143,49 @@ fn records_wait_through_every_obstacle_and_arrive_once() {
     world.set(CLUSTER, PREFIX, "dead.");
     assert_eq!(world.status(), (0, "invalid_name 3".to_owned()));
     world.set(CLUSTER, PREFIX, "");
-    create(&mut world.client, QUEUE.1, &[("cleanup.policy", "compact"), ("max.message.bytes", "2100")]);
+    create(&mut world.client, QUEUE.1, &[("cleanup.policy", "compact"), ("max.message.bytes", "100")]);
     world.settle();
     assert_eq!(world.status(), (0, "not_enabled 3".to_owned()));
     world.set(QUEUE, ENABLE, "true");
-    assert_eq!(world.status(), (0, "needs_key 3".to_owned()));
-    world.set(QUEUE, "cleanup.policy", "delete");
-    assert_eq!(world.status(), (1, "too_large 2".to_owned()));
+    assert_eq!(world.status(), (0, "too_large 3".to_owned()));
     world.set(QUEUE, "max.message.bytes", "3000");
     assert_eq!(world.status(), (3, String::new()));
     assert_eq!(world.letters(), ["0=small", "1=xxxxxxxxx", "2=last"]);
+}
+
+#[test]
+fn a_copy_that_the_topic_refuses_is_left_out() {
+    let mut world = World::new();
+    // The leader unpacks the compressed letter again, and then finds it too large.
+    create(
+        &mut world.client,
+        QUEUE.1,
+        &[(ENABLE, "true"), ("max.message.bytes", "1000"), ("compression.type", "uncompressed")],
+    );
+    produce(&mut world.client, "t", batch(&["a", &"x".repeat(2000), "c"])).unwrap();
+    world.reject(0, 2);
+    assert_eq!(world.status(), (3, String::new()));
+    assert_eq!(world.letters(), ["0=a", "1=-", "2=c"]);
+}
+
+#[test]
+fn a_group_goes_back_to_where_a_new_leaders_log_diverges() {
+    const ACKNOWLEDGED: i8 = 2;
+    let mut world = World::new();
+    create(&mut world.client, QUEUE.1, &[(ENABLE, "true")]);
+    produce(&mut world.client, "t", batch(&["a", "b"])).unwrap();
+    // The leader of epoch 0 had five records more, and the group has finished all but the first of the log.
+    let mut write = share_state::write(world.topic, 0, &[(1, 6, ACKNOWLEDGED)]);
+    write.topics[0].partitions[0].log_epoch = LeaderEpoch(0);
+    world.client.call(1, &write);
+    let mut world = world.crash();
+    produce(&mut world.client, "t", batch(&["new", "newer"])).unwrap();
+    world.fetch();
+    let rejected = shares::acknowledge(world.topic, "m", 1, &[(0, 0, REJECT), (2, 3, REJECT)]);
+    assert_eq!(world.client.call(2, &rejected).responses[0].partitions[0].error_code, ErrorCode::None);
+    world.settle();
+    assert_eq!(world.letters(), ["0=a", "2=new", "3=newer"]);
+    assert_eq!(world.status(), (4, String::new()));
 }
 
 #[test]

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use crate::support::records::{
     batch, create, create_request, fetch, garbage_batch, list_offsets_request, produce, produce_request,
 };
-use crate::support::{Client, TestEnv, encode, node, node_and_tasks, options};
-use chronik_broker::Node;
-use chronik_broker::Unserved;
+use crate::support::{Client, TestEnv, encode, node, node_and_tasks, options, start};
+use chronik_broker::{Node, NodeOptions, Unserved};
+use chronik_log::DirName;
 use chronik_log::disk::memory::{Failure, Fault, MemoryDisk, Operation};
 use chronik_log::disk::{Disk, Mode};
 use chronik_raft::Role;
@@ -51,6 +51,73 @@ fn a_failed_sync_is_no_acknowledgement_and_takes_the_directory_offline() {
 
 fn why_unserved(node: &Node, topic: &str) -> Option<Unserved> {
     node.unserved_replicas().into_iter().find(|(name, _)| &*name.topic == topic).map(|(_, why)| why)
+}
+
+#[test]
+fn a_topic_may_have_the_name_of_the_former_reserve_files() {
+    let disk = MemoryDisk::new(1);
+    drop(node(&disk, &[]));
+    disk.open(Path::new("/data/reserve-0"), Mode::Create).unwrap();
+    disk.kill();
+    let (node, env) = start(NodeOptions { reserve_bytes: 8000, ..options(&disk, &[]) });
+    let mut client = Client::new(&node, Listener::Broker);
+    create(&mut client, "reserve", &[]);
+    assert_eq!(produce(&mut client, "reserve", batch(&["a"])), Ok(0));
+    let names = disk.names(Path::new("/data")).unwrap();
+    let clashing: Vec<_> =
+        names.iter().filter(|entry| !entry.is_dir && DirName::parse(&entry.name).is_some()).collect();
+    assert!(clashing.is_empty(), "a partition could be called {clashing:?}");
+    env.end_spawned();
+}
+
+#[test]
+fn a_log_that_cannot_be_created_takes_only_its_partition_offline() {
+    for journal_bytes in ["0", "100000"] {
+        let disk = MemoryDisk::new(1);
+        let settings = [("chronik.journal.bytes", journal_bytes)];
+        let (first, env) = node_and_tasks(&disk, &settings);
+        let mut client = Client::new(&first, Listener::Broker);
+        create(&mut client, "orders", &[]);
+        create(&mut client, "taken", &[]);
+        assert_eq!(produce(&mut client, "orders", batch(&["a"])), Ok(0));
+        disk.open(Path::new("/data/taken-0"), Mode::Create).unwrap();
+        for _ in 0..2 {
+            assert_eq!(produce(&mut client, "taken", batch(&["x"])), Err(ErrorCode::KafkaStorageError));
+        }
+        env.wake_all();
+        assert_eq!(why_unserved(&first, "taken"), Some(Unserved::Obstructed));
+        assert_eq!(produce(&mut client, "orders", batch(&["b"])), Ok(1));
+        assert_eq!(first.health_problem(), None);
+        env.end_spawned();
+
+        disk.kill();
+        let second = node(&disk, &settings);
+        let mut client = Client::new(&second, Listener::Broker);
+        assert_eq!(produce(&mut client, "taken", batch(&["x"])), Err(ErrorCode::KafkaStorageError));
+        assert_eq!(produce(&mut client, "orders", batch(&["c"])), Ok(2));
+    }
+}
+
+#[test]
+fn a_node_starts_although_its_journal_has_no_room_to_be_replayed() {
+    let disk = MemoryDisk::new(1);
+    let first = node(&disk, &[]);
+    let mut client = Client::new(&first, Listener::Broker);
+    create(&mut client, "orders", &[]);
+    // The first append asks for the journal, and the log is too large to be resumed.
+    assert_eq!(produce(&mut client, "orders", batch(&[&"a".repeat(900_000)])), Ok(0));
+    let segment = Path::new("/data/orders-0/00000000000000000000.log");
+    let len = disk.content(segment).unwrap().len() as u64;
+    assert_eq!(produce(&mut client, "orders", batch(&["b"])), Ok(1));
+    disk.kill();
+    // As if the record had been in a write buffer.
+    disk.open(segment, Mode::Write).unwrap().set_len(len).unwrap();
+    disk.inject(Fault { times: 2, ..fault(Operation::Write, "orders-0/", ErrorKind::StorageFull) });
+    let (node, env) = node_and_tasks(&disk, &[]);
+    assert_eq!(why_unserved(&node, "orders"), Some(Unserved::DiskFull));
+    env.wake_all();
+    assert_eq!(fetch(&mut Client::new(&node, Listener::Broker), "orders", 1), Ok(vec!["b".to_owned()]));
+    env.end_spawned();
 }
 
 #[test]

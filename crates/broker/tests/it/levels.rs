@@ -111,3 +111,19 @@ fn an_upgrade_from_the_oldest_version_registers_the_controller_and_the_log_direc
     assert_eq!((level(&node), registered()), (33, (true, true)));
     env.end_spawned();
 }
+
+#[test]
+fn what_needs_a_later_version_is_refused_with_kafkas_codes() {
+    let disk = formatted_with(&InitialLevels::of(MetadataVersion::MIN).records());
+    let (node, env) = node_and_tasks(&disk, &[STATIC, &[("cordoned.log.dirs", "*")]].concat());
+    let mut controller = Client::with_tasks(&node, Listener::Controller, &env);
+    let described = controller.call(1, &DescribeClusterRequest { endpoint_type: 2, ..Default::default() });
+    assert_eq!(described.error_code, ErrorCode::UnsupportedVersion);
+    let migrating = BrokerRegistrationRequest { is_migrating_zk_broker: true, ..Default::default() };
+    assert_eq!(controller.call(3, &migrating).error_code, ErrorCode::BrokerIdNotRegistered);
+    let mut client = Client::with_tasks(&node, Listener::Broker, &env);
+    let cordon = crate::support::requests::set_config((4, "1"), "cordoned.log.dirs", "/other");
+    assert_eq!(client.call(1, &cordon).responses[0].error_code, ErrorCode::InvalidConfig);
+    assert!(!client.call(5, &DescribeLogDirsRequest { topics: None }).results[0].is_cordoned);
+    env.end_spawned();
+}

@@ -9,7 +9,7 @@ use std::task::{Context, Waker};
 
 use chronik_broker::Node;
 use chronik_log::batch::BatchIter;
-use chronik_log::disk::memory::{Failure, Fault, MemoryDisk};
+use chronik_log::disk::memory::{Failure, Fault, MemoryDisk, Operation};
 use chronik_log::disk::{Disk, Mode};
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 use chronik_wire::Listener;
@@ -349,6 +349,72 @@ fn a_future_log_replaces_an_original_that_is_gone_if_the_controller_has_its_dire
 }
 
 #[test]
+fn a_log_stays_offline_if_its_new_directory_is_missing_before_the_controller_knows_of_the_move() {
+    let mut rig = Rig::new(1);
+    rig.pass(2);
+    let failure = Failure::Error(ErrorKind::StorageFull);
+    rig.disk.inject(Fault { operation: None, path: "/metadata/".into(), after: 0, times: u64::MAX, failure });
+    assert_eq!(rig.alter("t", "/b"), ErrorCode::None);
+    rig.pass(1);
+    assert_eq!(rig.places("t"), ["/b"]);
+    rig.produce().unwrap();
+    let mut rig = rig.restart(|disk| {
+        disk.kill();
+        disk.rename(Path::new("/b"), Path::new("/unmounted")).unwrap();
+    });
+    rig.pass(2);
+    assert!(rig.produce().is_err());
+    let mut rig = rig.restart(|disk| {
+        disk.kill();
+        disk.remove_dir_all(Path::new("/b")).unwrap();
+        disk.rename(Path::new("/unmounted"), Path::new("/b")).unwrap();
+    });
+    rig.assert_settled_in("/b");
+    assert!(names(&rig.disk, "/a").iter().all(|name| !name.contains(".moved")));
+}
+
+#[test]
+fn a_response_names_a_topic_once() {
+    let mut rig = Rig::new(1);
+    let mut request = alter_request("t", "/a");
+    request.dirs.extend(alter_request("t", "/b").dirs);
+    request.dirs[1].topics[0].partitions = vec![PartitionIndex(1)];
+    let results = rig.client.call(2, &request).results;
+    assert_eq!((results.len(), results[0].partitions.len()), (1, 2));
+}
+
+#[test]
+fn an_offline_directory_has_no_size() {
+    let mut rig = Rig::new(1);
+    let failure = Failure::Error(ErrorKind::Other);
+    rig.disk.inject(Fault { operation: None, path: "/a/".into(), after: 0, times: 1, failure });
+    assert!(rig.produce().is_err());
+    let offline = rig.client.call(5, &DescribeLogDirsRequest { topics: None }).results.remove(0);
+    assert_eq!(
+        (offline.error_code, offline.total_bytes, offline.usable_bytes),
+        (ErrorCode::KafkaStorageError, -1, -1)
+    );
+}
+
+#[test]
+#[should_panic(expected = "log.dir.failure.timeout.ms")]
+fn a_broker_that_cannot_report_a_failed_directory_halts() {
+    let mut rig = Rig::new(1);
+    rig.pass(2);
+    for (path, kind) in [("/metadata/", ErrorKind::StorageFull), ("/a/", ErrorKind::Other)] {
+        rig.disk.inject(Fault {
+            operation: Some(Operation::Write),
+            path: path.into(),
+            after: 0,
+            times: u64::MAX,
+            failure: Failure::Error(kind),
+        });
+    }
+    assert!(rig.produce().is_err());
+    rig.pass(40);
+}
+
+#[test]
 fn new_replicas_go_where_they_are_wanted_and_not_where_it_is_cordoned() {
     let mut rig = Rig::new(1);
     assert_eq!(rig.alter("wanted", "/a"), ErrorCode::UnknownTopicOrPartition);
@@ -360,8 +426,8 @@ fn new_replicas_go_where_they_are_wanted_and_not_where_it_is_cordoned() {
     let dirs = rig.client.call(5, &DescribeLogDirsRequest { topics: None }).results;
     assert_eq!(dirs.iter().map(|dir| dir.is_cordoned).collect::<Vec<_>>(), [false, true]);
 
+    // A cordon acts as soon as it is answered, and so does lifting it.
     rig.set("cordoned.log.dirs", Some("*"));
-    rig.pass(1);
     let mut request = create_request("refused", &[]);
     assert_eq!(rig.client.call(7, &request).topics[0].error_code, ErrorCode::InvalidReplicationFactor);
     let topic = &mut request.topics[0];
@@ -376,7 +442,6 @@ fn new_replicas_go_where_they_are_wanted_and_not_where_it_is_cordoned() {
     let answer = rig.client.call(1, &AlterPartitionReassignmentsRequest { topics, ..Default::default() });
     assert_eq!(answer.responses[0].partitions[0].error_code, ErrorCode::None, "a replica may stay");
     rig.set("cordoned.log.dirs", None);
-    rig.pass(1);
     assert_eq!(rig.client.call(7, &request).topics[0].error_code, ErrorCode::None);
     assert_eq!(rig.places("refused"), ["/b"]);
     // A log without files moves too.

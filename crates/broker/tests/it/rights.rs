@@ -98,6 +98,41 @@ fn the_right_to_read_all_topics_does_not_include_the_change_feed() {
 }
 
 #[test]
+fn the_right_to_write_all_topics_does_not_include_the_catalog() {
+    const CATALOG: &str = "__remote_log_metadata";
+    let (node, mut admin) = guarded();
+    allow(&mut admin, "10.0.0.2", (TOPIC, "*"), ALL);
+    let mut other = Client::at(&node, Listener::Broker, OTHER);
+    let forbidden = ErrorCode::TopicAuthorizationFailed;
+    assert_eq!(other.call(7, &create_request(CATALOG, &[])).topics[0].error_code, forbidden);
+    create(&mut admin, CATALOG, &[]);
+    assert_eq!(produce(&mut other, CATALOG, batch(&["a"])), Err(forbidden));
+    allow(&mut admin, "10.0.0.2", (TOPIC, CATALOG), ALL);
+    assert_eq!(produce(&mut other, CATALOG, batch(&["a"])), Ok(0));
+    assert_eq!(
+        crate::support::records::delete_records(&mut other, CATALOG, 1),
+        Err(ErrorCode::PolicyViolation)
+    );
+}
+
+#[test]
+fn whoever_sends_dead_letters_to_a_topic_needs_to_write_it() {
+    const GROUP: (i8, &str) = (32, "g");
+    let (node, mut admin) = guarded();
+    let mut other = Client::at(&node, Listener::Broker, OTHER);
+    let set = |client: &mut Client, key: &str, value| {
+        let request =
+            crate::support::requests::set_config(GROUP, &format!("errors.deadletterqueue.{key}"), value);
+        client.call(1, &request).responses[0].error_code
+    };
+    assert_eq!(set(&mut other, "topic.name", "dlq.alice"), ErrorCode::TopicAuthorizationFailed);
+    assert_eq!(set(&mut admin, "topic.name", "dlq.alice"), ErrorCode::None);
+    assert_eq!(set(&mut other, "topic.name", "dlq.alice"), ErrorCode::None, "nothing changes");
+    assert_eq!(set(&mut other, "copy.record.enable", "true"), ErrorCode::TopicAuthorizationFailed);
+    assert_eq!(set(&mut other, "topic.name", ""), ErrorCode::None);
+}
+
+#[test]
 fn a_share_consumer_needs_to_read_its_group_and_its_topics() {
     const GROUP: i8 = 3;
     let (node, mut admin) = guarded();

@@ -111,6 +111,21 @@ fn a_topic_that_cannot_be_created_is_a_status_and_a_forbidden_one_an_error() {
 }
 
 #[test]
+fn internal_topics_count_against_the_clients_mutation_quota() {
+    use alter_client_quotas_request::{EntityData, EntryData, OpData};
+    let (_node, _tasks, mut client) = started(&[]);
+    let entity = vec![EntityData { entity_type: "user".into(), entity_name: None }];
+    let ops = vec![OpData { key: "controller_mutation_rate".into(), value: 0.001, remove: false }];
+    client.call(
+        1,
+        &AlterClientQuotasRequest { entries: vec![EntryData { entity, ops }], validate_only: false },
+    );
+    create(&mut client, "uses-up-the-quota", &[]);
+    let (_, status) = beat(&mut client, &join("in", 0));
+    assert!(status.contains("quota has been exceeded"), "{status}");
+}
+
+#[test]
 fn each_step_needs_the_clients_own_rights() {
     const TOPIC: i8 = 2;
     const GROUP: i8 = 3;

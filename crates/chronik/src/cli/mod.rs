@@ -7,6 +7,7 @@
 mod acl;
 mod adopt;
 mod apply;
+mod authorizer;
 mod candidates;
 mod cluster;
 mod completions;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::node::{Node, chronik, free_ports};
+use crate::node::{Node, chronik, free_ports, wait_until};
 
 /// Formats and starts node `id`, with node 1 as its quorum bootstrap server.
 fn member(root: &Path, id: usize, ports: &[u16]) -> Node {
@@ -39,6 +39,8 @@ fn a_leader_that_knows_only_itself_is_removed_and_finds_its_successor() {
     one.run(&["topic", "create", "orders"], "");
     let unregistered = one.run(&["cluster", "unregister", "1", "--controller"], "");
     assert_eq!(unregistered, "controller 1 is no longer registered\n");
+    // `__meta` gets a replica on the second broker meanwhile.
+    wait_until("the cluster is healthy", || one.try_run(&["cluster", "status"], "").status.success());
     let status = one.run(&["cluster", "status"], "");
     assert!(status.contains("controller  2,"), "{status}");
 }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result};
 use chronik_log::batch::{Codec, Compression, NewRecord};
 use chronik_types::ErrorCode;
+use chronik_types::share::GENERATED_KEY_HEADER;
 
 use super::letters::{Letters, Origin, progress_group};
 use super::source::{Owned, Source, look_up};
@@ -202,7 +203,11 @@ impl Writer {
 }
 
 /// Decides what to put back for a letter, given what its source offset holds.
-fn choose(letter: Owned, source: Option<Source>) -> (Outcome, Option<Owned>) {
+fn choose(mut letter: Owned, source: Option<Source>) -> (Outcome, Option<Owned>) {
+    if letter.headers.iter().any(|(name, _)| name == GENERATED_KEY_HEADER.as_bytes()) {
+        letter.key = None;
+        letter.value.take_if(|value| value.is_empty());
+    }
     let has_copy = letter.key.is_some() || letter.value.is_some();
     // A topic that was deleted and created again has another record at the offset.
     let is_same = |record: &Owned| {

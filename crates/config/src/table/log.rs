@@ -45,8 +45,7 @@ keys! { LOG, Broker;
         "What happens to old records: delete removes segments, compact keeps the last of each key; empty keeps all.";
     "log.dir", List = "/tmp/kafka-logs", SomeTexts, High, ReadOnly, public, Acts,
         "Where the data is kept; log.dirs takes precedence.";
-    "log.dir.failure.timeout.ms", Long = "30000", Min(1), Low, ReadOnly, public,
-        NotYet("stopping a node that cannot report a failed log directory"),
+    "log.dir.failure.timeout.ms", Long = "30000", Min(1), Low, ReadOnly, public, Acts,
         "A broker that cannot report a failed log directory for this long stops.";
     "log.dirs", List = null, SomeTexts, High, ReadOnly, public, Acts,
         "Directories in which the data is kept.";

@@ -155,3 +155,34 @@ fn keys_of_listeners_are_described_with_the_general_key_as_synonym() {
     assert_eq!(of(LOCATION), (Some("/dynamic"), chain));
     assert_eq!(of(JAAS), (None, vec![(JAAS, None, Source::StaticBroker)]));
 }
+
+#[test]
+fn a_password_in_a_url_is_not_described() {
+    const KEY: &str = "sasl.oauthbearer.token.endpoint.url";
+    for (value, shown) in [
+        ("https://user:pass/word@idp:8443/token?a=b@c", "https://user:[hidden]@idp:8443/token?a=b@c"),
+        ("s3://bucket?endpoint=http://user:password@host", "s3://bucket?endpoint=http://user:[hidden]@host"),
+        ("abfs://container@account/a:b", "abfs://container@account/a:b"),
+        ("A://host:1,B://[::1]:2", "A://host:1,B://[::1]:2"),
+    ] {
+        let file: std::collections::BTreeMap<&str, &str> = [(KEY, value)].into();
+        let described =
+            chronik_config::describe_broker(&Layers { file: &file, ..Layers::none() }, Some(&[KEY]));
+        assert_eq!(described[0].value.as_deref(), Some(shown));
+        assert_eq!(described[0].synonyms[0].value.as_deref(), Some(shown));
+    }
+}
+
+#[test]
+fn a_new_topic_shows_the_source_of_a_value_in_another_unit() {
+    let file: std::collections::BTreeMap<&str, &str> = [("log.roll.hours", "1")].into();
+    let described = chronik_config::describe_new_topic(
+        &chronik_config::NoOverrides,
+        &Layers { file: &file, ..Layers::none() },
+    );
+    let segment_ms = described.iter().find(|one| one.name == "segment.ms").unwrap();
+    assert_eq!(
+        (segment_ms.value.as_deref(), segment_ms.source),
+        (Some("3600000"), chronik_config::Source::StaticBroker)
+    );
+}

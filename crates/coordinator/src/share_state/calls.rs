@@ -28,6 +28,9 @@ pub struct Write {
     pub delivery_complete_count: i32,
     /// Where batches overlap, the higher delivery count wins, and then the higher state.
     pub batches: Vec<StateBatch>,
+    /// The leader epoch of the log whose records the state refers to, so that a later leader can tell whether it has
+    /// them all. -1 if the writer does not say, as Kafka's brokers do not.
+    pub log_epoch: LeaderEpoch,
 }
 
 /// Deletes the state, if there is one.
@@ -46,16 +49,34 @@ pub struct StoredState {
     pub start_offset: Offset,
     /// In ascending order, disjoint, and not below the start offset.
     pub batches: Vec<StateBatch>,
+    /// That of the last [`Write`]; -1 if there was none since the state was initialized.
+    pub log_epoch: LeaderEpoch,
 }
 
 impl StoredState {
     /// Creates a state from batches that may be in any order and overlap.
-    pub fn new(state_epoch: i32, start_offset: Offset, batches: &[StateBatch]) -> StoredState {
+    pub fn new(
+        state_epoch: i32,
+        start_offset: Offset,
+        batches: &[StateBatch],
+        log_epoch: LeaderEpoch,
+    ) -> StoredState {
         StoredState {
             state_epoch,
             start_offset,
             batches: super::combine::combine(&[], batches, start_offset),
+            log_epoch,
         }
+    }
+
+    /// Returns the state without what it says about the offsets from `end` on, or `None` if it says nothing about them.
+    pub fn truncated(&self, end: Offset) -> Option<StoredState> {
+        if self.start_offset <= end && self.batches.last().is_none_or(|batch| batch.last < end) {
+            return None;
+        }
+        let kept = self.batches.iter().filter(|batch| batch.first < end);
+        let batches = kept.map(|batch| StateBatch { last: batch.last.min(end.plus(-1)), ..*batch }).collect();
+        Some(StoredState { start_offset: self.start_offset.min(end), batches, ..*self })
     }
 }
 

@@ -78,12 +78,12 @@ impl Context<'_> {
             start_offset,
             delivery_complete_count,
             batches: Vec::new(),
+            log_epoch: stored.log_epoch,
         };
         let change = (leader_epoch != stored.leader_epoch).then(|| self.update_or_snapshot(stored, fence));
-        Ok((
-            change,
-            StateReply::State(StoredState { state_epoch, start_offset, batches: stored.batches.clone() }),
-        ))
+        let log_epoch = stored.log_epoch.unwrap_or(LeaderEpoch::NONE);
+        let state = StoredState { state_epoch, start_offset, batches: stored.batches.clone(), log_epoch };
+        Ok((change, StateReply::State(state)))
     }
 
     fn write(&self, write: &Write) -> Decision {
@@ -102,7 +102,15 @@ impl Context<'_> {
         let batches = combine(&[], &write.batches, start_offset);
         require(bytes_max(self.key, batches.len()) <= self.batch_bytes_max, ErrorCode::UnknownServerError)?;
         let (snapshot_epoch, leader_epoch) = (stored.snapshot_epoch, write.leader_epoch);
-        let update = Update { snapshot_epoch, leader_epoch, start_offset, delivery_complete_count, batches };
+        let log_epoch = Some(write.log_epoch).filter(|epoch| epoch.0 >= 0);
+        let update = Update {
+            snapshot_epoch,
+            leader_epoch,
+            start_offset,
+            delivery_complete_count,
+            batches,
+            log_epoch,
+        };
         Ok((Some(self.update_or_snapshot(stored, update)), DONE))
     }
 

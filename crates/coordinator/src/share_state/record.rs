@@ -1,6 +1,7 @@
 //! The records of `__share_group_state` in Kafka's encoding: `ShareSnapshot` and `ShareUpdate`.
 
 use bytes::Bytes;
+use chronik_types::LeaderEpoch;
 use chronik_types::codec::{DecodeError, Reader, Schema};
 use chronik_types::share::{DeliveryState, SharePartitionKey, StateBatch};
 
@@ -75,6 +76,7 @@ fn write_snapshot(snapshot: &Snapshot) -> Bytes {
         written: snapshot.written,
         batches: encoded!(SnapshotBatch, snapshot.batches),
         delivery_complete_count: snapshot.delivery_complete_count,
+        log_epoch: snapshot.log_epoch.unwrap_or(LeaderEpoch::NONE),
     };
     value.encode_versioned(VERSION)
 }
@@ -86,6 +88,7 @@ fn write_update(update: &Update) -> Bytes {
         start_offset: update.start_offset,
         batches: encoded!(UpdateBatch, update.batches),
         delivery_complete_count: update.delivery_complete_count,
+        log_epoch: update.log_epoch.unwrap_or(LeaderEpoch::NONE),
     };
     value.encode_versioned(VERSION)
 }
@@ -115,6 +118,7 @@ fn read_snapshot(value: &Bytes) -> Result<Snapshot, DecodeError> {
         start_offset: value.start_offset,
         delivery_complete_count: value.delivery_complete_count,
         batches: decoded!(value.batches)?,
+        log_epoch: Some(value.log_epoch).filter(|epoch| epoch.0 >= 0),
         created: value.created,
         written: value.written,
         ..Snapshot::default()
@@ -129,5 +133,6 @@ fn read_update(value: &Bytes) -> Result<Update, DecodeError> {
         start_offset: value.start_offset,
         delivery_complete_count: value.delivery_complete_count,
         batches: decoded!(value.batches)?,
+        log_epoch: Some(value.log_epoch).filter(|epoch| epoch.0 >= 0),
     })
 }

@@ -22,6 +22,8 @@ pub struct Snapshot {
     pub start_offset: Offset,
     pub delivery_complete_count: i32,
     pub batches: Vec<StateBatch>,
+    /// That of the last [`super::Write`], if it had one.
+    pub log_epoch: Option<LeaderEpoch>,
     /// When the snapshot was taken. Rewriting that of a cold share partition changes only `written`.
     pub created: Millis,
     pub written: Millis,
@@ -43,6 +45,7 @@ pub struct Update {
     pub(super) start_offset: Offset,
     pub(super) delivery_complete_count: i32,
     pub(super) batches: Vec<StateBatch>,
+    pub(super) log_epoch: Option<LeaderEpoch>,
 }
 
 /// One record.
@@ -68,6 +71,7 @@ impl Snapshot {
             self.start_offset = update.start_offset;
         }
         self.delivery_complete_count = update.delivery_complete_count;
+        self.log_epoch = update.log_epoch;
         self.batches = combine(&self.batches, &update.batches, self.start_offset);
         self.updates = self.updates.saturating_add(1);
     }

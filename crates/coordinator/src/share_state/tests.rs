@@ -75,7 +75,14 @@ fn read(leader_epoch: i32) -> Read {
 
 fn write(start: i64, delivery_complete_count: i32, batches: &[StateBatch]) -> Write {
     let (start_offset, batches) = (Offset(start), batches.to_vec());
-    Write { state_epoch: 1, leader_epoch: LeaderEpoch(0), start_offset, delivery_complete_count, batches }
+    Write {
+        state_epoch: 1,
+        leader_epoch: LeaderEpoch(0),
+        start_offset,
+        delivery_complete_count,
+        batches,
+        log_epoch: LeaderEpoch::NONE,
+    }
 }
 
 impl World {
@@ -153,7 +160,10 @@ fn writes_add_up_and_every_few_become_a_snapshot() {
     world.ask(0, write(3, 1, &[batch(5, 5, Archiving, 2)])).unwrap();
     assert_eq!(world.kinds(), "SuuuSu");
     let batches = vec![batch(3, 4, Available, 1), batch(5, 5, Archived, 2), batch(6, 9, Available, 1)];
-    assert_eq!(world.ask(0, read(0)), Ok(StoredState { state_epoch: 1, start_offset: Offset(3), batches }));
+    assert_eq!(
+        world.ask(0, read(0)),
+        Ok(StoredState { state_epoch: 1, start_offset: Offset(3), batches, log_epoch: LeaderEpoch::NONE })
+    );
 }
 
 #[test]
@@ -281,6 +291,7 @@ fn an_update_with_minus_one_leaves_the_leader_epoch_and_the_start_offset() {
     let mut stored =
         Snapshot { leader_epoch: LeaderEpoch(4), start_offset: Offset(9), ..Snapshot::default() };
     stored.apply(&state::Update {
+        log_epoch: None,
         snapshot_epoch: 0,
         leader_epoch: LeaderEpoch::NONE,
         start_offset: Offset::NONE,

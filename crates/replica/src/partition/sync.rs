@@ -187,11 +187,13 @@ impl Partition {
     }
 
     /// Returns when the log must be synced, or `None` if a sync would have nothing to do: `flush.ms` after the last
-    /// sync began, or at once if a segment has rolled and is not synced yet (`UnifiedLog.roll` flushes too).
+    /// sync began, or at once if a segment has rolled and is not synced yet (`UnifiedLog.roll` flushes too). Also at once
+    /// if `flush.messages` asks for a sync: the setting may have been lowered after the last append.
     pub fn flush_deadline(&self) -> Option<Millis> {
         let state = self.state.lock();
         let log = state.log.as_ref()?;
-        if state.is_sync_owed || log.has_unsynced_roll() {
+        let is_overdue = state.dirty_bytes > 0 && state.wants_sync(log.end_offset());
+        if state.is_sync_owed || is_overdue || log.has_unsynced_roll() {
             Some(Millis(i64::MIN))
         } else if state.dirty_bytes > 0 {
             Some(Millis(state.last_sync.0.saturating_add_unsigned(state.settings.topic.flush_ms)))

@@ -108,9 +108,9 @@ fn remedy(key: &str) -> &'static str {
     }
 }
 
-fn shown<'a>(name: &str, value: &'a str) -> &'a str {
+fn shown(name: &str, value: &str) -> String {
     match find(Scope::Broker, name) {
-        Some(key) if key.is_sensitive() => "[hidden]",
-        _ => value.trim(),
+        Some(key) if key.is_sensitive() => "[hidden]".to_owned(),
+        _ => chronik_config::hide_url_passwords(value.trim()),
     }
 }

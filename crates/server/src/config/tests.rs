@@ -42,7 +42,7 @@ fn nothing_configured_is_a_node_on_the_loopback() {
     assert!(loaded.node.is_broker && loaded.node.is_controller && loaded.node.quorum.is_standalone());
     assert_eq!(addresses(&loaded.node.listeners.advertised_broker), ["PLAINTEXT://localhost:9092"]);
     assert_eq!(addresses(&loaded.node.listeners.advertised_controller), ["CONTROLLER://localhost:9093"]);
-    assert_eq!(loaded.node.log_dirs, [PathBuf::from("./chronik-data")]);
+    assert_eq!(loaded.node.log_dirs, [std::env::current_dir().unwrap().join("chronik-data")]);
     assert_eq!(loaded.node.cluster_id, None);
     assert_eq!(loaded.warnings(), [""; 0]);
 }

@@ -41,6 +41,8 @@ struct Committed {
     newest_epoch: LeaderEpoch,
     /// The newest epoch whose leader has been checked.
     led_epoch: LeaderEpoch,
+    /// Whether a replica has been seen with settings that commit records before they are synced.
+    was_relaxed: bool,
 }
 
 impl Replicas {
@@ -70,14 +72,14 @@ impl Replicas {
     /// Checks that an in-sync replica has all committed records, since it may become leader at any time.
     fn check_in_sync(&self, id: NodeId, replica: &ReplicaView) -> Result<(), Violation> {
         let key = (replica.topic_id, replica.name.partition);
-        match self.partitions.get(&key).map(|committed| committed.end).filter(|end| held(replica) < *end) {
+        match self.partitions.get(&key).filter(|committed| committed.held(replica) < committed.end) {
             None => Ok(()),
-            Some(end) => Err(Violation::new(
+            Some(committed @ Committed { end, .. }) => Err(Violation::new(
                 INVARIANT,
                 format!(
                     "n{id}, {}: is in sync with {} on its disk, and {end} was committed",
                     replica.name,
-                    held(replica)
+                    committed.held(replica)
                 ),
             )),
         }
@@ -87,7 +89,8 @@ impl Replicas {
         let wrong = |what: String| Err(Violation::new(INVARIANT, format!("n{id}, {}: {what}", replica.name)));
         let key = (replica.topic_id, replica.name.partition);
         let committed = self.partitions.entry(key).or_default();
-        if replica.high_watermark > held(replica) {
+        committed.was_relaxed |= !replica.is_durable_first;
+        if replica.high_watermark > committed.held(replica) {
             return wrong(format!(
                 "committed up to {}, on disk up to {}",
                 replica.high_watermark, replica.durable
@@ -146,12 +149,12 @@ impl Replicas {
     }
 }
 
-/// Returns the replica's durable offset, or its log end if the topic does not require syncs.
-fn held(replica: &ReplicaView) -> Offset {
-    if replica.is_durable_first { replica.durable } else { replica.log_end }
-}
-
 impl Committed {
+    /// Returns the replica's durable offset, or its log end if the topic has not always required syncs.
+    fn held(&self, replica: &ReplicaView) -> Offset {
+        if replica.is_durable_first && !self.was_relaxed { replica.durable } else { replica.log_end }
+    }
+
     fn compare_compacted(&mut self, base: Offset, end: Offset) -> Option<String> {
         let before = self.batches.range(..base).next_back().filter(|(_, (end, _))| *end > base);
         let known = self.batches.get(&base).filter(|(known, _)| *known != end);

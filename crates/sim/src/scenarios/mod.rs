@@ -8,6 +8,7 @@ pub mod cluster;
 pub mod damage;
 pub mod disk_moves;
 pub mod failover;
+pub mod flush_settings;
 pub mod full_disk;
 pub mod gray_failure;
 pub mod groups;

@@ -5,6 +5,7 @@
 
 mod commands;
 mod configuration;
+mod internal_topics;
 mod leadership;
 mod options;
 mod placement;
@@ -12,7 +13,6 @@ pub mod quota;
 mod random;
 mod sessions;
 mod state;
-mod topic_name;
 
 use std::ops::ControlFlow;
 
@@ -21,13 +21,15 @@ use crate::records::Change;
 
 pub use chronik_types::check_topic_name;
 pub use commands::*;
+pub use internal_topics::{
+    Deletion, InternalTopic, META_TOPIC, REMOTE_LOG_METADATA_TOPIC, can_be_tiered, is_internal_topic,
+};
 pub use leadership::STEP_PARTITIONS;
 pub use options::ClusterOptions;
 pub use placement::{Placement, PlacementError, Slot, place};
 pub use random::{Random, Seed};
 pub use sessions::Sessions;
 pub use state::*;
-pub use topic_name::{META_TOPIC, REMOTE_LOG_METADATA_TOPIC, can_be_tiered, is_internal_topic};
 
 /// The controller's state machine.
 #[derive(Clone, Debug)]

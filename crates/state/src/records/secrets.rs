@@ -23,10 +23,9 @@ impl Change {
             Record::DelegationToken(token) => token.token_id = HIDDEN.into(),
             Record::RemoveDelegationToken(token) => token.token_id = HIDDEN.into(),
             Record::Config(config) if config.resource_type == BROKER => {
-                let is_public = find(Scope::Broker, &config.name).is_some_and(|key| !key.is_sensitive());
-                if !is_public {
-                    config.value = config.value.as_ref().map(|_| HIDDEN.into());
-                }
+                let shown = |value: &str| find(Scope::Broker, &config.name)?.shown(value);
+                config.value =
+                    config.value.as_ref().map(|value| shown(value).as_deref().unwrap_or(HIDDEN).into());
             }
             _ => {}
         }

@@ -148,7 +148,7 @@ fn topics_are_refused_in_kafkas_words() {
         : INVALID_TOPIC_EXCEPTION Topic name is invalid: the empty string is not allowed
         .: INVALID_TOPIC_EXCEPTION Topic name is invalid: '.' is not allowed
         foo/x: INVALID_TOPIC_EXCEPTION Topic name is invalid: 'foo/x' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'
-        __cluster_metadata: INVALID_REQUEST Creation of internal topic __cluster_metadata is prohibited.
+        __cluster_metadata: INVALID_REQUEST __cluster_metadata is the name of the metadata log. Choose another name for the topic.
         dup: INVALID_REQUEST Duplicate topic name.
         p0: INVALID_PARTITIONS Number of partitions was set to an invalid non-positive value.
         p-2: INVALID_PARTITIONS Number of partitions was set to an invalid non-positive value.
@@ -692,20 +692,20 @@ fn the_change_feed_is_formed_once_and_is_not_for_clients() {
     transcript(
         &cluster,
         &expect![[r#"
-        17 TOPIC_RECORD v0 name: "__meta", topic_id: kQot7IkCTMGiIKg5ex3Nrw
-        18 CONFIG_RECORD v0 resource_type: 2, resource_name: "__meta", name: "retention.bytes", value: Some("268435456")
-        19 CONFIG_RECORD v0 resource_type: 2, resource_name: "__meta", name: "retention.ms", value: Some("-1")
-        20 CONFIG_RECORD v0 resource_type: 2, resource_name: "__meta", name: "segment.bytes", value: Some("67108864")
-        21 PARTITION_RECORD v2 kQot7IkCTMGiIKg5ex3Nrw-0 replicas=[1, 2, 3] isr=[1, 2, 3] leader=1 epoch=0/0
-        -> Formed { topic: kQot7IkCTMGiIKg5ex3Nrw, partition: Partition { replicas: [1, 2, 3], directories: [00000001-0000-0000-0000-000000000001, 00000001-0000-0000-0000-000000000002, 00000001-0000-0000-0000-000000000003], isr: [1, 2, 3], rare: RareLists { removing_replicas: [], adding_replicas: [], elr: [], last_known_elr: [] }, leader: 1, recovering: false, leader_epoch: 0, partition_epoch: 0 } }
-        -> Exists
-        -> [("__meta", Err(CommandError { code: INVALID_REQUEST, message: Some("Creation of internal topic __meta is prohibited.") }))]
-        -> [("__meta", Err(CommandError { code: INVALID_REQUEST, message: Some("Extension of internal topic __meta is prohibited.") }))]
-        -> [DeletedTopic { name: Some("__meta"), id: kQot7IkCTMGiIKg5ex3Nrw, result: Err(CommandError { code: INVALID_REQUEST, message: Some("Deletion of internal topic __meta is prohibited.") }) }]
-        -> [(Topic("__meta"), Err(CommandError { code: INVALID_CONFIG, message: Some("The configuration retention.ms of __meta cannot be changed. Only these can: compression.type, follower.replication.throttled.replicas, leader.replication.throttled.replicas, retention.bytes, segment.bytes, unclean.leader.election.enable.") }))]
-        22 CONFIG_RECORD v0 resource_type: 2, resource_name: "__meta", name: "retention.bytes", value: Some("1000000000")
-        -> [(Topic("__meta"), Ok(()))]
-    "#]],
+            17 TOPIC_RECORD v0 name: "__meta", topic_id: kQot7IkCTMGiIKg5ex3Nrw
+            18 CONFIG_RECORD v0 resource_type: 2, resource_name: "__meta", name: "retention.bytes", value: Some("268435456")
+            19 CONFIG_RECORD v0 resource_type: 2, resource_name: "__meta", name: "retention.ms", value: Some("-1")
+            20 CONFIG_RECORD v0 resource_type: 2, resource_name: "__meta", name: "segment.bytes", value: Some("67108864")
+            21 PARTITION_RECORD v2 kQot7IkCTMGiIKg5ex3Nrw-0 replicas=[1, 2, 3] isr=[1, 2, 3] leader=1 epoch=0/0
+            -> Formed { topic: kQot7IkCTMGiIKg5ex3Nrw, partition: Partition { replicas: [1, 2, 3], directories: [00000001-0000-0000-0000-000000000001, 00000001-0000-0000-0000-000000000002, 00000001-0000-0000-0000-000000000003], isr: [1, 2, 3], rare: RareLists { removing_replicas: [], adding_replicas: [], elr: [], last_known_elr: [] }, leader: 1, recovering: false, leader_epoch: 0, partition_epoch: 0 } }
+            -> Exists
+            -> [("__meta", Err(CommandError { code: INVALID_REQUEST, message: Some("Topic __meta holds the change feed of the cluster's metadata, so it cannot be created by a client.") }))]
+            -> [("__meta", Err(CommandError { code: INVALID_REQUEST, message: Some("Topic __meta holds the change feed of the cluster's metadata, so it cannot get more partitions: brokers would no longer find its records.") }))]
+            -> [DeletedTopic { name: Some("__meta"), id: kQot7IkCTMGiIKg5ex3Nrw, result: Err(CommandError { code: INVALID_REQUEST, message: Some("Topic __meta holds the change feed of the cluster's metadata, so it cannot be deleted.") }) }]
+            -> [(Topic("__meta"), Err(CommandError { code: INVALID_CONFIG, message: Some("Topic __meta holds the change feed of the cluster's metadata, so it cannot have its retention.ms changed. Only these can be: compression.type, follower.replication.throttled.replicas, leader.replication.throttled.replicas, retention.bytes, segment.bytes, unclean.leader.election.enable.") }))]
+            22 CONFIG_RECORD v0 resource_type: 2, resource_name: "__meta", name: "retention.bytes", value: Some("1000000000")
+            -> [(Topic("__meta"), Ok(()))]
+        "#]],
     );
 }
 

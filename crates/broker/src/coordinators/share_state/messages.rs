@@ -129,6 +129,7 @@ fn write_data(partition: PartitionIndex, call: &Write) -> write::PartitionData {
         start_offset: call.start_offset,
         delivery_complete_count: call.delivery_complete_count,
         state_batches: batches.collect(),
+        log_epoch: call.log_epoch,
     }
 }
 
@@ -144,5 +145,10 @@ fn stored_state(result: &read_response::PartitionResult) -> Outcome {
         })
     });
     let batches: Vec<StateBatch> = batches.collect::<Result<_, ErrorCode>>()?;
-    Ok(StateReply::State(StoredState::new(result.state_epoch, result.start_offset, &batches)))
+    Ok(StateReply::State(StoredState::new(
+        result.state_epoch,
+        result.start_offset,
+        &batches,
+        result.log_epoch,
+    )))
 }

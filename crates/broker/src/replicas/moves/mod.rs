@@ -6,6 +6,7 @@
 
 mod alter;
 pub(crate) mod found;
+pub(crate) mod markers;
 mod run;
 
 use std::collections::{BTreeMap, VecDeque};

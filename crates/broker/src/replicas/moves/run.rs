@@ -11,6 +11,7 @@ use chronik_runtime::env::Urgency;
 use uuid::Uuid;
 
 use super::key_of;
+use super::markers::Marker;
 use crate::rate::Limit;
 use crate::replicas::Replicas;
 use crate::replicas::reconcile::Reconcile;
@@ -101,6 +102,8 @@ async fn copy(replicas: &Arc<Replicas>, one: &Arc<Move>) -> (Next, u64) {
 
 /// Pauses the partition, and switches it to the copy.
 async fn switch(replicas: &Arc<Replicas>, one: &Arc<Move>) -> (Next, u64) {
+    let (here, marked) = (Arc::clone(replicas), Arc::clone(one));
+    blocking::run(&*replicas.cluster.env, move || mark(&here, &marked)).await;
     if let Some(running) = one.partition.hold_syncs() {
         running.over().await;
     }
@@ -114,6 +117,19 @@ async fn switch(replicas: &Arc<Replicas>, one: &Arc<Move>) -> (Next, u64) {
         (next, bytes)
     };
     blocking::run(&*replicas.cluster.env, work).await
+}
+
+/// Notes in the log's directory where it is about to go, unless an earlier attempt has. A log can be moved off a disk
+/// that is too full for that. Blocks.
+fn mark(replicas: &Replicas, one: &Move) {
+    let marker = Marker { from: one.from, to: replicas.dirs[one.to].data.id };
+    if replicas.reconcile.lock().markers.of(key_of(one)).contains(&marker) {
+        return;
+    }
+    match marker.write(&replicas.dirs, key_of(one)) {
+        Ok(()) => replicas.reconcile.lock().markers.add(key_of(one), marker),
+        Err(error) => replicas.dirs[one.from].data.failed(&error),
+    }
 }
 
 fn limit(replicas: &Replicas) -> Option<Limit> {

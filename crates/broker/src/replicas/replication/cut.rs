@@ -23,7 +23,7 @@ use chronik_wire::messages::ListOffsetsRequest;
 use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
 use super::Key;
-use super::fetcher::{Fetcher, NEVER};
+use super::fetcher::Fetcher;
 use crate::special_offsets::{EARLIEST, LATEST};
 
 /// The most logs that are truncated together. None of them is fetched until all are done.
@@ -66,7 +66,7 @@ impl Fetcher {
     }
 
     fn cut(&mut self, key: Key, truncation: PendingTruncation) {
-        self.pause_until(key, NEVER);
+        self.pause_for_rewrite(key);
         self.truncations.waiting.push_back((key, truncation));
         self.start_truncation();
     }

@@ -27,6 +27,7 @@ use super::additions::Additions;
 use super::cut::{TruncationOutcome, Truncations};
 use super::session::{SentState, Session, SessionRequest};
 use super::skip::{SkipOutcome, Skips};
+use super::stalls::Pause;
 use super::{Inbox, Key, Keys, is_listed, limit};
 use crate::replicas::Replicas;
 
@@ -35,7 +36,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// The longest that a throttled partition is paused at a time, since the limit may change.
 const HELD_BACK_MAX: Duration = Duration::from_secs(1);
 /// The deadline of a pause that ends on an event rather than after a time.
-pub(super) const NEVER: Duration = Duration::MAX;
+const NEVER: Duration = Duration::MAX;
 /// The wait between two attempts to add partitions that send no request, so that other tasks get the thread.
 const YIELD: Duration = Duration::from_millis(1);
 /// The most fetch requests in flight.
@@ -75,6 +76,8 @@ pub(super) struct Followed {
     pub(super) partition: Arc<Partition>,
     pub(super) epoch: LeaderEpoch,
     paused_until: Option<Duration>,
+    /// Whether the fetcher's progress lists it as paused, which lasts until a fetch succeeds.
+    is_held_up: bool,
     failures: u32,
     /// How often it has failed to skip records that it could also copy.
     pub(super) failed_skips: u32,
@@ -129,6 +132,7 @@ pub(super) async fn run(replicas: Arc<Replicas>, inbox: Arc<Inbox>) {
                 fetcher.failures = 0;
                 fetcher.replicas.cluster.health.responsive.lock().insert(fetcher.leader());
                 fetcher.answered(epoch, response).await;
+                fetcher.note_answered();
             }
             Event::Answer(Err(error)) => fetcher.lost(&error).await,
         }
@@ -150,6 +154,7 @@ impl Fetcher {
         for (key, change) in self.inbox.take() {
             self.due.swap_remove(&key);
             self.session.forget(key);
+            self.note_fetching(key);
             let before = self.followed.remove(&key);
             if let Some(until) = before.and_then(|one| one.paused_until) {
                 self.paused.remove(&(until, key));
@@ -163,6 +168,7 @@ impl Fetcher {
                 partition,
                 epoch,
                 paused_until: None,
+                is_held_up: false,
                 failures: 0,
                 failed_skips: 0,
                 is_in_sync: false,
@@ -171,6 +177,7 @@ impl Fetcher {
             self.followed.insert(&key, one);
             has_added = true;
         }
+        self.inbox.progress.lock().followed = self.followed.len();
         if !unsynced.is_empty() {
             for wait in make_durable_together(unsynced, &self.replicas.cluster.env) {
                 wait.over().await;
@@ -201,9 +208,10 @@ impl Fetcher {
     }
 
     fn ask(&mut self) -> Result<(), CallError> {
+        let now = self.replicas.cluster.env.elapsed();
+        self.inbox.progress.lock().unanswered_since.get_or_insert(now);
         let channel = self.channel()?;
         let config = self.config();
-        let now = self.replicas.cluster.env.elapsed();
         let until = now + Duration::from_millis(config.backoff_ms);
         let held_back = limit(&config, config.follower_rate_max)
             .and_then(|limit| self.replicas.replication.copied.exceeded_for(limit, now));
@@ -213,16 +221,28 @@ impl Fetcher {
                 continue;
             };
             if let Some(wait) = held_back.filter(|_| !one.is_in_sync && self.is_throttled(&one.partition)) {
+                self.note_fetching(key);
                 self.pause_until(key, now + wait.min(HELD_BACK_MAX));
                 continue;
             }
-            match one.partition.position(one.epoch) {
-                Some(position) => self.session.want(key, SentState { epoch: one.epoch, position }),
-                // The partition's role or epoch changed (reconcile will update this fetcher), or its disk failed.
-                None => self.pause_until(key, until),
+            if let Some(position) = one.partition.position(one.epoch) {
+                self.session.want(key, SentState { epoch: one.epoch, position });
+                continue;
+            }
+            // If `flush.messages` has become 1, no append has started the sync that the position now waits for. Otherwise
+            // the partition's role or epoch changed (reconcile will update this fetcher), or its disk failed.
+            let is_syncing = one.partition.settings().durable_first()
+                && !one.partition.dir().is_offline()
+                && one.partition.make_durable(&self.replicas.cluster.env, false).is_some();
+            if is_syncing {
+                self.back_off_for(key, Pause::NotReady);
+            } else {
+                self.note_pause(key, Pause::NotReady);
+                self.pause_until(key, until);
             }
         }
         if self.session.is_empty() {
+            self.note_answered();
             return Ok(());
         }
         // Nothing can be pipelined behind a full request, so partitions that are assigned meanwhile would wait for it.
@@ -297,6 +317,7 @@ impl Fetcher {
     /// partition is added, or none is left.
     async fn lost(&mut self, error: &CallError) {
         tracing::debug!(leader = %self.inbox.leader, %error, "a fetch from the leader failed");
+        self.inbox.progress.lock().error = Some(error.to_string());
         self.in_flight.clear();
         self.due.clear();
         for key in self.session.keys() {
@@ -327,11 +348,16 @@ impl Fetcher {
 
     /// Pauses a partition after an error, with exponential backoff.
     pub(super) fn back_off(&mut self, key: Key, code: ErrorCode) {
+        self.back_off_for(key, Pause::Error(code));
+    }
+
+    fn back_off_for(&mut self, key: Key, why: Pause) {
+        self.note_pause(key, why);
         let now = self.replicas.cluster.env.elapsed();
         let failures = self.followed.get(&key).map_or(0, |one| one.failures);
         let pause = self.pause(failures);
         let Some(one) = self.followed.get_mut(&key) else { return };
-        tracing::debug!(partition = %one.partition.name, leader = %self.inbox.leader, %code, "fetching is paused");
+        tracing::debug!(partition = %one.partition.name, leader = %self.inbox.leader, %why, "fetching is paused");
         one.failures += 1;
         self.pause_until(key, now + pause);
     }
@@ -343,6 +369,32 @@ impl Fetcher {
         for key in unpaused.map(|(key, _)| key).collect::<Vec<_>>() {
             self.back_off(key, code);
         }
+    }
+
+    /// Pauses a partition until its log has been truncated or has skipped ahead.
+    pub(super) fn pause_for_rewrite(&mut self, key: Key) {
+        self.note_pause(key, Pause::Rewriting);
+        self.pause_until(key, NEVER);
+    }
+
+    fn note_pause(&mut self, key: Key, why: Pause) {
+        if let Some(one) = self.followed.get_mut(&key) {
+            one.is_held_up = true;
+            let now = self.replicas.cluster.env.elapsed();
+            self.inbox.progress.lock().pause(key, &one.partition.name, why, now);
+        }
+    }
+
+    fn note_fetching(&mut self, key: Key) {
+        if self.followed.get_mut(&key).is_some_and(|one| std::mem::take(&mut one.is_held_up)) {
+            self.inbox.progress.lock().resume(key);
+        }
+    }
+
+    fn note_answered(&self) {
+        let mut progress = self.inbox.progress.lock();
+        progress.unanswered_since = None;
+        progress.error = None;
     }
 
     pub(super) fn pause_until(&mut self, key: Key, until: Duration) {
@@ -357,6 +409,7 @@ impl Fetcher {
 
     /// Records a successful fetch for a partition. `committed` is the leader's high watermark.
     pub(super) fn record_success(&mut self, key: Key, committed: Offset) {
+        self.note_fetching(key);
         if let Some(one) = self.followed.get_mut(&key) {
             one.failures = 0;
             one.is_in_sync = one.partition.with_log(|log, _| log.end_offset() >= committed) == Some(true);
@@ -366,6 +419,7 @@ impl Fetcher {
 
     /// Records a successful fetch that has left the partition's position as it was.
     pub(super) fn record_unchanged(&mut self, key: Key, is_in_sync: bool) {
+        self.note_fetching(key);
         if let Some(one) = self.followed.get_mut(&key) {
             (one.failures, one.is_in_sync) = (0, is_in_sync);
         }

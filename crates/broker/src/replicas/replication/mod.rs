@@ -15,6 +15,7 @@ mod isr;
 mod queue;
 mod session;
 mod skip;
+pub(crate) mod stalls;
 mod throttled;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,12 +81,13 @@ impl Fetchers {
 /// A command for a fetcher: fetch a partition in this epoch or, if `None`, stop fetching it.
 type FetcherCommand = Option<(Arc<Partition>, LeaderEpoch)>;
 
-/// A fetcher's pending commands, one per partition.
+/// A fetcher's pending commands, one per partition, and what it reports back.
 struct Inbox {
     leader: NodeId,
     number: u32,
     changes: Mutex<ByKey<FetcherCommand>>,
     woken: AtomicWaker,
+    progress: Mutex<stalls::Progress>,
 }
 
 impl Inbox {
@@ -129,8 +131,13 @@ impl Replication {
         );
         fetchers.followed.insert(&key, (leader, number));
         let inbox = fetchers.inboxes.entry((leader, number)).or_insert_with(|| {
-            let inbox =
-                Arc::new(Inbox { leader, number, changes: Mutex::default(), woken: AtomicWaker::new() });
+            let inbox = Arc::new(Inbox {
+                leader,
+                number,
+                changes: Mutex::default(),
+                woken: AtomicWaker::new(),
+                progress: Mutex::default(),
+            });
             self.unspawned.lock().push(Arc::clone(&inbox));
             self.arrived.wake();
             inbox
@@ -146,6 +153,10 @@ impl Replication {
     /// Returns the brokers that this one fetches from.
     pub(crate) fn leaders(&self) -> BTreeSet<NodeId> {
         self.fetchers.lock().inboxes.keys().map(|(leader, _)| *leader).collect()
+    }
+
+    fn inboxes(&self) -> Vec<Arc<Inbox>> {
+        self.fetchers.lock().inboxes.values().cloned().collect()
     }
 
     /// Removes an idle fetcher, unless new commands have arrived. Returns whether its task may exit.
@@ -198,6 +209,7 @@ pub(crate) fn start(replicas: &Arc<Replicas>) {
         }
     });
     replicas.cluster.tasks.spawn(isr::run(Arc::clone(replicas)));
+    replicas.cluster.tasks.spawn(stalls::watch(Arc::clone(replicas)));
     let here = Arc::clone(replicas);
     replicas.cluster.tasks.spawn(async move {
         loop {

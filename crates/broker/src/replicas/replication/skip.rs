@@ -30,7 +30,7 @@ use futures_util::stream::FuturesUnordered;
 
 use super::Key;
 use super::cut::{OffsetLookup, ask_offset};
-use super::fetcher::{Fetcher, Followed, NEVER};
+use super::fetcher::{Fetcher, Followed};
 use crate::replicas::Replicas;
 use crate::special_offsets::EARLIEST_LOCAL;
 
@@ -131,7 +131,7 @@ impl Fetcher {
             };
             (key, job.leader.1, skip.is_needed, made)
         }));
-        self.pause_until(key, NEVER);
+        self.pause_for_rewrite(key);
     }
 
     /// Resumes fetching a partition.

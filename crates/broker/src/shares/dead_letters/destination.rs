@@ -1,6 +1,7 @@
 //! The partition that a share partition's dead letters go to: finding and checking it, creating its topic, appending.
 //!
-//! The broker writes with its own rights, so a topic must have the required prefix and must have opted in.
+//! The broker writes with its own rights, so a topic must have the required prefix and must have opted in, and
+//! whoever names it in a group's settings needs Write on it. Its validation of schemas applies to the copies.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,8 @@ use chronik_config::{Lookup, NoOverrides, TopicConfig};
 use chronik_log::batch::{validate, validate_if_quick};
 use chronik_replica::partition::AppendOptions;
 use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
+use chronik_runtime::env::{Env, Urgency};
+use chronik_runtime::heavy::{self, Meter, Owner};
 use chronik_runtime::peers::Purpose;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_state::cluster::ConfigResource;
@@ -20,6 +22,8 @@ use chronik_wire::messages::create_topics_request::{CreatableTopic, CreatableTop
 
 use super::obstacle::Obstacle;
 use crate::cluster::Cluster;
+use crate::registry::validate::Produced;
+use crate::registry::{Compute, Registry};
 use crate::replicas::Replicas;
 use crate::replicas::settings::with_layers;
 
@@ -91,10 +95,15 @@ impl Destination {
     }
 
     /// Appends a batch with acks=all. After an error it may be in the log even so.
-    pub(super) async fn append(&self, replicas: &Replicas, batch: Bytes) -> Result<(), Obstacle> {
+    pub(super) async fn append(
+        &self,
+        replicas: &Replicas,
+        registry: Option<&Arc<Registry>>,
+        batch: Bytes,
+    ) -> Result<(), Obstacle> {
         let (cluster, bytes) = (&replicas.cluster, batch.len());
         let appended = if self.leader == cluster.node_id() {
-            self.append_here(replicas, batch).await
+            self.append_here(replicas, registry, batch).await
         } else {
             cluster
                 .topic_client("dead letters")
@@ -105,7 +114,12 @@ impl Destination {
         appended.map_err(|code| Obstacle::of_append(code, bytes))
     }
 
-    async fn append_here(&self, replicas: &Replicas, batch: Bytes) -> Result<(), ErrorCode> {
+    async fn append_here(
+        &self,
+        replicas: &Replicas,
+        registry: Option<&Arc<Registry>>,
+        batch: Bytes,
+    ) -> Result<(), ErrorCode> {
         let env = &replicas.cluster.env;
         let partition = replicas.led_by_id(&replicas.cluster.image(), self.topic, self.index)?;
         // Validation also applies the topic's compression and timestamp type.
@@ -115,6 +129,15 @@ impl Destination {
             None => blocking::run_as(&**env, Urgency::Heavy, move || validate(batch, &options)).await,
         };
         let mut batch = validated.map_err(|error| error.code())?;
+        match (partition.settings().topic.validation, registry) {
+            (Some(validation), Some(registry)) => {
+                let produced =
+                    Produced { topic: partition.name.topic.clone(), validation, batch: batch.clone() };
+                registry.validate(&LetterWork(env), produced).await.map_err(|error| error.code())?;
+            }
+            (Some(validation), None) if validation.rejects => return Err(ErrorCode::PolicyViolation),
+            _ => {}
+        }
         let placed = partition.append(&mut batch, AppendOptions::of_client(true), env.now());
         let placed = placed.map_err(|refusal| refusal.code())?;
         if placed.wants_sync {
@@ -126,6 +149,15 @@ impl Destination {
             ErrorCode::None => Ok(()),
             code => Err(code),
         }
+    }
+}
+
+/// Validates letters as the node's own work. It has no time limit, which a record could exceed again and again.
+struct LetterWork<'a>(&'a Arc<dyn Env>);
+
+impl Compute for LetterWork<'_> {
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce(&Meter<'_>) -> T + Send + 'static) -> T {
+        heavy::run(self.0, &Owner::node("dead letters"), Duration::MAX, work).await
     }
 }
 

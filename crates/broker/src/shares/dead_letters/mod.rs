@@ -27,6 +27,7 @@ use chronik_runtime::env::Urgency;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, LeaderEpoch, Name, Offset};
 
+use crate::registry::Registry;
 use crate::replicas::Replicas;
 use destination::Destination;
 use letters::{Form, Letters};
@@ -49,6 +50,7 @@ const PAUSES_PER_READ: u32 = 12;
 /// The dead-letter writer of this broker. It has no task of its own.
 pub(crate) struct DeadLetters {
     replicas: Arc<Replicas>,
+    registry: Option<Arc<Registry>>,
     rounds: Turns,
     retries: Turns,
     warnings: Warnings,
@@ -57,19 +59,21 @@ pub(crate) struct DeadLetters {
 /// One call of [`DeadLetters::write`].
 struct Writer<'a, F> {
     replicas: &'a Replicas,
+    registry: Option<&'a Arc<Registry>>,
     key: &'a SharePartitionKey,
     source: &'a Arc<Partition>,
     epoch: LeaderEpoch,
     left: VecDeque<DeadRange>,
     finished: F,
-    /// Whether each letter gets a batch of its own, because the topic's leader has a lower limit than this broker.
+    /// Whether each letter gets a batch of its own, because the topic has refused a batch of several.
     one_by_one: bool,
 }
 
 impl DeadLetters {
-    pub(crate) fn new(replicas: &Arc<Replicas>) -> DeadLetters {
+    pub(crate) fn new(replicas: &Arc<Replicas>, registry: Option<Arc<Registry>>) -> DeadLetters {
         DeadLetters {
             replicas: Arc::clone(replicas),
+            registry,
             rounds: Turns::new(ROUNDS_MAX),
             retries: Turns::new(RETRIES_MAX),
             warnings: Warnings::default(),
@@ -90,7 +94,8 @@ impl DeadLetters {
     ) -> Result<(), ErrorCode> {
         assert!(ranges.is_sorted_by(|one, next| one.last < next.first), "dead ranges are in order");
         let (replicas, left) = (&*self.replicas, ranges.iter().copied().collect());
-        let mut writer = Writer { replicas, key, source, epoch, left, finished, one_by_one: false };
+        let registry = self.registry.as_ref();
+        let mut writer = Writer { replicas, registry, key, source, epoch, left, finished, one_by_one: false };
         let (cluster, metrics) = (&replicas.cluster, &*replicas.metrics.share_state);
         let (mut blocked, mut pause, mut was_slow) = (None, PAUSE_MIN, false);
         while let Some(last) = writer.left.back().map(|range| range.last) {
@@ -150,10 +155,15 @@ impl<F: FnMut(Offset, Offset) + Send> Writer<'_, F> {
         let make = move || letters::make(&form, &piece, &ranges);
         let Letters { batches, until, obstacle } = blocking::run_as(env, Urgency::Heavy, make).await;
         for batch in batches {
-            let appended = destination.append(replicas, batch.bytes).await;
-            if batch.count > 1 && matches!(appended, Err(Obstacle::TooLarge { .. })) {
-                self.one_by_one = true;
-                return Ok(());
+            let mut appended = destination.append(replicas, self.registry, batch.bytes).await;
+            if appended.as_ref().is_err_and(Obstacle::concerns_content) {
+                if batch.count > 1 {
+                    self.one_by_one = true;
+                    return Ok(());
+                }
+                if let Some(fallback) = batch.fallback {
+                    appended = destination.append(replicas, self.registry, fallback).await;
+                }
             }
             appended?;
             replicas.metrics.share_state.dead_letters.fetch_add(batch.count as u64, Ordering::Relaxed);

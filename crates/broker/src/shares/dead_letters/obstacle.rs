@@ -20,10 +20,10 @@ pub(super) enum Obstacle {
     Missing(String),
     #[error("the topic is not a dead-letter queue: set errors.deadletterqueue.group.enable=true on it")]
     NotEnabled,
-    #[error("a dead letter is too large for the topic: raise its max.message.bytes to {bytes} or more")]
+    #[error(
+        "a dead letter is too large for the topic, even without a copy: raise its max.message.bytes to {bytes} or more"
+    )]
     TooLarge { bytes: usize },
-    #[error("the topic is compacted and a dead letter has no key: set cleanup.policy=delete on it")]
-    NeedsKey,
     #[error("the topic has fewer replicas in sync than min.insync.replicas: bring its brokers back")]
     NotEnoughReplicas,
     #[error("the topic's leader is not available ({0}): check its broker")]
@@ -59,7 +59,6 @@ impl Obstacle {
             Obstacle::Missing(_) => "missing",
             Obstacle::NotEnabled => "not_enabled",
             Obstacle::TooLarge { .. } => "too_large",
-            Obstacle::NeedsKey => "needs_key",
             Obstacle::NotEnoughReplicas => "not_enough_replicas",
             Obstacle::Unavailable(_) => "unavailable",
             Obstacle::NotAuthorized => "not_authorized",
@@ -70,7 +69,12 @@ impl Obstacle {
 
     /// Whether it takes a read of the source to find the obstacle, and as a rule a changed setting to remove it.
     pub(super) fn lasts_until_reconfigured(&self) -> bool {
-        matches!(self, Obstacle::TooLarge { .. } | Obstacle::NeedsKey)
+        matches!(self, Obstacle::TooLarge { .. })
+    }
+
+    /// Whether the topic has refused a batch for what it holds, and might take another.
+    pub(super) fn concerns_content(&self) -> bool {
+        matches!(self, Obstacle::TooLarge { .. } | Obstacle::Refused(ErrorCode::InvalidRecord))
     }
 }
 

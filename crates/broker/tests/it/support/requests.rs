@@ -160,3 +160,15 @@ pub fn unregister_broker(_: i16) -> UnregisterBrokerRequest {
 pub fn assign_replicas_to_dirs(_: i16) -> AssignReplicasToDirsRequest {
     AssignReplicasToDirsRequest { broker_id: NodeId(7), broker_epoch: BrokerEpoch(7), ..Default::default() }
 }
+
+/// Sets one key of a resource, which is given by its type and name.
+pub fn set_config(
+    (resource_type, name): (i8, &str),
+    key: &str,
+    value: &str,
+) -> IncrementalAlterConfigsRequest {
+    use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+    let configs = vec![AlterableConfig { name: key.into(), config_operation: 0, value: Some(value.into()) }];
+    let resources = vec![AlterConfigsResource { resource_type, resource_name: name.into(), configs }];
+    IncrementalAlterConfigsRequest { resources, validate_only: false }
+}

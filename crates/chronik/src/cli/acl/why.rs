@@ -7,19 +7,16 @@ use std::net::IpAddr;
 
 use anyhow::{Result, bail};
 use chronik_client::text::acl::{Resource, User, command, operation, resource, word};
-use chronik_client::{Client, Owner};
 use chronik_config::AuthorizerConfig;
 use chronik_security::Principal;
 use chronik_security::acl::{Action, Reason, Requester, authorize};
 use chronik_state::acl::{Acl, WILDCARD};
-use chronik_state::cluster::ClusterState;
-use chronik_state::records::Change;
 use chronik_types::Network;
 use chronik_types::acl::{Operation, PatternType, Permission};
 use serde_json::json;
-use uuid::Uuid;
 
 use crate::cli::Printer;
+use crate::cli::authorizer::{rules, state_of};
 use crate::cli::connect::Connect;
 
 #[derive(clap::Args)]
@@ -106,32 +103,4 @@ pub(super) fn denied_by(all: &[Acl], acl: &Acl) -> Option<Acl> {
     let verdict = authorize(&AuthorizerConfig::default(), &state_of(all), requester, action);
     let Reason::Entry(deciding) = verdict.because else { return None };
     (!verdict.is_allowed).then(|| Acl::clone(&deciding))
-}
-
-fn state_of(acls: &[Acl]) -> ClusterState {
-    let mut state = ClusterState::default();
-    for (id, acl) in acls.iter().enumerate() {
-        state.apply(&Change::new(acl.to_record(Uuid::from_u128(id as u128))));
-    }
-    state
-}
-
-/// Returns the authorizer settings that apply in addition to ACLs, as far as a broker reports them.
-fn rules(client: &mut Client) -> AuthorizerConfig {
-    let Some(node) = client.brokers().ok().and_then(|brokers| brokers.into_iter().next()) else {
-        return AuthorizerConfig::default();
-    };
-    let settings = client.settings(&Owner::Broker(node)).unwrap_or_default();
-    let value = |name: &str| settings.iter().find(|setting| setting.name == name)?.value.clone();
-    let users = value("super.users").unwrap_or_default();
-    AuthorizerConfig {
-        super_users: users
-            .split(';')
-            .map(str::trim)
-            .filter(|user| !user.is_empty())
-            .map(Into::into)
-            .collect(),
-        allow_if_no_acl: value("allow.everyone.if.no.acl.found").as_deref() == Some("true"),
-        early_listeners: Vec::new(),
-    }
 }

@@ -8,10 +8,11 @@ use chronik_client::history::read_state;
 use chronik_client::text::{counted, format_error, named};
 use chronik_config::{Concern, NodeConfig, Scope, concern, outdated};
 use chronik_server::config::Verdict;
-use chronik_state::cluster::{ClusterState, ResourceKind, unsupported_level};
+use chronik_state::cluster::{ClusterState, REMOTE_LOG_METADATA_TOPIC, ResourceKind, unsupported_level};
 use chronik_types::NodeId;
 
 use super::Report;
+use crate::cli::authorizer;
 
 pub(super) fn read(dir: &Path) -> Result<ClusterState> {
     let advice = "start Kafka on this node, let it catch up with the cluster, and run adopt again";
@@ -75,6 +76,14 @@ pub(super) fn examine_tiering(state: &ClusterState, node: &NodeConfig, report: &
         )),
         None => {}
     }
+}
+
+/// Reports the accounts that will need an ACL of their own for an internal topic.
+pub(super) fn examine_writers(state: &ClusterState, node: &NodeConfig, report: &mut Report) {
+    let Some(rules) = &node.authorizer else { return };
+    let topics = [REMOTE_LOG_METADATA_TOPIC, rules.schemas_topic.as_deref().unwrap_or("_schemas")];
+    let existing = topics.into_iter().filter(|topic| state.topic_named(topic).is_some());
+    report.different.extend(authorizer::describe_writers(rules, state, existing));
 }
 
 /// Reports dynamic configs that Chronik ignores or does not support. Values are omitted because some are secrets.

@@ -91,6 +91,7 @@ fn node(loaded: &Loaded, file: &Path, report: &mut Report) -> Result<()> {
     let state = cluster::read(&loaded.node.metadata_log_dir)?;
     cluster::examine(&state, loaded.node.node_id, report);
     cluster::examine_tiering(&state, &loaded.node, report);
+    cluster::examine_writers(&state, &loaded.node, report);
     let stored = |resource| state.config(&resource).cloned().unwrap_or_default();
     let (own, all) =
         (stored(ConfigResource::broker(loaded.node.node_id)), stored(ConfigResource::all_brokers()));

@@ -6,9 +6,11 @@ use chronik_client::admin::facts::{Facts, QuorumStatus};
 use chronik_client::admin::quorum::{Quorum, describe};
 use chronik_client::text::{counted, named, size};
 use chronik_client::{Client, ClientOptions, Topic};
+use chronik_state::cluster::REMOTE_LOG_METADATA_TOPIC;
 use chronik_types::NodeId;
 
 use super::{Finding, Severity, dead_letters, tier};
+use crate::cli::authorizer;
 use crate::cli::connect::Connect;
 
 /// A larger clock skew distorts timestamps and retention.
@@ -72,6 +74,9 @@ pub fn check(connect: &Connect) -> Vec<Finding> {
     findings.extend(unserved.into_iter().chain(replication));
     findings.extend(disks(&status));
     findings.extend(tier::check(&mut connect.client(), &status));
+    let has_catalog = status.topics.iter().any(|topic| topic.name == REMOTE_LOG_METADATA_TOPIC);
+    let writers = authorizer::writers_of_cluster(&mut connect.client(), has_catalog);
+    findings.extend(writers.into_iter().map(|text| Finding::fine("rights", text)));
     findings.extend(dead_letters::check(&mut connect.client()));
     findings
 }

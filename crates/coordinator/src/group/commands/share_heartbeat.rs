@@ -151,7 +151,10 @@ impl<T> GroupShard<T> {
         draft.edit_partitions(at.view, |known| {
             for topic in topics.iter().filter_map(|topic| at.view.topic(topic)) {
                 // As in Kafka, a partition that is added to a topic of the group is read from its beginning.
-                let is_known = known.initialized(topic.id).next().is_some();
+                // So is a topic that was created, or created again, while the group was waiting for it.
+                let is_known = known.initialized(topic.id).next().is_some()
+                    || known.had_other(&topic)
+                    || self.shares.awaited.get(&name).is_some_and(|names| names.contains(&topic.name));
                 let start = if is_known { Start::At(Offset::ZERO) } else { Start::ByPolicy { end: None } };
                 for index in topic.indexes() {
                     if !known.is_initialized(topic.id, index) {
@@ -180,6 +183,15 @@ impl<T> GroupShard<T> {
         self.take_step(at, name, &stepped, None);
         let group = self.group::<Share>(name).expect("it has a member");
         let (state_epoch, is_assigning) = (group.epoch, group.epoch > group.target_epoch);
+        if missing.is_some() {
+            let absent: BTreeSet<Name> =
+                Share::topics(group).into_iter().filter(|topic| at.view.topic(topic).is_none()).collect();
+            if absent.is_empty() {
+                self.shares.awaited.remove(name);
+            } else {
+                self.shares.awaited.insert(name.clone(), absent);
+            }
+        }
         match missing {
             Some(missing) if missing.is_empty() => self.shares.checked(name),
             Some(missing) => self.start_job(name, JobKind::Initialize { state_epoch }, missing, None),

@@ -86,6 +86,9 @@ pub(in crate::group) struct ShareJobs<T> {
     recheck: BTreeMap<Name, Recheck>,
     /// The heartbeats that wait for their group's initialization, with their member ids.
     pub(in crate::group) held: BTreeMap<Name, Vec<(T, Name)>>,
+    /// The topics that did not exist while a group's members subscribed to them. Whatever such a topic holds once it
+    /// exists was written after they had joined.
+    pub(in crate::group) awaited: BTreeMap<Name, BTreeSet<Name>>,
 }
 
 struct Recheck {
@@ -97,7 +100,7 @@ struct Recheck {
 impl<T> ShareJobs<T> {
     pub(in crate::group) fn new() -> Self {
         let (running, recheck, held) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        ShareJobs { last_id: 0, waiting: Vec::new(), running, recheck, held }
+        ShareJobs { last_id: 0, waiting: Vec::new(), running, recheck, held, awaited: BTreeMap::new() }
     }
 
     pub(in crate::group) fn is_running(&self, group: &str) -> bool {

@@ -97,7 +97,11 @@ impl Policy for Share {
             draft.remove(id);
         }
         shard.raise_share_epoch(at, &mut draft);
+        let is_empty = draft.group().members.is_empty();
         let changes = draft.changes;
+        if is_empty {
+            shard.shares.awaited.remove(name);
+        }
         shard.write(&changes);
         shard.cancel_member_timers(name, ids);
     }

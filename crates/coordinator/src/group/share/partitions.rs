@@ -63,6 +63,11 @@ impl SharePartitions {
         self.initialized.get(&topic).into_iter().flat_map(|(_, partitions)| partitions).copied()
     }
 
+    /// Whether the group has state for an earlier topic of this name, whose deletion it has not been told of yet.
+    pub(in crate::group) fn had_other(&self, topic: &TopicView) -> bool {
+        self.initialized.iter().any(|(id, (name, _))| *name == topic.name && *id != topic.id)
+    }
+
     pub(in crate::group) fn is_initialized(&self, topic: TopicId, index: PartitionIndex) -> bool {
         self.initialized.get(&topic).is_some_and(|(_, partitions)| partitions.contains(&index))
     }

@@ -137,6 +137,23 @@ fn a_job_starts_only_when_its_records_are_committed() {
 }
 
 #[test]
+fn a_topic_that_appears_under_a_running_group_is_read_from_its_beginning() {
+    let mut world = world();
+    ask(&mut world, beat("m", 0, &["a", "b", "later"]));
+    let told = world.cluster.topics.remove("a").unwrap().0;
+    world.with(|shard, _| shard.topics_deleted(&[(told, "a".into())]));
+    world.settle();
+    // The deletion of `b` has not reached the group yet.
+    for (at, topic) in ["a", "b", "later"].into_iter().enumerate() {
+        let id = TopicId(Uuid::from_u128(5000 + at as u128));
+        world.cluster.topics.insert(topic.into(), (id, vec![Vec::new()]));
+    }
+    world.start(beat("m", 0, &["a", "b", "later", "old"]));
+    let starts: Vec<_> = job(&mut world).partitions.iter().map(|one| one.start).collect();
+    assert_eq!(starts, [Start::At(Offset::ZERO); 3]);
+}
+
+#[test]
 fn a_slow_initialization_gives_a_short_interval() {
     let mut world = world();
     let token = world.start(beat("m", 0, &["a"]));

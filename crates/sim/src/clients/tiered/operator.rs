@@ -97,7 +97,7 @@ impl Clients {
     }
 
     /// Sets keys of a resource, retrying until that is acknowledged or refused for the sake of records.
-    async fn configure(&self, resource_type: i8, name: &Name, values: &[(&str, &str)]) {
+    pub async fn configure(&self, resource_type: i8, name: &Name, values: &[(&str, &str)]) {
         self.does("change a configuration");
         journal::note(&format!("{name} is to have {values:?}"));
         let set = |&(key, value): &(&str, &str)| AlterableConfig {

@@ -8,7 +8,7 @@ use chronik_config::{AlterOp, Altered, ConfigError, Resource, alter, check_chang
 use chronik_types::{ErrorCode, NodeId};
 
 use super::{
-    Change, CommandError, Context, Decision, MIN_INSYNC_REPLICAS, compacted_tiering, create_meta_topic,
+    Change, CommandError, Context, Decision, MIN_INSYNC_REPLICAS, compacted_tiering, guard_internal_topics,
     repeated,
 };
 use crate::cluster::configuration;
@@ -93,11 +93,10 @@ pub(super) fn accept(
     context: &Context<'_>,
     resource: &ConfigResource,
     kind: Resource,
-    altered: Vec<(Name, Option<Name>)>,
+    mut altered: Vec<(Name, Option<Name>)>,
 ) -> Result<Vec<Change>, CommandError> {
     if kind == Resource::Topic {
-        create_meta_topic::guard_config(&resource.name, altered.iter().map(|(key, _)| key))?;
-        super::schemas_topic::guard_config(context, &resource.name, &altered)?;
+        guard_internal_topics::check_settings(context, &resource.name, &mut altered)?;
     }
     let before = context.state.config(resource).cloned().unwrap_or_default();
     let mut overrides = before.clone();

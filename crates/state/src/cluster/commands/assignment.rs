@@ -4,7 +4,9 @@ use chronik_types::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, PartitionInd
 use uuid::Uuid;
 
 use super::{CommandError, Context};
-use crate::cluster::{Broker, Nodes, Partition, Placement, Random, Slot, UNASSIGNED_DIRECTORY, place};
+use crate::cluster::{
+    Broker, Nodes, Partition, Placement, PlacementError, Random, Slot, UNASSIGNED_DIRECTORY, place,
+};
 
 /// A partition's replica list, with the preferred leader first.
 pub(super) type Replicas = Nodes;
@@ -39,7 +41,13 @@ impl<'a> Assigner<'a> {
             CommandError::new(ErrorCode::InvalidReplicationFactor, message)
         };
         let placed = place(Placement { partitions, replication_factor }, &self.slots, random)
-            .map_err(|error| refused(&error.to_string()))?;
+            .map_err(|error| match self.context.state.brokers().find(|broker| broker.is_cordoned()).map(|broker| broker.id) {
+                Some(id) if error == PlacementError::AllFenced => refused(&format!(
+                    "no broker can take a replica. All log directories of broker {id} are cordoned: lift that with \
+                     `chronik cluster uncordon {id}`, or add a broker."
+                )),
+                _ => refused(&error.to_string()),
+            })?;
         let has_active = |replicas: &Replicas| replicas.iter().any(|id| self.is_active(*id));
         if !placed.iter().all(has_active) {
             return Err(refused("All brokers are currently fenced or in controlled shutdown."));

@@ -1,33 +1,20 @@
 //! Creates a new cluster's metadata change feed: the topic `__meta`, with one partition on the first brokers.
 //!
-//! The topic is created once, as soon as every voter that is also a broker is active or, with separate controllers,
+//! The topic is created as soon as every voter that is also a broker is active or, with separate controllers,
 //! three brokers are. If some stay down, it is created on the active brokers when the grace period ends. An existing
-//! topic of this name is left alone. Clients can neither create nor delete it; see [`guard`].
+//! topic of this name is left alone. Clients can neither create nor delete it.
 
-use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
+use chronik_config::NoOverrides;
+use chronik_types::{NodeId, PartitionIndex, TopicId};
 
+use super::alter_configs::record;
 use super::assignment::{Assigner, Replicas};
-use super::{Change, CommandError, Context, Decision};
-use crate::cluster::{ClusterState, META_TOPIC, Partition, Random, ResourceKind, Seed};
-use crate::records::{ConfigRecord, Name, TopicRecord};
+use super::{Change, Context, Decision};
+use crate::cluster::{ClusterState, ConfigResource, InternalTopic, META_TOPIC, Partition, Random, Seed};
+use crate::records::{Name, TopicRecord};
 
 /// The replication factor of `__meta`, if there are enough brokers.
 const META_REPLICAS: usize = 3;
-
-/// Retention is by size only, never by time, because the last record tells the feed's writer where to resume.
-const META_CONFIG: &[(&str, &str)] =
-    &[("retention.bytes", "268435456"), ("retention.ms", "-1"), ("segment.bytes", "67108864")];
-
-/// The keys that an operator may change on `__meta`. Any other could stop the feed's writer or lose its resume
-/// position.
-const META_CONFIG_OPEN: &[&str] = &[
-    "compression.type",
-    "follower.replication.throttled.replicas",
-    "leader.replication.throttled.replicas",
-    "retention.bytes",
-    "segment.bytes",
-    "unclean.leader.election.enable",
-];
 
 /// Creates `__meta` if it is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,45 +79,10 @@ pub(super) fn decide(context: &Context<'_>, command: CreateMetaTopic) -> Decisio
     let name = Name::from(META_TOPIC);
     let mut changes =
         vec![Change::new(TopicRecord { name: name.clone(), topic_id: topic, ..Default::default() })];
-    changes.extend(META_CONFIG.iter().map(|(key, value)| {
-        Change::new(ConfigRecord {
-            resource_type: ResourceKind::Topic.code(),
-            resource_name: name.clone(),
-            name: Name::from(*key),
-            value: Some(Name::from(*value)),
-            ..Default::default()
-        })
-    }));
+    let settings =
+        InternalTopic::find(META_TOPIC, None).expect("it is internal").missing_settings(&NoOverrides);
+    let resource = ConfigResource::topic(name);
+    changes.extend(settings.into_iter().map(|(key, value)| record(&resource, key, Some(value.into()))));
     changes.push(partition.to_change(topic, PartitionIndex(0), context.state.metadata_version()));
     Decision { changes, reply: CreatedMetaTopic::Formed { topic, partition } }
-}
-
-/// Rejects a client operation on `__meta` or the metadata log. `what` names the operation at the start of the message:
-/// `Creation`, `Deletion`, ...
-pub(super) fn guard(topic: &str, what: &str) -> Result<(), CommandError> {
-    if topic == META_TOPIC || topic == super::METADATA_TOPIC {
-        let message = format!("{what} of internal topic {topic} is prohibited.");
-        return Err(CommandError::new(ErrorCode::InvalidRequest, message));
-    }
-    Ok(())
-}
-
-/// Rejects changes to keys of `__meta` that are not in `META_CONFIG_OPEN`.
-pub(super) fn guard_config<'a>(
-    topic: &str,
-    keys: impl Iterator<Item = &'a Name>,
-) -> Result<(), CommandError> {
-    if topic != META_TOPIC {
-        return Ok(());
-    }
-    for key in keys {
-        if !META_CONFIG_OPEN.contains(&&**key) {
-            let message = format!(
-                "The configuration {key} of {META_TOPIC} cannot be changed. Only these can: {}.",
-                META_CONFIG_OPEN.join(", ")
-            );
-            return Err(CommandError::new(ErrorCode::InvalidConfig, message));
-        }
-    }
-    Ok(())
 }

@@ -9,8 +9,8 @@ use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 
 use super::assignment::Assigner;
 use super::create_topics::{PARTITIONS_MAX, excessive};
-use super::{Change, CommandError, Context, Decision, create_meta_topic, repeated};
-use crate::cluster::{REMOTE_LOG_METADATA_TOPIC, Random, Seed, Topic};
+use super::{Change, CommandError, Context, Decision, guard_internal_topics, repeated};
+use crate::cluster::{Random, Seed, Topic};
 use crate::records::Name;
 
 /// Add partitions to topics.
@@ -68,14 +68,7 @@ fn extend(
     random: &mut Random,
     changes: &mut Vec<Change>,
 ) -> Result<(), CommandError> {
-    create_meta_topic::guard(&more.name, "Extension")?;
-    super::schemas_topic::guard(context, &more.name, "get more partitions")?;
-    if *more.name == *REMOTE_LOG_METADATA_TOPIC {
-        let message = format!(
-            "{REMOTE_LOG_METADATA_TOPIC} cannot get more partitions: brokers would not find their remote segments."
-        );
-        return Err(CommandError::new(ErrorCode::InvalidPartitions, message));
-    }
+    guard_internal_topics::check_extension(context, &more.name)?;
     let topic = context
         .state
         .topic_named(&more.name)

@@ -11,7 +11,7 @@ use chronik_config::{Resource, check_overrides, check_supported};
 use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
 
 use super::assignment::{self, Assigner};
-use super::{Change, CommandError, Context, Decision, create_meta_topic, repeated};
+use super::{Change, CommandError, Context, Decision, guard_internal_topics, repeated};
 use crate::cluster::configuration;
 use crate::cluster::state::collision_key;
 use crate::cluster::{Random, Seed, check_topic_name};
@@ -151,7 +151,7 @@ fn or_default<N: Copy + PartialEq + From<i8>>(asked: N, default: N) -> N {
 }
 
 fn check_name(context: &Context<'_>, name: &Name) -> Result<(), CommandError> {
-    create_meta_topic::guard(name, "Creation")?;
+    guard_internal_topics::check_creation(context, name)?;
     check_topic_name(name).map_err(|why| CommandError::new(ErrorCode::InvalidTopicException, why))?;
     if context.state.topic_id(name).is_some() {
         return Err(CommandError::new(
@@ -176,11 +176,15 @@ fn check_configs(context: &Context<'_>, topic: &NewTopic) -> Result<Vec<(Name, N
         let message = format!("Null value not supported for topic configs: {}", without_value.join(","));
         return Err(CommandError::new(ErrorCode::InvalidConfig, message));
     }
-    let overrides: BTreeMap<String, String> = topic
+    let mut overrides: BTreeMap<String, String> = topic
         .configs
         .iter()
         .filter_map(|(key, value)| Some((key.to_string(), value.as_ref()?.to_string())))
         .collect();
+    if let Some(internal) = guard_internal_topics::find(context, &topic.name) {
+        let missing = internal.missing_settings(&overrides).into_iter();
+        overrides.extend(missing.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    }
     let pairs = || overrides.iter().map(|(key, value)| (key.as_str(), value.as_str()));
     check_overrides(Resource::Topic, pairs(), &configuration::layers(context))
         .and_then(|()| check_supported(Resource::Topic, pairs()))

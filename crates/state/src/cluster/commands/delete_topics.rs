@@ -1,13 +1,13 @@
 //! DeleteTopics (20), by name or by id.
 //!
-//! A topic that the request names twice, by name or by id, gets INVALID_REQUEST and is not deleted. `__meta` cannot be
-//! deleted.
+//! A topic that the request names twice, by name or by id, gets INVALID_REQUEST and is not deleted. Some internal
+//! topics cannot be deleted.
 
 use std::collections::BTreeMap;
 
 use chronik_types::{ErrorCode, TopicId};
 
-use super::{Change, CommandError, Context, Decision, create_meta_topic};
+use super::{Change, CommandError, Context, Decision, guard_internal_topics};
 use crate::records::{Name, RemoveTopicRecord};
 
 /// Remove topics.
@@ -64,8 +64,7 @@ pub(super) fn decide(context: &Context<'_>, command: DeleteTopics) -> Decision<C
             results[at].result = Err(CommandError::new(ErrorCode::InvalidRequest, message));
         } else {
             found.insert(topic.id, results.len());
-            let result = create_meta_topic::guard(&topic.name, "Deletion")
-                .and_then(|()| super::schemas_topic::guard(context, &topic.name, "be deleted"));
+            let result = guard_internal_topics::check_deletion(context, &topic.name);
             results.push(DeletedTopic { name: Some(topic.name.clone()), id: topic.id, result });
         }
     }

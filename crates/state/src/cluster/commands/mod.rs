@@ -23,14 +23,14 @@ mod elect_leaderless;
 mod elect_leaders;
 mod elect_unclean_leaders;
 mod fence_brokers;
-mod grow_internal_topics;
+mod guard_internal_topics;
 mod heartbeat;
+mod maintain_internal_topics;
 mod next_step;
 mod register_broker;
 mod register_controller;
 mod remove_expired_tokens;
 mod replace_configs;
-mod schemas_topic;
 mod unregister_broker;
 mod unregister_controller;
 mod update_features;
@@ -64,8 +64,8 @@ pub use elect_leaderless::ElectLeaderless;
 pub use elect_leaders::{ElectLeaders, Election, ElectionResults};
 pub use elect_unclean_leaders::ElectUncleanLeaders;
 pub use fence_brokers::FenceBrokers;
-pub use grow_internal_topics::GrowInternalTopics;
 pub use heartbeat::{BrokerStatus, Heartbeat};
+pub use maintain_internal_topics::MaintainInternalTopics;
 pub use next_step::NextStep;
 pub use register_broker::RegisterBroker;
 pub use register_controller::RegisterController;
@@ -254,7 +254,7 @@ commands! {
     /// Create a new cluster's change feed topic.
     CreateMetaTopic in create_meta_topic -> CreatedMetaTopic;
     /// Add replicas to the coordinators' topics after brokers have joined.
-    GrowInternalTopics in grow_internal_topics -> usize;
+    MaintainInternalTopics in maintain_internal_topics -> usize;
     /// Remove topics.
     DeleteTopics in delete_topics -> Vec<DeletedTopic>;
     /// Add partitions to topics.

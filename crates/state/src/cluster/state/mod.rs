@@ -36,7 +36,7 @@ pub use features::{
 };
 pub use index::{BrokerLoad, Located};
 pub use node_list::Nodes;
-pub use nodes::{Broker, Controller};
+pub use nodes::{Broker, Controller, chronik_incarnation};
 pub(crate) use partition_set::FIRST_KEY;
 pub use partition_set::{PartitionKey, PartitionSet};
 pub use partitions::Partitions;

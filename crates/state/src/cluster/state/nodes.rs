@@ -36,7 +36,18 @@ pub struct Broker {
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
 }
 
+/// Returns an incarnation id from which other nodes can tell that its process is Chronik. Kafka's are UUIDs of version 4,
+/// and these have version 8, which is for custom use. Kafka only compares them.
+pub fn chronik_incarnation(random: u128) -> Uuid {
+    uuid::Builder::from_custom_bytes(random.to_be_bytes()).into_uuid()
+}
+
 impl Broker {
+    /// Whether the broker has registered with a [`chronik_incarnation`].
+    pub fn is_chronik(&self) -> bool {
+        self.incarnation.get_version() == Some(uuid::Version::Custom)
+    }
+
     /// Whether the broker is neither fenced nor in controlled shutdown, and so may lead and be in an ISR.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown

@@ -2,6 +2,9 @@
 //!
 //! Only a record that the group can have received gets a letter: no transaction marker, no offset that compaction has
 //! emptied, and with `read_committed` no aborted record. A letter's size depends on its own record alone.
+//!
+//! No record can keep its letter from being written. A letter that is too large is compressed. If it still does not
+//! fit, or its record cannot be unpacked, it has no copy and says so in a header.
 
 #[cfg(test)]
 mod tests;
@@ -9,9 +12,10 @@ mod tests;
 use bytes::Bytes;
 use chronik_log::AbortedTxn;
 use chronik_log::batch::{
-    BatchBuilder, BatchError, Compression, Entries, Entry, Header, NewRecord, Records, decompress,
+    BatchBuilder, BatchError, Codec, Compression, Entries, Entry, Header, NewRecord, Records, decompress,
 };
 use chronik_replica::share::{Cause, DeadRange};
+use chronik_types::share::{COPY_OMITTED_HEADER, GENERATED_KEY_HEADER};
 use chronik_types::{Millis, Name, Offset, TopicPartition};
 
 use super::obstacle::Obstacle;
@@ -32,7 +36,7 @@ pub(super) struct Form {
     pub(super) source: TopicPartition,
     /// Whether a letter has the key and the value of its record.
     pub(super) copies: bool,
-    /// Whether the topic is compacted, and so refuses a letter without a key.
+    /// Whether the topic is compacted, so that a letter needs a key.
     pub(super) needs_key: bool,
     pub(super) batch_bytes_max: usize,
     /// Whether each letter gets a batch of its own.
@@ -54,6 +58,27 @@ pub(super) struct LetterBatch {
     pub(super) bytes: Bytes,
     pub(super) count: usize,
     pub(super) until: Offset,
+    /// If the batch is one letter with a copy: that letter without it, for when the topic refuses the copy.
+    pub(super) fallback: Option<Bytes>,
+}
+
+/// What a letter has of its record.
+#[derive(Clone, Copy, Default)]
+struct Content<'a> {
+    key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+    /// Why there is no copy, although the group asks for one.
+    omitted: Option<&'static str>,
+}
+
+impl Content<'_> {
+    fn omitted(reason: &'static str) -> Content<'static> {
+        Content { omitted: Some(reason), ..Content::default() }
+    }
+
+    fn is_copy(&self) -> bool {
+        self.key.is_some() || self.value.is_some()
+    }
 }
 
 /// The offset at which a round ends early, and the obstacle unless the round is just full.
@@ -66,6 +91,8 @@ struct Maker<'a> {
     /// The size of `batches`.
     bytes: usize,
     open: BatchBuilder,
+    /// The fallback of the open batch's first letter.
+    fallback: Option<Bytes>,
     /// The offset after that of the latest letter.
     next: Offset,
 }
@@ -73,7 +100,8 @@ struct Maker<'a> {
 /// Makes the letters of those offsets in `ranges` that `piece` covers. `piece` begins at the first of them.
 pub(super) fn make(form: &Form, piece: &Piece, ranges: &[DeadRange]) -> Letters {
     let open = BatchBuilder::new(Compression::None);
-    let mut maker = Maker { form, ranges, batches: Vec::new(), bytes: 0, open, next: ranges[0].first };
+    let mut maker =
+        Maker { form, ranges, batches: Vec::new(), bytes: 0, open, fallback: None, next: ranges[0].first };
     let made = match piece {
         Piece::Batches { bytes, until, aborted } => maker.add_batches(bytes, aborted).map(|()| *until),
         Piece::Removed { until, is_compacted } => maker.add_removed(*until, *is_compacted).map(|()| *until),
@@ -89,7 +117,7 @@ impl Maker<'_> {
     fn add_removed(&mut self, until: Offset, is_compacted: bool) -> Result<(), Stop> {
         for range in self.ranges.iter().filter(|range| !is_compacted || range.cause == Cause::Rejected) {
             for offset in range.first.0..until.min(range.last.next()).0 {
-                self.add(Offset(offset), range, [None, None])?;
+                self.add(Offset(offset), range, Content::default(), Codec::None)?;
             }
         }
         Ok(())
@@ -110,16 +138,34 @@ impl Maker<'_> {
 
     fn add_batch(&mut self, entry: Entry<'_>, from: Offset) -> Result<(), Stop> {
         let mut upgraded = Bytes::new();
-        let batch = entry
+        let unpacked = entry
             .to_batch(&mut upgraded, DECOMPRESSED_BYTES_MAX)
-            .map_err(|error| unreadable(from, &error))?;
-        let body = decompress(batch, DECOMPRESSED_BYTES_MAX).map_err(|error| unreadable(from, &error))?;
+            .and_then(|batch| Ok((batch, decompress(batch, DECOMPRESSED_BYTES_MAX)?)));
+        let Ok((batch, body)) = unpacked else { return self.add_unreadable(entry, from) };
+        let codec = batch.header().codec().unwrap_or(Codec::None);
         for record in Records::new(batch.header(), &body) {
-            let record = record.map_err(|error| unreadable(from.max(self.next), &error))?;
+            let Ok(record) = record else { return self.add_unreadable(entry, from) };
             let Some(&range) = self.range_from(record.offset) else { break };
             if range.first <= record.offset {
-                let copy = if self.form.copies { [record.key, record.value] } else { [None, None] };
-                self.add(record.offset, &range, copy)?;
+                let copy = Content { key: record.key, value: record.value, omitted: None };
+                self.add(
+                    record.offset,
+                    &range,
+                    if self.form.copies { copy } else { Content::default() },
+                    codec,
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds letters for the rest of a batch that has a valid checksum and cannot be unpacked, which will not change.
+    fn add_unreadable(&mut self, entry: Entry<'_>, from: Offset) -> Result<(), Stop> {
+        let first = from.max(self.next).max(entry.describe().view().base_offset());
+        let content = if self.form.copies { Content::omitted("unreadable") } else { Content::default() };
+        for range in self.ranges {
+            for offset in first.max(range.first).0..entry.next_offset().min(range.last.next()).0 {
+                self.add(Offset(offset), range, content, Codec::None)?;
             }
         }
         Ok(())
@@ -130,33 +176,21 @@ impl Maker<'_> {
         self.ranges.get(self.ranges.partition_point(|range| range.last < offset))
     }
 
+    /// Adds the letter of a record whose batch was compressed with `codec`.
     fn add(
         &mut self,
         offset: Offset,
         range: &DeadRange,
-        [key, value]: [Option<&[u8]>; 2],
+        content: Content<'_>,
+        codec: Codec,
     ) -> Result<(), Stop> {
         let form = self.form;
-        if form.needs_key && key.is_none() {
-            return Err(Stop(offset, Some(Obstacle::NeedsKey)));
-        }
-        let [partition, at, count] = [form.source.partition.0.into(), offset.0, range.delivery_count.into()]
-            .map(|number| number.to_string());
-        let message = match range.cause {
-            Cause::Rejected => "Offset rejected by client.",
-            Cause::Exhausted => "Offset delivery count exceeded the threshold.",
-        };
-        let headers = [
-            ("__dlq.errors.topic", &*form.source.topic),
-            ("__dlq.errors.partition", &partition),
-            ("__dlq.errors.offset", &at),
-            ("__dlq.errors.group", &form.group),
-            ("__dlq.errors.delivery.count", &count),
-            ("__dlq.errors.message", message),
-        ];
-        let bytes_max = FRAMING_BYTES
-            + headers.iter().map(|(name, text)| name.len() + text.len()).sum::<usize>()
-            + [key, value].iter().flatten().map(|field| field.len()).sum::<usize>();
+        let letter = Letter { form, offset, range };
+        let bytes_max = letter.with_record(content, |record| {
+            let headers = record.headers.iter().flat_map(|(name, value)| [Some(*name), *value]);
+            FRAMING_BYTES
+                + headers.chain([record.key, record.value]).flatten().map(<[u8]>::len).sum::<usize>()
+        });
         if form.one_by_one
             || self.open.size_uncompressed() + bytes_max > form.batch_bytes_max.min(BATCH_BYTES)
         {
@@ -165,13 +199,31 @@ impl Maker<'_> {
         if self.bytes >= ROUND_BYTES {
             return Err(Stop(offset, None));
         }
-        let headers = headers.map(|(name, text)| (name.as_bytes(), Some(text.as_bytes())));
-        self.open.push(NewRecord { timestamp: form.now, key, value, headers: &headers });
+        if self.open.is_empty() {
+            self.fallback = content.is_copy().then(|| letter.alone(Content::omitted("refused"), Codec::None));
+        }
+        letter.with_record(content, |record| self.open.push(record));
         let bytes = self.open.size_uncompressed();
         if bytes > form.batch_bytes_max {
             assert_eq!(self.open.len(), 1, "a letter that may not fit begins a batch");
             self.open = BatchBuilder::new(Compression::None);
-            return Err(Stop(offset, Some(Obstacle::TooLarge { bytes })));
+            if !content.is_copy() {
+                return Err(Stop(offset, Some(Obstacle::TooLarge { bytes })));
+            }
+            // The group's members can read the codec of the source, and every client can read gzip.
+            let compressed = letter.alone(content, if codec == Codec::None { Codec::Gzip } else { codec });
+            if compressed.len() > form.batch_bytes_max {
+                self.add(offset, range, Content::omitted("too_large"), codec)?;
+            } else {
+                let fallback = self.fallback.take();
+                self.batches.push(LetterBatch {
+                    bytes: compressed,
+                    count: 1,
+                    until: offset.next(),
+                    fallback,
+                });
+            }
+            self.bytes += bytes;
         }
         self.next = offset.next();
         Ok(())
@@ -180,9 +232,59 @@ impl Maker<'_> {
     fn close_batch(&mut self) {
         if !self.open.is_empty() {
             let full = std::mem::replace(&mut self.open, BatchBuilder::new(Compression::None));
+            let fallback = self.fallback.take().filter(|_| full.len() == 1);
             self.bytes += full.size_uncompressed();
-            self.batches.push(LetterBatch { count: full.len(), bytes: full.build(), until: self.next });
+            self.batches.push(LetterBatch {
+                count: full.len(),
+                bytes: full.build(),
+                until: self.next,
+                fallback,
+            });
         }
+    }
+}
+
+/// The letter of one offset.
+struct Letter<'a> {
+    form: &'a Form,
+    offset: Offset,
+    range: &'a DeadRange,
+}
+
+impl Letter<'_> {
+    /// Calls `work` with the letter as a record.
+    fn with_record<T>(&self, content: Content<'_>, work: impl FnOnce(NewRecord<'_>) -> T) -> T {
+        let Letter { form, offset, range } = self;
+        let [partition, at, count] = [form.source.partition.0.into(), offset.0, range.delivery_count.into()]
+            .map(|number| number.to_string());
+        let message = match range.cause {
+            Cause::Rejected => "Offset rejected by client.",
+            Cause::Exhausted => "Offset delivery count exceeded the threshold.",
+        };
+        let mut headers = vec![
+            ("__dlq.errors.topic", &*form.source.topic),
+            ("__dlq.errors.partition", &partition),
+            ("__dlq.errors.offset", &at),
+            ("__dlq.errors.group", &form.group),
+            ("__dlq.errors.delivery.count", &count),
+            ("__dlq.errors.message", message),
+        ];
+        headers.extend(content.omitted.map(|reason| (COPY_OMITTED_HEADER, reason)));
+        let generated = (form.needs_key && content.key.is_none()).then(|| format!("{}@{at}", form.source));
+        headers.extend(generated.as_ref().map(|_| (GENERATED_KEY_HEADER, "true")));
+        let headers: Vec<_> =
+            headers.iter().map(|(name, text)| (name.as_bytes(), Some(text.as_bytes()))).collect();
+        let key = content.key.or(generated.as_deref().map(str::as_bytes));
+        // Compaction would take a letter without a value for a tombstone.
+        let value = content.value.or(generated.as_ref().map(|_| &[][..]));
+        work(NewRecord { timestamp: form.now, key, value, headers: &headers })
+    }
+
+    /// Returns a batch with only this letter.
+    fn alone(&self, content: Content<'_>, codec: Codec) -> Bytes {
+        let mut batch = BatchBuilder::new(Compression::of(codec));
+        self.with_record(content, |record| batch.push(record));
+        batch.build()
     }
 }
 

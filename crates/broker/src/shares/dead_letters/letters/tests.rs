@@ -66,12 +66,18 @@ fn text(bytes: Option<&[u8]>) -> &str {
     bytes.map_or("-", |bytes| str::from_utf8(bytes).unwrap())
 }
 
-/// Returns `offset=value` for each letter.
+/// Returns `offset=value` for each letter, and the value of each header that is not one of Kafka's six.
 fn summary(letters: &Letters) -> Vec<String> {
-    let batches = letters.batches.iter().map(|batch| Batch::parse(&batch.bytes).unwrap());
-    let records = batches.flat_map(|batch| Records::new(batch.header(), batch.body()).map(Result::unwrap));
-    let offset = |record: &Record<'_>| text(record.headers.iter().nth(2).unwrap().value).to_owned();
-    records.map(|record| format!("{}={}", offset(&record), text(record.value))).collect()
+    let mut summary = Vec::new();
+    for batch in letters.batches.iter().map(|batch| Batch::parse(&batch.bytes).unwrap()) {
+        let body = decompress(batch, DECOMPRESSED_BYTES_MAX).unwrap();
+        for record in Records::new(batch.header(), &body).map(Result::unwrap) {
+            let values: Vec<_> = record.headers.iter().map(|header| text(header.value)).collect();
+            let own = values[6..].iter().flat_map(|value| [" ", value]).collect::<String>();
+            summary.push(format!("{}={}{own}", values[2], text(record.value)));
+        }
+    }
+    summary
 }
 
 #[test]
@@ -133,24 +139,32 @@ fn a_copy_does_not_depend_on_the_size_of_its_batch() {
 }
 
 #[test]
-fn a_record_that_the_topic_cannot_hold_stops_the_round_and_is_not_finished() {
-    let large = format!("k{}", "x".repeat(900));
-    let (source, ranges) =
-        (piece(&[plain(&[(0, "k0"), (1, &large), (2, "keyless")])], 3), [range(0, 2, Cause::Rejected)]);
+fn a_large_copy_is_compressed_or_left_out() {
+    let regular = "x".repeat(5000);
+    let irregular: String = (0..2000_u32).map(|at| (at.wrapping_pow(5) % 1_000_003).to_string()).collect();
+    let source = piece(&[plain(&[(0, &regular), (1, &irregular), (2, "small")])], 3);
+    let ranges = [range(0, 2, Cause::Rejected)];
     let letters = make(&form(), &source, &ranges);
-    assert_eq!((summary(&letters), letters.until), (vec!["0=k0".to_owned()], Offset(1)));
-    let Some(Obstacle::TooLarge { bytes }) = letters.obstacle else { panic!("{:?}", letters.obstacle) };
-    // The size in the message is enough, and no less is.
-    assert_eq!(make(&Form { batch_bytes_max: bytes - 1, ..form() }, &source, &ranges).until, Offset(1));
-    let letters = make(&Form { batch_bytes_max: bytes, ..form() }, &source, &ranges);
-    assert!(letters.until == Offset(3) && letters.batches.iter().all(|batch| batch.bytes.len() <= bytes));
+    assert_eq!(summary(&letters), [format!("0={regular}"), "1=- too_large".to_owned(), "2=small".to_owned()]);
+    assert_eq!((letters.until, letters.obstacle), (Offset(3), None));
+    assert!(letters.batches.iter().all(|batch| batch.bytes.len() <= form().batch_bytes_max));
 
+    let tiny = make(&Form { batch_bytes_max: 100, ..form() }, &source, &ranges);
+    let Some(Obstacle::TooLarge { bytes }) = tiny.obstacle else { panic!("{:?}", tiny.obstacle) };
+    assert_eq!(tiny.until, Offset(0));
+    assert_eq!(make(&Form { batch_bytes_max: bytes, ..form() }, &source, &ranges).until, Offset(3));
+}
+
+#[test]
+fn a_letter_for_a_compacted_topic_always_has_a_key() {
     let source = piece(&[plain(&[(0, "k0"), (1, "no key")])], 2);
-    let letters = make(&Form { needs_key: true, ..form() }, &source, &ranges);
+    let ranges = [range(0, 1, Cause::Rejected)];
     assert_eq!(
-        (letters.batches.len(), letters.until, letters.obstacle),
-        (1, Offset(1), Some(Obstacle::NeedsKey))
+        summary(&make(&Form { needs_key: true, ..form() }, &source, &ranges)),
+        ["0=k0", "1=no key true"]
     );
+    let bare = make(&Form { needs_key: true, copies: false, ..form() }, &source, &ranges);
+    assert_eq!(summary(&bare), ["0= true", "1= true"], "and it is no tombstone");
 }
 
 #[test]
@@ -176,10 +190,10 @@ fn a_round_is_bounded_however_far_its_source_unpacks() {
 }
 
 #[test]
-fn a_batch_that_cannot_be_unpacked_is_not_finished() {
+fn a_batch_that_cannot_be_unpacked_gets_letters_without_copies() {
     let mut damaged = zipped(&[(1, "b")]);
     damaged[61..].fill(0xff);
     let letters = make(&form(), &piece(&[plain(&[(0, "a")]), damaged], 2), &[range(0, 1, Cause::Rejected)]);
-    assert_eq!((summary(&letters), letters.until), (vec!["0=a".to_owned()], Offset(1)));
-    assert!(matches!(letters.obstacle, Some(Obstacle::Unreadable { offset: Offset(1), .. })));
+    assert_eq!(summary(&letters), ["0=a", "1=- unreadable"]);
+    assert_eq!((letters.until, letters.obstacle), (Offset(2), None));
 }

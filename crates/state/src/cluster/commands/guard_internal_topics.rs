@@ -1,0 +1,93 @@
+//! Refuses the changes to internal topics that [their table](InternalTopic) forbids.
+//!
+//! The registry's topic counts as internal while the controller's own configuration switches the registry on.
+
+use chronik_config::RegistryConfig;
+use chronik_types::{ErrorCode, Name};
+
+use super::{CommandError, Context, METADATA_TOPIC};
+use crate::cluster::{Deletion, InternalTopic, ResourceKind};
+
+pub(super) fn find(context: &Context<'_>, name: &str) -> Option<&'static InternalTopic> {
+    InternalTopic::find(name, RegistryConfig::topic_in(&context.options.file))
+}
+
+/// Builds a refusal. `what` continues "it cannot".
+fn refusal(code: ErrorCode, name: &str, topic: &InternalTopic, what: &str) -> Result<(), CommandError> {
+    Err(CommandError::new(code, format!("Topic {name} holds {}, so it cannot {what}.", topic.content)))
+}
+
+pub(super) fn check_creation(context: &Context<'_>, name: &str) -> Result<(), CommandError> {
+    if name == METADATA_TOPIC {
+        let message = format!("{name} is the name of the metadata log. Choose another name for the topic.");
+        return Err(CommandError::new(ErrorCode::InvalidRequest, message));
+    }
+    match find(context, name) {
+        Some(topic) if topic.deletion == Deletion::Never => {
+            refusal(ErrorCode::InvalidRequest, name, topic, "be created by a client")
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn check_deletion(context: &Context<'_>, name: &str) -> Result<(), CommandError> {
+    let Some(topic) = find(context, name) else { return Ok(()) };
+    match topic.deletion {
+        Deletion::Allowed => Ok(()),
+        Deletion::Never => refusal(ErrorCode::InvalidRequest, name, topic, "be deleted"),
+        Deletion::UnlessRegistry => {
+            let what = "be deleted while the controllers have chronik.registry.listener";
+            refusal(ErrorCode::PolicyViolation, name, topic, what)
+        }
+        Deletion::UnlessTiered => {
+            let tiered = context.state.configs_of(ResourceKind::Topic).find(|(_, overrides)| {
+                overrides
+                    .get("remote.storage.enable")
+                    .is_some_and(|on| on.trim().eq_ignore_ascii_case("true"))
+            });
+            let Some((tiered, _)) = tiered else { return Ok(()) };
+            let what = format!("be deleted while a topic such as {tiered} has remote.storage.enable=true");
+            refusal(ErrorCode::PolicyViolation, name, topic, &what)
+        }
+    }
+}
+
+/// The partition of a record follows from the number of partitions, so more of them would hide what is stored.
+pub(super) fn check_extension(context: &Context<'_>, name: &str) -> Result<(), CommandError> {
+    let Some(topic) = find(context, name) else { return Ok(()) };
+    let code = match topic.deletion {
+        Deletion::Never => ErrorCode::InvalidRequest,
+        Deletion::UnlessRegistry => ErrorCode::PolicyViolation,
+        Deletion::Allowed | Deletion::UnlessTiered => ErrorCode::InvalidPartitions,
+    };
+    refusal(code, name, topic, "get more partitions: brokers would no longer find its records")
+}
+
+/// Checks the keys that a request sets or removes. An initial setting that is removed gets its initial value again.
+pub(super) fn check_settings(
+    context: &Context<'_>,
+    name: &str,
+    altered: &mut [(Name, Option<Name>)],
+) -> Result<(), CommandError> {
+    let Some(topic) = find(context, name) else { return Ok(()) };
+    for (key, value) in altered {
+        if let Some(open) = topic.open.filter(|open| !open.contains(&&**key)) {
+            let what = format!("have its {key} changed. Only these can be: {}", open.join(", "));
+            return refusal(ErrorCode::InvalidConfig, name, topic, &what);
+        }
+        if let Some((_, pinned)) = topic.pinned.iter().find(|(pinned, _)| **pinned == **key)
+            && value.as_deref().map(str::trim) != Some(pinned)
+        {
+            return refusal(
+                ErrorCode::PolicyViolation,
+                name,
+                topic,
+                &format!("have another {key} than {pinned}"),
+            );
+        }
+        if let Some((_, initial)) = topic.initial.iter().find(|(initial, _)| **initial == **key) {
+            value.get_or_insert_with(|| Name::from(*initial));
+        }
+    }
+    Ok(())
+}

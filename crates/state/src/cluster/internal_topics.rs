@@ -1,0 +1,170 @@
+//! The table of internal topics: the settings that each must have, and what clients may do to it.
+//!
+//! Brokers trust what these topics hold, so no default and no ordinary request may cost them a record. The controller
+//! stores their pinned settings as overrides, which Kafka's brokers respect too. Who may change them at all is decided
+//! by the authorizer.
+
+use chronik_config::{Lookup, RegistryConfig};
+
+/// The change feed of the cluster's metadata.
+pub const META_TOPIC: &str = "__meta";
+
+/// The catalog of tiered storage.
+pub const REMOTE_LOG_METADATA_TOPIC: &str = "__remote_log_metadata";
+
+/// A topic that the cluster keeps for itself.
+#[derive(Debug, PartialEq, Eq)]
+pub struct InternalTopic {
+    /// The topic's name. For the registry's topic, this is only the default.
+    pub name: &'static str,
+    /// What the topic holds, for error messages.
+    pub content: &'static str,
+    /// Whether Metadata marks it as internal, which also keeps producers away. Kafka's brokers write the catalog with
+    /// an ordinary producer, and other registries write the schemas with one.
+    pub is_marked: bool,
+    /// The settings that the topic always has, unless it was created with other values.
+    pub pinned: &'static [(&'static str, &'static str)],
+    /// The settings that it gets if it has none, so that no default applies. An operator may change them.
+    pub initial: &'static [(&'static str, &'static str)],
+    /// If set, only these keys may be changed.
+    pub open: Option<&'static [&'static str]>,
+    pub deletion: Deletion,
+    /// The broker setting with its replication factor. If that is not set, the topic grows with the cluster.
+    pub replication_factor_key: Option<&'static str>,
+}
+
+/// When a client may delete an internal topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deletion {
+    /// Always, as the last resort of an operator.
+    Allowed,
+    /// Only while no topic uses tiered storage.
+    UnlessTiered,
+    /// Only once the controllers have no registry.
+    UnlessRegistry,
+    /// Never. The controller creates the topic, and no client may.
+    Never,
+}
+
+const COMPACTED: &[(&str, &str)] = &[("cleanup.policy", "compact")];
+const UNLIMITED: &[(&str, &str)] =
+    &[("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
+const CLEAN_ELECTIONS: &[(&str, &str)] = &[("unclean.leader.election.enable", "false")];
+
+/// The topics with fixed names.
+static NAMED: [InternalTopic; 5] = [
+    InternalTopic {
+        name: "__consumer_offsets",
+        content: "the groups and their offsets",
+        is_marked: true,
+        pinned: COMPACTED,
+        initial: &[],
+        open: None,
+        deletion: Deletion::Allowed,
+        replication_factor_key: Some("offsets.topic.replication.factor"),
+    },
+    InternalTopic {
+        name: "__transaction_state",
+        content: "the state of transactions",
+        is_marked: true,
+        pinned: COMPACTED,
+        initial: &[],
+        open: None,
+        deletion: Deletion::Allowed,
+        replication_factor_key: Some("transaction.state.log.replication.factor"),
+    },
+    InternalTopic {
+        name: "__share_group_state",
+        content: "the progress of share groups",
+        is_marked: true,
+        pinned: UNLIMITED,
+        initial: &[],
+        open: None,
+        deletion: Deletion::Allowed,
+        replication_factor_key: Some("share.coordinator.state.topic.replication.factor"),
+    },
+    InternalTopic {
+        name: REMOTE_LOG_METADATA_TOPIC,
+        content: "the catalog of all remote segments",
+        is_marked: false,
+        pinned: UNLIMITED,
+        initial: CLEAN_ELECTIONS,
+        open: None,
+        deletion: Deletion::UnlessTiered,
+        replication_factor_key: Some("rlmm.config.remote.log.metadata.topic.replication.factor"),
+    },
+    InternalTopic {
+        name: META_TOPIC,
+        content: "the change feed of the cluster's metadata",
+        is_marked: true,
+        // Retention is by size only, because the last record tells the feed's writer where to resume.
+        pinned: &[("retention.ms", "-1")],
+        initial: &[("retention.bytes", "268435456"), ("segment.bytes", "67108864")],
+        open: Some(&[
+            "compression.type",
+            "follower.replication.throttled.replicas",
+            "leader.replication.throttled.replicas",
+            "retention.bytes",
+            "segment.bytes",
+            "unclean.leader.election.enable",
+        ]),
+        deletion: Deletion::Never,
+        replication_factor_key: None,
+    },
+];
+
+static SCHEMAS: InternalTopic = InternalTopic {
+    name: "_schemas",
+    content: "the schemas of the registry",
+    is_marked: false,
+    pinned: COMPACTED,
+    initial: CLEAN_ELECTIONS,
+    open: None,
+    deletion: Deletion::UnlessRegistry,
+    replication_factor_key: Some("offsets.topic.replication.factor"),
+};
+
+impl InternalTopic {
+    /// Returns the row of a topic. `schemas` is the name of the registry's topic, if this node has a registry.
+    pub fn find(name: &str, schemas: Option<&str>) -> Option<&'static InternalTopic> {
+        NAMED.iter().find(|topic| topic.name == name).or((schemas == Some(name)).then_some(&SCHEMAS))
+    }
+
+    /// Returns the name and the row of each internal topic of a node with this configuration file.
+    pub fn all(file: &dyn Lookup) -> impl Iterator<Item = (&str, &'static InternalTopic)> {
+        let schemas = RegistryConfig::topic_in(file).map(|name| (name, &SCHEMAS));
+        NAMED.iter().map(|topic| (topic.name, topic)).chain(schemas)
+    }
+
+    /// Returns the pinned and initial settings that `overrides` has no value for.
+    pub fn missing_settings(&self, overrides: &dyn Lookup) -> Vec<(&'static str, &'static str)> {
+        let all = self.pinned.iter().chain(self.initial).copied();
+        let mut missing: Vec<_> = all.filter(|(key, _)| overrides.get(key).is_none()).collect();
+        missing.sort_unstable();
+        missing
+    }
+}
+
+/// Whether clients see the topic marked as internal (`org.apache.kafka.common.internals.Topic`).
+pub fn is_internal_topic(name: &str) -> bool {
+    InternalTopic::find(name, None).is_some_and(|topic| topic.is_marked)
+}
+
+/// Whether a topic can use tiered storage. Those that brokers load cannot, whatever their settings say.
+pub fn can_be_tiered(name: &str) -> bool {
+    InternalTopic::find(name, None).is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_clusters_own_topics_are_known() {
+        assert!(is_internal_topic("__consumer_offsets") && is_internal_topic("__meta"));
+        assert!(!is_internal_topic("orders") && !is_internal_topic("__mine"));
+        assert!(!is_internal_topic(REMOTE_LOG_METADATA_TOPIC) && !can_be_tiered(REMOTE_LOG_METADATA_TOPIC));
+        assert_eq!(InternalTopic::find("_schemas", None), None);
+        assert_eq!(InternalTopic::find("ours", Some("ours")), Some(&SCHEMAS));
+    }
+}
