@@ -22,7 +22,7 @@ from harness import client, proc
 from harness.brokers import AUTHORIZER, SCRAM_LISTENER, connect, receive
 from harness.marks import short_form
 from harness.options import sized
-from harness.protocol import APIS, Connection, batch, frame
+from harness.protocol import APIS, Connection, batch, frame, varint
 from harness.registry import ORDER, Registry, framed
 from harness.tools import chronik
 
@@ -44,7 +44,8 @@ def node(module_servers):
     node.orders = client.create_topic(node.bootstrap, "orders")
     node.wide = client.create_topic(node.bootstrap, "wide", 2000)
     node.schema_id = Registry(node.registry, "alice:alice").register(f"{node.orders}-value", ORDER)
-    chronik("acl", "add", "mallory", "read,write", "topic:mine*", "-b", node.bootstrap)
+    chronik("acl", "add", "mallory", "read", "group:mine*", "-b", node.bootstrap)
+    chronik("acl", "add", "mallory", "read,write,create", "topic:mine*", "-b", node.bootstrap)
     proc.eventually(lambda: as_mallory(node).register("mine-value", ORDER))
     return node
 
@@ -193,9 +194,52 @@ def records_of_tiny_values(node):
     return 20, lambda: send_http(node, "mallory:mallory", f"GET /topics/{topic}/partitions/0/records")
 
 
+def share_sessions(node):
+    def attack():
+        opens = ({"group_id": "mine", "member_id": client.unique("m"), "max_records": 1} for _ in range(64))
+        return send_kafka(node, b"".join(frame(APIS["ShareFetch"], 1, values) for values in opens))
+
+    return 40, attack
+
+
+def client_metrics(node):
+    def field(number, data):
+        return varint(number << 3 | 2) + varint(len(data)) + data
+
+    Connection(node.bootstrap).call("IncrementalAlterConfigs", 1, resources=[
+        {"resource_type": 16, "resource_name": "all", "configs": [{"name": "metrics", "value": "*"}]}])
+    gauge = field(5, field(1, b"\x21" + bytes(8)))
+    metrics = field(1, field(2, b"".join(field(2, field(1, b"m%d" % at) + gauge) for at in range(500))))
+
+    def attack():
+        connection = Connection(node.address("SECURED"), "nobody")
+        ids = connection.call("GetTelemetrySubscriptions", 0)
+        connection.call("PushTelemetry", 0, client_instance_id=ids["client_instance_id"],
+                        subscription_id=ids["subscription_id"], metrics=metrics)
+        return connection.socket
+
+    return 50, attack
+
+
+def streams_topologies(node):
+    source = client.create_topic(node.bootstrap, "mine", 200)
+    client.coordinator_of(node.bootstrap, "mine")
+    chronik("quota", "set", "--user", "mallory", "controller_mutation_rate=1", "-b", node.bootstrap)
+
+    def attack():
+        group = client.unique("mine")
+        logs = [{"name": f"{group}-{at}-changelog"} for at in range(3)]
+        return send_kafka(node, frame(APIS["StreamsGroupHeartbeat"], 0, {
+            "group_id": group, "member_id": "m", "rebalance_timeout_ms": 30_000, "process_id": "p", "active_tasks": [],
+            "standby_tasks": [], "warmup_tasks": [], "topology": {"subtopologies": [
+                {"subtopology_id": "0", "source_topics": [source], "state_changelog_topics": logs}]}}))
+
+    return 20, attack
+
+
 ATTACKS = [wrong_passwords, costly_reads, costly_validation, compressed_zeros, administrative_requests,
            resolved_schemas, unread_responses, lookups_of_much_metadata, unfinished_bodies, bodies_of_tiny_values,
-           records_of_tiny_values]
+           records_of_tiny_values, share_sessions, client_metrics, streams_topologies]
 
 
 def cpu_until_idle(node):
@@ -258,6 +302,17 @@ def test_what_a_registration_stores_is_charged_to_the_quota(node):
     Connection(node.bootstrap).call("AlterClientQuotas", 0, entries=[{
         "entity": [{"entity_type": "user", "entity_name": "mallory"}],
         "ops": [{"key": "producer_byte_rate", "remove": True}]}])
+
+
+def test_clients_leave_descriptors_to_the_inter_broker_listener(servers):
+    node = servers.broker(PROPERTIES, listeners={"SECURED": "SASL_PLAINTEXT"})
+    node.prefix = ["prlimit", "--nofile=512:512"]
+    node.start()
+    held = []
+    with pytest.raises(OSError):
+        while len(held) < 512:
+            held.append(Connection(node.address("SECURED"), "nobody", timeout=2))
+    assert len(held) > 100 and Connection(node.bootstrap).call("ApiVersions", 0)["error_code"] == 0
 
 
 def test_a_connection_has_ten_tries_to_log_in(node):
