@@ -54,7 +54,7 @@ def _versions(text):
 
 
 def _field(line):
-    name, description = line.strip().split(": ")
+    name, description = line.partition("#")[0].strip().split(": ")
     kind, *options = description.split(", ")
     element = kind.strip("[]")
     field = Field(name, ENCODED_AS.get(element, element), kind.startswith("["))
