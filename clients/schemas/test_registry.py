@@ -13,7 +13,7 @@ import urllib.request
 import pytest
 from confluent_kafka import Producer
 
-from harness import client, install, proc
+from harness import client, install, proc, shares
 from harness.asserts import assert_contains
 from harness.brokers import AUTHORIZER, SCRAM_LISTENER, STORES, write_properties
 from harness.protocol import Connection, batch
@@ -27,7 +27,7 @@ INVALID_RECORD = 87
 
 @pytest.fixture(scope="module")
 def node(module_servers):
-    return module_servers.broker().with_registry().with_console().start()
+    return module_servers.broker(shares.PROPERTIES).with_registry().with_console().start()
 
 
 def curl(url, body=None, content_type="application/json", *options):
@@ -255,6 +255,17 @@ def test_a_refusal_names_the_record_and_the_field(node):
     [answer] = response["responses"][0]["partition_responses"]
     assert (answer["error_code"], [error["batch_index"] for error in answer["record_errors"]]) == (INVALID_RECORD, [1])
     assert_contains(answer["error_message"], "value of record 1", "field count")
+
+
+def test_a_dead_letter_leaves_out_a_copy_that_fails_validation(node):
+    config = {"cleanup.policy": "compact", "chronik.key.validation": "id", "chronik.value.validation": "id"}
+    queue = shares.Queue(node.bootstrap).with_dead_letters(config)
+    queue.write([b"no schema"], key=b"k")
+    member = shares.Member(queue).join()
+    member.take()
+    member.acknowledge((0, 0, shares.REJECT))
+    proc.wait_until("the queue goes on", queue.is_finished)
+    assert [(letter.value, letter.headers["copy.omitted"]) for letter in queue.letters()] == [(b"", "refused")]
 
 
 def test_the_topic_cannot_be_deleted_widened_or_set_to_expire(node):

@@ -539,12 +539,16 @@ impl LogDir {
     }
 
     /// Empties the segments of a log that is marked as deleted. On a full disk the journal cannot let go of the files
-    /// that it holds open, so removing them would not free their space. Errors are left for [`LogDir::remove`].
+    /// that it holds open, so removing them would not free their space. A file with another name may be somebody's
+    /// backup, and is left as it is. Errors are left for [`LogDir::remove`].
     pub fn empty_segments(&self, folder: &Path) {
         let disk = self.files.disk();
         for entry in disk.names(folder).unwrap_or_default() {
-            if matches!(Kind::parse(&entry.name), Some((Kind::Log, _))) {
-                let _ = disk.open(&folder.join(&entry.name), Mode::Write).and_then(|file| file.set_len(0));
+            let path = folder.join(&entry.name);
+            if matches!(Kind::parse(&entry.name), Some((Kind::Log, _)))
+                && matches!(disk.is_linked(&path), Ok(false))
+            {
+                let _ = disk.open(&path, Mode::Write).and_then(|file| file.set_len(0));
             }
         }
     }
@@ -583,6 +587,19 @@ mod tests {
 
     fn open(disk: &MemoryDisk) -> LogDir {
         LogDir::open(&Files::new(Arc::new(disk.clone()), 10), Path::new("/data/a")).unwrap()
+    }
+
+    #[test]
+    fn a_segment_with_a_second_name_is_not_emptied() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = LogDir::open(&Files::new(crate::disk::real::RealDisk::shared(), 10), root.path()).unwrap();
+        let [linked, sole] = [0, 1].map(|base| Kind::Log.path(root.path(), Offset(base)));
+        for path in [&linked, &sole] {
+            std::fs::write(path, "records").unwrap();
+        }
+        std::fs::hard_link(&linked, root.path().join("backup")).unwrap();
+        dir.empty_segments(root.path());
+        assert_eq!([linked, sole].map(|path| std::fs::read_to_string(path).unwrap()), ["records", ""]);
     }
 
     #[test]

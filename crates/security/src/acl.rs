@@ -155,8 +155,8 @@ pub fn is_guarded(rules: &AuthorizerConfig, state: &ClusterState, action: Action
     }
     let Some(topic) = InternalTopic::find(action.name, rules.schemas_topic.as_deref()) else { return false };
     let is_left_to_others = || match topic.name {
-        // Produce refuses these by itself, and a client's Metadata request may have the brokers create them.
-        _ if topic.is_marked => true,
+        // Produce refuses these by itself.
+        _ if topic.is_marked => action.operation == Write,
         REMOTE_LOG_METADATA_TOPIC => state.brokers().any(|broker| !broker.fenced && !broker.is_chronik()),
         _ => rules.has_other_registry,
     };
@@ -399,6 +399,7 @@ mod tests {
             assert_eq!(allowed, [true, false, false, false, false], "{user} on {name}");
         }
         assert!(!is_allowed(&state, "all", Delete, "__consumer_offsets"));
+        assert!(!is_allowed(&state, "all", Create, "__transaction_state"));
         assert!(is_allowed(&state, "tiering", Write, CATALOG));
         let writers = writers_without_own_acl(&rules, &state, CATALOG);
         assert_eq!(writers, ["User:all".into(), "User:prefix".into()].into());

@@ -123,7 +123,9 @@ fn check_schemas(
         for (partition, (.., stage)) in of.partitions.iter_mut().enumerate() {
             let Stage::Valid(log, batch, _) = stage else { continue };
             let Some(validation) = log.settings().topic.validation else { continue };
-            let produced = Produced { topic: log.name.topic.clone(), validation, batch: batch.clone() };
+            let takes_letters = log.settings().topic.dead_letter_enabled;
+            let produced =
+                Produced { topic: log.name.topic.clone(), validation, takes_letters, batch: batch.clone() };
             match &context.services.registry {
                 Some(registry) if registry.passes_quickly(&produced, &mut budget) => {}
                 Some(registry) => slow.push((topic, partition, Arc::clone(registry), produced)),

@@ -1,6 +1,6 @@
 //! Checks produced records against the registry, for topics that ask for it.
 //!
-//! Null keys and values pass. A batch is checked on its connection's thread if that is cheap, and otherwise
+//! Null keys and values pass, and so does what stands for them in a dead letter. A batch is checked on its connection's thread if that is cheap, and otherwise
 //! on another one. An id that this node does not know may just have been registered through another node, so
 //! the node catches up before it refuses.
 
@@ -14,6 +14,7 @@ use chronik_registry::validation::Subjects;
 use chronik_runtime::heavy::Meter;
 use chronik_schema::{Allowance, Format, Schema};
 use chronik_types::ErrorCode;
+use chronik_types::share::GENERATED_KEY_HEADER;
 use smallvec::SmallVec;
 
 use super::{Compute, Registry};
@@ -30,6 +31,8 @@ const REMEMBERED_MAX: usize = 4;
 pub(crate) struct Produced {
     pub(crate) topic: Arc<str>,
     pub(crate) validation: Validation,
+    /// Whether the topic takes dead letters.
+    pub(crate) takes_letters: bool,
     pub(crate) batch: Validated,
 }
 
@@ -124,7 +127,7 @@ impl Registry {
         if is_over() {
             return None;
         }
-        let Produced { topic, validation, batch } = produced;
+        let Produced { topic, validation, takes_letters, batch } = produced;
         let header = batch.header();
         let codec = header.codec().expect("the batch is valid");
         // The batch has been decompressed within the topic's limit before.
@@ -142,7 +145,14 @@ impl Registry {
             if is_over() {
                 return None;
             }
-            let parts = [(Part::Key, validation.key), (Part::Value, validation.value)];
+            // A letter without a key gets one in a compacted topic, and an empty value if it has none.
+            let is_filled_in = *takes_letters
+                && record.headers.iter().any(|header| header.key == GENERATED_KEY_HEADER.as_bytes());
+            let is_empty = record.value.is_some_and(<[u8]>::is_empty);
+            let parts = [
+                (Part::Key, validation.key.filter(|_| !is_filled_in)),
+                (Part::Value, validation.value.filter(|_| !(is_filled_in && is_empty))),
+            ];
             let problem = parts
                 .into_iter()
                 .find_map(|(part, wanted)| Some((part, check.part(&record, part, wanted?).err()?)));

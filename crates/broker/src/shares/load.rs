@@ -119,6 +119,9 @@ impl Queue {
     /// Removes from the stored state what it says about records that this log does not have.
     async fn undo_divergence(&self, stored: StoredState) -> Result<StoredState, ErrorCode> {
         self.source.check_leads(self.epoch())?;
+        if stored.log_epoch.0 < 0 {
+            return self.tie_to_log(stored).await;
+        }
         let end = self.source.with_log(|log, _| log.end_offset_for_epoch(stored.log_epoch)).flatten();
         let Some(kept) = end.and_then(|end| stored.truncated(end.end_offset)) else { return Ok(stored) };
         tracing::warn!(
@@ -140,6 +143,18 @@ impl Queue {
         let change = StateChange { start_offset, delivery_complete_count, batches: kept.batches.clone() };
         self.submit(None, (state_epoch, change)).await?;
         Ok(StoredState { state_epoch, ..kept })
+    }
+
+    /// Stores this leader's epoch with a state that has none, as after a reset, so that the next leader can check it. A
+    /// start offset beyond the log's end was chosen on purpose, and refers to no record.
+    async fn tie_to_log(&self, stored: StoredState) -> Result<StoredState, ErrorCode> {
+        let start_offset = stored.start_offset;
+        let log = self.log_offsets().map_err(|refusal| refusal.code)?;
+        if start_offset > log.start && start_offset <= log.high_watermark {
+            let change = StateChange { start_offset, delivery_complete_count: -1, batches: Vec::new() };
+            self.submit(None, (stored.state_epoch, change)).await?;
+        }
+        Ok(stored)
     }
 
     async fn choose_start(&self) -> Result<Offset, ErrorCode> {

@@ -155,19 +155,20 @@ impl Tiering {
             self.write(&[Record::Store(id)]).await?;
             return self.remote.named_store().ok_or(Failure::Stale);
         }
-        let mut has_segments = false;
+        let mut found = 0;
         for segment in &sample {
-            has_segments = has_segments || bucket.has_segment(segment).await?;
+            found += usize::from(bucket.has_segment(segment).await?);
         }
         match sample.first() {
-            Some(_) if has_segments => {}
-            Some(segment) => {
+            Some(segment) if found == 0 => {
                 return Err(Failure::WrongStore(format!(
                     "its segments, such as {}",
                     bucket.keys(segment)[0]
                 )));
             }
-            None => self.check_is_shared().await?,
+            Some(_) if found == sample.len() => {}
+            // A broker with another store finds what it has uploaded there itself.
+            _ => self.check_is_shared().await?,
         }
         bucket.add_identity(proposal, &self.cluster.cluster_id).await?;
         self.write(&[Record::Store(proposal)]).await?;

@@ -159,6 +159,11 @@ pub trait Disk: Send + Sync + Debug {
     /// Returns the stamp of a file or directory. Errors: `NotFound`; `Unsupported` if it might miss a change.
     fn stamp(&self, path: &Path) -> io::Result<Stamp>;
 
+    /// Whether a file's content can be reached by another path too, because of a hard or symbolic link.
+    fn is_linked(&self, _path: &Path) -> io::Result<bool> {
+        Ok(false)
+    }
+
     /// Whether a file or directory is there.
     fn exists(&self, path: &Path) -> io::Result<bool>;
 

@@ -355,6 +355,10 @@ impl Disk for RealDisk {
         Ok(Stamp { len: found.len(), version: xxhash_rust::xxh3::xxh3_64(fields.as_flattened()) })
     }
 
+    fn is_linked(&self, path: &Path) -> io::Result<bool> {
+        fs::symlink_metadata(path).map(|found| found.is_symlink() || found.nlink() > 1)
+    }
+
     fn exists(&self, path: &Path) -> io::Result<bool> {
         path.try_exists()
     }

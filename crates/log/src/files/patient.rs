@@ -86,6 +86,10 @@ impl Disk for RetryingDisk {
         self.wait_for(|| self.disk.stamp(path))
     }
 
+    fn is_linked(&self, path: &Path) -> io::Result<bool> {
+        self.wait_for(|| self.disk.is_linked(path))
+    }
+
     fn exists(&self, path: &Path) -> io::Result<bool> {
         self.wait_for(|| self.disk.exists(path))
     }

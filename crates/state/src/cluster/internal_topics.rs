@@ -22,7 +22,7 @@ pub struct InternalTopic {
     /// Whether Metadata marks it as internal, which also keeps producers away. Kafka's brokers write the catalog with
     /// an ordinary producer, and other registries write the schemas with one.
     pub is_marked: bool,
-    /// The settings that the topic always has, unless it was created with other values.
+    /// The settings that no request may change. A topic that has other values already keeps them.
     pub pinned: &'static [(&'static str, &'static str)],
     /// The settings that it gets if it has none, so that no default applies. An operator may change them.
     pub initial: &'static [(&'static str, &'static str)],

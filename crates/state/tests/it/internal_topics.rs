@@ -39,6 +39,7 @@ fn the_catalog_is_safe_from_defaults_and_from_requests() {
     assert_eq!(alter("retention.ms", AlterOp::Set, "1000"), Err(ErrorCode::PolicyViolation));
     assert_eq!(alter("retention.bytes", AlterOp::Delete, ""), Err(ErrorCode::PolicyViolation));
     assert_eq!(alter("cleanup.policy", AlterOp::Append, "compact"), Err(ErrorCode::PolicyViolation));
+    assert_eq!(alter("chronik.value.validation", AlterOp::Set, "id"), Err(ErrorCode::PolicyViolation));
     assert_eq!(alter("min.insync.replicas", AlterOp::Set, "1"), Ok(()));
 
     let mut tiering = options();
@@ -52,6 +53,19 @@ fn the_catalog_is_safe_from_defaults_and_from_requests() {
     };
     assert_eq!(delete(REMOTE_LOG_METADATA_TOPIC), Err(ErrorCode::PolicyViolation));
     assert_eq!([delete("tiered"), delete(REMOTE_LOG_METADATA_TOPIC)], [Ok(()), Ok(())]);
+}
+
+#[test]
+fn an_internal_topic_is_created_with_its_pinned_settings_whatever_other_topics_exist() {
+    let mut cluster = Cluster::of(1);
+    let mut try_create = |topic_name, policy| {
+        let configs = vec![(name("cleanup.policy"), Some(name(policy)))];
+        let created = cluster.ask(create(vec![NewTopic { configs, ..topic(topic_name, 1, 1) }])).remove(0).1;
+        created.map(drop).map_err(|refused| refused.code)
+    };
+    assert_eq!(try_create("_.transaction_state", "delete"), Ok(()));
+    assert_eq!(try_create("__transaction_state", "delete"), Err(ErrorCode::PolicyViolation));
+    assert_eq!(try_create("__transaction_state", "compact"), Ok(()));
 }
 
 #[test]

@@ -1,14 +1,15 @@
-//! The copy of the schema registry's topic: `.chronik/schemas/<cluster>/<version>.json.zst`.
+//! The copy of the schema registry's topic: `.chronik/schemas/<cluster>/<version>-<topic id>.json.zst`.
 //!
 //! It holds the last record of each key, as compaction would leave them. The topic's leader writes a new object after
-//! each change and then deletes the earlier ones, and a reader takes the one with the highest version.
+//! each change and then deletes the earlier ones, and a reader takes the one with the highest version. The last copy of
+//! a topic that was deleted stays, since nothing else has its schemas.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use chronik_log::batch::Record;
 use chronik_runtime::env::Urgency;
-use chronik_types::Offset;
+use chronik_types::{Offset, TopicId};
 use serde::{Deserialize, Serialize};
 
 use super::objects::{ATTEMPTS_MAX, SUFFIX};
@@ -34,6 +35,7 @@ pub struct SavedRecord {
 pub struct SchemasVersion {
     pub image_end: Offset,
     pub log_end: Offset,
+    pub topic: TopicId,
 }
 
 fn folder(cluster: &str) -> String {
@@ -52,16 +54,18 @@ impl SavedSchemas {
         self.records.extend(record.key.map(|key| (text(key), saved)));
     }
 
-    /// Writes this copy, and deletes the earlier ones.
+    /// Writes this copy, and deletes the earlier ones of its topic.
     ///
     /// # Errors
     /// The store fails.
     pub async fn write(self, bucket: &Bucket, cluster: &str, version: SchemasVersion) -> Result<(), Error> {
         let folder = folder(cluster);
-        let name = format!("{folder}{:020}-{:020}{SUFFIX}", version.image_end.0, version.log_end.0);
+        let suffix = format!("-{}{SUFFIX}", version.topic);
+        let name = format!("{folder}{:020}-{:020}{suffix}", version.image_end.0, version.log_end.0);
         let bytes: Bytes = bucket.workers().run(Urgency::Maintenance, move || encode(&self)).await;
         bucket.put_object(&name, bytes).await?;
-        for earlier in bucket.list_objects(&folder).await?.iter().filter(|object| object.key < name) {
+        let copies = bucket.list_objects(&folder).await?;
+        for earlier in copies.iter().filter(|object| object.key < name && object.key.ends_with(&suffix)) {
             bucket.delete_object(&earlier.key).await?;
         }
         Ok(())

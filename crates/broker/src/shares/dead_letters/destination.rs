@@ -131,8 +131,12 @@ impl Destination {
         let mut batch = validated.map_err(|error| error.code())?;
         match (partition.settings().topic.validation, registry) {
             (Some(validation), Some(registry)) => {
-                let produced =
-                    Produced { topic: partition.name.topic.clone(), validation, batch: batch.clone() };
+                let produced = Produced {
+                    topic: partition.name.topic.clone(),
+                    validation,
+                    takes_letters: true,
+                    batch: batch.clone(),
+                };
                 registry.validate(&LetterWork(env), produced).await.map_err(|error| error.code())?;
             }
             (Some(validation), None) if validation.rejects => return Err(ErrorCode::PolicyViolation),

@@ -89,6 +89,6 @@ async fn save(tiering: &Tiering, extent: &Extent, image_end: Offset) -> Result<(
         schemas = blocking::run_as(tiering.env(), Urgency::Maintenance, add).await;
     }
     tiering.confirm_store().await?;
-    let version = SchemasVersion { image_end, log_end: from };
+    let version = SchemasVersion { image_end, log_end: from, topic: extent.topic };
     Ok(schemas.write(&tiering.remote.bucket, &extent.cluster, version).await?)
 }

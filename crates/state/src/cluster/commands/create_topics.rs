@@ -160,7 +160,8 @@ fn check_name(context: &Context<'_>, name: &Name) -> Result<(), CommandError> {
         ));
     }
     let colliding = collision_key(name).and_then(|key| context.state.collisions.get(&key)?.get_min());
-    match colliding {
+    // A client's topic must not keep an internal one from being created.
+    match colliding.filter(|_| guard_internal_topics::find(context, name).is_none()) {
         Some(other) => {
             let message = format!("Topic '{name}' collides with existing topic: {other}");
             Err(CommandError::new(ErrorCode::InvalidTopicException, message))
@@ -182,6 +183,7 @@ fn check_configs(context: &Context<'_>, topic: &NewTopic) -> Result<Vec<(Name, N
         .filter_map(|(key, value)| Some((key.to_string(), value.as_ref()?.to_string())))
         .collect();
     if let Some(internal) = guard_internal_topics::find(context, &topic.name) {
+        guard_internal_topics::check_new_settings(&topic.name, internal, &topic.configs)?;
         let missing = internal.missing_settings(&overrides).into_iter();
         overrides.extend(missing.map(|(key, value)| (key.to_owned(), value.to_owned())));
     }

@@ -6,7 +6,7 @@ use chronik_config::RegistryConfig;
 use chronik_types::{ErrorCode, Name};
 
 use super::{CommandError, Context, METADATA_TOPIC};
-use crate::cluster::{Deletion, InternalTopic, ResourceKind};
+use crate::cluster::{Deletion, InternalTopic, REMOTE_LOG_METADATA_TOPIC, ResourceKind};
 
 pub(super) fn find(context: &Context<'_>, name: &str) -> Option<&'static InternalTopic> {
     InternalTopic::find(name, RegistryConfig::topic_in(&context.options.file))
@@ -71,23 +71,54 @@ pub(super) fn check_settings(
 ) -> Result<(), CommandError> {
     let Some(topic) = find(context, name) else { return Ok(()) };
     for (key, value) in altered {
-        if let Some(open) = topic.open.filter(|open| !open.contains(&&**key)) {
-            let what = format!("have its {key} changed. Only these can be: {}", open.join(", "));
-            return refusal(ErrorCode::InvalidConfig, name, topic, &what);
-        }
-        if let Some((_, pinned)) = topic.pinned.iter().find(|(pinned, _)| **pinned == **key)
-            && value.as_deref().map(str::trim) != Some(pinned)
-        {
-            return refusal(
-                ErrorCode::PolicyViolation,
-                name,
-                topic,
-                &format!("have another {key} than {pinned}"),
-            );
-        }
+        check_setting(name, topic, key, value.as_deref())?;
         if let Some((_, initial)) = topic.initial.iter().find(|(initial, _)| **initial == **key) {
             value.get_or_insert_with(|| Name::from(*initial));
         }
+    }
+    Ok(())
+}
+
+/// Checks the settings that a topic is created with.
+pub(super) fn check_new_settings(
+    name: &str,
+    topic: &InternalTopic,
+    settings: &[(Name, Option<Name>)],
+) -> Result<(), CommandError> {
+    // Brokers create the catalog with their `rlmm.config.remote.log.metadata.topic.retention.ms`.
+    let is_chosen = |key: &str| name == REMOTE_LOG_METADATA_TOPIC && key == "retention.ms";
+    let mut checked = settings.iter().filter(|(key, _)| !is_chosen(key));
+    checked.try_for_each(|(key, value)| check_setting(name, topic, key, value.as_deref()))
+}
+
+fn check_setting(
+    name: &str,
+    topic: &InternalTopic,
+    key: &str,
+    value: Option<&str>,
+) -> Result<(), CommandError> {
+    if let Some(open) = topic.open.filter(|open| !open.contains(&key)) {
+        let what = format!("have its {key} changed. Only these can be: {}", open.join(", "));
+        return refusal(ErrorCode::InvalidConfig, name, topic, &what);
+    }
+    if let Some((_, pinned)) = topic.pinned.iter().find(|(pinned, _)| *pinned == key)
+        && value.map(str::trim) != Some(pinned)
+    {
+        return refusal(
+            ErrorCode::PolicyViolation,
+            name,
+            topic,
+            &format!("have another {key} than {pinned}"),
+        );
+    }
+    // Confluent's and Redpanda's keys for the validation of records end like ours.
+    if key.ends_with(".validation") && value.is_some_and(|value| !matches!(value.trim(), "false" | "off")) {
+        return refusal(
+            ErrorCode::PolicyViolation,
+            name,
+            topic,
+            &format!("have {key}: its records have no schema"),
+        );
     }
     Ok(())
 }

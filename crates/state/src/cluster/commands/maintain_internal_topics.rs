@@ -47,14 +47,18 @@ impl MaintainInternalTopics {
         let mut steps = Vec::new();
         for (name, row) in InternalTopic::all(&options.file) {
             let Some(topic) = state.topic_named(name).map(|topic| &**topic) else { continue };
+            let overrides = state.config(&ConfigResource::topic(topic.name.clone()));
+            let overrides: &dyn Lookup = overrides.map_or(&NoOverrides, |overrides| overrides);
+            let missing = row.missing_settings(overrides).into_iter();
             let is_feed = name == META_TOPIC;
+            if is_feed && missing.len() > 0 {
+                // The controller creates the feed with its settings, so this topic is a Kafka user's own.
+                continue;
+            }
             if is_feed && topic.partitions.values().all(|partition| is_lost(state, partition)) {
                 steps.push((topic, Step::Delete));
                 continue;
             }
-            let overrides = state.config(&ConfigResource::topic(topic.name.clone()));
-            let overrides: &dyn Lookup = overrides.map_or(&NoOverrides, |overrides| overrides);
-            let missing = row.missing_settings(overrides).into_iter();
             steps.extend(missing.map(|(key, value)| (topic, Step::Set { key, value })));
             if row.replication_factor_key.is_some_and(|key| !self.is_broker || options.file.contains_key(key))
             {
