@@ -191,8 +191,8 @@ impl CoordinatorTopics {
     }
 
     /// Returns the replication factor to create the topic with. Unless set explicitly, it is lowered to the number of
-    /// brokers if the controller will add replicas later (`MaintainInternalTopics`), or in a cluster of one broker and one
-    /// controller.
+    /// brokers if the controller will add replicas later (`MaintainInternalTopics`), or in a cluster of one broker and
+    /// one controller.
     fn replication_factor(&self, topic: CoordinatorTopic, configured: u16) -> i16 {
         let state = &self.cluster.image().state;
         let voters = self.cluster.quorum.voter_ids();

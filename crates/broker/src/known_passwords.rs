@@ -1,7 +1,7 @@
 //! Recognizes the password with which a user has last logged in over HTTP.
 //!
-//! Checking a SCRAM password takes milliseconds, and strangers can ask for any number of checks, also from the address of
-//! a proxy that the users share. A password that was right before is therefore checked in its user's turn. This only
+//! Checking a SCRAM password takes milliseconds, and strangers can ask for any number of checks, also from the address
+//! of a proxy that the users share. A password that was right before is therefore checked in its user's turn. This only
 //! chooses the queue: every password is still checked in full.
 
 use std::collections::BTreeMap;

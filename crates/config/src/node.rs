@@ -92,8 +92,8 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// Returns whether the value of an HTTP `Host` header names this node. A page of another site can point its own name
-    /// at the node (DNS rebinding), but cannot change that header.
+    /// Returns whether the value of an HTTP `Host` header names this node. A page of another site can point its own
+    /// name at the node (DNS rebinding), but cannot change that header.
     pub fn is_own_host(&self, host: &str) -> bool {
         let name = match host.strip_prefix('[') {
             Some(rest) => rest.split(']').next().unwrap_or_default(),

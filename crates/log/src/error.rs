@@ -33,7 +33,8 @@ pub enum LogError {
         #[source]
         source: Arc<io::Error>,
     },
-    /// A file operation failed. The log directory should go offline, unless this is an [obstruction](Self::is_obstruction).
+    /// A file operation failed. The log directory should go offline, unless this is an
+    /// [obstruction](Self::is_obstruction).
     #[error("{what} {}: {source}", path.display())]
     Io {
         /// The operation that failed, such as `read`.

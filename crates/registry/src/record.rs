@@ -148,7 +148,8 @@ impl Record {
         Key::Config(subject).with(value.with(HIGHEST_ID, id.0))
     }
 
-    /// Keeps the level that another registry has in its own file. To that registry it is the config of an unused subject.
+    /// Keeps the level that another registry has in its own file. To that registry it is the config of an unused
+    /// subject.
     pub fn kept_level(level: Level) -> Record {
         Record::config(name::KEPT_LEVEL, &Config { level: Some(level), ..Config::default() })
     }

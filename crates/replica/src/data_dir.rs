@@ -247,8 +247,8 @@ impl DataDir {
     }
 
     /// Handles a storage error. A full disk is logged once until there is space again, and a lack of file descriptors
-    /// or memory once per checkpoint. An obstructed log is noted for [`DataDir::take_obstructed`]. Any other error takes
-    /// the directory offline.
+    /// or memory once per checkpoint. An obstructed log is noted for [`DataDir::take_obstructed`]. Any other error
+    /// takes the directory offline.
     pub fn failed(&self, error: &LogError) {
         if let LogError::Exhausted { .. } = error {
             if !self.is_exhausted.swap(true, Ordering::AcqRel) {

@@ -4,7 +4,8 @@
 //! `Bearer` for OAUTHBEARER tokens. Otherwise the client is known by its certificate, or anonymous. A
 //! connection remembers its last header for a minute, because checking a SCRAM password takes milliseconds.
 //!
-//! As on that listener, a connection has 30 s and ten requests to log in. An anonymous client must use a name of this node.
+//! As on that listener, a connection has 30 s and ten requests to log in. An anonymous client must use a name of this
+//! node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

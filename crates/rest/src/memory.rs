@@ -1,8 +1,8 @@
-//! The memory that requests hold while they wait: a body that arrives, its parsed and its encoded form, records that were
-//! fetched, and a response that the client has not read.
+//! The memory that requests hold while they wait: a body that arrives, its parsed and its encoded form, records that
+//! were fetched, and a response that the client has not read.
 //!
-//! A request may grow while the other requests of its party hold less than a quarter of what is free. So one party gets a
-//! fifth of the memory and one request more, and each further party a share of the rest.
+//! A request may grow while the other requests of its party hold less than a quarter of what is free. So one party gets
+//! a fifth of the memory and one request more, and each further party a share of the rest.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -163,8 +163,8 @@ pub fn is_guarded(rules: &AuthorizerConfig, state: &ClusterState, action: Action
     !(matches!(action.operation, Write | Create) && is_left_to_others())
 }
 
-/// Returns the principals that may write `topic` by Kafka's rules, but not once Kafka's brokers and other registries are
-/// gone: their ACL does not name it, and they lack CLUSTER_ACTION.
+/// Returns the principals that may write `topic` by Kafka's rules, but not once Kafka's brokers and other registries
+/// are gone: their ACL does not name it, and they lack CLUSTER_ACTION.
 pub fn writers_without_own_acl(
     rules: &AuthorizerConfig,
     state: &ClusterState,

@@ -123,9 +123,9 @@ pub fn hold(port: u16, network: &NetworkConfig) -> anyhow::Result<std::net::TcpL
     Ok(listen(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), network)?)
 }
 
-/// Listens on the host's first address, or with both IPv4 and IPv6 on all interfaces if the host is empty. There is no fallback to the next
-/// address, since two nodes could then both believe that they own the port. `key` names the config key for error
-/// messages.
+/// Listens on the host's first address, or with both IPv4 and IPv6 on all interfaces if the host is empty. There is no
+/// fallback to the next address, since two nodes could then both believe that they own the port. `key` names the config
+/// key for error messages.
 pub(crate) fn open(
     host: &str,
     port: u16,

@@ -1,6 +1,7 @@
 //! The permits to handle expensive requests. Like the processors, they are shared by all nodes of the process.
 //!
-//! A party may hold or wait for all but one of them. Its further connections wait behind its own, not in front of others.
+//! A party may hold or wait for all but one of them. Its further connections wait behind its own, not in front of
+//! others.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, Weak};

@@ -53,8 +53,8 @@ pub(super) fn authorize(
     context.authorize(operation, resource, name).map_err(CommandError::code)
 }
 
-/// Authorizes the writes that a change of a group's settings has the brokers make. Whoever names a dead-letter topic, or
-/// has records copied to it, needs Write on that topic. `set` has the keys that the request sets, with their values.
+/// Authorizes the writes that a change of a group's settings has the brokers make. Whoever names a dead-letter topic,
+/// or has records copied to it, needs Write on that topic. `set` has the keys that the request sets, with their values.
 ///
 /// Errors: `TOPIC_AUTHORIZATION_FAILED`.
 pub(super) fn authorize_dead_letters<'a>(

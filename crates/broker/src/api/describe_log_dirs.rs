@@ -1,8 +1,9 @@
 //! DescribeLogDirs (35), versions 1-5.
 //!
 //! v2 is flexible, v3 adds a top-level error, v4 the size of the volume (KIP-827), v5 whether it is cordoned
-//! (KIP-1066). A null topic list means all topics. A failed directory is reported with `KAFKA_STORAGE_ERROR`, and neither
-//! partitions nor sizes. A replica that moves is listed twice: its copy is a future replica, with an estimate of its lag.
+//! (KIP-1066). A null topic list means all topics. A failed directory is reported with `KAFKA_STORAGE_ERROR`, and
+//! neither partitions nor sizes. A replica that moves is listed twice: its copy is a future replica, with an estimate
+//! of its lag.
 //!
 //! A tagged field of our own lists the replicas that the broker cannot serve, whichever topics were asked for. Another
 //! has the state of tiered storage.

@@ -278,8 +278,8 @@ fn validate(cluster: &Cluster, listener: Listener, change: &Change) -> Result<()
     })
 }
 
-/// Refuses new cordons where they cannot be checked or would have no effect. Lifting them is always possible, also for a
-/// broker that is down.
+/// Refuses new cordons where they cannot be checked or would have no effect. Lifting them is always possible, also for
+/// a broker that is down.
 fn check_cordons(cluster: &Cluster, before: &Overrides, after: &Overrides) -> Result<(), CommandError> {
     fn entries(overrides: &Overrides) -> Vec<&str> {
         let value = overrides.get(CORDONS).map_or("", String::as_str);

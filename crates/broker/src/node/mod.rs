@@ -386,8 +386,8 @@ impl Node {
         HttpClient::new(&self.services, listener, address, principal)
     }
 
-    /// Stores the default compatibility level of the schema registry that is being taken over, which `get` asks at a URL.
-    /// Returns whether there is such a registry.
+    /// Stores the default compatibility level of the schema registry that is being taken over, which `get` asks at a
+    /// URL. Returns whether there is such a registry.
     ///
     /// # Errors
     /// Its leader is unknown or tells no level, or the registry's topic is unavailable.

@@ -1,8 +1,8 @@
 //! Checks produced records against the registry, for topics that ask for it.
 //!
-//! Null keys and values pass, and so does what stands for them in a dead letter. A batch is checked on its connection's thread if that is cheap, and otherwise
-//! on another one. An id that this node does not know may just have been registered through another node, so
-//! the node catches up before it refuses.
+//! Null keys and values pass, and so does what stands for them in a dead letter. A batch is checked on its connection's
+//! thread if that is cheap, and otherwise on another one. An id that this node does not know may just have been
+//! registered through another node, so the node catches up before it refuses.
 
 use std::sync::Arc;
 

@@ -24,7 +24,8 @@ impl Reconcile {
 
     /// Renames the directories of all logs queued for deletion, and removes them after their delay
     /// (`LogManager.asyncDelete`). If the node stops first, its next start removes them. Logs that cannot leave the
-    /// journal on a full disk are removed all the same, to make room, and stay queued so that their names are not reused.
+    /// journal on a full disk are removed all the same, to make room, and stay queued so that their names are not
+    /// reused.
     pub(super) fn start_deletions(&mut self) {
         for ((at, delay_ms), names) in std::mem::take(&mut self.pending_deletions) {
             let dir = &self.dirs[at];

@@ -35,8 +35,8 @@ pub(super) struct Turns {
     lines: [Line; 3],
     /// The partitions whose last turn failed in the store, while that was not known to be down.
     troubled: BTreeSet<Key>,
-    /// For each partition of the metadata topic that does not answer: the failures in a row, and the elapsed time before
-    /// which no turn that needs it begins. Each would keep its place until a time-out.
+    /// For each partition of the metadata topic that does not answer: the failures in a row, and the elapsed time
+    /// before which no turn that needs it begins. Each would keep its place until a time-out.
     stalled: BTreeMap<PartitionIndex, (u32, Duration)>,
 }
 

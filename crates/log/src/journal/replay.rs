@@ -1,6 +1,6 @@
 //! Journal replay. After a crash, before any log is opened, the journal's entries are written to their segments and the
-//! journal is removed. A node that starts may [resume](super::resume) it instead. If some entries cannot be written, the
-//! journal is [deferred](super::deferred).
+//! journal is removed. A node that starts may [resume](super::resume) it instead. If some entries cannot be written,
+//! the journal is [deferred](super::deferred).
 //!
 //! A replay can be interrupted and repeated. If entries may be missing, the directory is no longer marked lossless
 //! ([`LogBounds::lossless_epoch`]). Entries after a missing one are still replayed and the logs' bounds are raised to

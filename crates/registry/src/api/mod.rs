@@ -125,8 +125,8 @@ pub struct Outcome {
     pub records: Vec<Record>,
     /// Changes that were accepted although they alter values, for the log.
     pub warnings: Vec<String>,
-    /// Whether a part of a batch was refused, perhaps before its rights were checked. Another registry might accept that
-    /// part, so the request must not be forwarded.
+    /// Whether a part of a batch was refused, perhaps before its rights were checked. Another registry might accept
+    /// that part, so the request must not be forwarded.
     pub is_partial: bool,
 }
 

@@ -187,8 +187,8 @@ impl Partition {
     }
 
     /// Returns when the log must be synced, or `None` if a sync would have nothing to do: `flush.ms` after the last
-    /// sync began, or at once if a segment has rolled and is not synced yet (`UnifiedLog.roll` flushes too). Also at once
-    /// if `flush.messages` asks for a sync: the setting may have been lowered after the last append.
+    /// sync began, or at once if a segment has rolled and is not synced yet (`UnifiedLog.roll` flushes too). Also at
+    /// once if `flush.messages` asks for a sync: the setting may have been lowered after the last append.
     pub fn flush_deadline(&self) -> Option<Millis> {
         let state = self.state.lock();
         let log = state.log.as_ref()?;

@@ -46,8 +46,8 @@ pub(super) fn format_named(name: &str) -> Option<Format> {
     Format::ALL.into_iter().find(|format| format_name(*format).eq_ignore_ascii_case(name))
 }
 
-/// Returns the JSON that is stored for `data`. The bytes of a key choose its partition, so its numbers are spelled as the
-/// proxy spells them. Those of a value keep all their digits.
+/// Returns the JSON that is stored for `data`. The bytes of a key choose its partition, so its numbers are spelled as
+/// the proxy spells them. Those of a value keep all their digits.
 pub(super) fn stored_json(part: Part, data: &Json) -> Cow<'_, Json> {
     let mut data = Cow::Borrowed(data);
     if part == Part::Key {

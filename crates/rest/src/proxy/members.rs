@@ -1,7 +1,7 @@
 //! Reads the members of a request's objects.
 //!
-//! A null is an absent member. A member of another type is converted where that loses nothing (`"7"` for a number, `7` for
-//! a string), and is refused otherwise. It is never taken for absent, which would write the record in another way.
+//! A null is an absent member. A member of another type is converted where that loses nothing (`"7"` for a number, `7`
+//! for a string), and is refused otherwise. It is never taken for absent, which would write the record in another way.
 
 use chronik_schema::{Json, UnknownMembers};
 

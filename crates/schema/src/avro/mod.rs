@@ -84,8 +84,8 @@ impl Schema {
         }
     }
 
-    /// A type may be written out in one and come from a dependency in the other. With equal texts, the dependencies are not
-    /// compared: the registry compares the references.
+    /// A type may be written out in one and come from a dependency in the other. With equal texts, the dependencies are
+    /// not compared: the registry compares the references.
     pub(crate) fn is_equivalent(&self, other: &Schema) -> bool {
         let key = |schema: &Schema| print::print(&schema.types, schema.root, Style::Comparable);
         self.text == other.text || matches!((key(self), key(other)), (Ok(a), Ok(b)) if a == b)

@@ -203,8 +203,8 @@ fn options(options: &mut Vec<Setting>) {
     }
 }
 
-/// Joins two parts of an option. Only the first level is merged, and a field that both have becomes a list: the types of
-/// the fields are not looked at, and merging two values of a repeated one would make them one.
+/// Joins two parts of an option. Only the first level is merged, and a field that both have becomes a list: the types
+/// of the fields are not looked at, and merging two values of a repeated one would make them one.
 fn join(known: &mut Value, more: Value) {
     match (known, more) {
         (Value::Message(fields), Value::Message(more)) => {

@@ -1,5 +1,5 @@
-//! RSASSA-PSS for keys below 2048 bits, which AWS-LC verifies and `aws-lc-rs` does not wrap. TLS 1.3 has no other padding
-//! for RSA, so such a key needs it even to be reported as weak.
+//! RSASSA-PSS for keys below 2048 bits, which AWS-LC verifies and `aws-lc-rs` does not wrap. TLS 1.3 has no other
+//! padding for RSA, so such a key needs it even to be reported as weak.
 
 use aws_lc_rs::digest;
 use aws_lc_sys as lc;

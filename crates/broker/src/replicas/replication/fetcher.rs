@@ -229,8 +229,8 @@ impl Fetcher {
                 self.session.want(key, SentState { epoch: one.epoch, position });
                 continue;
             }
-            // If `flush.messages` has become 1, no append has started the sync that the position now waits for. Otherwise
-            // the partition's role or epoch changed (reconcile will update this fetcher), or its disk failed.
+            // If `flush.messages` has become 1, no append has started the sync that the position now waits for.
+            // Otherwise the partition's role or epoch changed (reconcile will update this fetcher), or its disk failed.
             let is_syncing = one.partition.settings().durable_first()
                 && !one.partition.dir().is_offline()
                 && one.partition.make_durable(&self.replicas.cluster.env, false).is_some();

@@ -190,8 +190,9 @@ fn plan_users(connect: &Connect, declared: &[file::User], plan: &mut Plan) -> Re
     Ok(())
 }
 
-/// Brokers reveal nothing of a stored password, so only a login shows whether it is this one, and each hash has its own.
-/// Returns `None` unless the password works with all that the listener offers, and otherwise those that it does not.
+/// Brokers reveal nothing of a stored password, so only a login shows whether it is this one, and each hash has its
+/// own. Returns `None` unless the password works with all that the listener offers, and otherwise those that it does
+/// not.
 fn untested_hashes(options: ClientOptions, user: &str, password: &str) -> Option<Vec<Hash>> {
     let own = options.security.as_ref().filter(|security| security.protocol.has_sasl())?;
     let mut untested = Vec::new();

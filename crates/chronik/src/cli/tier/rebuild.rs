@@ -1,8 +1,8 @@
 //! `chronik tier rebuild`: enters the segments of the bucket that the cluster's catalog lacks.
 //!
 //! That is all of them after the catalog was lost. In a restored cluster it is those into which the original has merged
-//! the restored ones. The bucket is only read, and the cluster may go on uploading and deleting meanwhile: the catalog is
-//! read after the listing, so it has every upload that is still running, and manifests are read after that, so those
+//! the restored ones. The bucket is only read, and the cluster may go on uploading and deleting meanwhile: the catalog
+//! is read after the listing, so it has every upload that is still running, and manifests are read after that, so those
 //! of deleted segments are gone.
 
 use std::collections::btree_map::Entry;

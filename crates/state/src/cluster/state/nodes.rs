@@ -36,8 +36,8 @@ pub struct Broker {
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
 }
 
-/// Returns an incarnation id from which other nodes can tell that its process is Chronik. Kafka's are UUIDs of version 4,
-/// and these have version 8, which is for custom use. Kafka only compares them.
+/// Returns an incarnation id from which other nodes can tell that its process is Chronik. Kafka's are UUIDs of version
+/// 4, and these have version 8, which is for custom use. Kafka only compares them.
 pub fn chronik_incarnation(random: u128) -> Uuid {
     uuid::Builder::from_custom_bytes(random.to_be_bytes()).into_uuid()
 }
