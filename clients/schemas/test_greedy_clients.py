@@ -309,10 +309,11 @@ def test_clients_leave_descriptors_to_the_inter_broker_listener(servers):
     node.prefix = ["prlimit", "--nofile=512:512"]
     node.start()
     held = []
-    with pytest.raises(OSError):
+    with contextlib.suppress(OSError):
         while len(held) < 512:
             held.append(Connection(node.address("SECURED"), "nobody", timeout=2))
-    assert len(held) > 100 and Connection(node.bootstrap).call("ApiVersions", 0)["error_code"] == 0
+    assert 100 < len(held) < 512
+    assert Connection(node.bootstrap).call("ApiVersions", 0)["error_code"] == 0
 
 
 def test_a_connection_has_ten_tries_to_log_in(node):

@@ -15,7 +15,7 @@ from confluent_kafka import Producer
 
 from harness import client, install, proc, shares
 from harness.asserts import assert_contains
-from harness.brokers import AUTHORIZER, SCRAM_LISTENER, STORES, write_properties
+from harness.brokers import AUTHORIZER, SCRAM, SCRAM_LISTENER, STORES, write_properties
 from harness.protocol import Connection, batch
 from harness.registry import ORDER, Registry, create_schemas_topic, framed, order
 from harness.tools import chronik
@@ -273,6 +273,48 @@ def test_the_topic_cannot_be_deleted_widened_or_set_to_expire(node):
     for change in (["delete"], ["alter", "--partitions", "2"], ["alter", "--set", "cleanup.policy=compact,delete"]):
         refusal = chronik("topic", change[0], "_schemas", *change[1:], "-b", node.bootstrap, expect="failure")
         assert "holds the schemas of the registry" in refusal
+
+
+def test_the_doctor_notices_controllers_without_the_registrys_setting(servers):
+    cluster = servers.cluster(controllers=[1], brokers=[2])
+    broker = cluster.nodes[2].with_registry()
+    cluster.start()
+    Registry(broker.registry).register("any", '"int"')
+    assert "allow deleting _schemas" in chronik("schema", "doctor", "-b", broker.bootstrap)
+    assert "compact,delete" not in chronik("topic", "describe", "_schemas", "-b", broker.bootstrap)
+
+
+def test_the_doctor_names_who_needs_an_acl_for_the_schemas(servers):
+    node = servers.broker({**AUTHORIZER, "super.users": "User:ANONYMOUS"}).with_registry().start()
+    Registry(node.registry).register("any", '"int"')
+    chronik("acl", "add", "confluent", "write", "topic:*", "-b", node.bootstrap)
+    proc.wait_until("it is named", lambda: "User:confluent may write _schemas only while" in chronik(
+        "doctor", "-b", node.bootstrap, expect=None))
+
+
+def test_apply_retires_a_password_that_only_one_hash_has(servers):
+    node = servers.broker({**SCRAM_LISTENER, "sasl.enabled.mechanisms": "SCRAM-SHA-256,SCRAM-SHA-512",
+                           "listener.name.secured.scram-sha-256.sasl.jaas.config": f"{SCRAM};"},
+                          listeners={"SECURED": "SASL_PLAINTEXT"}).with_registry().start()
+    client.create_user(node.bootstrap, "admin", "secret")
+    (servers.directory / "password").write_text("new")
+    (servers.directory / "users.yaml").write_text("users: [{name: bob, passwordFile: password}]")
+    config = write_properties(servers.directory / "admin.properties", {
+        "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512",
+        "sasl.jaas.config": f'{SCRAM} username="admin" password="secret";'})
+
+    def apply():
+        return chronik("apply", "users.yaml", "--command-config", config, "-b", node.address("SECURED"),
+                       cwd=servers.directory)
+
+    def has_status(status):
+        return Registry(node.registry, "bob:leaked").send("GET", "/subjects")[0] == status
+
+    proc.eventually(apply)
+    client.create_user(node.bootstrap, "bob", "leaked")
+    proc.wait_until("the other password works", lambda: has_status(200))
+    assert "~ user bob: password" in apply()
+    proc.wait_until("it no longer works", lambda: has_status(401))
 
 
 def test_commands(servers):

@@ -194,18 +194,22 @@ impl Client {
 
     /// Alters configs. The changes to each resource are applied atomically.
     pub fn alter_settings(&mut self, owners: &[(Owner, Changes)]) -> Result<(), Error> {
-        owners.chunks(OWNERS_MAX).try_for_each(|part| self.alter_configs(part))
+        owners.chunks(OWNERS_MAX).try_for_each(|part| self.alter_configs(part, false))
     }
 
-    fn alter_configs(&mut self, owners: &[(Owner, Changes)]) -> Result<(), Error> {
+    /// Asks whether the cluster would accept these changes, without making them.
+    pub fn check_settings(&mut self, owner: Owner, changes: Changes) -> Result<(), Error> {
+        self.alter_configs(&[(owner, changes)], true)
+    }
+
+    fn alter_configs(&mut self, owners: &[(Owner, Changes)], validate_only: bool) -> Result<(), Error> {
         self.retry(|client| {
             let resources = owners.iter().map(|(owner, changes)| AlterConfigsResource {
                 resource_type: owner.code(),
                 resource_name: owner.name(),
                 configs: changes.iter().map(change).collect(),
             });
-            let request =
-                IncrementalAlterConfigsRequest { resources: resources.collect(), ..Default::default() };
+            let request = IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only };
             // Any broker forwards the request to the controller, but a broker's own configs can only be validated by
             // that broker.
             let own = match owners {

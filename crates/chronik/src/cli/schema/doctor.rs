@@ -100,12 +100,26 @@ fn cluster(client: &mut Client, findings: &mut Vec<Finding>) -> Result<()> {
                 "list its instances in chronik.registry.forward.urls",
             ));
         }
+    } else if unnamed.len() + without.len() < brokers.len() {
+        findings.push(Finding::warning(
+            "way back",
+            "only Chronik parses new schemas now, and one that the old registry cannot parse closes the way back",
+            "try them on a test instance of it; once you stay, remove chronik.registry.forward.urls",
+        ));
     }
     let Some(found) = client.existing_topics(&[&topic])?.pop() else {
         findings
             .push(Finding::fine("topic", format!("{topic} does not exist yet; the first write creates it")));
         return Ok(());
     };
+    let expiry = vec![("cleanup.policy".to_owned(), Some("compact,delete".to_owned()))];
+    if client.check_settings(Owner::Topic(topic.clone()), expiry).is_ok() {
+        findings.push(Finding::warning(
+            "controllers",
+            format!("they allow deleting {topic}, or letting it expire"),
+            "set chronik.registry.listener on them too",
+        ));
+    }
     let replicas = found.partitions.first().map_or(0, |partition| partition.replicas.len());
     findings.push(
         if client.setting(Owner::Topic(topic.clone()), "cleanup.policy")?.as_deref() != Some("compact") {
