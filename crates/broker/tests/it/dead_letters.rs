@@ -189,6 +189,17 @@ fn a_group_goes_back_to_where_a_new_leaders_log_diverges() {
 }
 
 #[test]
+fn a_start_offset_from_a_reset_is_tied_to_the_log_that_first_loads_it() {
+    let mut world = World::new();
+    produce(&mut world.client, "t", batch(&["a", "b"])).unwrap();
+    world.client.call(0, &share_state::initialize(world.topic, 2, 2));
+    world.fetch();
+    let stored = world.client.call(0, &share_state::read(world.topic, 0));
+    let stored = &stored.results[0].partitions[0];
+    assert_eq!((stored.start_offset.0, stored.log_epoch), (2, LeaderEpoch(0)));
+}
+
+#[test]
 fn a_name_that_cannot_work_is_refused_when_it_is_set() {
     let mut world = World::new();
     for name in ["__consumer_offsets", "dlq.a/b", "orders"] {
