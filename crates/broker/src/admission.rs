@@ -14,10 +14,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::peers::{Peers, Purpose};
 use chronik_config::NodeConfig;
 use chronik_log::disk::Disk;
 use chronik_runtime::env::Env;
-use chronik_runtime::peers::{Peers, Purpose};
 use chronik_runtime::tasks::Tasks;
 use chronik_types::ErrorCode;
 use chronik_wire::messages::vote_request::{PartitionData, TopicData};

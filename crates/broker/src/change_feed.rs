@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_log::LogError;
-use chronik_log::batch::{
+use chronik_quorum::Committed;
+use chronik_records::batch::{
     BatchBuilder, BatchIter, Compression, NewRecord, Records, ValidateOptions, decompress, validate,
 };
-use chronik_quorum::Committed;
 use chronik_replica::partition::{AppendOptions, Fence, Partition};
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;

@@ -8,15 +8,15 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use chronik_client::peers::{Channel, Peers, Purpose};
+use chronik_client::suspects::SuspectedBrokers;
+use chronik_client::topic_client::{Leader, Leaders, TopicClient};
 use chronik_config::{BrokerConfig, NodeConfig, ShareGroupConfig, Validator};
 use chronik_quorum::{Answer, ImageLoader, Quorum};
 use chronik_runtime::clocks::Clocks;
 use chronik_runtime::env::Env;
 use chronik_runtime::health::{Health, tick_interval};
-use chronik_runtime::peers::{Channel, Peers, Purpose};
-use chronik_runtime::suspects::SuspectedBrokers;
 use chronik_runtime::tasks::Tasks;
-use chronik_runtime::topic_client::{Leader, Leaders, TopicClient};
 use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline};
 use chronik_state::cluster::{Ask, ConfigResource, InternalTopic, ResourceKind, SHARE_VERSION};
 use chronik_state::image::MetadataImage;

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::peers::Purpose;
 use chronik_config::{BrokerConfig, NoOverrides, NodeConfig};
-use chronik_runtime::peers::Purpose;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_state::cluster::{ClusterState, InternalTopic};
 use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicPartition};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_runtime::peers::Purpose;
+use chronik_client::peers::Purpose;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_types::ErrorCode;
 use chronik_wire::client::{decode_response, encode_request};

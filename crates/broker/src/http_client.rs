@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client::topic_client::{Fetched, Read};
 use chronik_config::{Lookup, NoOverrides, TopicConfig};
 use chronik_registry::api::{Request, may_read};
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::{Code, Error, State, Version};
 use chronik_runtime::audit::{AuditEvent, Outcome};
 use chronik_runtime::heavy::{self, Meter, Owner, Party};
-use chronik_runtime::topic_client::{Fetched, Read};
 use chronik_schema::Schema;
 use chronik_security::Principal;
 use chronik_security::sasl::Identity;

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use chronik_client::peers::Purpose;
 use chronik_config::Endpoint;
 use chronik_runtime::blocking;
 use chronik_runtime::health::{Assessment, tick_interval};
-use chronik_runtime::peers::Purpose;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
 use chronik_state::cluster::{Broker, SUPPORTED_FEATURES, TIER_FEATURE};
 use chronik_state::image::MetadataImage;

@@ -3,7 +3,7 @@
 //! A dying process closes its connections one by one, so a client may notice before this node does and ask it for the
 //! new leader. Given the dead leader again, the client would back off before the next attempt (librdkafka: up to a
 //! second). So this node first pings each leader on a separate connection, and a failed ping is recorded in
-//! [`chronik_runtime::suspects`]. A frozen or partitioned leader never answers, so the wait is limited to [`WAIT_MAX`].
+//! [`chronik_client::suspects`]. A frozen or partitioned leader never answers, so the wait is limited to [`WAIT_MAX`].
 //!
 //! At most one ping per broker is in flight. Callers that arrive meanwhile share the next one, because a ping only
 //! proves liveness to callers from before it was sent.
@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_runtime::peers::Purpose;
-use chronik_runtime::suspects::Address;
+use chronik_client::peers::Purpose;
+use chronik_client::suspects::Address;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
 use chronik_types::{ErrorCode, NodeId};
 use chronik_wire::client::api_versions_request;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_runtime::suspects::Address;
+use chronik_client::suspects::Address;
 use chronik_state::cluster::Broker;
 use chronik_state::image::Published;
 use chronik_types::NodeId;

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use chronik_log::batch::Header;
+use chronik_records::batch::Header;
 use chronik_types::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
 use chronik_wire::TopicKey;
 

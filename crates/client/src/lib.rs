@@ -1,15 +1,6 @@
-//! The Kafka client that the commands and the console share, and the login that a node also uses.
-//!
-//! [`Client`] sends requests. [`admin`], [`records`], [`queue`] and [`history`] build on it.
+//! The Kafka client of nodes and tools.
 
-pub mod admin;
-pub mod clock;
-pub mod connect;
-pub mod history;
-pub mod queue;
-pub mod records;
-mod requests;
-pub mod schemas;
-pub mod text;
-
-pub use requests::*;
+mod fetched;
+pub mod peers;
+pub mod suspects;
+pub mod topic_client;

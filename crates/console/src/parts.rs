@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronik_client::text::{plural, size};
+use chronik_admin::text::{plural, size};
 use chronik_types::NodeId;
 use maud::{Markup, html};
 

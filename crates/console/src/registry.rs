@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use chronik_admin::Client;
+use chronik_admin::schemas::Refusal;
 use chronik_broker::{HttpClient, RegistryAnswer, Schemas};
-use chronik_client::Client;
-use chronik_client::schemas::Refusal;
 use chronik_registry::api::Request;
 use chronik_schema::Json;
 use tokio::runtime::Handle;

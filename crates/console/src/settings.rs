@@ -1,6 +1,6 @@
 //! The settings of a topic or a broker, each with the place where it was set.
 
-use chronik_client::{Setting, Source};
+use chronik_admin::{Setting, Source};
 use maud::{Markup, html};
 
 use super::table::Table;

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use chronik_client::admin::transactions::{self, Listed, ONGOING, TransactionState};
-use chronik_client::text::{named, time};
-use chronik_client::{Client, clock};
+use chronik_admin::Client;
+use chronik_admin::admin::transactions::{self, Listed, ONGOING, TransactionState};
+use chronik_admin::text::{named, time};
+use chronik_net::clock;
 use chronik_types::{Millis, NodeId};
 use maud::{Markup, html};
 

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
-use chronik_client::schemas::Refusal;
-use chronik_client::{Client, ClientOptions, Error, InProcess, Security};
+use chronik_admin::schemas::Refusal;
+use chronik_admin::{Client, ClientOptions, Error, InProcess, Security};
 use chronik_security::Principal;
 use chronik_security::sasl::is_same_secret;
 use maud::Markup;
@@ -225,7 +225,7 @@ impl Visit {
                     .unwrap_or(StatusCode::BAD_REQUEST)
             }
         };
-        page::refusal(self, status, &chronik_client::text::format_error(error))
+        page::refusal(self, status, &chronik_admin::text::format_error(error))
     }
 }
 

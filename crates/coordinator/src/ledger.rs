@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use chronik_log::batch::EndTxnMarker;
+use chronik_records::batch::EndTxnMarker;
 use chronik_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 use crate::machine::{Entry, Machine, State, Undo};

@@ -4,7 +4,7 @@
 use std::hint::black_box;
 
 use bytes::Bytes;
-use chronik_log::batch::{
+use chronik_records::batch::{
     Batch, BatchBuilder, BatchIter, Codec, Compression, Header, NewRecord, Origin, Records, TopicCompression,
     ValidateOptions, decompress, validate,
 };
@@ -32,8 +32,10 @@ fn hot(c: &mut Criterion) {
         let bytes = batch(Codec::None, size);
         let options =
             ValidateOptions { batch_bytes_max: 2 << 20, ..ValidateOptions::new(Origin::Client, NOW) };
-        let log_append_time =
-            ValidateOptions { timestamp_type: chronik_log::batch::TimestampType::LogAppendTime, ..options };
+        let log_append_time = ValidateOptions {
+            timestamp_type: chronik_records::batch::TimestampType::LogAppendTime,
+            ..options
+        };
         group.throughput(Throughput::Bytes(bytes.len() as u64));
         group.bench_with_input(BenchmarkId::new("create time", size), &bytes, |b, bytes| {
             b.iter(|| validate(black_box(bytes.clone()), &options));

@@ -3,9 +3,9 @@
 use std::hint::black_box;
 use std::sync::Arc;
 
-use chronik_log::batch::{BatchBuilder, Codec, Compression, NewRecord, Origin, Validated};
 use chronik_log::disk::real::RealDisk;
 use chronik_log::{Files, Log, LogOptions, Open};
+use chronik_records::batch::{BatchBuilder, Codec, Compression, NewRecord, Origin, Validated};
 use chronik_types::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicId};
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 

@@ -1,4 +1,4 @@
-//! A partition's log on one disk: batches, segments, indexes, recovery, retention, producer state and leader epochs.
+//! A partition's log on one disk: segments, indexes, recovery, retention, producer state and leader epochs.
 //!
 //! The files are byte-compatible with Kafka's: a directory written here opens in Kafka and vice versa. The library is
 //! synchronous and knows nothing of requests or replication. It reads no clock: `now` is an argument.
@@ -9,7 +9,6 @@
 //! logs of one disk, with its checkpoints, its [`Journal`] and its lock. A [`FutureLog`] is the copy of a log that
 //! moves to another disk.
 
-pub mod batch;
 mod bounds;
 mod checkpoint;
 mod clean;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use chronik_log::LogError;
-use chronik_log::batch::Header;
 use chronik_raft::{Action, Event, ResignReason};
+use chronik_records::batch::Header;
 use chronik_runtime::env::Blocking;
 use chronik_types::Offset;
 

@@ -2,8 +2,8 @@
 //! the last.
 
 use chronik_log::AppendError;
-use chronik_log::batch::{HeaderMut, verify};
 use chronik_raft::AppendBatch;
+use chronik_records::batch::{HeaderMut, verify};
 use chronik_runtime::critical::Locked;
 use chronik_runtime::env::Urgency;
 

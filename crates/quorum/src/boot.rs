@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chronik_config::MetadataLogConfig;
-use chronik_log::batch::BatchIter;
 use chronik_log::{Files, Log, LogBounds, LogError, LogOptions};
 use chronik_raft::{ControlRecord, EpochStart, LogState, RaftOptions, SnapshotId};
+use chronik_records::batch::BatchIter;
 use chronik_state::cluster::ClusterState;
 use chronik_state::image::ImageBuilder;
 use chronik_state::records::Change;

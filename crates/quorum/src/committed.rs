@@ -7,8 +7,8 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use chronik_log::batch::{Batch, BatchError, BatchIter, Records, decompress};
 use chronik_log::{Log, LogError, ReadError};
+use chronik_records::batch::{Batch, BatchError, BatchIter, Records, decompress};
 use chronik_state::cluster::{META_TOPIC, Partition};
 use chronik_state::image::Published;
 use chronik_state::records::Change;

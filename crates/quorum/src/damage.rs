@@ -9,10 +9,10 @@
 
 use std::path::PathBuf;
 
-use chronik_log::batch::BatchIter;
 use chronik_log::disk::{Mode, read_file};
 use chronik_log::{Log, LogError, OnDamage, Open, Recovery};
 use chronik_raft::{ControlRecord, LogState, SnapshotId, VoterSet};
+use chronik_records::batch::BatchIter;
 use chronik_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 use super::boot::Boot;

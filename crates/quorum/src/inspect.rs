@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use chronik_log::LogError;
-use chronik_log::batch::BatchIter;
 use chronik_raft::{Inspection, QuorumState, Role};
+use chronik_records::batch::BatchIter;
 use chronik_types::{LeaderEpoch, Offset};
 
 use super::Quorum;

@@ -42,12 +42,12 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use chronik_client::peers::Peers;
 use chronik_log::{CheckpointJob, Log, LogError};
 use chronik_raft::{Action, Event, QuorumDescription, QuorumState, Raft, Token};
 use chronik_runtime::critical::Critical;
 use chronik_runtime::env::Env;
 use chronik_runtime::metrics::Metrics;
-use chronik_runtime::peers::Peers;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline};
 use chronik_state::image::{ImageBuilder, MetadataImage, Published};

@@ -1,8 +1,8 @@
 //! Builds the batches of the metadata log and its snapshots. All records of a batch share one timestamp, because a
 //! Kafka node halts on reading one that differs (`RecordsIterator.readRecord`).
 
-use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_raft::ControlRecord;
+use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_state::cluster::STEP_PARTITIONS;
 use chronik_state::records::{Change, Record};
 use chronik_types::Millis;

@@ -8,8 +8,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client::peers::Purpose;
 use chronik_raft::{Address, Event, RaftRequest, RaftResponse, Records, RequestId, Token};
-use chronik_runtime::peers::Purpose;
 use chronik_types::{ErrorCode, Offset};
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;

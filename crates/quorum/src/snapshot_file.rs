@@ -1,8 +1,8 @@
 //! Encodes a metadata snapshot in the layout of Kafka's `RecordsSnapshotWriter`: record batches between control
 //! batches, with offsets starting at zero.
 
-use chronik_log::batch::BatchBuilder;
 use chronik_raft::ControlRecord;
+use chronik_records::batch::BatchBuilder;
 use chronik_state::records::Change;
 use chronik_types::{LeaderEpoch, Millis, Offset};
 

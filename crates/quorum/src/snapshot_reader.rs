@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use chronik_log::LogError;
-use chronik_log::batch::{Batch, BatchError, BatchIter};
 use chronik_raft::{ControlRecord, SnapshotId, VoterSet};
+use chronik_records::batch::{Batch, BatchError, BatchIter};
 use chronik_state::cluster::ClusterState;
 use chronik_state::records::Change;
 use chronik_types::Offset;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_config::MetadataLogConfig;
-use chronik_log::batch::BatchIter;
 use chronik_log::disk::{self, Disk, Mode};
 use chronik_log::{Bounds, Files, Log, LogBounds, LogError};
 use chronik_raft::{ControlRecord, QuorumState, SnapshotId};
+use chronik_records::batch::BatchIter;
 use chronik_state::records::Change;
 use chronik_types::{LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, TopicId};
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use chronik_config::{CompressionType, TopicConfig};
-use chronik_log::batch::{Codec, Compression, Origin, TimestampType, TopicCompression, ValidateOptions};
 use chronik_log::{LogOptions, ProducerOptions, Tiering};
+use chronik_records::batch::{Codec, Compression, Origin, TimestampType, TopicCompression, ValidateOptions};
 use chronik_types::Millis;
 
 /// The limit on a batch's decompressed size when its records are validated or recompressed.

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chronik_broker::{Credentials, HttpClient, Identification, LOGIN_REQUESTS_MAX, Node, Peer};
-use chronik_client::clock;
+use chronik_net::clock;
 use chronik_security::Principal;
 use hyper::header::{self, HeaderValue};
 use hyper::http::request::Parts;

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_broker::RegistryAnswer;
-use chronik_client::connect::url;
+use chronik_net::url;
 use chronik_registry::api::{CONTENT_TYPE, Forwarded, Request, Response, negotiate};
 use chronik_registry::{Code, Error};
 use hyper::{Method, header};

@@ -6,23 +6,19 @@ pub mod blocking;
 pub mod clocks;
 pub mod critical;
 pub mod env;
-mod fetched;
 pub mod health;
 pub mod heavy;
 pub mod line_limit;
 pub mod metrics;
-pub mod peers;
 pub mod pending_reply;
 mod planted;
 pub mod requests;
 pub mod share_state;
 pub mod shares;
 pub mod store;
-pub mod suspects;
 pub mod tasks;
 #[cfg(test)]
 mod test_env;
-pub mod topic_client;
 pub mod usage;
 pub mod wait;
 

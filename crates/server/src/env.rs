@@ -13,10 +13,10 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use chronik_client::clock;
-use chronik_client::connect::kerberos;
-use chronik_client::connect::url::{self, Body, Query};
 use chronik_config::{BrokerConfig, NodeConfig};
+use chronik_net::clock;
+use chronik_net::kerberos;
+use chronik_net::url::{self, Body, Query};
 use chronik_runtime::audit::AuditEvent;
 use chronik_runtime::env::{
     Blocking, Connecting, Destination, Env, OwnedTask, Post, PostError, Posting, Reading, Task, Urgency,

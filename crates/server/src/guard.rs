@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow};
 use chronik_broker::{Identification, LOGIN_MAX};
-use chronik_client::connect::stores::Stores;
 use chronik_config::{Endpoint, ListenerSecurity, SecurityConfig, SecurityProtocol};
+use chronik_net::stores::Stores;
 use chronik_security::Principal;
 use chronik_security::tls::{Certificate, MappingRules, Reason, Refusal};
 use parking_lot::Mutex;

@@ -19,10 +19,10 @@ use std::time::Duration;
 
 use anyhow::Context;
 use chronik_broker::{Node, Peer};
-use chronik_client::connect::names;
-use chronik_client::connect::stores::Stores;
 use chronik_config::{BrokerConfig, Endpoint, ListenerLimits, NetworkConfig};
 use chronik_log::disk::is_exhausted;
+use chronik_net::names;
+use chronik_net::stores::Stores;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::tasks::Tasks;
 use chronik_security::tls::Refusal;

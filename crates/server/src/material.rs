@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
-use chronik_client::connect::stores::{self, Stores};
 use chronik_config::{ClientAuth, TlsConfig};
+use chronik_net::stores::{self, Stores};
 use parking_lot::Mutex;
 use rustls::{ClientConfig, ServerConfig};
 use tokio::time::Instant;

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use anyhow::Result;
-use chronik_client::connect::kerberos::{OwnTickets, Settings};
 use chronik_config::ListenerSecurity;
+use chronik_net::kerberos::{OwnTickets, Settings};
 use tokio::sync::Mutex;
 
 /// This node's tickets for one of its peers' listeners.

@@ -1,281 +1,78 @@
-//! Checks the dependencies between crates against a table. A crate is only added where there is a boundary to enforce.
+//! Checks the dependencies between crates against the map in ARCHITECTURE.md.
 //!
-//! A crate may depend only on the crates that its row lists, all of which come earlier in the table, and on
-//! `workspace-hack` and `chronik-codegen`. Dev-dependencies may also include the library crates below the broker.
+//! A crate may depend only on the crates that its row lists, all of which come earlier in the map, and on
+//! `workspace-hack` and `chronik-codegen`. Tests may also use any crate of an earlier row.
 
 use anyhow::Result;
 
 use super::Finding;
 use crate::repo::{Package, Repo};
 
-/// Each package, its directory, and the workspace packages that it may depend on.
-const TABLE: &[(&str, &str, &[&str])] = &[
-    ("chronik-codegen", "crates/codegen", &[]),
-    ("chronik-types", "crates/types", &[]),
-    ("chronik-schema", "crates/schema", &[]),
-    ("chronik-registry", "crates/registry", &["chronik-schema"]),
-    ("chronik-log", "crates/log", &["chronik-types"]),
-    ("chronik-raft", "crates/raft", &["chronik-types"]),
-    ("chronik-wire", "crates/wire", &["chronik-types"]),
-    ("chronik-config", "crates/config", &["chronik-types"]),
-    ("chronik-state", "crates/state", &["chronik-types", "chronik-config"]),
-    ("chronik-security", "crates/security", &["chronik-types", "chronik-config", "chronik-state"]),
-    ("chronik-telemetry", "crates/telemetry", &["chronik-types", "chronik-config"]),
-    ("chronik-runtime", "crates/runtime", &["chronik-types", "chronik-log", "chronik-wire"]),
-    (
-        "chronik-replica",
-        "crates/replica",
-        &["chronik-types", "chronik-log", "chronik-config", "chronik-state", "chronik-runtime"],
-    ),
-    ("chronik-tier", "crates/tier", &["chronik-types", "chronik-log", "chronik-config", "chronik-runtime"]),
-    (
-        "chronik-coordinator",
-        "crates/coordinator",
-        &[
-            "chronik-types",
-            "chronik-log",
-            "chronik-wire",
-            "chronik-config",
-            "chronik-state",
-            "chronik-runtime",
-            "chronik-replica",
-        ],
-    ),
-    (
-        "chronik-quorum",
-        "crates/quorum",
-        &[
-            "chronik-types",
-            "chronik-log",
-            "chronik-raft",
-            "chronik-wire",
-            "chronik-config",
-            "chronik-state",
-            "chronik-runtime",
-        ],
-    ),
-    ("chronik-broker", "crates/broker", ALL_BELOW_BROKER),
-    ("chronik-sim", "crates/sim", ALL_BELOW_SHELL),
-    (
-        "chronik-client",
-        "crates/client",
-        &[
-            "chronik-types",
-            "chronik-schema",
-            "chronik-registry",
-            "chronik-log",
-            "chronik-raft",
-            "chronik-wire",
-            "chronik-config",
-            "chronik-state",
-            "chronik-security",
-            "chronik-tier",
-            "chronik-coordinator",
-        ],
-    ),
-    (
-        "chronik-rest",
-        "crates/rest",
-        &[
-            "chronik-types",
-            "chronik-schema",
-            "chronik-registry",
-            "chronik-log",
-            "chronik-config",
-            "chronik-state",
-            "chronik-security",
-            "chronik-broker",
-            "chronik-client",
-        ],
-    ),
-    (
-        "chronik-server",
-        "crates/server",
-        &[
-            "chronik-types",
-            "chronik-log",
-            "chronik-wire",
-            "chronik-config",
-            "chronik-security",
-            "chronik-runtime",
-            "chronik-tier",
-            "chronik-broker",
-            "chronik-client",
-            "chronik-rest",
-        ],
-    ),
-    (
-        "chronik-console",
-        "crates/console",
-        &[
-            "chronik-types",
-            "chronik-schema",
-            "chronik-registry",
-            "chronik-log",
-            "chronik-config",
-            "chronik-state",
-            "chronik-security",
-            "chronik-runtime",
-            "chronik-broker",
-            "chronik-client",
-            "chronik-server",
-        ],
-    ),
-    (
-        "chronik",
-        "crates/chronik",
-        &[
-            "chronik-types",
-            "chronik-schema",
-            "chronik-registry",
-            "chronik-log",
-            "chronik-raft",
-            "chronik-wire",
-            "chronik-config",
-            "chronik-state",
-            "chronik-security",
-            "chronik-runtime",
-            "chronik-tier",
-            "chronik-broker",
-            "chronik-client",
-            "chronik-server",
-            "chronik-console",
-        ],
-    ),
-    ("workspace-hack", "crates/workspace-hack", &[]),
-    ("chronik-fuzz", "fuzz", ALL_BELOW_BROKER),
-    ("xtask", "xtask", &[]),
-];
-const ALL_BELOW_BROKER: &[&str] = &[
-    "chronik-types",
-    "chronik-schema",
-    "chronik-registry",
-    "chronik-log",
-    "chronik-raft",
-    "chronik-wire",
-    "chronik-config",
-    "chronik-state",
-    "chronik-security",
-    "chronik-telemetry",
-    "chronik-runtime",
-    "chronik-replica",
-    "chronik-tier",
-    "chronik-coordinator",
-    "chronik-quorum",
-];
-const ALL_BELOW_SHELL: &[&str] = &[
-    "chronik-types",
-    "chronik-schema",
-    "chronik-registry",
-    "chronik-log",
-    "chronik-raft",
-    "chronik-wire",
-    "chronik-config",
-    "chronik-state",
-    "chronik-security",
-    "chronik-telemetry",
-    "chronik-runtime",
-    "chronik-replica",
-    "chronik-tier",
-    "chronik-coordinator",
-    "chronik-quorum",
-    "chronik-broker",
-];
+const PAGE: &str = "ARCHITECTURE.md";
+/// What every crate may depend on.
+const EVERYWHERE: [&str; 2] = ["workspace-hack", "codegen"];
+
+/// A row of the map: a folder of `crates/`, and the crates that it may import.
+struct Row<'a> {
+    name: &'a str,
+    allowed: Vec<&'a str>,
+}
 
 pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
-    let packages = repo.packages()?;
+    let page = repo.read(PAGE)?;
+    let rows = rows(&page);
     let mut findings = Vec::new();
-    for (name, folder, allowed) in TABLE {
-        match packages.get(*name) {
-            Some(package) => check_package(repo, package, folder, allowed, &mut findings),
-            None => {
-                findings.push(Finding::new(folder, 0, format!("package {name} is missing"), "restore it"));
-            }
+    for (at, row) in rows.iter().enumerate() {
+        if !repo.contains(&format!("crates/{}/Cargo.toml", row.name)) {
+            findings.push(Finding::new(PAGE, 0, format!("there is no crate {}", row.name), "remove its row"));
+        }
+        for later in row.allowed.iter().filter(|name| rows[..at].iter().all(|above| above.name != **name)) {
+            let problem = format!("{} may import {later}, which is in no row above it", row.name);
+            findings.push(Finding::new(PAGE, 0, problem, "order the rows from the lowest crate up"));
         }
     }
-    findings.extend(check_map(repo)?);
-    for (name, package) in &packages {
-        if !TABLE.iter().any(|(known, ..)| known == name) {
-            let place = repo.relative(&package.manifest_path).unwrap_or_default();
-            let remedy = "add a crate only where a boundary must be enforced, and then to the table in xtask's tidy and ARCHITECTURE.md";
-            findings.push(Finding::new(
-                &place,
-                0,
-                format!("package {name} is not in the table of crates"),
-                remedy,
-            ));
-        }
+    for package in repo.packages()?.values() {
+        let manifest = repo.relative(&package.manifest_path).unwrap_or_default();
+        let name = short(&package.name);
+        let problems = match rows.iter().position(|row| row.name == name) {
+            _ if !manifest.starts_with("crates/") => continue,
+            Some(at) => forbidden(package, &rows[at], &rows[..at]),
+            None => vec![format!("{name} has no row in the map")],
+        };
+        let remedy =
+            "pass what it needs as an argument or a trait from below, or change the map in ARCHITECTURE.md";
+        findings.extend(problems.into_iter().map(|problem| Finding::new(&manifest, 0, problem, remedy)));
     }
     Ok(findings)
 }
 
-/// Checks that ARCHITECTURE.md lists each crate with the dependencies that it is allowed.
-fn check_map(repo: &Repo) -> Result<Vec<Finding>> {
-    const PAGE: &str = "ARCHITECTURE.md";
-    if !repo.contains(PAGE) {
-        return Ok(Vec::new());
-    }
-    let page = repo.read(PAGE)?;
-    let lines = TABLE.iter().filter_map(|(_, folder, allowed)| {
-        let name = folder.strip_prefix("crates/")?;
-        let allowed: Vec<&str> =
-            allowed.iter().map(|package| package.trim_start_matches("chronik-")).collect();
-        let allowed = match allowed.as_slice() {
-            [] => "nothing".to_owned(),
-            all if ALL_BELOW_BROKER
-                .iter()
-                .all(|package| all.contains(&package.trim_start_matches("chronik-"))) =>
-            {
-                "all above".to_owned()
-            }
-            some => some.join(", "),
+fn rows(page: &str) -> Vec<Row<'_>> {
+    let mut rows: Vec<Row<'_>> = Vec::new();
+    for line in page.lines() {
+        let Some((name, rest)) = line.strip_prefix("| `").and_then(|line| line.split_once("` | ")) else {
+            continue;
         };
-        Some(format!("| `{name}` | {allowed} |"))
-    });
-    let absent = lines.filter(|line| !page.contains(line.as_str()));
-    let finding = |line: String| {
-        Finding::new(
-            PAGE,
-            0,
-            "a crate's line on the map is missing or out of date",
-            format!("begin it with: {line}"),
-        )
-    };
-    Ok(absent.map(finding).collect())
+        let allowed = match rest.split(" |").next().unwrap_or_default() {
+            "nothing" => Vec::new(),
+            "all above" => rows.iter().map(|row| row.name).collect(),
+            some => some.split(", ").collect(),
+        };
+        rows.push(Row { name, allowed });
+    }
+    rows
 }
 
-fn check_package(
-    repo: &Repo,
-    package: &Package,
-    folder: &str,
-    allowed: &[&str],
-    findings: &mut Vec<Finding>,
-) {
-    let manifest = repo.relative(&package.manifest_path).unwrap_or_default();
-    if manifest != format!("{folder}/Cargo.toml") {
-        findings.push(Finding::new(
-            &manifest,
-            0,
-            "package is not in its folder",
-            format!("move it to {folder}"),
-        ));
-    }
-    for dependency in package.dependencies.iter().filter(|dependency| dependency.path.is_some()) {
-        let normal = dependency.kind.is_none();
-        let known = allowed.contains(&dependency.name.as_str())
-            || ["workspace-hack", "chronik-codegen"].contains(&dependency.name.as_str());
-        // Tests may also use any library crate below the broker, except the tests of `chronik-types`.
-        let neighbour = !normal
-            && ALL_BELOW_BROKER.contains(&dependency.name.as_str())
-            && package.name != "chronik-types";
-        if !known && !neighbour {
-            let problem = format!("{} must not know {}", package.name, dependency.name);
-            findings.push(Finding::new(
-                &manifest,
-                0,
-                problem,
-                "pass what you need as an argument or a trait from below",
-            ));
-        }
-    }
+/// Describes each dependency of `package` that its row does not allow.
+fn forbidden(package: &Package, row: &Row<'_>, above: &[Row<'_>]) -> Vec<String> {
+    let ours = package.dependencies.iter().filter(|dependency| dependency.path.is_some());
+    let forbidden = ours.filter(|dependency| {
+        let name = short(&dependency.name);
+        let is_for_tests = dependency.kind.is_some() && above.iter().any(|row| row.name == name);
+        !(row.allowed.contains(&name) || EVERYWHERE.contains(&name) || is_for_tests)
+    });
+    forbidden.map(|dependency| format!("{} must not import {}", package.name, dependency.name)).collect()
+}
+
+fn short(package: &str) -> &str {
+    package.trim_start_matches("chronik-")
 }

@@ -4,7 +4,7 @@
 //! none, the client asks again after the interval. Asking earlier gets `THROTTLING_QUOTA_EXCEEDED`, unless the
 //! subscriptions have changed or a push was refused for its subscription id or codec. No ACL is needed, as in Kafka.
 
-use chronik_log::batch::Codec;
+use chronik_records::batch::Codec;
 use chronik_wire::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
 
 use crate::context::RequestContext;

@@ -20,8 +20,8 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::suspects::Address;
 use chronik_config::TopicCreation;
-use chronik_runtime::suspects::Address;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_state::cluster::{Broker, ClusterState, Partition, Topic, check_topic_name, is_internal_topic};

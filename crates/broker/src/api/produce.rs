@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_coordinator::Producer;
-use chronik_log::batch::{
+use chronik_records::batch::{
     BatchError, Codec, Header, ValidateOptions, Validated, validate, validate_if_quick,
 };
 use chronik_replica::partition::{AppendOptions, AppendOutcome, Partition, Refusal, Verified};

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use chronik_log::batch::Codec;
+use chronik_records::batch::Codec;
 use chronik_runtime::heavy::Meter;
 use chronik_types::ErrorCode;
 use chronik_wire::messages::{PushTelemetryRequest, PushTelemetryResponse};

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_client::peers::Purpose;
 use chronik_config::TopicConfig;
-use chronik_runtime::peers::Purpose;
 use chronik_state::cluster::{CommandError, ConfigResource, Topic, has_tier_feature};
 use chronik_state::image::MetadataImage;
 use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset, PartitionIndex};

@@ -5,7 +5,7 @@
 //! the transaction it ends. The response waits until each partition's marker is committed.
 
 use chronik_coordinator::{Producer, TransactionResult};
-use chronik_log::batch::EndTxnMarker;
+use chronik_records::batch::EndTxnMarker;
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, TopicPartition};

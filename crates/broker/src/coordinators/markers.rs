@@ -8,13 +8,13 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::peers::Purpose;
 use chronik_coordinator::TransactionResult;
 use chronik_coordinator::engine::{Shard, marker_batch};
 use chronik_coordinator::group::{GroupCall, Groups};
 use chronik_coordinator::transaction::{Markers, TransactionRequest, TransactionShard};
-use chronik_log::batch::{EndTxnMarker, Origin};
+use chronik_records::batch::{EndTxnMarker, Origin};
 use chronik_replica::partition::{AppendOptions, Partition, make_durable_together};
-use chronik_runtime::peers::Purpose;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
 use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicPartition};
 use chronik_wire::messages::WriteTxnMarkersRequest;

@@ -8,9 +8,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::peers::Purpose;
 use chronik_coordinator::Producer;
 use chronik_coordinator::transaction::{Partitions, TransactionReply, TransactionRequest, TransactionShard};
-use chronik_runtime::peers::Purpose;
 use chronik_types::{ErrorCode, Name, PartitionIndex, ProducerEpoch, TopicPartition};
 use chronik_wire::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronik_runtime::peers::Purpose;
+use chronik_client::peers::Purpose;
 use chronik_state::cluster::ProducerIdBlock;
 use chronik_types::{ErrorCode, ProducerId};
 use chronik_wire::messages::AllocateProducerIdsRequest;

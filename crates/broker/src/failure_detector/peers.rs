@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::peers::Purpose;
 use chronik_runtime::health::{Assessment, NetworkFaults};
-use chronik_runtime::peers::Purpose;
 use chronik_types::{BrokerEpoch, NodeId};
 use chronik_wire::client::api_versions_request;
 

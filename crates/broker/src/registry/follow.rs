@@ -4,11 +4,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::topic_client::{Fetched, Read};
 use chronik_registry::{Code, Decoded, Error};
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::heavy::{self, Owner};
-use chronik_runtime::topic_client::{Fetched, Read};
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_types::{ErrorCode, Offset, TopicId};
 use futures_util::future::{join, select};

@@ -4,9 +4,9 @@
 //! `sr`, whose assignment names it. That leader does not expect other writers, so while the group has members
 //! we write nothing. The address in the assignment comes from a client, so it only selects one that the operator named.
 
+use chronik_client::peers::Purpose;
 use chronik_config::RegistryConfig;
 use chronik_registry::{Code, Error};
-use chronik_runtime::peers::Purpose;
 use chronik_schema::Json;
 use chronik_types::ErrorCode;
 use chronik_wire::messages::DescribeGroupsRequest;

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
+use chronik_client::topic_client::TopicClient;
 use chronik_config::RegistryConfig;
 use chronik_registry::api::{self, Access, Caller, Outcome, Request, Response, Settings};
 use chronik_registry::model::Level;
@@ -26,7 +27,6 @@ use chronik_registry::validation::Parsed;
 use chronik_registry::{Code, Error, Record, State, Version};
 use chronik_runtime::heavy::{Meter, Party};
 use chronik_runtime::line_limit::LineLimit;
-use chronik_runtime::topic_client::TopicClient;
 use chronik_runtime::wait::Changes;
 use chronik_schema::Schema;
 use chronik_types::{Offset, PartitionIndex, TopicId};

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use chronik_config::{SchemaCheck, SubjectStrategy, Validation};
-use chronik_log::batch::{BatchError, Codec, Record, RecordError, Records, Validated, decompress_body};
+use chronik_records::batch::{BatchError, Codec, Record, RecordError, Records, Validated, decompress_body};
 use chronik_registry::State;
 use chronik_registry::framing::{Framed, Identifier, Part};
 use chronik_registry::validation::Subjects;

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
-use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
+use chronik_client::peers::{Encoded, Purpose};
+use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_registry::api::{Request, Response};
 use chronik_registry::{Code, Error, Record};
 use chronik_replica::partition::{AppendOptions, Fence, Partition};
-use chronik_runtime::peers::{Encoded, Purpose};
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_types::{ErrorCode, Millis, NodeId, Offset, TopicId};
 use chronik_wire::client::{decode_response, encode_request};

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use arc_swap::ArcSwap;
+use chronik_client::suspects::SuspectedBrokers;
 use chronik_config::{BrokerConfig, Validator};
 use chronik_coordinator::engine::Engine;
 use chronik_log::{Folder, Journal, OnDamage, Open};
@@ -20,7 +21,6 @@ use chronik_replica::settings::Settings;
 use chronik_runtime::env::Env;
 use chronik_runtime::health::Health;
 use chronik_runtime::metrics::Metrics;
-use chronik_runtime::suspects::SuspectedBrokers;
 use chronik_runtime::tasks::Tasks;
 use chronik_state::cluster::{
     ConfigResource, LOST_DIRECTORY, Partition as Registered, RESERVED_DIRECTORIES, ResourceKind, Topic,

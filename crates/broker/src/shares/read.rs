@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_log::AbortedTxn;
-use chronik_log::batch::{Entries, Entry};
+use chronik_records::batch::{Entries, Entry};
 use chronik_replica::partition::{Consumer, Readable, Reader, ReaderKind};
 use chronik_replica::share::{Delivery, Demand, LogBatch, Need, Refusal, Rules, SharePartition, Unpacked};
 use chronik_replica::watch::PartitionFetch;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use chronik_log::batch::{Codec, decompress_body};
+use chronik_records::batch::{Codec, decompress_body};
 use chronik_runtime::env::Urgency;
 use chronik_runtime::metrics::Metrics;
 use chronik_telemetry::otlp::Payload;

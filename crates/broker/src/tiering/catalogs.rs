@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
+use chronik_client::topic_client::{Event, Fetched};
 use chronik_log::disk::{Disk, read_file, replace_file};
+use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::tasks::Tasks;
-use chronik_runtime::topic_client::{Event, Fetched};
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_state::image::MetadataImage;
 use chronik_tier::{Catalog, Followed, METADATA_TOPIC, PartitionId, Position, Record, Snapshot};

@@ -26,11 +26,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
+use chronik_client::topic_client::TopicClient;
 use chronik_config::TieringConfig;
 use chronik_log::LogError;
 use chronik_runtime::env::Env;
 use chronik_runtime::line_limit::LineLimit;
-use chronik_runtime::topic_client::TopicClient;
 use chronik_state::cluster::{ClusterState, ResourceKind, has_tier_feature};
 use chronik_tier::{Remote, bucket};
 use chronik_types::{ErrorCode, Name, NodeId};

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use chronik_broker::Node;
-use chronik_log::batch::BatchIter;
 use chronik_log::disk::memory::{Failure, Fault, MemoryDisk, Operation};
 use chronik_log::disk::{Disk, Mode};
+use chronik_records::batch::BatchIter;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 use chronik_wire::Listener;
 use chronik_wire::client::decode_response;

@@ -6,8 +6,8 @@ use crate::support::records::{
     batch, compressed, create, delete_records, fetch, fetch_request, idempotent, produce, produce_request,
 };
 use crate::support::{Client, encode, node, node_and_tasks};
-use chronik_log::batch::{Codec, Compression};
 use chronik_log::disk::memory::MemoryDisk;
+use chronik_records::batch::{Codec, Compression};
 use chronik_runtime::env::Urgency;
 use chronik_types::ErrorCode;
 use chronik_wire::Listener;

@@ -1,7 +1,7 @@
 //! Evaluates a cluster's ACLs locally, as a broker does, for `acl why`, `adopt` and `doctor`.
 
-use chronik_client::text::named;
-use chronik_client::{Client, Owner};
+use chronik_admin::text::named;
+use chronik_admin::{Client, Owner};
 use chronik_config::AuthorizerConfig;
 use chronik_security::acl::writers_without_own_acl;
 use chronik_state::acl::Acl;

@@ -4,8 +4,8 @@ use std::ffi::OsStr;
 use std::time::Duration;
 
 use anyhow::Result;
-use chronik_client::admin::group;
-use chronik_client::{Client, ClientOptions, Error};
+use chronik_admin::admin::group;
+use chronik_admin::{Client, ClientOptions, Error};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 
 use super::connect::{Connect, known_profiles};

@@ -6,9 +6,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chronik_client::admin::facts::Facts;
-use chronik_client::text::time;
-use chronik_client::{Address, Client, ClientOptions, Error, Security};
+use chronik_admin::admin::facts::Facts;
+use chronik_admin::text::time;
+use chronik_admin::{Address, Client, ClientOptions, Error, Security};
 use clap::Parser;
 
 use super::candidates::profiles as profile_names;

@@ -10,11 +10,12 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use chronik_client::admin::facts::Facts;
-use chronik_client::connect::url::{self, Body};
-use chronik_client::text::{counted, format_error, time};
-use chronik_client::{Address, Client, Owner, Source, clock};
+use chronik_admin::admin::facts::Facts;
+use chronik_admin::text::{counted, format_error, time};
+use chronik_admin::{Address, Client, Owner, Source};
 use chronik_config::NoOverrides;
+use chronik_net::clock;
+use chronik_net::url::{self, Body};
 use chronik_types::NodeId;
 use clap::Subcommand;
 use flate2::Compression;

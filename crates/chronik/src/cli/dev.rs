@@ -18,9 +18,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
+use chronik_admin::text::counted;
 use chronik_broker::Node;
 use chronik_broker::storage::{Format, InitialVoters, format_directories, new_id};
-use chronik_client::text::counted;
 use chronik_config::{BrokerConfig, Layers, NetworkConfig, NoOverrides, StoreConfig};
 use chronik_log::Files;
 use chronik_log::disk::real::RealDisk;
@@ -174,7 +174,7 @@ pub fn run(arguments: &Arguments, output: Output, pages: Pages) -> Result<ExitCo
             format_directories(
                 &Files::new(RealDisk::shared(), 16),
                 &new,
-                chronik_client::clock::now(),
+                chronik_net::clock::now(),
                 &mut rand::random,
             )?;
         }

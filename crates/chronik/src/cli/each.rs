@@ -2,8 +2,8 @@
 //! and every name gets a result.
 
 use anyhow::{Result, bail};
-use chronik_client::Error;
-use chronik_client::text::named;
+use chronik_admin::Error;
+use chronik_admin::text::named;
 use serde_json::{Value, json};
 
 use crate::cli::Printer;

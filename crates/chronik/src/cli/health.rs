@@ -10,9 +10,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use chronik_client::admin::quorum::describe;
-use chronik_client::text::{named, time};
-use chronik_client::{Address, Client, ClientOptions, Error, Storage};
+use chronik_admin::admin::quorum::describe;
+use chronik_admin::text::{named, time};
+use chronik_admin::{Address, Client, ClientOptions, Error, Storage};
 use chronik_wire::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use serde_json::json;
 

@@ -57,7 +57,7 @@ mod user;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use chronik_client::text::format_error;
+use chronik_admin::text::format_error;
 use chronik_server::Pages;
 use clap::{FromArgMatches, Parser, Subcommand};
 

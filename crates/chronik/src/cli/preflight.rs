@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use chronik_client::text::format_error;
+use chronik_admin::text::format_error;
 use chronik_config::{Finding, Layers, Severity};
 use chronik_server::config::validate::validate;
 use chronik_server::config::{Loaded, Origin};

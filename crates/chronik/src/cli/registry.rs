@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use chronik_client::schemas::{Registry, Stored, escape};
+use chronik_admin::schemas::{Registry, Stored, escape};
 use chronik_registry::model::{Content, Reference, VersionNumber};
 use chronik_schema::Format;
 

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use base64::Engine;
-use chronik_client::text::time;
-use chronik_log::batch::{Record, TimestampType};
+use chronik_admin::text::time;
+use chronik_records::batch::{Record, TimestampType};
 use chronik_registry::framing::Part;
 use serde_json::{Value, json};
 
@@ -199,7 +199,7 @@ pub fn bytes(bytes: Option<&[u8]>) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use chronik_log::batch::{Batch, BatchBuilder, Compression, NewRecord, Records, TimestampType};
+    use chronik_records::batch::{Batch, BatchBuilder, Compression, NewRecord, Records, TimestampType};
     use chronik_types::Millis;
 
     use super::{Column, Layout, Place, Template, json};

@@ -6,8 +6,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Error, Result, anyhow};
+use chronik_admin::text::format_error;
 use chronik_broker::storage;
-use chronik_client::text::format_error;
 use chronik_server as server;
 use chronik_server::logging::{self, Format};
 use chronik_server::{Launch, Pages, Supervisor, config};

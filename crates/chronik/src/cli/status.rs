@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use chronik_client::admin::facts::{Facts, QuorumStatus};
-use chronik_client::admin::quorum::Member;
-use chronik_client::text::{counted, named};
-use chronik_client::{Partition, Topic};
+use chronik_admin::admin::facts::{Facts, QuorumStatus};
+use chronik_admin::admin::quorum::Member;
+use chronik_admin::text::{counted, named};
+use chronik_admin::{Partition, Topic};
 use chronik_types::{NodeId, uuid_to_text};
 use serde_json::{Value, json};
 

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
-use chronik_client::connect::url::{self, Body};
 use chronik_config::NoOverrides;
+use chronik_net::url::{self, Body};
 
 /// The port on which Strimzi expects metrics. It is also the one that the probes ask.
 const HTTP_PORT: u16 = 9404;

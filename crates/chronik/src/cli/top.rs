@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use chronik_client::admin::group::{self, Totals};
-use chronik_client::admin::sizes::sizes;
-use chronik_client::text::{size, time};
-use chronik_client::{Client, Topic};
+use chronik_admin::admin::group::{self, Totals};
+use chronik_admin::admin::sizes::sizes;
+use chronik_admin::text::{size, time};
+use chronik_admin::{Client, Topic};
 use chronik_types::NodeId;
 use rustix::termios::tcgetwinsize;
 use serde_json::json;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
-use chronik_client::Topic;
+use chronik_admin::Topic;
 
 /// Expands each pattern in `names` to the matching topics. Patterns never match internal topics.
 pub fn matching(names: &[String], topics: &[Topic]) -> Result<Vec<String>> {

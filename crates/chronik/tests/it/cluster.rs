@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::node::{chronik, free_ports};
-use chronik_client::{At, Client, ClientOptions, Isolation};
+use chronik_admin::{At, Client, ClientOptions, Isolation};
 use chronik_types::NodeId;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -363,7 +363,7 @@ fn a_request_that_was_forwarded_to_a_frozen_controller_goes_to_its_successor() {
     let pid = cluster.nodes[frozen - 1].as_ref().unwrap().id();
     kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), Signal::STOP).unwrap();
     let deleted = client.delete_topic("missing");
-    assert!(matches!(deleted, Err(chronik_client::Error::NothingToDelete { .. })), "{deleted:?}");
+    assert!(matches!(deleted, Err(chronik_admin::Error::NothingToDelete { .. })), "{deleted:?}");
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! `/quotas`: the quotas of users, clients and addresses.
 
 use anyhow::{Context, Result, bail};
-use chronik_client::Quota;
-use chronik_client::text::quota::{KEYS, whom};
+use chronik_admin::Quota;
+use chronik_admin::text::quota::{KEYS, whom};
 use maud::html;
 
 use super::parts;

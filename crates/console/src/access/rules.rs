@@ -1,8 +1,8 @@
 //! `/rules`: the ACLs, in the same syntax as `chronik acl`.
 
 use anyhow::{Result, anyhow, bail};
-use chronik_client::Error;
-use chronik_client::text::acl::{self as words, Resource, User};
+use chronik_admin::Error;
+use chronik_admin::text::acl::{self as words, Resource, User};
 use chronik_state::acl::{Acl, WILDCARD};
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, Permission};

@@ -1,8 +1,8 @@
 //! `/broker`: one broker's log directories, its replicas with their sizes, and its settings.
 
 use anyhow::Result;
-use chronik_client::admin::facts::brokers;
-use chronik_client::{Client, LogDir, Owner, Replica};
+use chronik_admin::admin::facts::brokers;
+use chronik_admin::{Client, LogDir, Owner, Replica};
 use chronik_state::cluster::is_internal_topic;
 use chronik_types::NodeId;
 use maud::{Markup, html};

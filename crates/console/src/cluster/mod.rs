@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
-use chronik_client::admin::facts::{Broker, Facts};
-use chronik_client::{LogDir, Topic};
+use chronik_admin::admin::facts::{Broker, Facts};
+use chronik_admin::{LogDir, Topic};
 use chronik_types::NodeId;
 use maud::{Markup, html};
 

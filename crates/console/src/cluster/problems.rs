@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use chronik_client::admin::facts::{Facts, QuorumStatus};
-use chronik_client::text::named;
-use chronik_client::{Error, Partition};
+use chronik_admin::admin::facts::{Facts, QuorumStatus};
+use chronik_admin::text::named;
+use chronik_admin::{Error, Partition};
 
 use super::loads;
 use crate::parts::{bytes, counted, ids};
@@ -99,7 +99,7 @@ pub(crate) fn problems(cluster: &Facts) -> Vec<Problem> {
     problems
 }
 
-fn of_dir(id: chronik_types::NodeId, dir: &chronik_client::LogDir) -> Option<Problem> {
+fn of_dir(id: chronik_types::NodeId, dir: &chronik_admin::LogDir) -> Option<Problem> {
     let path = &dir.path;
     if let Some(trouble) = dir.trouble() {
         return Some(Problem {
@@ -195,8 +195,8 @@ mod tests {
     use chronik_types::{ErrorCode, NodeId, TopicId};
 
     use super::*;
-    use chronik_client::admin::facts::Broker;
-    use chronik_client::{Address, LogDir, Topic};
+    use chronik_admin::admin::facts::Broker;
+    use chronik_admin::{Address, LogDir, Topic};
 
     fn partition(index: i32, leader: Option<i32>, isr: &[i32]) -> Partition {
         Partition {

@@ -1,6 +1,6 @@
 //! How a lag is shown wherever groups appear: the number, its trend, and the rate of consumption.
 
-use chronik_client::admin::group::{Total, Totals};
+use chronik_admin::admin::group::{Total, Totals};
 use maud::{Markup, html};
 
 use crate::parts::{count, counted, unknown};

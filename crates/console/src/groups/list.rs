@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use chronik_client::admin::group::{self, Listed, Totals};
-use chronik_client::text::named;
+use chronik_admin::admin::group::{self, Listed, Totals};
+use chronik_admin::text::named;
 use maud::{Markup, html};
 
 use super::{Lag, state};

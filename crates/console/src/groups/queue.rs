@@ -1,8 +1,8 @@
 //! The parts of a share group's page: what is waiting, in flight, delivered again and dead.
 
-use chronik_client::clock;
-use chronik_client::queue::{Counts, Dead, Row, Status};
-use chronik_client::text::time;
+use chronik_admin::queue::{Counts, Dead, Row, Status};
+use chronik_admin::text::time;
+use chronik_net::clock;
 use maud::{Markup, html};
 
 use super::{offset_link, reset_link};

@@ -2,7 +2,7 @@
 //! offset before anything is committed.
 
 use anyhow::{Context, Result, bail};
-use chronik_client::admin::group::{self, Kind, Move, To};
+use chronik_admin::admin::group::{self, Kind, Move, To};
 use maud::{Markup, html};
 
 use crate::page;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use chronik_client::admin::group::{self, Kind, Member, Row, Total, Totals, sum_by_topic};
-use chronik_client::queue::status;
-use chronik_client::text::time;
+use chronik_admin::admin::group::{self, Kind, Member, Row, Total, Totals, sum_by_topic};
+use chronik_admin::queue::status;
+use chronik_admin::text::time;
 use chronik_types::Millis;
 use maud::{Markup, html};
 

@@ -1,7 +1,7 @@
 //! The parts of a streams group's page: the tasks of its members, and its topology.
 
-use chronik_client::admin::group::Member;
-use chronik_client::admin::group::streams::Topology;
+use chronik_admin::admin::group::Member;
+use chronik_admin::admin::group::streams::Topology;
 use maud::{Markup, html};
 
 use crate::visit::link;

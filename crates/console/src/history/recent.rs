@@ -1,9 +1,9 @@
 //! `/history`: recent metadata changes, newest first. Changes made at about the same time share an entry.
 
 use anyhow::Result;
-use chronik_client::records::From;
-use chronik_client::text::time;
-use chronik_client::{Client, Error};
+use chronik_admin::records::From;
+use chronik_admin::text::time;
+use chronik_admin::{Client, Error};
 use chronik_types::Millis;
 use maud::{Markup, html};
 

@@ -4,8 +4,8 @@
 //! topic.
 
 use anyhow::{Context, Result};
-use chronik_client::history::{Entry, read_directory};
-use chronik_client::text::time;
+use chronik_admin::history::{Entry, read_directory};
+use chronik_admin::text::time;
 use chronik_state::cluster::Partition;
 use chronik_state::why::{Step, Why};
 use chronik_types::{NodeId, PartitionIndex};

@@ -6,10 +6,10 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
+use chronik_admin::records::InternalRecord;
+use chronik_admin::schemas::framed;
 use chronik_broker::Schemas;
-use chronik_client::records::InternalRecord;
-use chronik_client::schemas::framed;
-use chronik_log::batch::Record;
+use chronik_records::batch::Record;
 use chronik_registry::Version;
 use chronik_registry::framing::{Framed, Identifier, Part, Reading};
 

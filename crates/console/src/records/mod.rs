@@ -13,10 +13,10 @@ mod write;
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, anyhow};
-use chronik_client::admin::group::Offsets;
-use chronik_client::records::{From, Position, Span, positions};
-use chronik_client::text::time;
-use chronik_client::{Client, Error, Isolation, Topic};
+use chronik_admin::admin::group::Offsets;
+use chronik_admin::records::{From, Position, Span, positions};
+use chronik_admin::text::time;
+use chronik_admin::{Client, Error, Isolation, Topic};
 use chronik_registry::framing::Part;
 use maud::{Markup, html};
 
@@ -395,7 +395,7 @@ mod tests {
             partition,
             offset,
             timestamp: chronik_types::Millis(offset),
-            timestamp_type: chronik_log::batch::TimestampType::CreateTime,
+            timestamp_type: chronik_records::batch::TimestampType::CreateTime,
             outcome: None,
             key: decode::Decoded::default(),
             value: decode::Decoded::default(),

@@ -5,9 +5,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use chronik_client::records::{Outcome, Outcomes, Position, fetch};
-use chronik_client::{Client, Isolation, Topic};
-use chronik_log::batch::{Header, Record, TimestampType};
+use chronik_admin::records::{Outcome, Outcomes, Position, fetch};
+use chronik_admin::{Client, Isolation, Topic};
+use chronik_records::batch::{Header, Record, TimestampType};
 use chronik_types::Millis;
 
 use super::decode::{Decoded, Decoder};

@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
-use chronik_client::records::Outcome;
-use chronik_client::text::time;
+use chronik_admin::records::Outcome;
+use chronik_admin::text::time;
 use chronik_registry::framing::Part;
 use maud::{Markup, html};
 

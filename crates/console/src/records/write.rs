@@ -4,12 +4,13 @@
 use anyhow::{Context, Result, anyhow, bail};
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse};
+use chronik_admin::records::{Partitioner, Sender, SenderOptions};
+use chronik_admin::schemas::pretty;
+use chronik_admin::text::format_error;
+use chronik_admin::{Client, Error, Topic};
 use chronik_broker::ParsedVersion;
-use chronik_client::records::{Partitioner, Sender, SenderOptions};
-use chronik_client::schemas::pretty;
-use chronik_client::text::format_error;
-use chronik_client::{Client, Error, Topic, clock};
-use chronik_log::batch::{Compression, NewRecord};
+use chronik_net::clock;
+use chronik_records::batch::{Compression, NewRecord};
 use chronik_registry::framing::{Identifier, Part};
 use chronik_schema::Json;
 use maud::{Markup, html};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::Result;
-use chronik_client::text::time;
+use chronik_admin::text::time;
 use chronik_registry::Version;
 use chronik_schema::Json;
 use chronik_types::Millis;

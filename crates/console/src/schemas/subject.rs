@@ -1,8 +1,8 @@
 //! `/schema`: one version of a subject, as its text or as the differences from another version.
 
 use anyhow::{Context, Result};
-use chronik_client::schemas::{Stored, differences, escape, pretty};
-use chronik_client::text::time;
+use chronik_admin::schemas::{Stored, differences, escape, pretty};
+use chronik_admin::text::time;
 use chronik_registry::model::name;
 use chronik_schema::Json;
 use chronik_types::Millis;

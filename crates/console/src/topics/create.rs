@@ -1,7 +1,7 @@
 //! `/topics/new`: creates a topic. Validation is left to the broker.
 
 use anyhow::Result;
-use chronik_client::NewTopic;
+use chronik_admin::NewTopic;
 use maud::html;
 
 use crate::page;
@@ -30,7 +30,7 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
 /// Creates the topic.
 pub(crate) fn create(visit: &Visit) -> Result<Answer> {
     let lines = visit.field("settings").lines().filter(|line| !line.trim().is_empty());
-    let settings = lines.map(|line| chronik_client::text::setting(line.trim()));
+    let settings = lines.map(|line| chronik_admin::text::setting(line.trim()));
     let settings =
         settings.collect::<Result<_, _>>().map_err(|reason| anyhow::anyhow!("A setting: {reason}"))?;
     let topic = NewTopic {

@@ -2,7 +2,7 @@
 //! of groups stay.
 
 use anyhow::{Result, bail};
-use chronik_client::Owner;
+use chronik_admin::Owner;
 use chronik_types::Offset;
 use maud::html;
 

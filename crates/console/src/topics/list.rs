@@ -1,8 +1,8 @@
 //! `/topics`: the list of topics. Internal topics are listed only on request, and are counted apart.
 
 use anyhow::Result;
-use chronik_client::admin::sizes::{Sizes, of_partitions};
-use chronik_client::{Client, Topic};
+use chronik_admin::admin::sizes::{Sizes, of_partitions};
+use chronik_admin::{Client, Topic};
 use maud::html;
 
 use super::{replication_factor, state};

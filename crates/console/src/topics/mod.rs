@@ -10,7 +10,7 @@ mod show;
 mod tiering;
 mod traffic;
 
-use chronik_client::{Partition, Topic};
+use chronik_admin::{Partition, Topic};
 
 pub(crate) use create::{ask as ask_new, create};
 pub(crate) use delete::{ask as ask_delete, delete};

@@ -1,7 +1,7 @@
 //! `/topic/set`: explains and changes one setting of a topic.
 
 use anyhow::{Context, Result};
-use chronik_client::{Owner, Source};
+use chronik_admin::{Owner, Source};
 use chronik_config::{Scope, find as find_key};
 use maud::html;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use chronik_client::admin::sizes::of_partitions;
-use chronik_client::{At, Client, Error, Isolation, Owner, Partition, Topic};
+use chronik_admin::admin::sizes::of_partitions;
+use chronik_admin::{At, Client, Error, Isolation, Owner, Partition, Topic};
 use maud::{Markup, html};
 
 use super::{replication_factor, state, tiering, traffic};

@@ -1,8 +1,8 @@
 //! The part of `/topic` about tiered storage: what is local, remote and waiting for its upload.
 
-use chronik_client::admin::tier::{ENABLE_KEY, READ_ONLY_KEY, Status, TieredPartition};
-use chronik_client::text::time;
-use chronik_client::{Client, Partition, Setting, Topic};
+use chronik_admin::admin::tier::{ENABLE_KEY, READ_ONLY_KEY, Status, TieredPartition};
+use chronik_admin::text::time;
+use chronik_admin::{Client, Partition, Setting, Topic};
 use chronik_types::Millis;
 use maud::{Markup, html};
 

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use chronik_client::admin::group::{self, Listed};
-use chronik_client::admin::transactions;
-use chronik_client::text::time;
-use chronik_client::{Client, Error, Topic, clock};
+use chronik_admin::admin::group::{self, Listed};
+use chronik_admin::admin::transactions;
+use chronik_admin::text::time;
+use chronik_admin::{Client, Error, Topic};
+use chronik_net::clock;
 use chronik_types::Millis;
 use maud::{Markup, html};
 

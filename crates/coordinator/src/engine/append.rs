@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_log::batch::{BatchBuilder, Codec, Compression, EndTxnMarker, NewRecord, Origin, Validated};
+use chronik_records::batch::{BatchBuilder, Codec, Compression, EndTxnMarker, NewRecord, Origin, Validated};
 use chronik_replica::partition::{AppendOptions, Fence, Partition, Refusal, Verified};
 use chronik_runtime::wait::Wait;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset};

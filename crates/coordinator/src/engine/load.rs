@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_log::ReadError;
-use chronik_log::batch::{Batch, BatchError, ControlType, Entries, Records, decompress};
+use chronik_records::batch::{Batch, BatchError, ControlType, Entries, Records, decompress};
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;

@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use chronik_config::BrokerConfig;
-use chronik_log::batch::Codec;
+use chronik_records::batch::Codec;
 use chronik_replica::partition::{Partition, Refusal};
 use chronik_runtime::critical::Critical;
 use chronik_runtime::env::{Env, Task};

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use chronik_types::{LeaderEpoch, Offset};
 
 use super::filter::DECOMPRESSED_MAX;
-use crate::batch::{BatchError, Entry, HEADER_LEN, HeaderMut};
 use crate::error::LogError;
 use crate::index::{AbortedTxn, txn};
+use chronik_records::batch::{BatchError, Entry, HEADER_LEN, HeaderMut};
 
 /// The part of a remote segment that is to be read.
 #[derive(Clone, Debug)]

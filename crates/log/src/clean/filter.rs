@@ -17,10 +17,10 @@ use chronik_types::{Millis, Offset, ProducerId};
 
 use super::OffsetMap;
 use super::transactions::Transactions;
-use crate::batch::{
+use crate::producers::LastRecord;
+use chronik_records::batch::{
     Batch, BatchBuilder, BatchError, Codec, Compression, Header, Record, Records, decompress,
 };
-use crate::producers::LastRecord;
 
 /// Cap for the decompression of one batch, in bytes.
 pub(super) const DECOMPRESSED_MAX: usize = 256 << 20;

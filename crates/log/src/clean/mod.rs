@@ -26,13 +26,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_types::{Millis, Offset};
 
-use crate::batch::{BatchError, Entry};
 use crate::disk::Mode;
 use crate::error::{Context, LogError};
 use crate::files::Files;
 use crate::index::AbortedTxn;
 use crate::options::LogOptions;
 use crate::segment::{AbortedSearch, BatchScan, Kind, ScanError, SegmentFiles};
+use chronik_records::batch::{BatchError, Entry};
 
 pub use feed::{Feed, Input};
 pub use offset_map::OffsetMap;

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use chronik_types::{LeaderEpoch, Millis, Offset};
 
 use super::Source;
-use crate::batch::Entry;
 use crate::disk::{Disk, File, Mode};
 use crate::error::{Context, LogError};
 use crate::files::Files;
 use crate::index::{self, AbortedTxn};
 use crate::options::LogOptions;
 use crate::segment::{Kind, Segment, SegmentFiles};
+use chronik_records::batch::Entry;
 
 /// The suffix of the output files (`UnifiedLog.CLEANED_FILE_SUFFIX`).
 pub(crate) const CLEANED: &str = ".cleaned";

@@ -14,12 +14,12 @@ use chronik_types::{Millis, Offset};
 use super::feed::{Feed, Input};
 use super::output::Output;
 use crate::SegmentIndexes;
-use crate::batch::{BatchBuilder, Entry, OwnedHeader};
 use crate::disk::File;
 use crate::error::{Context, LogError};
 use crate::files::Files;
 use crate::options::LogOptions;
 use crate::segment::{Kind, Segment};
+use chronik_records::batch::{BatchBuilder, Entry, OwnedHeader};
 
 /// The share of a disk that staging leaves free, and the most bytes that this amounts to.
 const SPARE_DIVISOR: u64 = 20;

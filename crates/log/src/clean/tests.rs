@@ -8,10 +8,10 @@ use std::path::Path;
 use chronik_types::{LeaderEpoch, ProducerEpoch, ProducerId, TopicId};
 
 use super::*;
-use crate::batch::{BatchBuilder, BatchIter, Compression, NewRecord, Origin, Records};
 use crate::disk::Disk;
 use crate::disk::memory::MemoryDisk;
 use crate::{Log, LogToClean, Open};
+use chronik_records::batch::{BatchBuilder, BatchIter, Compression, NewRecord, Origin, Records};
 
 const DIR: &str = "/data/t-0";
 
@@ -87,7 +87,8 @@ fn clean(log: &mut Log, now: i64, keys: usize) -> Offset {
 fn old_messages_stay_as_they_are_when_their_segment_has_no_room_to_grow() {
     let old = include_bytes!("../../tests/fixtures/old-formats/magic1-none.log");
     let mut log = open(&MemoryDisk::new(1), options());
-    log.append_as_follower(&crate::batch::verify(old[..].into()).unwrap().unwrap(), Millis(0)).unwrap();
+    log.append_as_follower(&chronik_records::batch::verify(old[..].into()).unwrap().unwrap(), Millis(0))
+        .unwrap();
     seal(&mut log, 0);
     let mut cleaning = begin(&mut log, 0, 20).unwrap();
     while !matches!(cleaning.phase, Phase::Copying { output: Some(_), .. }) {
@@ -97,8 +98,9 @@ fn old_messages_stay_as_they_are_when_their_segment_has_no_room_to_grow() {
     let Step::Cleaned(cleaned) = cleaning.step(1 << 20).unwrap() else { panic!("one step is enough") };
     log.swap_in(cleaned).unwrap().unwrap().run().unwrap();
     let bytes = log.read(Offset(0), 1 << 20, Offset(20), true).unwrap().load().unwrap();
-    let magics: Vec<i8> =
-        crate::batch::Entries::new(&bytes).map(|entry| entry.unwrap().describe().view().magic()).collect();
+    let magics: Vec<i8> = chronik_records::batch::Entries::new(&bytes)
+        .map(|entry| entry.unwrap().describe().view().magic())
+        .collect();
     assert_eq!(magics, [vec![2; 3], vec![1; 17]].concat());
 }
 
@@ -181,7 +183,7 @@ fn a_tombstone_goes_when_its_horizon_has_passed() {
     clean(&mut log, 5000, 100);
     assert_eq!(kept(&log), [1, 2], "from now on it has 1000 ms left, however old it is");
     let bytes = log.read(Offset(0), 1000, Offset(3), true).unwrap().load().unwrap();
-    let header = crate::batch::Header::parse(&bytes).unwrap();
+    let header = chronik_records::batch::Header::parse(&bytes).unwrap();
     assert_eq!(
         (header.delete_horizon(), header.base_offset(), header.last_offset()),
         (Some(Millis(6000)), Offset(0), Offset(2))

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_types::{Offset, ProducerId};
 
-use crate::batch::{Batch, BatchError, ControlType, Header, Records};
 use crate::index::AbortedTxn;
+use chronik_records::batch::{Batch, BatchError, ControlType, Header, Records};
 
 /// The state of all transactions as of the last batch scanned.
 #[derive(Debug, Default)]

@@ -11,8 +11,8 @@ use super::OffsetMap;
 use super::filter::{DECOMPRESSED_MAX, Kept, Rules};
 use super::output::Output;
 use super::transactions::Transactions;
-use crate::batch::{Batch, BatchError, Codec, Entry, HeaderMut};
 use crate::epochs::Epochs;
+use chronik_records::batch::{Batch, BatchError, Codec, Entry, HeaderMut};
 
 /// Copies entries to the output of a compaction job, in log order.
 #[derive(Debug)]

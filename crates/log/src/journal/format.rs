@@ -14,8 +14,8 @@ use bytes::{BufMut, Bytes};
 use chronik_types::codec::{DecodeError, Reader, write_uvarint};
 use chronik_types::{Offset, TopicId};
 
-use crate::batch::single_bit;
 use crate::bounds::Bounds;
+use chronik_records::batch::single_bit;
 
 /// The sector size in bytes.
 pub(super) const SECTOR: usize = 512;

@@ -19,13 +19,13 @@ use chronik_types::TopicId;
 use super::format::Entry;
 use super::resume::Succession;
 use super::{FILES, FOLDER, Journal, SINGLY_MAX, deferred, read};
-use crate::batch::Entries;
 use crate::bounds::{Bounds, LogBounds};
 use crate::checkpoint::{clean_shutdown, partition_metadata};
 use crate::dir_name::DirName;
 use crate::disk::{Disk, File, Mode, is_full, map_parallel, read_file, sync_all};
 use crate::error::{Context, LogError};
 use crate::segment::{BatchScan, Kind, ScanError};
+use chronik_records::batch::Entries;
 
 /// The report of a journal replay.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

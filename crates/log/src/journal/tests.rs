@@ -10,10 +10,10 @@ use chronik_types::{BrokerEpoch, LeaderEpoch, Millis, PartitionIndex, TopicId, T
 use uuid::Uuid;
 
 use super::*;
-use crate::batch::{BatchBuilder, Compression, NewRecord, Origin};
 use crate::disk::memory::{Failure, Fault, MemoryDisk, Operation};
 use crate::disk::{Disk, Mode};
 use crate::{Folder, Found, Log, LogDir, OnDamage, Open};
+use chronik_records::batch::{BatchBuilder, Compression, NewRecord, Origin};
 
 const TOPIC: TopicId = TopicId(Uuid::from_u128(7));
 const BYTES_MAX: usize = 1 << 20;

@@ -7,11 +7,11 @@ use std::io::IoSlice;
 use chronik_types::{LeaderEpoch, Millis, Offset};
 
 use super::{Context, Log};
-use crate::batch::{EndTxnMarker, Entry, Header, Origin, TimestampType, Validated, Verified};
 use crate::disk::File;
 use crate::error::{AppendError, LogError};
 use crate::producers::{Duplicate, marker_in, marker_of};
 use crate::segment::Kind;
+use chronik_records::batch::{EndTxnMarker, Entry, Header, Origin, TimestampType, Validated, Verified};
 
 /// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

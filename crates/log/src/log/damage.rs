@@ -14,12 +14,12 @@ use chronik_types::{LeaderEpoch, Offset};
 
 use super::open::Open;
 use super::{Context, Log, Recovery};
-use crate::batch::{
-    Batch, BatchBuilder, Compression, HEADER_LEN, Header, Message, Place, Records, decompress, repair,
-};
 use crate::disk::{File, Mode, is_full};
 use crate::error::LogError;
 use crate::segment::{BatchScan, Kind, ScanError};
+use chronik_records::batch::{
+    Batch, BatchBuilder, Compression, HEADER_LEN, Header, Message, Place, Records, decompress, repair,
+};
 
 /// The key of the control record in a filler batch: version 0 and an unknown type, which all readers skip.
 const FILLER_KEY: [u8; 4] = [0, 0, 0x7f, 0xff];
@@ -261,10 +261,10 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::batch::{BatchIter, NewRecord};
     use crate::disk::Disk;
     use crate::disk::memory::MemoryDisk;
     use crate::{Files, LogOptions};
+    use chronik_records::batch::{BatchIter, NewRecord};
 
     const DIR: &str = "/d/t-0";
 
@@ -293,8 +293,13 @@ mod tests {
         for _ in 0..20 {
             let mut batch = BatchBuilder::new(Compression::None);
             (0..2).for_each(|_| batch.push(NewRecord { value: Some(&[7; 70]), ..NewRecord::default() }));
-            log.append(&mut batch.build_validated(), LeaderEpoch(1), crate::batch::Origin::Client, Millis(0))
-                .unwrap();
+            log.append(
+                &mut batch.build_validated(),
+                LeaderEpoch(1),
+                chronik_records::batch::Origin::Client,
+                Millis(0),
+            )
+            .unwrap();
         }
         log.sync().unwrap();
         disk
@@ -392,8 +397,13 @@ mod tests {
         for _ in 0..40 {
             let mut batch = BatchBuilder::new(Compression::None);
             batch.push(NewRecord { value: Some(b"x"), ..NewRecord::default() });
-            log.append(&mut batch.build_validated(), LeaderEpoch(1), crate::batch::Origin::Client, Millis(0))
-                .unwrap();
+            log.append(
+                &mut batch.build_validated(),
+                LeaderEpoch(1),
+                chronik_records::batch::Origin::Client,
+                Millis(0),
+            )
+            .unwrap();
         }
         log.sync().unwrap();
         drop(log);

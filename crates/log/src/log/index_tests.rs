@@ -7,9 +7,9 @@ use chronik_types::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId};
 
 use super::tests::opening;
 use super::{Log, Recovery, TimestampQuery};
-use crate::batch::{BatchBuilder, Compression, EndTxnMarker, Header, NewRecord, Origin};
 use crate::disk::memory::MemoryDisk;
 use crate::{Files, LogOptions};
+use chronik_records::batch::{BatchBuilder, Compression, EndTxnMarker, Header, NewRecord, Origin};
 
 fn open(disk: &MemoryDisk, recovery_point: Offset, clean: bool) -> (Log, Recovery) {
     let options = LogOptions { index_interval_bytes: 10, ..LogOptions::default() };

@@ -15,10 +15,10 @@ use chronik_types::Offset;
 
 use super::read::{First, Plan, ReadSlice};
 use super::{Context, Log};
-use crate::batch::OwnedHeader;
 use crate::disk::{Disk, File, Mode, is_full};
 use crate::error::LogError;
 use crate::segment::{HeaderScan, Kind, Loan, SegmentFiles};
+use chronik_records::batch::OwnedHeader;
 
 /// Fewer bytes than this are copied, which is cheaper than a system call of their own and a check of the page cache.
 pub const LENT_BYTES_MIN: usize = 32 << 10;

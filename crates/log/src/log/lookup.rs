@@ -11,14 +11,14 @@ use bytes::Bytes;
 use chronik_types::{LeaderEpoch, Millis, Offset};
 
 use super::Log;
-use crate::batch::{
-    Batch, BatchError, TimestampedOffset, first_at_or_after, max_timestamp_from, max_timestamp_record,
-};
 use crate::disk::File;
 use crate::error::LogError;
 use crate::files::Files;
 use crate::index::{self, TimeEntry};
 use crate::segment::{BatchScan, HeaderScan, Kind, Newest, ScanError, SegmentFiles, newest_in_file};
+use chronik_records::batch::{
+    Batch, BatchError, TimestampedOffset, first_at_or_after, max_timestamp_from, max_timestamp_record,
+};
 
 /// Cap for the decompression of one batch, in bytes.
 const DECOMPRESSED_MAX: usize = 256 << 20;

@@ -13,11 +13,11 @@ use chronik_types::Offset;
 
 use super::Log;
 use super::small_files::is_floor;
-use crate::batch::{BatchError, Entries, Entry, Header, OwnedHeader};
 use crate::disk::File;
 use crate::error::ReadError;
 use crate::files::Files;
 use crate::segment::{HEADERS_CHUNK, HeaderScan, Hint, ScanError, SegmentFiles};
+use chronik_records::batch::{BatchError, Entries, Entry, Header, OwnedHeader};
 
 /// How far beyond its batches a read may look if it starts with a search: two batches of the usual largest size.
 const SEARCHED_BYTES: usize = 2 << 20;

@@ -95,10 +95,10 @@ mod tests {
     use chronik_types::{LeaderEpoch, Millis, Offset};
 
     use super::*;
-    use crate::batch::Origin;
     use crate::disk::memory::MemoryDisk;
     use crate::log::tests::{batch, opening};
     use crate::{Log, LogOptions};
+    use chronik_records::batch::Origin;
 
     /// A log of 100 batches of 100 records, of about 10 KB each.
     fn filled() -> (MemoryDisk, Log) {

@@ -19,11 +19,11 @@ use chronik_types::{LeaderEpoch, Millis, Offset};
 use super::damage::Repairs;
 use super::open::{Listing, Open};
 use super::{Context, Log};
-use crate::batch::{Header, MAGIC, OwnedHeader};
 use crate::disk::{File, read_file};
 use crate::error::LogError;
 use crate::producers::{Producers, marker_of};
 use crate::segment::{BatchScan, HeaderScan, Kind, MemoryIndex, ScanError};
+use chronik_records::batch::{Header, MAGIC, OwnedHeader};
 
 /// The number of bytes rewritten at a time.
 const REWRITE_CHUNK: usize = 1 << 20;

@@ -7,9 +7,9 @@
 use chronik_types::{Offset, ProducerId};
 
 use super::{Context, Log};
-use crate::batch::{Header, OwnedHeader};
 use crate::error::LogError;
 use crate::segment::{HeaderScan, Kind, ScanError};
+use chronik_records::batch::{Header, OwnedHeader};
 
 /// How many bytes before a producer's oldest known batch are searched: more than four batches of the default maximum
 /// size.
@@ -62,10 +62,10 @@ mod tests {
 
     use super::*;
     use crate::LogOptions;
-    use crate::batch::{BatchBuilder, Codec, Compression, NewRecord, Origin};
     use crate::disk::memory::MemoryDisk;
     use crate::files::Files;
     use crate::log::tests::opening;
+    use chronik_records::batch::{BatchBuilder, Codec, Compression, NewRecord, Origin};
 
     fn send(log: &mut Log, producer: i64, sequence: i32) -> Result<i64, ErrorCode> {
         let builder = BatchBuilder::new(Compression::of(Codec::None));

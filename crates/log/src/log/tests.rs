@@ -5,10 +5,12 @@ use std::path::Path;
 use chronik_types::{ErrorCode, ProducerEpoch, ProducerId};
 
 use super::*;
-use crate::batch::{BatchBuilder, BatchIter, Codec, Compression, NewRecord, Origin, Validated, verify};
 use crate::disk::memory::{Failure, Fault, MemoryDisk, Operation};
 use crate::disk::{Disk, Mode};
 use crate::error::AppendError;
+use chronik_records::batch::{
+    BatchBuilder, BatchIter, Codec, Compression, NewRecord, Origin, Validated, verify,
+};
 
 const DIR: &str = "/data/t-0";
 
@@ -607,7 +609,7 @@ fn a_damaged_batch_that_recovery_or_a_truncation_has_not_checked_is_not_served()
 fn with_aborted_transaction() -> (MemoryDisk, Log, Offset) {
     let (disk, mut log) = new();
     append(&mut log, 2, 5);
-    let marker = crate::batch::EndTxnMarker { commit: false, coordinator_epoch: 0 };
+    let marker = chronik_records::batch::EndTxnMarker { commit: false, coordinator_epoch: 0 };
     let (key, value) = (marker.control_type().key(), marker.value());
     let of = |sequence| {
         BatchBuilder::new(Compression::None)

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use chronik_types::{Millis, Offset, ProducerEpoch, ProducerId};
 
 use super::{Duplicate, ProducerError, ProducerSummary};
-use crate::batch::Header;
+use chronik_records::batch::Header;
 
 /// How many batches are remembered (`NUM_BATCHES_TO_RETAIN`).
 const BATCHES_MAX: usize = 5;

@@ -15,9 +15,9 @@ use std::collections::BTreeMap;
 
 use chronik_types::{Millis, Offset, ProducerEpoch, ProducerId, Sparse};
 
-use crate::batch::{EndTxnMarker, Entry, Header, OwnedHeader};
 use crate::index::AbortedTxn;
 use by_id::ById;
+use chronik_records::batch::{EndTxnMarker, Entry, Header, OwnedHeader};
 use entry::Producer;
 pub use error::ProducerError;
 pub use snapshot::{only_open_transactions, open_transactions};
@@ -217,7 +217,7 @@ pub(crate) fn marker_of(entry: Entry<'_>) -> Option<EndTxnMarker> {
 
 /// Like [`marker_of`], given the header and the uncompressed body.
 pub(crate) fn marker_in(header: Header<'_>, body: &[u8]) -> Option<EndTxnMarker> {
-    let record = crate::batch::Records::new(header, body).next()?.ok()?;
+    let record = chronik_records::batch::Records::new(header, body).next()?.ok()?;
     EndTxnMarker::of(&record).ok()?
 }
 

@@ -1,7 +1,7 @@
 //! Tests of producer state: sequences, epochs, duplicates, transactions and snapshots.
 
 use super::*;
-use crate::batch::HEADER_LEN;
+use chronik_records::batch::HEADER_LEN;
 
 /// The fields of a test batch header. The CRC is not needed here.
 struct Spec {

@@ -15,12 +15,12 @@ use std::sync::{Arc, OnceLock, Weak};
 use chronik_types::{Millis, Offset, Sparse};
 use parking_lot::{Mutex, RwLock};
 
-use crate::batch::Header;
 use crate::checkpoint::txn_checksums::TxnChecksum;
 use crate::disk::{File, Mode};
 use crate::error::{Context, LogError};
 use crate::files::{Files, Handle};
 use crate::index::{self, AbortedTxn, TimeEntry};
+use chronik_records::batch::Header;
 
 pub use aborted::AbortedSearch;
 use aborted::TxnIndex;

@@ -2,8 +2,10 @@
 
 use std::io;
 
-use crate::batch::{ATTRIBUTES_AT, BatchError, Entry, HEADER_LEN, Header, Message, OwnedHeader, crc_digest};
 use crate::disk::File;
+use chronik_records::batch::{
+    ATTRIBUTES_AT, BatchError, Entry, HEADER_LEN, Header, Message, OwnedHeader, crc_digest,
+};
 
 /// How much is read at a time when only headers are wanted, in bytes: several small batches, and not much of a large
 /// one.

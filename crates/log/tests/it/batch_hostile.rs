@@ -5,7 +5,7 @@
 //!
 //! `CHRONIK_HOSTILE_BATCHES` sets how many batches are tried (default 10,000).
 
-use chronik_log::batch::{BatchBuilder, Codec, Compression, NewRecord};
+use chronik_records::batch::{BatchBuilder, Codec, Compression, NewRecord};
 use chronik_types::Millis;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};

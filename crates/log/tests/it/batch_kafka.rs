@@ -4,7 +4,7 @@
 use std::fmt::Write;
 
 use bytes::Bytes;
-use chronik_log::batch::{
+use chronik_records::batch::{
     Batch, BatchBuilder, BatchIter, Codec, Compression, ControlType, EndTxnMarker, Header, NewRecord, Record,
     Records, decompress, verify,
 };

@@ -2,7 +2,7 @@
 //! input. Shared by the hostile-bytes test and the fuzz target.
 
 use bytes::Bytes;
-use chronik_log::batch::{
+use chronik_records::batch::{
     Batch, Codec, Compression, Entries, Entry, Origin, Records, TopicCompression, ValidateOptions,
     decompress, first_at_or_after, max_timestamp_record, validate, verify,
 };

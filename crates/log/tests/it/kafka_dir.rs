@@ -5,9 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_log::batch::{BatchIter, Records, decompress};
 use chronik_log::disk::real::RealDisk;
 use chronik_log::{Files, FoundLog, Log, LogDir, LogOptions, Open, Recovery, TimestampQuery};
+use chronik_records::batch::{BatchIter, Records, decompress};
 use chronik_types::{BrokerEpoch, Millis, Offset};
 
 /// The preallocated size of an index (`segment.index.bytes`).

@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_log::batch::{
-    Codec, Entries, Origin, Records, TimestampType, ValidateOptions, decompress, validate, verify,
-};
 use chronik_log::disk::memory::MemoryDisk;
 use chronik_log::disk::real::RealDisk;
 use chronik_log::disk::{Disk, replace_file};
 use chronik_log::{
     Files, Log, LogError, LogOptions, OffsetMap, OnDamage, Open, Recovery, Step, TimestampQuery,
+};
+use chronik_records::batch::{
+    Codec, Entries, Origin, Records, TimestampType, ValidateOptions, decompress, validate, verify,
 };
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset, TopicId};
 

@@ -4,13 +4,13 @@ use std::fmt::Write;
 use std::path::Path;
 use std::sync::Arc;
 
-use chronik_log::batch::{BatchBuilder, Codec, Compression, EndTxnMarker, NewRecord, Origin};
 use chronik_log::disk::memory::MemoryDisk;
 use chronik_log::disk::{Disk, Mode};
 use chronik_log::{
     CheckpointFile, CheckpointJob, Files, Flush, Folder, Log, LogDir, LogError, LogOptions, OnDamage, Open,
     Stamps,
 };
+use chronik_records::batch::{BatchBuilder, Codec, Compression, EndTxnMarker, NewRecord, Origin};
 use chronik_types::{
     BrokerEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition,
 };

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client::peers::{CallError, Channel, Encoded};
 use chronik_raft::{Ack, ApiVersionsResponse, RaftRequest, RaftResponse};
-use chronik_runtime::peers::{CallError, Channel, Encoded};
 use chronik_types::{ErrorCode, Name};
 use chronik_wire::EncodeError;
 use chronik_wire::client::{api_versions_request, encode_request, versions};

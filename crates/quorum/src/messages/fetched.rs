@@ -2,9 +2,9 @@
 //! records.
 
 use bytes::Bytes;
-use chronik_log::batch::BatchIter;
-use chronik_log::batch::{Batch, Codec, verify};
 use chronik_raft::{ControlRecord, FetchedBatch, Records};
+use chronik_records::batch::BatchIter;
+use chronik_records::batch::{Batch, Codec, verify};
 use chronik_types::Offset;
 
 use super::Fault;
@@ -38,7 +38,7 @@ fn control(batch: Batch<'_>) -> Result<Vec<(Offset, ControlRecord)>, Fault> {
         return Ok(Vec::new());
     }
     if batch.header().codec()? != Codec::None {
-        return Err(chronik_log::batch::BatchError::Header("a control batch is not compressed").into());
+        return Err(chronik_records::batch::BatchError::Header("a control batch is not compressed").into());
     }
     let mut records = Vec::new();
     let mut fault = None;

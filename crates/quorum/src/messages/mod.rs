@@ -72,7 +72,7 @@ pub(crate) enum Fault {
     #[error(transparent)]
     Decode(#[from] DecodeError),
     #[error("fetched batch: {0}")]
-    Batch(#[from] chronik_log::batch::BatchError),
+    Batch(#[from] chronik_records::batch::BatchError),
     #[error("fetched batch: {0}")]
     Control(#[from] chronik_raft::ControlRecordError),
     #[error("{0} is not about the metadata log")]

@@ -5,13 +5,13 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_raft::{
     Ack, AddVoterRequest, BeginQuorumEpochRequest, ControlRecord, DirectoryId, EndQuorumEpochRequest,
     Endpoint, Endpoints, EpochResponse, FetchRequest, FetchResponse, FetchSnapshotRequest,
     FetchSnapshotResponse, KRaftVersionRange, LeaderChange, LeaderHint, OffsetAndEpoch, RaftRequest,
     RaftResponse, Records, RemoveVoterRequest, ReplicaKey, UpdateVoterRequest, VoteRequest, VoteResponse,
 };
+use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, NodeId, Offset};
 use chronik_wire::messages::{AddRaftVoterRequest, Message};
 use chronik_wire::{ApiKey, RequestHeader, decode_request, encode_response, fetch, messages};

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use chronik_log::batch::Verified;
 use chronik_log::{AppendError, EpochEnd};
+use chronik_records::batch::Verified;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch};
 
 use super::{InitialCopy, Partition, Role, State};

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_log::batch::{Origin, Validated};
 use chronik_log::{AppendError, Appended, Log};
+use chronik_records::batch::{Origin, Validated};
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::wait::Wait;
 use chronik_state::cluster::Nodes;

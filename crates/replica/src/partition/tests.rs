@@ -11,9 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_config::{Layers, NoOverrides, TopicConfig};
-use chronik_log::batch::{BatchBuilder, Compression, NewRecord, Origin, ValidateOptions, validate, verify};
 use chronik_log::disk::memory::{Failure, Fault, MemoryDisk, Operation};
 use chronik_log::{EpochEnd, Files, Log, LogOptions, Open};
+use chronik_records::batch::{
+    BatchBuilder, Compression, NewRecord, Origin, ValidateOptions, validate, verify,
+};
 use chronik_runtime::env::{
     Blocking, Connecting, ConnectionError, Destination, Env, OwnedTask, Task, Urgency,
 };

@@ -7,8 +7,8 @@
 
 use std::fmt::Write;
 
-use chronik_log::batch::Verified;
 use chronik_log::{AppendError, Flush, LogError, TruncatedFile, Truncation};
+use chronik_records::batch::Verified;
 use chronik_types::{LeaderEpoch, Millis, NodeId, Offset};
 
 use super::{Partition, State};
@@ -115,7 +115,7 @@ impl Partition {
             let slice = self.with_log(|log, _| log.read(at, CHUNK, range.end, true));
             let Some(Ok(slice)) = slice else { break };
             let bytes = slice.load().map_err(|error| LogError::io("read", aside.path(), error))?;
-            let last = chronik_log::batch::Entries::new(&bytes).filter_map(Result::ok).last();
+            let last = chronik_records::batch::Entries::new(&bytes).filter_map(Result::ok).last();
             let Some(last) = last else { break };
             at = last.next_offset();
             aside.write(&bytes)?;

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_log::batch::Origin;
+use chronik_records::batch::Origin;
 use chronik_types::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId};
 
 use super::{Fence, Partition, State};

@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_log::batch::HEADER_LEN;
+use chronik_records::batch::HEADER_LEN;
 use chronik_types::{Millis, Name, Offset};
 use smallvec::SmallVec;
 

@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use chronik_log::AbortedTxn;
-use chronik_log::batch::{
+use chronik_records::batch::{
     Batch, BatchBuilder, Codec, Compression, Entries, Entry, HEADER_LEN, Header, Records, decompress,
 };
 use chronik_types::{Millis, Offset};

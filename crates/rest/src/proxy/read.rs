@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use chronik_admin::schemas::framed;
 use chronik_broker::{Meter, Schemas};
-use chronik_client::schemas::framed;
-use chronik_log::batch::Record;
+use chronik_records::batch::Record;
 use chronik_registry::framing::{Part, Reading};
 use chronik_schema::Json;
 use chronik_types::acl::Operation;

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use chronik_admin::records::Partitioner;
 use chronik_broker::{HttpClient, Meter};
-use chronik_client::records::Partitioner;
-use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
+use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_state::cluster::Topic;
 use chronik_types::{ErrorCode, Millis, Name, Offset, PartitionIndex};
 use futures_util::future::join_all;

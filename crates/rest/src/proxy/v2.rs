@@ -4,7 +4,7 @@
 //! record can be encoded. The response has an offset or an error for each record.
 
 use chronik_broker::Meter;
-use chronik_client::clock;
+use chronik_net::clock;
 use chronik_registry::framing::Part;
 use chronik_schema::{Json, UnknownMembers};
 use chronik_state::cluster::Topic;

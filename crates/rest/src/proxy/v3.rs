@@ -5,7 +5,7 @@
 //! one object for each record, with its own `error_code`. A chunked body comes here in [parts](crate::stream).
 
 use chronik_broker::Meter;
-use chronik_client::clock;
+use chronik_net::clock;
 use chronik_registry::framing::Part;
 use chronik_schema::{Json, UnknownMembers};
 use chronik_state::cluster::Topic;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use chronik_client::connect::jvm::JvmOptions;
 use chronik_config::{Layers, SecurityConfig, jaas_section_key};
+use chronik_net::jvm::JvmOptions;
 
 /// Adds the sections of the JAAS file to `file`, the node's static configuration.
 ///

@@ -7,7 +7,7 @@ use std::fs;
 use anyhow::{Context, Result, bail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use chronik_client::connect::url::{self, Body};
+use chronik_net::url::{self, Body};
 use regex::Regex;
 use serde_json::Value;
 

@@ -18,8 +18,8 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
-use chronik_client::connect::jvm::{self, JvmOptions};
 use chronik_config::{ConfigError, NodeConfig, PLUGIN_PREFIXES, Scope, concern, find};
+use chronik_net::jvm::{self, JvmOptions};
 use chronik_types::properties;
 
 pub use review::{Remark, Verdict};

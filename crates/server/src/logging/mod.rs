@@ -31,7 +31,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 const TARGET_ALIASES: [(&str, &str); 3] = [
     ("chronik::server", "chronik_server"),
     ("chronik::config", "chronik_server::config"),
-    ("chronik::own_token", "chronik_client::connect::own_token"),
+    ("chronik::own_token", "chronik_net::own_token"),
 ];
 
 /// Comes before every filter. The library logs each retry at the info level, and the node logs the request that failed.

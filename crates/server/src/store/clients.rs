@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
-use chronik_client::connect::{stores, url};
 use chronik_config::{
     AzureConfig, GcsConfig, GcsCredentials, ListenerSecurity, Secret, SecurityProtocol, StoreConfig,
     TierConfig,
 };
+use chronik_net::{stores, url};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::client::{HttpClient, HttpConnector};
 use object_store::gcp::GoogleCloudStorageBuilder;

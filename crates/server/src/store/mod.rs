@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
-use chronik_client::connect::jvm;
 use chronik_config::{LayoutKind, StoreConfig, TierConfig};
+use chronik_net::jvm;
 use chronik_runtime::store::{Pending, Store, StoreError};
 use chronik_tier::bucket;
 use tokio::runtime::{Handle, Runtime};

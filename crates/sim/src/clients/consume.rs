@@ -1,6 +1,6 @@
 //! Consumers that tail a partition and report the records to the oracle.
 
-use chronik_log::batch::{BatchIter, Records};
+use chronik_records::batch::{BatchIter, Records};
 use chronik_types::{ErrorCode, Offset, PartitionIndex};
 use chronik_wire::messages::FetchRequest;
 use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic};

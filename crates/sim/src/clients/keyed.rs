@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
+use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_types::{ErrorCode, Millis, Offset};
 use chronik_wire::messages::DeleteRecordsRequest;
 use chronik_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};

@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
+use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_types::{ErrorCode, Millis, Name, NodeId, PartitionIndex, ProducerEpoch, ProducerId};
 use chronik_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use chronik_wire::messages::metadata_request::MetadataRequestTopic;

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use chronik_log::batch::BatchIter;
+use chronik_records::batch::BatchIter;
 use chronik_runtime::health::tick_interval;
 use chronik_state::cluster::SUPPORTED_FEATURES;
 use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, TopicId};

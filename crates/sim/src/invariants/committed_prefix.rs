@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_log::batch::{BatchIter, Records};
 use chronik_quorum::MetadataBatch;
+use chronik_records::batch::{BatchIter, Records};
 use chronik_state::records::{Change, Record};
 use chronik_types::{LeaderEpoch, NodeId, Offset};
 

@@ -1,8 +1,8 @@
 //! All records of a metadata batch have the batch's timestamp. Kafka refuses to start on a log that breaks this
 //! ("timestamp delta ... is not 0", `RecordsIterator.readRecord`).
 
-use chronik_log::batch::Header;
 use chronik_quorum::MetadataBatch;
+use chronik_records::batch::Header;
 use chronik_types::NodeId;
 
 use super::Violation;

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};
 
 use chronik_broker::Node;
-use chronik_log::batch::BatchIter;
+use chronik_records::batch::BatchIter;
 use chronik_replica::view::ReplicaView;
 use chronik_state::image::MetadataImage;
 use chronik_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use chronik_broker::Node;
-use chronik_log::batch::{BatchIter, Records};
+use chronik_records::batch::{BatchIter, Records};
 use chronik_runtime::PlantedFault;
 
 use super::cluster::{SETTLE_MAX, is_fully_replicated};

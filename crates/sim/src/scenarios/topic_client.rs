@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use chronik_broker::Node;
-use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
+use chronik_client::topic_client::{Event, TopicClient};
+use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_runtime::PlantedFault;
-use chronik_runtime::topic_client::{Event, TopicClient};
 use chronik_types::{Millis, NodeId, Offset, PartitionIndex, TopicId};
 
 use super::cluster::{SETTLE_MAX, is_fully_replicated};

@@ -1,7 +1,7 @@
 //! Reads a segment from one position to its end, for commands. A node's readers share memory and read ahead instead.
 
 use bytes::{Bytes, BytesMut};
-use chronik_log::batch::{Entry, HEADER_LEN};
+use chronik_records::batch::{Entry, HEADER_LEN};
 use chronik_types::Offset;
 
 use super::{Error, OpenSegment};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Buf;
 use chronik_config::LayoutKind;
-use chronik_log::batch::Entry;
+use chronik_records::batch::Entry;
 use chronik_runtime::store::Object;
 use chronik_types::{LeaderEpoch, Millis, NodeId, Offset};
 use serde_json::Value;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_log::AbortedTxn;
-use chronik_log::batch::{BatchError, Entry, HEADER_LEN, HeaderMut};
+use chronik_records::batch::{BatchError, Entry, HEADER_LEN, HeaderMut};
 use chronik_types::Offset;
 
 use crate::{RemoteSegment, Span};

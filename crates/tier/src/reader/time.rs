@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_log::Located;
-use chronik_log::batch::{BatchError, Entries, Entry, first_at_or_after, max_timestamp_from};
+use chronik_records::batch::{BatchError, Entries, Entry, first_at_or_after, max_timestamp_from};
 use chronik_runtime::env::Urgency;
 use chronik_types::{ErrorCode, Millis, Offset};
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_log::batch::Record;
+use chronik_records::batch::Record;
 use chronik_runtime::env::Urgency;
 use chronik_types::{Offset, TopicId};
 use serde::{Deserialize, Serialize};

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use chronik_log::batch::{Entries, Header};
 use chronik_log::{AbortedTxn, LENT_BYTES_MIN, ReadSlice};
+use chronik_records::batch::{Entries, Header};
 use chronik_replica::partition::Partition;
 use chronik_tier::reader::Batches;
 use chronik_types::{ErrorCode, LeaderEpoch, Offset};

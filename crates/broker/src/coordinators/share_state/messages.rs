@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::peers::{CallError, Channel};
 use chronik_coordinator::share_state::{
     Call, Outcome, StateReply, StateRequest, StoredState, Summary, Write,
 };
-use chronik_runtime::peers::{CallError, Channel};
 use chronik_types::share::{DeliveryState, StateBatch};
 use chronik_types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
 use chronik_wire::ApiKey;

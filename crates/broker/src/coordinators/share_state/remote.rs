@@ -9,10 +9,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::peers::Purpose;
 use chronik_coordinator::engine::Token;
 use chronik_coordinator::share_state::{ShareStates, StateRequest};
 use chronik_runtime::line_limit::LineLimit;
-use chronik_runtime::peers::Purpose;
 use chronik_runtime::pending_reply::PendingReply;
 use chronik_state::cluster::ClusterState;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};

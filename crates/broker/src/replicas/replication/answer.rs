@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 
 use chronik_log::EpochEnd;
-use chronik_log::batch::{BatchError, Message, Verified, verify};
+use chronik_records::batch::{BatchError, Message, Verified, verify};
 use chronik_replica::partition::{
     CopyError, CopyOutcome, Fetched, Partition, make_durable_together, persist_starts,
 };

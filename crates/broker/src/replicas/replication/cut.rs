@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use chronik_log::batch::Verified;
+use chronik_client::peers::{CallError, Channel};
 use chronik_log::{AppendError, EpochEnd, LogError};
+use chronik_records::batch::Verified;
 use chronik_replica::partition::{Partition, PendingTruncation, persist_starts};
 use chronik_replica::truncation::truncate_together;
 use chronik_runtime::blocking;
-use chronik_runtime::peers::{CallError, Channel};
 use chronik_types::{ErrorCode, LeaderEpoch, Offset};
 use chronik_wire::messages::ListOffsetsRequest;
 use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use chronik_runtime::peers::Purpose;
+use chronik_client::peers::Purpose;
 use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline};
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId, TopicId};
 use chronik_wire::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};

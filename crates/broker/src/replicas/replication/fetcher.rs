@@ -15,10 +15,10 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use chronik_client::peers::{CallError, Channel, Purpose};
 use chronik_config::ReplicationConfig;
 use chronik_replica::partition::{Partition, make_durable_together};
 use chronik_runtime::env::Task;
-use chronik_runtime::peers::{CallError, Channel, Purpose};
 use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionMap};
 use chronik_wire::messages::fetch_request::ReplicaState;
 use chronik_wire::messages::{FetchRequest, FetchResponse};

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use chronik_client::peers::Purpose;
 use chronik_replica::partition::{Partition, Proposal};
-use chronik_runtime::peers::Purpose;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_state::cluster::Nodes;
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId, PartitionEpoch};

@@ -14,10 +14,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client::peers::Purpose;
 use chronik_log::RemotePart;
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
-use chronik_runtime::peers::Purpose;
 use chronik_tier::{Lineage, Remote, RemoteSegment, Segments};
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use chronik_wire::messages::OffsetForLeaderEpochRequest;

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client::peers::Purpose;
 use chronik_config::{Lookup, NoOverrides, TopicConfig};
-use chronik_log::batch::{validate, validate_if_quick};
+use chronik_records::batch::{validate, validate_if_quick};
 use chronik_replica::partition::AppendOptions;
 use chronik_runtime::blocking;
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::heavy::{self, Meter, Owner};
-use chronik_runtime::peers::Purpose;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_state::cluster::ConfigResource;
 use chronik_types::{ErrorCode, Name, NodeId, PartitionIndex, TopicId};

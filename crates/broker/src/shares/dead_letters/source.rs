@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_log::AbortedTxn;
-use chronik_log::batch::Entries;
+use chronik_records::batch::Entries;
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
 use chronik_tier::reader::{Client, Request, Taken};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use chronik_client::peers::Purpose;
 use chronik_config::TopicConfig;
 use chronik_log::{OffsetMap, RemoteCleaning, Staging};
-use chronik_runtime::peers::Purpose;
 use chronik_tier::{Lineage, SegmentId, SegmentState, Segments, Span, rewrite};
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset};
 use chronik_wire::messages::ListOffsetsRequest;

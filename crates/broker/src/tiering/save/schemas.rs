@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::topic_client::Read;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
-use chronik_runtime::topic_client::Read;
 use chronik_tier::restore::{SavedSchemas, SchemasVersion};
 use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
 

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use chronik_log::batch::{BatchBuilder, BatchIter, Compression, NewRecord, Records};
 use chronik_log::disk::{Disk, read_file, replace_file};
+use chronik_records::batch::{BatchBuilder, BatchIter, Compression, NewRecord, Records};
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset, ProducerEpoch, ProducerId};
 use chronik_wire::messages::{
     CreateTopicsRequest, DeleteRecordsRequest, FetchRequest, ListOffsetsRequest, ProduceRequest,

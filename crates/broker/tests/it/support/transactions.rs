@@ -1,7 +1,7 @@
 //! Requests of transactional producers and of administrators.
 
 use bytes::Bytes;
-use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
+use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_types::{LeaderEpoch, Name, Offset, PartitionIndex, ProducerEpoch, ProducerId};
 use chronik_wire::messages::*;
 

@@ -1,7 +1,7 @@
 //! `chronik acl list`.
 
 use anyhow::Result;
-use chronik_client::text::acl::{Resource, User, resource, word};
+use chronik_admin::text::acl::{Resource, User, resource, word};
 use chronik_state::acl::{Acl, AclFilter, PatternFilter, WILDCARD_PRINCIPAL};
 use chronik_types::acl::PatternType;
 use serde_json::json;

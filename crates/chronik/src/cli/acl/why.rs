@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 
 use anyhow::{Result, bail};
-use chronik_client::text::acl::{Resource, User, command, operation, resource, word};
+use chronik_admin::text::acl::{Resource, User, command, operation, resource, word};
 use chronik_config::AuthorizerConfig;
 use chronik_security::Principal;
 use chronik_security::acl::{Action, Reason, Requester, authorize};

@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use anyhow::{Result, anyhow, ensure};
-use chronik_client::history::read_state;
-use chronik_client::text::{counted, format_error, named};
+use chronik_admin::history::read_state;
+use chronik_admin::text::{counted, format_error, named};
 use chronik_config::{Concern, NodeConfig, Scope, concern, outdated};
 use chronik_server::config::Verdict;
 use chronik_state::cluster::{ClusterState, REMOTE_LOG_METADATA_TOPIC, ResourceKind, unsupported_level};
@@ -115,7 +115,7 @@ fn settings(state: &ClusterState, report: &mut Report) {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
+    use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
     use chronik_state::records::{Change, ConfigRecord, FeatureLevelRecord, ZkMigrationStateRecord};
     use chronik_types::Offset;
 

@@ -8,8 +8,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
+use chronik_admin::text::counted;
 use chronik_broker::storage::{self, METADATA_LOG};
-use chronik_client::text::counted;
 use chronik_config::NodeConfig;
 use chronik_log::disk::Disk;
 use chronik_log::disk::real::RealDisk;

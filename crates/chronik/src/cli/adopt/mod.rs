@@ -10,7 +10,7 @@ mod kafka3;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use chronik_client::text::{counted, format_error};
+use chronik_admin::text::{counted, format_error};
 use chronik_config::Layers;
 use chronik_server::config::{self, Loaded, Verdict};
 use chronik_state::cluster::ConfigResource;
@@ -74,7 +74,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 
 fn examine(file: &Path) -> Result<Report> {
     let mut report = Report::default();
-    let (remarks, loaded) = config::review(file, &chronik_client::connect::jvm::environment())?;
+    let (remarks, loaded) = config::review(file, &chronik_net::jvm::environment())?;
     for remark in remarks {
         report.setting(remark.verdict, format!("{}: {remark}", preflight::place(&remark.origin)));
     }

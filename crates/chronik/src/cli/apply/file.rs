@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
-use chronik_client::text::acl::{Resource, User as Principal, operation};
-use chronik_client::text::setting;
+use chronik_admin::text::acl::{Resource, User as Principal, operation};
+use chronik_admin::text::setting;
 use chronik_state::acl::Acl;
 use chronik_types::Network;
 use serde::Deserialize;

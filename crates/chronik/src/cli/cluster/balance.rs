@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
-use chronik_client::Client;
-use chronik_client::text::{byte_count, counted};
+use chronik_admin::Client;
+use chronik_admin::text::{byte_count, counted};
 use serde_json::{Value, json};
 
 use super::observe::{Observed, observe};

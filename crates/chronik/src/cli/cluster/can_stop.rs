@@ -5,10 +5,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use chronik_client::admin::facts::{Facts, QuorumStatus};
-use chronik_client::admin::quorum::Member;
-use chronik_client::text::time;
-use chronik_client::{Owner, Topic};
+use chronik_admin::admin::facts::{Facts, QuorumStatus};
+use chronik_admin::admin::quorum::Member;
+use chronik_admin::text::time;
+use chronik_admin::{Owner, Topic};
 use chronik_state::stop::{Obstacles, Voter};
 use chronik_types::NodeId;
 use serde_json::json;

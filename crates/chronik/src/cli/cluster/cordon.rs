@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Result, bail};
-use chronik_client::{Client, LogDir, Owner, Source, Wanted};
+use chronik_admin::{Client, LogDir, Owner, Source, Wanted};
 use chronik_types::NodeId;
 
 use super::execute::POLL_INTERVAL;

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, anyhow, bail};
-use chronik_client::text::{counted, named, size};
-use chronik_client::{Client, LogDir, Owner, Replica, Wanted};
+use chronik_admin::text::{counted, named, size};
+use chronik_admin::{Client, LogDir, Owner, Replica, Wanted};
 use chronik_types::NodeId;
 use serde_json::json;
 

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use chronik_client::text::counted;
-use chronik_client::{Client, Error};
+use chronik_admin::text::counted;
+use chronik_admin::{Client, Error};
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 use chronik_wire::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,

@@ -2,7 +2,7 @@
 //! upgraded.
 
 use anyhow::{Result, bail};
-use chronik_client::Feature;
+use chronik_admin::Feature;
 use chronik_state::cluster::{KRAFT_VERSION, METADATA_VERSION, MetadataVersion};
 use serde_json::json;
 

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_client::admin::facts;
-use chronik_client::{Client, Error};
+use chronik_admin::admin::facts;
+use chronik_admin::{Client, Error};
 use chronik_types::NodeId;
 use chronik_wire::messages::ListPartitionReassignmentsRequest;
 

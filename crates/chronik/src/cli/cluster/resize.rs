@@ -6,9 +6,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use chronik_client::Client;
-use chronik_client::admin::quorum;
-use chronik_client::text::time;
+use chronik_admin::Client;
+use chronik_admin::admin::quorum;
+use chronik_admin::text::time;
 use chronik_types::NodeId;
 
 use super::balance::{self, Execution};

@@ -1,10 +1,10 @@
 //! `chronik cluster status`: nodes with their roles, the quorum, partitions, and what is wrong with them.
 
 use anyhow::{Result, bail};
-use chronik_client::admin::facts::{Facts, QuorumStatus};
-use chronik_client::admin::quorum::Member;
-use chronik_client::text::counted;
-use chronik_client::{Partition, Topic};
+use chronik_admin::admin::facts::{Facts, QuorumStatus};
+use chronik_admin::admin::quorum::Member;
+use chronik_admin::text::counted;
+use chronik_admin::{Partition, Topic};
 use chronik_types::NodeId;
 
 use crate::cli::connect::Connect;
@@ -178,9 +178,9 @@ mod tests {
 
     use super::*;
     use crate::cli::print::Output;
-    use chronik_client::Address;
-    use chronik_client::admin::facts::Broker;
-    use chronik_client::admin::quorum::Quorum;
+    use chronik_admin::Address;
+    use chronik_admin::admin::facts::Broker;
+    use chronik_admin::admin::quorum::Quorum;
 
     const NOW: i64 = 1_800_000_000_000;
 

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_client::{Changes, Client, Error, Owner, Setting, Source};
+use chronik_admin::{Changes, Client, Error, Owner, Setting, Source};
 use chronik_types::NodeId;
 use chronik_types::codec::STRING_BYTES_MAX;
 

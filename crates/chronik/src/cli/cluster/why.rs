@@ -1,8 +1,8 @@
 //! `chronik cluster why`: a partition's history, from the metadata log.
 
 use anyhow::{Context, Result};
-use chronik_client::history::Entry;
-use chronik_client::text::time;
+use chronik_admin::history::Entry;
+use chronik_admin::text::time;
 use chronik_state::cluster::Partition;
 use chronik_state::why::{History, Step, Why};
 use chronik_types::{NodeId, PartitionIndex};

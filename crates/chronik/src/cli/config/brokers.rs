@@ -1,8 +1,8 @@
 //! `chronik config describe` and `set`: the configs of running brokers.
 
 use anyhow::{Result, bail};
-use chronik_client::text::setting;
-use chronik_client::{Changes, Owner, Source};
+use chronik_admin::text::setting;
+use chronik_admin::{Changes, Owner, Source};
 use chronik_config::{Scope, find};
 use chronik_types::NodeId;
 use serde_json::{Map, json};

@@ -6,8 +6,8 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use chronik_client::connect::jvm;
 use chronik_config::Layers;
+use chronik_net::jvm;
 use chronik_server::config::{self, Remark, Verdict};
 use serde_json::{Value, json};
 
@@ -84,7 +84,7 @@ mod tests {
 
     use super::*;
     use crate::cli::print::Output;
-    use chronik_client::text::format_error;
+    use chronik_admin::text::format_error;
 
     fn assert_output(file: &str, expected: &Expect) {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/production").join(file);

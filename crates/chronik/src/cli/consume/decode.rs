@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use chronik_client::schemas::{Decoded, Decoder, Registry, framed};
-use chronik_client::text::format_error;
-use chronik_log::batch::Record;
+use chronik_admin::schemas::{Decoded, Decoder, Registry, framed};
+use chronik_admin::text::format_error;
+use chronik_records::batch::Record;
 use chronik_registry::framing::Part;
 
 use super::Arguments;

@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use chronik_client::admin::group::{self, Kind, Offsets};
-use chronik_client::records::{Fetched, From, Position, Span, fetch, positions};
-use chronik_client::text::time;
-use chronik_client::{Client, Error, Isolation, Topic};
-use chronik_log::batch::Record;
+use chronik_admin::admin::group::{self, Kind, Offsets};
+use chronik_admin::records::{Fetched, From, Position, Span, fetch, positions};
+use chronik_admin::text::time;
+use chronik_admin::{Client, Error, Isolation, Topic};
+use chronik_records::batch::Record;
 use regex::bytes::Regex;
 
 use super::Printer;

@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use anyhow::{Result, bail};
-use chronik_client::admin::group::{self, Kind};
-use chronik_client::queue::{Acknowledge, ShareConsumer};
-use chronik_client::text::counted;
-use chronik_client::{Client, Owner};
+use chronik_admin::admin::group::{self, Kind};
+use chronik_admin::queue::{Acknowledge, ShareConsumer};
+use chronik_admin::text::counted;
+use chronik_admin::{Client, Owner};
 
 use super::Arguments;
 use super::decode::Decoding;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use chronik_client::admin::facts::{Facts, QuorumStatus};
-use chronik_client::admin::quorum::{Quorum, describe};
-use chronik_client::text::{counted, named, size};
-use chronik_client::{Client, ClientOptions, Topic};
+use chronik_admin::admin::facts::{Facts, QuorumStatus};
+use chronik_admin::admin::quorum::{Quorum, describe};
+use chronik_admin::text::{counted, named, size};
+use chronik_admin::{Client, ClientOptions, Topic};
 use chronik_state::cluster::REMOTE_LOG_METADATA_TOPIC;
 use chronik_types::NodeId;
 
@@ -114,7 +114,7 @@ fn quorum(found: &Quorum) -> Vec<Finding> {
 /// the fetch interval of half a second.
 fn clock(found: &Quorum) -> Option<Finding> {
     let there = found.voters.iter().chain(&found.observers).map(|member| member.last_caught_up).max()?;
-    Some(skew(chronik_client::clock::now().0 - there))
+    Some(skew(chronik_net::clock::now().0 - there))
 }
 
 fn skew(millis: i64) -> Finding {
@@ -222,7 +222,7 @@ fn disks(status: &Facts) -> Vec<Finding> {
     status.known_dirs().filter_map(|(id, dir)| disk(id, dir)).collect()
 }
 
-fn disk(id: NodeId, dir: &chronik_client::LogDir) -> Option<Finding> {
+fn disk(id: NodeId, dir: &chronik_admin::LogDir) -> Option<Finding> {
     const REMEDY: &str = "free disk space, or reduce retention (`chronik config set log.retention.ms=...`)";
     if let Some(trouble) = dir.trouble() {
         return Some(Finding::wrong("disk", format!("broker {id}: {} {trouble}", dir.path), REMEDY));
@@ -238,7 +238,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use chronik_client::admin::quorum::Member;
+    use chronik_admin::admin::quorum::Member;
 
     fn member(id: i32, last_caught_up: i64) -> Member {
         Member {

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use chronik_client::admin::group::{self, Kind, share};
-use chronik_client::queue::{self, COPY_KEY, TOPIC_KEY};
-use chronik_client::text::counted;
-use chronik_client::{Client, Error, Owner, Setting};
+use chronik_admin::admin::group::{self, Kind, share};
+use chronik_admin::queue::{self, COPY_KEY, TOPIC_KEY};
+use chronik_admin::text::counted;
+use chronik_admin::{Client, Error, Owner, Setting};
 use chronik_config::DeadLetterConfig;
 use chronik_types::ErrorCode;
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use chronik_client::text::size;
+use chronik_admin::text::size;
 use chronik_config::{Layers, Severity};
 use chronik_server::config::Loaded;
 use chronik_server::config::validate::validate;

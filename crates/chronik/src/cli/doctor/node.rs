@@ -1,7 +1,7 @@
 //! Checks the cluster that a node's configuration belongs to, by connecting to one of the node's advertised addresses.
 
 use anyhow::{Context, Result};
-use chronik_client::{Address, Security};
+use chronik_admin::{Address, Security};
 use chronik_config::{Endpoint, Layers, SecurityConfig};
 use chronik_server::config::Loaded;
 

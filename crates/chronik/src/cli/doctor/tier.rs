@@ -1,9 +1,9 @@
 //! Checks tiered storage: the store, the catalog, the uploads, Kafka brokers, and the way back to Kafka.
 
-use chronik_client::admin::facts::Facts;
-use chronik_client::admin::tier::{Status, TieredPartition, TieredTopic, tiered};
-use chronik_client::text::{counted, named};
-use chronik_client::{Client, Error};
+use chronik_admin::admin::facts::Facts;
+use chronik_admin::admin::tier::{Status, TieredPartition, TieredTopic, tiered};
+use chronik_admin::text::{counted, named};
+use chronik_admin::{Client, Error};
 
 use super::Finding;
 
@@ -113,7 +113,7 @@ fn judge(topics: &[TieredTopic], status: &Status) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use chronik_client::Topic;
+    use chronik_admin::Topic;
     use chronik_types::{ErrorCode, NodeId, TopicId};
     use chronik_wire::messages::describe_log_dirs_response::TierState;
 

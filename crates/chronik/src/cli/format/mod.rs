@@ -85,7 +85,7 @@ fn format(arguments: &Arguments) -> Result<(FormatOutcome, MetadataVersion)> {
         users: arguments.add_scram.iter().map(|text| first_users::parse(text)).collect::<Result<_>>()?,
         ignore_formatted: arguments.ignore_formatted,
     };
-    Ok((format_directories(&files, &format, chronik_client::clock::now(), &mut rand::random)?, version))
+    Ok((format_directories(&files, &format, chronik_net::clock::now(), &mut rand::random)?, version))
 }
 
 /// Runs `chronik random-uuid`, which prints a new id for a cluster or a directory.

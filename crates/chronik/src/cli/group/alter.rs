@@ -1,8 +1,8 @@
 //! `chronik group alter`: changes the configs of a group.
 
 use anyhow::{Result, bail};
-use chronik_client::text::setting;
-use chronik_client::{Changes, Owner};
+use chronik_admin::text::setting;
+use chronik_admin::{Changes, Owner};
 use serde_json::json;
 
 use crate::cli::Printer;

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use chronik_client::admin::group::streams::{self, Subtopology};
-use chronik_client::admin::group::{Described, Kind, Member, Row, describe, own_settings, rows_of};
-use chronik_client::queue::{Status, status};
-use chronik_client::{Client, Error};
+use chronik_admin::admin::group::streams::{self, Subtopology};
+use chronik_admin::admin::group::{Described, Kind, Member, Row, describe, own_settings, rows_of};
+use chronik_admin::queue::{Status, status};
+use chronik_admin::{Client, Error};
 use serde_json::{Value, json};
 
 use super::queue::{self, shown};

@@ -3,9 +3,9 @@
 //! Each share group gets a table of its own.
 
 use anyhow::Result;
-use chronik_client::admin::group::coordinator;
-use chronik_client::admin::group::{Kind, Row, describe, rows_of};
-use chronik_client::queue::status;
+use chronik_admin::admin::group::coordinator;
+use chronik_admin::admin::group::{Kind, Row, describe, rows_of};
+use chronik_admin::queue::status;
 use serde_json::json;
 
 use super::queue::{self, shown};

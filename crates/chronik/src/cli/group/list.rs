@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use anyhow::Result;
-use chronik_client::admin::group::{self, Listed, Total};
+use chronik_admin::admin::group::{self, Listed, Total};
 use serde_json::json;
 
 use super::queue::shown;

@@ -1,9 +1,9 @@
 //! `chronik group copy-offsets` and `delete-offsets`.
 
 use anyhow::{Result, bail};
-use chronik_client::Client;
-use chronik_client::admin::group::{self, Kind, Offsets};
-use chronik_client::text::counted;
+use chronik_admin::Client;
+use chronik_admin::admin::group::{self, Kind, Offsets};
+use chronik_admin::text::counted;
 use serde_json::json;
 
 use crate::cli::Printer;

@@ -1,9 +1,9 @@
 //! The partitions of a share group, as `group describe` and `group lag` print them.
 
 use anyhow::Result;
-use chronik_client::clock;
-use chronik_client::queue::{Counts, Dead, Status};
-use chronik_client::text::time;
+use chronik_admin::queue::{Counts, Dead, Status};
+use chronik_admin::text::time;
+use chronik_net::clock;
 use serde_json::{Value, json};
 
 use crate::cli::Printer;

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use anyhow::{Context, Result, bail};
-use chronik_client::admin::group::{Kind, describe};
-use chronik_client::queue::{Outcome, Redrive, Redriven, TOPIC_KEY, dead_letter_topic};
-use chronik_client::text::counted;
+use chronik_admin::admin::group::{Kind, describe};
+use chronik_admin::queue::{Outcome, Redrive, Redriven, TOPIC_KEY, dead_letter_topic};
+use chronik_admin::text::counted;
 use serde_json::{Value, json};
 
 use crate::cli::candidates::{groups, topics};

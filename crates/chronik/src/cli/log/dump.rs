@@ -117,7 +117,7 @@ fn content(path: &Path) -> Content {
 mod tests {
     use std::path::Path;
 
-    use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
+    use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
     use chronik_types::{Millis, Offset};
 
     use super::{Arguments, run};

@@ -4,7 +4,7 @@
 //! entries.
 
 use anyhow::{Result, bail};
-use chronik_client::text::time;
+use chronik_admin::text::time;
 use chronik_types::{Millis, Offset};
 
 use super::report::{Item, Report};

@@ -1,8 +1,8 @@
 //! Decodes the records of `__cluster_metadata`, and the control records of any log, for a dump.
 
 use bytes::Bytes;
-use chronik_log::batch::{EndTxnMarker, Record};
 use chronik_raft::ControlRecord;
+use chronik_records::batch::{EndTxnMarker, Record};
 use chronik_state::records::Change;
 use serde_json::{Map, Value};
 

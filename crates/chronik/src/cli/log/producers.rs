@@ -8,7 +8,7 @@
 
 use anyhow::{Context, Result, bail};
 use bytes::Buf;
-use chronik_client::text::time;
+use chronik_admin::text::time;
 use chronik_types::Millis;
 
 use super::report::{Item, Report};

@@ -4,8 +4,8 @@
 //! recover from those.
 
 use anyhow::{Result, ensure};
+use chronik_admin::text::counted;
 use chronik_broker::storage;
-use chronik_client::text::counted;
 use chronik_log::Files;
 use chronik_log::disk::real::RealDisk;
 use chronik_server::config;

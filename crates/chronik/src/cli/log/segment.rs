@@ -5,9 +5,9 @@
 use std::fs::File;
 
 use anyhow::{Result, anyhow};
-use chronik_client::history::batches;
-use chronik_client::text::time;
-use chronik_log::batch::{Batch, Header, MAGIC, Record, Records, decompress};
+use chronik_admin::history::batches;
+use chronik_admin::text::time;
+use chronik_records::batch::{Batch, Header, MAGIC, Record, Records, decompress};
 use serde_json::Value;
 
 use super::metadata;

@@ -1,8 +1,8 @@
 //! `chronik metadata dump`: every record of the metadata log, without passwords and SCRAM keys.
 
 use anyhow::Result;
-use chronik_client::history::Entry;
-use chronik_client::text::time;
+use chronik_admin::history::Entry;
+use chronik_admin::text::time;
 use chronik_raft::ControlRecord;
 use chronik_state::records::Change;
 use chronik_state::why::Place;

@@ -8,8 +8,8 @@ mod online;
 use std::path::PathBuf;
 
 use anyhow::Result;
-use chronik_client::Security;
-use chronik_client::history::{Each, read_directory};
+use chronik_admin::Security;
+use chronik_admin::history::{Each, read_directory};
 
 use super::connect::{Connect, read_security};
 

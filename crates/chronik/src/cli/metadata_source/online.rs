@@ -5,10 +5,10 @@
 
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::Bytes;
-use chronik_client::admin::quorum::{METADATA, Quorum, describe};
-use chronik_client::history::{Each, SnapshotId, entries};
-use chronik_client::{Client, ClientOptions, Error, Security};
-use chronik_log::batch::BatchIter;
+use chronik_admin::admin::quorum::{METADATA, Quorum, describe};
+use chronik_admin::history::{Each, SnapshotId, entries};
+use chronik_admin::{Client, ClientOptions, Error, Security};
+use chronik_records::batch::BatchIter;
 use chronik_types::{LeaderEpoch, NodeId, Offset, TopicId};
 use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_wire::messages::fetch_response::PartitionData;

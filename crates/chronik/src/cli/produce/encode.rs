@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use chronik_client::schemas::Registry;
+use chronik_admin::schemas::Registry;
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::model::SchemaId;
 use chronik_schema::{Json, Schema};

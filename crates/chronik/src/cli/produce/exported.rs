@@ -4,7 +4,7 @@
 //! prints what a record decoded to, so it is decoded again with this cluster's registry, and the two are compared.
 
 use anyhow::{Result, bail};
-use chronik_client::schemas::{Decoder, Registry};
+use chronik_admin::schemas::{Decoder, Registry};
 use chronik_registry::framing::{Framed, Part};
 use chronik_schema::{Json, Schema};
 

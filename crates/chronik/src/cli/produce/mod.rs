@@ -8,10 +8,11 @@ mod json;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow, bail};
-use chronik_client::records::{Partitioner, Sender, SenderOptions};
-use chronik_client::text::size;
-use chronik_client::{Error, clock};
-use chronik_log::batch::{Codec, Compression, NewRecord};
+use chronik_admin::Error;
+use chronik_admin::records::{Partitioner, Sender, SenderOptions};
+use chronik_admin::text::size;
+use chronik_net::clock;
+use chronik_records::batch::{Codec, Compression, NewRecord};
 use serde_json::json;
 
 use encode::Encoder;
@@ -78,7 +79,7 @@ pub struct Arguments {
 }
 
 fn batch_size(text: &str) -> Result<usize, String> {
-    let bytes = chronik_client::text::byte_count(text)?;
+    let bytes = chronik_admin::text::byte_count(text)?;
     if bytes > 100_000_000 { Err("a batch holds at most 100MB".to_owned()) } else { Ok(bytes as usize) }
 }
 
@@ -147,7 +148,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let seconds = took.as_secs_f64();
     printer.line(format!(
         "wrote {} ({amount}) to {} in {seconds:.2} s",
-        chronik_client::text::counted(progress.records() as usize, "record"),
+        chronik_admin::text::counted(progress.records() as usize, "record"),
         arguments.topic
     ))
 }

@@ -1,7 +1,7 @@
 //! `chronik quota delete`.
 
 use anyhow::{Result, bail};
-use chronik_client::text::quota::whom;
+use chronik_admin::text::quota::whom;
 use serde_json::json;
 
 use super::{EntityArguments, key};

@@ -1,8 +1,8 @@
 //! `chronik quota list`.
 
 use anyhow::Result;
-use chronik_client::Quota;
-use chronik_client::text::quota::{KEYS, whom};
+use chronik_admin::Quota;
+use chronik_admin::text::quota::{KEYS, whom};
 use serde_json::{Map, Value, json};
 
 use crate::cli::Printer;

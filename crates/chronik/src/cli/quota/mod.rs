@@ -5,8 +5,8 @@ mod list;
 mod set;
 
 use anyhow::Result;
-use chronik_client::Entity;
-use chronik_client::text::quota::KEYS;
+use chronik_admin::Entity;
+use chronik_admin::text::quota::KEYS;
 use clap::Subcommand;
 
 use super::Printer;

@@ -1,8 +1,8 @@
 //! `chronik quota set`.
 
 use anyhow::Result;
-use chronik_client::text::byte_count;
-use chronik_client::text::quota::whom;
+use chronik_admin::text::byte_count;
+use chronik_admin::text::quota::whom;
 use serde_json::json;
 
 use super::{EntityArguments, key};

@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
-use chronik_client::history::batches;
-use chronik_log::batch::{Record, Records, TimestampType, decompress};
+use chronik_admin::history::batches;
+use chronik_records::batch::{Record, Records, TimestampType, decompress};
 use chronik_types::Millis;
 use serde_json::{Value, json};
 

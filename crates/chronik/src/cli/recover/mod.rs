@@ -9,7 +9,7 @@ mod replay;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
-use chronik_client::text::{counted, time};
+use chronik_admin::text::{counted, time};
 use serde_json::json;
 
 use super::Printer;

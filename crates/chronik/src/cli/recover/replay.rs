@@ -4,10 +4,10 @@
 //! A failed run may have written some of the records, and says so. Using a separate topic makes those easy to find.
 
 use anyhow::{Context, Result, bail};
-use chronik_client::Client;
-use chronik_client::records::{Sender, SenderOptions};
-use chronik_client::text::counted;
-use chronik_log::batch::{Compression, NewRecord};
+use chronik_admin::Client;
+use chronik_admin::records::{Sender, SenderOptions};
+use chronik_admin::text::counted;
+use chronik_records::batch::{Compression, NewRecord};
 
 use super::find::{SetAside, records};
 

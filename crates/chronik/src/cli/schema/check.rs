@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
-use chronik_client::schemas::{Decoder, Registry, escape, framed, scan};
-use chronik_client::text::counted;
+use chronik_admin::schemas::{Decoder, Registry, escape, framed, scan};
+use chronik_admin::text::counted;
 use chronik_registry::framing::Part;
 use chronik_schema::{Format, Json, Policy, Schema};
 

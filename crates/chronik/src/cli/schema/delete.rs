@@ -4,8 +4,8 @@
 //! read first, unless another of its versions keeps the schema's id.
 
 use anyhow::{Context, Result, bail};
-use chronik_client::schemas::{Stored, escape};
-use chronik_client::text::counted;
+use chronik_admin::schemas::{Stored, escape};
+use chronik_admin::text::counted;
 use chronik_registry::framing::Identifier;
 use chronik_registry::model::name;
 use chronik_schema::Json;

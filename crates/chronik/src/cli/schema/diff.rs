@@ -1,7 +1,7 @@
 //! `chronik schema diff`.
 
 use anyhow::{Context, Result};
-use chronik_client::schemas::{differences, escape, pretty};
+use chronik_admin::schemas::{differences, escape, pretty};
 use chronik_schema::{Json, Policy, Schema};
 
 use super::{Target, document};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use chronik_client::schemas::escape;
+use chronik_admin::schemas::escape;
 use chronik_registry::model::name;
 use chronik_schema::Json;
 

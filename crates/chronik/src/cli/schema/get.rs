@@ -1,7 +1,7 @@
 //! `chronik schema get`.
 
 use anyhow::Result;
-use chronik_client::schemas::{Stored, escape, pretty};
+use chronik_admin::schemas::{Stored, escape, pretty};
 
 use super::{Target, document};
 use crate::cli::Printer;

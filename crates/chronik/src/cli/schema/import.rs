@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
-use chronik_client::schemas::{Registry, Stored, escape};
-use chronik_client::text::counted;
+use chronik_admin::schemas::{Registry, Stored, escape};
+use chronik_admin::text::counted;
 use chronik_registry::model::name;
 use chronik_schema::Json;
 use serde_json::json;

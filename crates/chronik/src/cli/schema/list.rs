@@ -1,7 +1,7 @@
 //! `chronik schema list`.
 
 use anyhow::Result;
-use chronik_client::schemas::escape;
+use chronik_admin::schemas::escape;
 use chronik_schema::Json;
 
 use super::{Target, document};

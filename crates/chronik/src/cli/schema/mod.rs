@@ -13,7 +13,7 @@ mod register;
 mod usage;
 
 use anyhow::Result;
-use chronik_client::schemas::Registry;
+use chronik_admin::schemas::Registry;
 use chronik_schema::Json;
 use clap::Subcommand;
 

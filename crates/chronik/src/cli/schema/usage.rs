@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use chronik_client::Client;
-use chronik_client::schemas::{framed, scan};
-use chronik_client::text::time;
+use chronik_admin::Client;
+use chronik_admin::schemas::{framed, scan};
+use chronik_admin::text::time;
 use chronik_registry::framing::{Identifier, Part};
 use chronik_types::Millis;
 use serde_json::json;

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail, ensure};
-use chronik_client::records::{Fetched, Position};
-use chronik_log::batch::Entry;
+use chronik_admin::records::{Fetched, Position};
 use chronik_log::{aborted_in_index, open_transactions, position_before};
+use chronik_records::batch::Entry;
 use chronik_tier::RemoteSegment;
 use chronik_tier::bucket::{Bucket, Error, IndexKind, Listed};
 use chronik_tier::restore::{self, Saved, aborted_later};

@@ -6,9 +6,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use chronik_client::records::{CatalogReader, Sender, SenderOptions};
-use chronik_client::{Client, Topic, clock};
-use chronik_log::batch::{Compression, NewRecord};
+use chronik_admin::records::{CatalogReader, Sender, SenderOptions};
+use chronik_admin::{Client, Topic};
+use chronik_net::clock;
+use chronik_records::batch::{Compression, NewRecord};
 use chronik_tier::bucket::{Bucket, Listing};
 use chronik_tier::{METADATA_TOPIC, PartitionId, Record, RemoteSegment, SegmentState, metadata_partition};
 use chronik_types::Offset;

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use chronik_client::connect::jvm;
 use chronik_config::{ListenerConfig, PLUGIN_PREFIXES, StoreConfig, TierConfig, kafka_lines};
+use chronik_net::jvm;
 use chronik_server::store::{Variables, aws_region};
 
 use super::source::Source;

@@ -10,10 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use chronik_client::admin::tier::{TieredTopic, tiered};
-use chronik_client::records::CatalogReader;
-use chronik_client::text::{counted, named};
-use chronik_client::{At, Client, Topic, by_topic, clock};
+use chronik_admin::admin::tier::{TieredTopic, tiered};
+use chronik_admin::records::CatalogReader;
+use chronik_admin::text::{counted, named};
+use chronik_admin::{At, Client, Topic, by_topic};
+use chronik_net::clock;
 use chronik_tier::bucket::{Bucket, Error, Listed, Listing};
 use chronik_tier::restore::{self, Rebuild, Saved, SavedPartition};
 use chronik_tier::{PartitionId, RemoteSegment, SegmentId, SegmentState};

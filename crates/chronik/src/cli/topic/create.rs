@@ -1,8 +1,8 @@
 //! `chronik topic create`: CreateTopics (19) for one or more names.
 
 use anyhow::Result;
-use chronik_client::text::{counted, setting};
-use chronik_client::{Client, Created, Error, NewTopic};
+use chronik_admin::text::{counted, setting};
+use chronik_admin::{Client, Created, Error, NewTopic};
 use chronik_types::{ErrorCode, TopicId};
 use serde_json::json;
 

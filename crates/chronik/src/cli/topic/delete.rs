@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use chronik_client::text::named;
-use chronik_client::{Client, Error};
+use chronik_admin::text::named;
+use chronik_admin::{Client, Error};
 use serde_json::json;
 
 use crate::cli::Printer;

@@ -1,7 +1,7 @@
 //! `chronik topic describe`: partitions with their leaders and offsets, and the topic's config overrides.
 
 use anyhow::Result;
-use chronik_client::{
+use chronik_admin::{
     At, Client, Error, FoundOffsets, Owner, Partition, Source, Topic, Wanted, led_partitions,
 };
 use serde_json::{Value, json};

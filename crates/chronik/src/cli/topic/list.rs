@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use chronik_client::admin::facts::brokers;
-use chronik_client::admin::sizes::sizes;
-use chronik_client::text::size;
-use chronik_client::{Client, Topic};
+use chronik_admin::admin::facts::brokers;
+use chronik_admin::admin::sizes::sizes;
+use chronik_admin::text::size;
+use chronik_admin::{Client, Topic};
 use serde_json::json;
 
 use crate::cli::Printer;

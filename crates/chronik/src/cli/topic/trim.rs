@@ -1,9 +1,9 @@
 //! `chronik topic trim`: raises the log start offsets of a topic with DeleteRecords (21).
 
 use anyhow::{Result, bail};
-use chronik_client::admin::group::Offsets;
-use chronik_client::records::{From, Position, Span, positions};
-use chronik_client::{Error, Isolation, Owner};
+use chronik_admin::admin::group::Offsets;
+use chronik_admin::records::{From, Position, Span, positions};
+use chronik_admin::{Error, Isolation, Owner};
 use chronik_types::Offset;
 use serde_json::json;
 

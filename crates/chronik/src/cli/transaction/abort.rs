@@ -6,9 +6,9 @@
 //! Kafka's tool does not check.
 
 use anyhow::{Context, Result, bail};
-use chronik_client::admin::transactions::{self, ONGOING};
-use chronik_client::{Client, CoordinatorType, Error, OpenTransaction};
-use chronik_log::batch::EndTxnMarker;
+use chronik_admin::admin::transactions::{self, ONGOING};
+use chronik_admin::{Client, CoordinatorType, Error, OpenTransaction};
+use chronik_records::batch::EndTxnMarker;
 use chronik_types::Offset;
 use chronik_wire::messages::InitProducerIdRequest;
 use serde_json::json;

@@ -6,8 +6,8 @@ mod open;
 mod why;
 
 use anyhow::Result;
-use chronik_client::admin::transactions::{self, Listed, ONGOING, TransactionState, partitions};
-use chronik_client::text::time;
+use chronik_admin::admin::transactions::{self, Listed, ONGOING, TransactionState, partitions};
+use chronik_admin::text::time;
 use chronik_types::Millis;
 use clap::Subcommand;
 use serde_json::json;

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use chronik_client::admin::transactions;
-use chronik_client::{Client, Error, OpenTransaction, Topic};
+use chronik_admin::admin::transactions;
+use chronik_admin::{Client, Error, OpenTransaction, Topic};
 use chronik_types::NodeId;
 use chronik_wire::messages::describe_producers_response::ProducerState;
 use chronik_wire::messages::describe_transactions_response::TransactionState;

@@ -1,8 +1,8 @@
 //! `chronik transaction why`: shows the transactions that block `read_committed` consumers, and how to end each.
 
 use anyhow::{Result, bail};
-use chronik_client::Error;
-use chronik_client::text::time;
+use chronik_admin::Error;
+use chronik_admin::text::time;
 use chronik_types::Millis;
 use serde_json::{Value, json};
 

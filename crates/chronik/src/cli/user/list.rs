@@ -1,7 +1,7 @@
 //! `chronik user list`.
 
 use anyhow::Result;
-use chronik_client::admin::credentials::{self, User, shown};
+use chronik_admin::admin::credentials::{self, User, shown};
 use serde_json::json;
 
 use crate::cli::Printer;

@@ -1,6 +1,6 @@
 //! Committed offsets, and the groups that only have them.
 
-use chronik_log::batch::EndTxnMarker;
+use chronik_records::batch::EndTxnMarker;
 use chronik_types::{ErrorCode, ProducerEpoch, ProducerId};
 use chronik_wire::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use chronik_wire::messages::offset_fetch_response::OffsetFetchResponsePartitions;

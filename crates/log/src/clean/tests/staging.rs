@@ -3,8 +3,8 @@
 use std::io::Read;
 
 use super::*;
-use crate::batch::EndTxnMarker;
 use crate::{SegmentIndexes, Tiering};
+use chronik_records::batch::EndTxnMarker;
 
 /// A remote segment: its offsets, its batches and its transaction index.
 type Object = (Range<Offset>, Vec<u8>, Vec<u8>);

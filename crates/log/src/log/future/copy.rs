@@ -12,7 +12,6 @@ use std::sync::{Arc, Weak};
 use chronik_types::Offset;
 
 use super::{DELETED, FutureLog, MoveError, is_own, unless_gone};
-use crate::batch::{HEADER_LEN, Header};
 use crate::checkpoint::{UNLISTED, txn_checksums};
 use crate::disk::{File, Mode, read_file};
 use crate::error::{Context, LogError};
@@ -21,6 +20,7 @@ use crate::log::Log;
 use crate::log::checkpoint::EPOCHS;
 use crate::log::open::UNFINISHED;
 use crate::segment::{Kind, SegmentFiles};
+use chronik_records::batch::{HEADER_LEN, Header};
 
 /// The most bytes that are written to a file of the copy between two syncs.
 pub const COPY_STEP_BYTES: u64 = 8 << 20;

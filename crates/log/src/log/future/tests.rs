@@ -6,10 +6,10 @@ use chronik_types::{LeaderEpoch, Millis, Offset};
 use proptest::prelude::*;
 
 use super::*;
-use crate::batch::{BatchBuilder, Compression, NewRecord, Origin};
 use crate::checkpoint::UNLISTED;
 use crate::disk::memory::MemoryDisk;
 use crate::{Files, Log, LogOptions, OffsetMap, OnDamage, Open, Step};
+use chronik_records::batch::{BatchBuilder, Compression, NewRecord, Origin};
 
 const TOPIC: TopicId = TopicId(Uuid::from_u128(3));
 const NOW: Millis = Millis(5);

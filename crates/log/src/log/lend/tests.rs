@@ -7,12 +7,12 @@ use std::os::unix::net::UnixStream;
 use chronik_types::{LeaderEpoch, Millis};
 
 use super::*;
-use crate::batch::Origin;
 use crate::disk::memory::{Failure, Fault, MemoryDisk};
 use crate::disk::real::RealDisk;
 use crate::log::Open;
 use crate::log::tests::{batch, opening};
 use crate::{Files, LogOptions};
+use chronik_records::batch::Origin;
 
 fn open_on(disk: Arc<dyn Disk>, dir: &Path, clean: bool) -> Log {
     let open = Open { dir: dir.join("t-0"), ..opening(LogOptions::default(), 0, 0, clean) };

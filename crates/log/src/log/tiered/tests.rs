@@ -7,11 +7,11 @@ use std::sync::Arc;
 use chronik_types::{ProducerEpoch, ProducerId};
 
 use super::*;
-use crate::batch::{BatchBuilder, Compression, EndTxnMarker, Entries, NewRecord, Origin};
 use crate::disk::memory::{Failure, Fault, MemoryDisk, Operation};
 use crate::disk::{Disk, Mode};
 use crate::log::tests::{batch, opening};
 use crate::{Files, LogOptions, OnDamage, Open, Recovery, SegmentExport, Tiering};
+use chronik_records::batch::{BatchBuilder, Compression, EndTxnMarker, Entries, NewRecord, Origin};
 
 const TIERING: Tiering = Tiering { local_retention_ms: 100, local_retention_bytes: -1, copies: true };
 const LATER: Millis = Millis(1000);

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use chronik_log::batch::{
-    BatchBuilder, BatchIter, Codec, Compression, ControlType, EndTxnMarker, Header, NewRecord, Origin,
-    Records, decompress,
-};
 use chronik_log::disk::memory::MemoryDisk;
 use chronik_log::{
     AbortedTxn, CheckpointFile, Cleaning, Files, Log, LogDir, LogOptions, OffsetMap, Open, Step,
+};
+use chronik_records::batch::{
+    BatchBuilder, BatchIter, Codec, Compression, ControlType, EndTxnMarker, Header, NewRecord, Origin,
+    Records, decompress,
 };
 use chronik_types::{
     BrokerEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition,
@@ -564,9 +564,9 @@ fn header(batch: &[u8]) -> Header<'_> {
 }
 
 fn records(bytes: &[u8]) -> Shown {
-    let batch = chronik_log::batch::Batch::parse(bytes).expect("a batch");
+    let batch = chronik_records::batch::Batch::parse(bytes).expect("a batch");
     let body = decompress(batch, 1 << 20).expect("it can be decompressed");
-    let record = |record: Result<chronik_log::batch::Record<'_>, _>| {
+    let record = |record: Result<chronik_records::batch::Record<'_>, _>| {
         let record = record.expect("a good record");
         if !batch.header().is_control() {
             let headers: Vec<_> = record.headers.iter().map(|header| (header.key, header.value)).collect();

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use chronik_log::batch::{
-    BatchBuilder, BatchIter, Codec, Compression, EndTxnMarker, Header, NewRecord, Origin, Validated, verify,
-};
 use chronik_log::disk::memory::MemoryDisk;
 use chronik_log::{
     AbortedTxn, CheckpointFile, Files, Log, LogDir, LogOptions, Open, SyncJob, TimestampQuery,
+};
+use chronik_records::batch::{
+    BatchBuilder, BatchIter, Codec, Compression, EndTxnMarker, Header, NewRecord, Origin, Validated, verify,
 };
 use chronik_types::{
     BrokerEpoch, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition,
@@ -536,8 +536,9 @@ impl World {
         let records: Vec<(Offset, Millis)> = batches
             .iter()
             .flat_map(|batch| {
-                let (header, body) = (header(batch), &batch[chronik_log::batch::HEADER_LEN..]);
-                chronik_log::batch::Records::new(header, body).map(|record| record.expect("a good record"))
+                let (header, body) = (header(batch), &batch[chronik_records::batch::HEADER_LEN..]);
+                chronik_records::batch::Records::new(header, body)
+                    .map(|record| record.expect("a good record"))
             })
             .map(|record| (record.offset, record.timestamp))
             .filter(|&(offset, _)| offset >= start)
@@ -570,13 +571,15 @@ impl World {
         let mut open = None;
         let mut aborted = Vec::new();
         for batch in batches.iter().filter(|batch| header(batch).producer_id().0 == TRANSACTIONAL) {
-            let (header, body) = (header(batch), &batch[chronik_log::batch::HEADER_LEN..]);
+            let (header, body) = (header(batch), &batch[chronik_records::batch::HEADER_LEN..]);
             if !header.is_control() {
                 open.get_or_insert(header.base_offset());
                 continue;
             }
-            let record =
-                chronik_log::batch::Records::new(header, body).next().expect("a marker").expect("a record");
+            let record = chronik_records::batch::Records::new(header, body)
+                .next()
+                .expect("a marker")
+                .expect("a record");
             let marker = EndTxnMarker::of(&record).expect("well-formed").expect("a marker");
             if let (Some(first), false) = (open.take(), marker.commit) {
                 aborted.push((first, header.base_offset()));
@@ -609,9 +612,9 @@ fn builder(producer: Option<(i64, i32)>) -> BatchBuilder {
 
 /// The batch as its producer sends it again.
 fn revalidated(batch: &[u8]) -> Validated {
-    let (header, body) = (header(batch), &batch[chronik_log::batch::HEADER_LEN..]);
+    let (header, body) = (header(batch), &batch[chronik_records::batch::HEADER_LEN..]);
     let mut builder = BatchBuilder::like(header, Compression::of(Codec::None));
-    for record in chronik_log::batch::Records::new(header, body) {
+    for record in chronik_records::batch::Records::new(header, body) {
         builder.push_kept(&record.expect("a good record"));
     }
     let built = builder.build_validated();

@@ -6,7 +6,7 @@ use std::fmt::Write;
 
 use bytes::Bytes;
 use chronik_log::AbortedTxn;
-use chronik_log::batch::{
+use chronik_records::batch::{
     Batch, BatchBuilder, BatchIter, Codec, Compression, NewRecord, Records, decompress,
 };
 use chronik_types::{ErrorCode, ProducerEpoch, ProducerId};

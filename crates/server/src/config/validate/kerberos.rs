@@ -1,8 +1,8 @@
 //! Checks that a listener with GSSAPI has a keytab and rules with which clients can log in. No KDC is asked.
 
 use anyhow::{Error, Result, anyhow};
-use chronik_client::connect::kerberos::{OwnTickets, files, settings};
 use chronik_config::{Endpoint, SaslConfig, Severity};
+use chronik_net::kerberos::{OwnTickets, files, settings};
 use chronik_security::sasl::kerberos::{Acceptor, Krb5Entry, Name, NameRules};
 
 use super::Report;

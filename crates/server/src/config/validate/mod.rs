@@ -12,13 +12,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use anyhow::{Context, Error, Result, anyhow, bail, ensure};
-use chronik_client::clock;
-use chronik_client::connect::own_token::OwnToken;
-use chronik_client::connect::stores::Stores;
 use chronik_config::{
     ClientAuth, Endpoint, Finding, Layers, ListenerConfig, ListenerSecurity, LogDirsConfig, NodeConfig,
     SecurityConfig, SecurityProtocol, Severity, check_values,
 };
+use chronik_net::clock;
+use chronik_net::own_token::OwnToken;
+use chronik_net::stores::Stores;
 use chronik_security::tls::{Certificate, MappingRules};
 
 /// A certificate that expires within this many days causes a warning.

@@ -1,10 +1,10 @@
 //! Checks that nodes configured like this one could connect and authenticate to each other, and would be authorized.
 
 use anyhow::{Context, Result, ensure};
-use chronik_client::connect::kerberos::OwnTickets;
-use chronik_client::connect::own_token::OwnToken;
-use chronik_client::connect::stores::Stores;
 use chronik_config::{ClientAuth, ListenerSecurity, NodeConfig, SaslConfig, Severity};
+use chronik_net::kerberos::OwnTickets;
+use chronik_net::own_token::OwnToken;
+use chronik_net::stores::Stores;
 use chronik_security::sasl::{Client, JaasEntry, Mechanism};
 use chronik_security::tls::{MappingRules, Store};
 

@@ -1,8 +1,8 @@
 //! Checks that a listener's SASL mechanisms can authenticate clients, and do not let just anyone in.
 
 use anyhow::{Result, anyhow, ensure};
-use chronik_client::connect::url::{self, Query};
 use chronik_config::{BearerConfig, Severity};
+use chronik_net::url::{self, Query};
 use chronik_security::sasl::bearer::{self, KeySet};
 use chronik_security::sasl::{JaasEntry, Mechanism};
 

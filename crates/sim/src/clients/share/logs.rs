@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_log::batch::{BatchBuilder, BatchIter, Compression, NewRecord};
+use chronik_records::batch::{BatchBuilder, BatchIter, Compression, NewRecord};
 use chronik_types::{ErrorCode, Millis, Name, NodeId, Offset, PartitionIndex};
 use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};

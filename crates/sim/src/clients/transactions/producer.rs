@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
+use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_types::{ErrorCode, Millis, Name, PartitionIndex, ProducerEpoch, ProducerId};
 use chronik_wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_log::batch::{BatchIter, ControlType, Records};
+use chronik_records::batch::{BatchIter, ControlType, Records};
 use chronik_types::{ErrorCode, Offset, PartitionIndex};
 use chronik_wire::messages::FetchRequest;
 use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic};

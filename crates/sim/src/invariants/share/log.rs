@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_log::batch::{BatchError, BatchIter, ControlType, Records, decompress};
+use chronik_records::batch::{BatchError, BatchIter, ControlType, Records, decompress};
 use chronik_types::Millis;
 
 use crate::env::EPOCH_MS;

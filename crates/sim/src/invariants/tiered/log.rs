@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use chronik_broker::Node;
-use chronik_log::batch::{BatchIter, Header};
+use chronik_records::batch::{BatchIter, Header};
 use chronik_replica::view::ReplicaView;
 use chronik_types::{Millis, Offset, TopicPartition};
 

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_log::batch::BatchIter;
+use chronik_records::batch::BatchIter;
 use chronik_types::{ErrorCode, Offset};
 use chronik_wire::messages::fetch_response::PartitionData;
 

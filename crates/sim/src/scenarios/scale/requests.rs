@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_log::batch::{BatchBuilder, Compression, NewRecord};
+use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_types::{ErrorCode, Millis, NodeId, PartitionIndex};
 use chronik_wire::messages::create_topics_request::CreatableTopic;
 use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};

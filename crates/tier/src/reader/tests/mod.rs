@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_log::batch::{BatchBuilder, Compression, Header};
 use chronik_log::{AbortedTxn, Located, SegmentIndexes};
+use chronik_records::batch::{BatchBuilder, Compression, Header};
 use chronik_runtime::env::Env;
 use chronik_runtime::store::Operation;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};

@@ -10,8 +10,8 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_log::batch::{BatchBuilder, Compression, Entries, NewRecord};
 use chronik_log::{AbortedTxn, SegmentIndexes};
+use chronik_records::batch::{BatchBuilder, Compression, Entries, NewRecord};
 use chronik_runtime::env::{Blocking, Connecting, Destination, Env, OwnedTask, Task, Urgency};
 use chronik_runtime::store::{MemoryStore, Object, Pending, Store, Upload};
 use chronik_runtime::tasks::Tasks;

@@ -11,7 +11,7 @@ mod tests;
 
 use bytes::Bytes;
 use chronik_log::AbortedTxn;
-use chronik_log::batch::{
+use chronik_records::batch::{
     BatchBuilder, BatchError, Codec, Compression, Entries, Entry, Header, NewRecord, Records, decompress,
 };
 use chronik_replica::share::{Cause, DeadRange};

@@ -2,7 +2,7 @@
 
 use chronik_coordinator::Producer;
 use chronik_coordinator::engine::marker_batch;
-use chronik_log::batch::{Batch, Codec, EndTxnMarker, HeaderMut, Record, RecordHeaders};
+use chronik_records::batch::{Batch, Codec, EndTxnMarker, HeaderMut, Record, RecordHeaders};
 use chronik_types::{ProducerEpoch, ProducerId};
 
 use super::*;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_client::text::counted;
+use chronik_admin::text::counted;
 
 use super::{Brokers, Move, Placed, changes};
 

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
-use chronik_client::admin::tier::ENABLE_KEY;
-use chronik_client::text::{counted, named, time};
+use chronik_admin::admin::tier::ENABLE_KEY;
+use chronik_admin::text::{counted, named, time};
 use chronik_config::RegistryConfig;
 use chronik_tier::bucket::{Bucket, Error, Listed};
 use chronik_tier::restore::{self, Id, Restorable, Saved, SavedSchemas, SavedTopic};

@@ -7,10 +7,11 @@ use std::thread;
 use std::time::Instant;
 
 use anyhow::{Result, bail, ensure};
-use chronik_client::admin::tier::{READ_ONLY_KEY, tiered};
-use chronik_client::records::CatalogReader;
-use chronik_client::text::{format_error, named};
-use chronik_client::{At, Changes, Client, Error, NewTopic, Owner, Source, Topic, Wanted, by_topic, clock};
+use chronik_admin::admin::tier::{READ_ONLY_KEY, tiered};
+use chronik_admin::records::CatalogReader;
+use chronik_admin::text::{format_error, named};
+use chronik_admin::{At, Changes, Client, Error, NewTopic, Owner, Source, Topic, Wanted, by_topic};
+use chronik_net::clock;
 use chronik_tier::PartitionId;
 use chronik_tier::restore::{Obstacle, Present, Step};
 use chronik_types::{Offset, PartitionIndex, TopicId};

@@ -7,10 +7,11 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, anyhow};
-use chronik_client::records::{Sender, read_to_end};
-use chronik_client::{Client, Error, NewTopic, Owner, clock};
+use chronik_admin::records::{Sender, read_to_end};
+use chronik_admin::{Client, Error, NewTopic, Owner};
 use chronik_config::TransactionConfig;
-use chronik_log::batch::NewRecord;
+use chronik_net::clock;
+use chronik_records::batch::NewRecord;
 use chronik_registry::{History, IDS_SKIPPED, Logged, Record};
 use chronik_tier::restore::SavedSchemas;
 use chronik_types::Millis;

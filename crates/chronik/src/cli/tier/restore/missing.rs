@@ -1,6 +1,6 @@
 //! Says what the lost cluster had and a restore does not bring back, and what follows from that.
 
-use chronik_client::text::{counted, named};
+use chronik_admin::text::{counted, named};
 use chronik_tier::restore::Unsaved;
 
 use super::Warnings;

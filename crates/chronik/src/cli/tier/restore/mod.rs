@@ -16,8 +16,9 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use chronik_client::text::{counted, format_error, size, time};
-use chronik_client::{Error, clock};
+use chronik_admin::Error;
+use chronik_admin::text::{counted, format_error, size, time};
+use chronik_net::clock;
 use chronik_tier::METADATA_TOPIC;
 use chronik_tier::bucket::Bucket;
 use chronik_tier::restore::Restorable;

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
-use chronik_client::admin::group::{self, Committed, Offsets, share};
-use chronik_client::admin::tier::READ_ONLY_KEY;
-use chronik_client::text::{counted, format_error, named};
-use chronik_client::{Client, Owner, Topic};
-use chronik_log::batch::EndTxnMarker;
+use chronik_admin::admin::group::{self, Committed, Offsets, share};
+use chronik_admin::admin::tier::READ_ONLY_KEY;
+use chronik_admin::text::{counted, format_error, named};
+use chronik_admin::{Client, Owner, Topic};
+use chronik_records::batch::EndTxnMarker;
 use chronik_tier::bucket::Bucket;
 use chronik_tier::restore::{Saved, SavedOffset, SavedOffsets, aborted_later};
 use chronik_types::{PartitionIndex, TopicId};

@@ -1,0 +1,13 @@
+//! The Kafka client that the commands and the console share, and the login that a node also uses.
+//!
+//! [`Client`] sends requests. [`admin`], [`records`], [`queue`] and [`history`] build on it.
+
+pub mod admin;
+pub mod history;
+pub mod queue;
+pub mod records;
+mod requests;
+pub mod schemas;
+pub mod text;
+
+pub use requests::*;

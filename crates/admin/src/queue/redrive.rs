@@ -1,0 +1,262 @@
+//! Puts a share group's dead letters back: appends their records again to the partitions that they came from.
+//!
+//! A record is read from its source offset, which has its headers too, or else taken from the letter's copy. Each round
+//! writes its records and then stores the progress, so a crash can repeat one round but never skips a letter. Only
+//! topics that the group reads are written: whoever may write to the dead-letter topic chooses the headers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result};
+use chronik_records::batch::{Codec, Compression, NewRecord};
+use chronik_types::ErrorCode;
+use chronik_types::share::GENERATED_KEY_HEADER;
+
+use super::letters::{Letters, Origin, progress_group};
+use super::source::{Owned, Source, look_up};
+use crate::admin::group::share::{self, Starts};
+use crate::records::{Position, Sender, SenderOptions};
+use crate::{Client, Error, Owner, Topic};
+use chronik_net::clock;
+
+/// The most letters of a round, whose records are in memory together.
+const ROUND_LETTERS: usize = 200;
+/// The size of batches if the topic's limit is not known.
+const BATCH_BYTES: usize = 16 << 10;
+/// More than the header of a batch and the framing of a record.
+const OVERHEAD_BYTES: usize = 128;
+/// How far a record's timestamp can be ahead of the broker's clock (the default `message.timestamp.after.max.ms`).
+const AHEAD_MS: i64 = 3_600_000;
+
+/// What a redrive does with a dead letter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The record is put back with its key, value and headers.
+    FromSource,
+    /// The record is put back without its headers.
+    FromCopy,
+    /// The record cannot be put back, for this reason.
+    Skipped(&'static str),
+}
+
+/// A dead letter that a redrive has handled.
+#[derive(Clone, Debug)]
+pub struct Redriven {
+    /// The letter itself, in the dead-letter topic.
+    pub letter: Origin,
+    pub origin: Origin,
+    pub outcome: Outcome,
+}
+
+/// A redrive of the letters that exist when it begins.
+pub struct Redrive {
+    client: Client,
+    group: String,
+    is_dry_run: bool,
+    letters: Letters,
+    /// The partitions that the group reads.
+    partitions: Starts,
+    /// A letter can be written twice when the leader changes.
+    seen: BTreeSet<Origin>,
+    /// `None` for a topic that no longer exists.
+    topics: BTreeMap<String, Option<Topic>>,
+    writers: BTreeMap<String, Writer>,
+}
+
+/// Writes batches that fit the topic's limit.
+struct Writer {
+    sender: Sender,
+    bytes_max: usize,
+    pending_bytes: usize,
+}
+
+impl Redrive {
+    /// Begins a redrive from the dead-letter topic `topic`. A dry run writes neither records nor its progress.
+    pub fn begin(mut client: Client, group: &str, topic: &str, is_dry_run: bool) -> Result<Redrive> {
+        let topic = client.topic(topic, false)?;
+        let letters = Letters::open(&mut client, group, topic)?;
+        let partitions = share::starts(&mut client, group, None)?;
+        let (seen, topics, writers) = Default::default();
+        Ok(Redrive {
+            client,
+            group: group.to_owned(),
+            is_dry_run,
+            letters,
+            partitions,
+            seen,
+            topics,
+            writers,
+        })
+    }
+
+    /// Handles the next letters, at most `letters_max` of them. Returns `None` when there are no more.
+    pub fn round(&mut self, letters_max: usize) -> Result<Option<Vec<Redriven>>> {
+        let mut letters: Vec<(i64, Origin, Owned)> = Vec::new();
+        let position = self.letters.read(&mut self.client, |origin, record| {
+            let has_room = letters.len() < letters_max.min(ROUND_LETTERS);
+            if has_room && self.seen.insert(origin.clone()) {
+                letters.push((record.offset.0, origin, Owned::of(record)));
+            }
+            has_room
+        })?;
+        let Some(position) = position else { return Ok(None) };
+        let mut sources = self.look_up(letters.iter().map(|(_, origin, _)| origin))?;
+        let (mut handled, mut records) = (Vec::new(), Vec::new());
+        for (offset, origin, letter) in letters {
+            let (outcome, record) = match sources.get_mut(&(origin.topic.clone(), origin.partition)) {
+                Some(found) => choose(letter, found.remove(&origin.offset)),
+                None => (Outcome::Skipped("the group does not read that partition, or it was deleted"), None),
+            };
+            records.extend(record.map(|record| (origin.clone(), record)));
+            let letter =
+                Origin { topic: self.letters.topic.name.clone(), partition: position.partition, offset };
+            handled.push(Redriven { letter, origin, outcome });
+        }
+        if !self.is_dry_run {
+            let progress = format!("store the progress in share group {}", progress_group(&self.group));
+            if self.writers.is_empty()
+                && let Some(first) = handled.first()
+            {
+                // Find out before the first record is written whether the progress can be stored.
+                let before = Position { next: first.letter.offset, ..position };
+                self.letters.store(&mut self.client, before).context(progress.clone())?;
+            }
+            let again = format!("the next run may put back up to {} records a second time", records.len());
+            self.write(&records).context(again.clone())?;
+            self.letters.store(&mut self.client, position).context(progress).context(again)?;
+        }
+        Ok(Some(handled))
+    }
+
+    /// Looks up the origins, by topic and partition. Omits the partitions that records are not put back into.
+    fn look_up<'a>(
+        &mut self,
+        origins: impl Iterator<Item = &'a Origin>,
+    ) -> Result<BTreeMap<(String, i32), BTreeMap<i64, Source>>> {
+        let mut wanted: BTreeMap<(String, i32), BTreeSet<i64>> = BTreeMap::new();
+        for origin in origins {
+            wanted.entry((origin.topic.clone(), origin.partition)).or_default().insert(origin.offset);
+        }
+        let mut found = BTreeMap::new();
+        for ((name, partition), offsets) in wanted {
+            // A topic that the client may not describe is missing from the group's partitions too. That must be an
+            // error, or its letters would be passed over.
+            if !self.topics.contains_key(&name) {
+                let topic = match self.client.topic(&name, false) {
+                    Err(
+                        Error::MissingTopic { .. }
+                        | Error::Refused { code: ErrorCode::InvalidTopicException, .. },
+                    ) => None,
+                    topic => Some(topic?),
+                };
+                self.topics.insert(name.clone(), topic);
+            }
+            if let Some(topic) = &self.topics[&name]
+                && self.partitions.contains_key(&(name.clone(), partition))
+            {
+                found.insert((name, partition), look_up(&mut self.client, topic, partition, &offsets)?);
+            }
+        }
+        Ok(found)
+    }
+
+    fn write(&mut self, records: &[(Origin, Owned)]) -> Result<(), Error> {
+        for (origin, record) in records {
+            if !self.writers.contains_key(&origin.topic) {
+                self.writers.insert(origin.topic.clone(), Writer::open(&mut self.client, &origin.topic)?);
+            }
+            if let Some(writer) = self.writers.get_mut(&origin.topic) {
+                writer.push(origin.partition, record)?;
+            }
+        }
+        self.writers.values_mut().try_for_each(Writer::flush)
+    }
+}
+
+impl Writer {
+    fn open(client: &mut Client, topic: &str) -> Result<Writer, Error> {
+        let limit = client.setting(Owner::Topic(topic.to_owned()), "max.message.bytes").ok().flatten();
+        let bytes_max = limit.and_then(|limit| limit.parse().ok()).unwrap_or(BATCH_BYTES);
+        // A record may have fitted its topic only because it was compressed. Every client can read gzip.
+        let compression = Compression::of(Codec::Gzip);
+        let options = SenderOptions { acks: -1, compression, batch_bytes_max: bytes_max, timeout_ms: 30_000 };
+        Ok(Writer { sender: Sender::open(client.another(), topic, options)?, bytes_max, pending_bytes: 0 })
+    }
+
+    fn push(&mut self, partition: i32, record: &Owned) -> Result<(), Error> {
+        let headers: Vec<_> =
+            record.headers.iter().map(|(key, value)| (&key[..], value.as_deref())).collect();
+        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        let parts = headers.iter().flat_map(|(key, value)| [Some(*key), *value]).chain([key, value]);
+        let bytes = OVERHEAD_BYTES + parts.map(|part| 5 + part.map_or(0, <[u8]>::len)).sum::<usize>();
+        if self.pending_bytes + bytes > self.bytes_max {
+            self.flush()?;
+        }
+        self.pending_bytes += bytes;
+        // With its old timestamp, retention could delete the record before it is delivered.
+        self.sender.push(partition, NewRecord { timestamp: clock::now(), key, value, headers: &headers });
+        Ok(())
+    }
+
+    fn flush(&mut self) -> Result<(), Error> {
+        self.pending_bytes = 0;
+        self.sender.flush()
+    }
+}
+
+/// Decides what to put back for a letter, given what its source offset holds.
+fn choose(mut letter: Owned, source: Option<Source>) -> (Outcome, Option<Owned>) {
+    if letter.headers.iter().any(|(name, _)| name == GENERATED_KEY_HEADER.as_bytes()) {
+        letter.key = None;
+        letter.value.take_if(|value| value.is_empty());
+    }
+    let has_copy = letter.key.is_some() || letter.value.is_some();
+    // A topic that was deleted and created again has another record at the offset.
+    let is_same = |record: &Owned| {
+        if has_copy {
+            (&record.key, &record.value) == (&letter.key, &letter.value)
+        } else {
+            record.timestamp.0 <= letter.timestamp.0.saturating_add(AHEAD_MS)
+        }
+    };
+    match source {
+        Some(Source::Record(record)) if is_same(&record) => (Outcome::FromSource, Some(record)),
+        Some(Source::Aborted) => (Outcome::Skipped("its transaction was aborted"), None),
+        Some(Source::Marker) => (Outcome::Skipped("it is a transaction marker"), None),
+        _ if has_copy => (Outcome::FromCopy, Some(Owned { headers: Vec::new(), ..letter })),
+        _ => (Outcome::Skipped("the topic no longer has the record, and the letter has no copy"), None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_types::Millis;
+
+    use super::*;
+
+    fn record(value: Option<&str>, timestamp: i64, header: &str) -> Owned {
+        let headers = vec![(header.into(), None)];
+        Owned { timestamp: Millis(timestamp), key: None, value: value.map(Vec::from), headers }
+    }
+
+    #[test]
+    fn the_source_is_preferred_unless_it_is_another_record() {
+        let (copy, bare) = (record(Some("a"), 10, "__dlq"), record(None, 10, "__dlq"));
+        let (own, later) = (record(Some("a"), 5, "trace"), record(Some("b"), 2 * AHEAD_MS, "trace"));
+        for letter in [&copy, &bare] {
+            let chosen = choose(letter.clone(), Some(Source::Record(own.clone())));
+            assert_eq!(chosen, (Outcome::FromSource, Some(own.clone())));
+        }
+        for source in [None, Some(later)] {
+            let chosen = choose(copy.clone(), source.clone().map(Source::Record));
+            assert_eq!(chosen, (Outcome::FromCopy, Some(Owned { headers: Vec::new(), ..copy.clone() })));
+            assert!(matches!(choose(bare.clone(), source.map(Source::Record)), (Outcome::Skipped(_), None)));
+        }
+    }
+
+    #[test]
+    fn copies_of_markers_and_aborted_records_are_not_put_back() {
+        for source in [Source::Marker, Source::Aborted] {
+            assert!(matches!(choose(record(Some("a"), 0, ""), Some(source)), (Outcome::Skipped(_), None)));
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Looks up the records that dead letters stand for, in their own topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, bail};
+use chronik_records::batch::Record;
+use chronik_types::Millis;
+
+use crate::admin::group::Offsets;
+use crate::records::{Fetched, From, Span, fetch_one, positions};
+use crate::{Client, Isolation, Topic};
+
+const FETCH_BYTES: i32 = 64 << 10;
+
+/// A record that owns its bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Owned {
+    pub timestamp: Millis,
+    pub key: Option<Vec<u8>>,
+    pub value: Option<Vec<u8>>,
+    pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+}
+
+/// What a partition holds at an offset.
+#[derive(Debug)]
+pub(super) enum Source {
+    Record(Owned),
+    /// A record of an aborted transaction.
+    Aborted,
+    /// A transaction marker, of which Kafka's brokers write dead letters.
+    Marker,
+}
+
+impl Owned {
+    pub(super) fn of(record: &Record<'_>) -> Owned {
+        let headers =
+            record.headers.iter().map(|header| (header.key.to_vec(), header.value.map(<[u8]>::to_vec)));
+        Owned {
+            timestamp: record.timestamp,
+            key: record.key.map(<[u8]>::to_vec),
+            value: record.value.map(<[u8]>::to_vec),
+            headers: headers.collect(),
+        }
+    }
+}
+
+/// Returns what the partition holds at `offsets`. Omits those that retention or compaction has removed.
+///
+/// # Errors
+/// An offset is at or behind an open transaction, so that it may yet be aborted.
+pub(super) fn look_up(
+    client: &mut Client,
+    topic: &Topic,
+    partition: i32,
+    offsets: &BTreeSet<i64>,
+) -> Result<BTreeMap<i64, Source>> {
+    let span = Span { from: From::Beginning, until: None, committed: &Offsets::new() };
+    let mut found = BTreeMap::new();
+    for mut position in positions(client, topic, &[partition], &span, Isolation::ReadUncommitted)? {
+        while let Some(next) = offsets.range(position.next..).next().filter(|next| **next < position.end) {
+            position.next = *next;
+            let fetched = fetch_one(client, topic, position, Isolation::ReadCommitted, FETCH_BYTES)?;
+            let markers = fetched.markers();
+            found.extend(markers.intersection(offsets).map(|offset| (*offset, Source::Marker)));
+            // The second pass replaces all but the records of aborted transactions.
+            Fetched::new(partition, fetched.records.clone()).read(&mut position.clone(), |_, record| {
+                if offsets.contains(&record.offset.0) {
+                    found.insert(record.offset.0, Source::Aborted);
+                }
+                Ok(true)
+            })?;
+            fetched.read(&mut position, |_, record| {
+                if offsets.contains(&record.offset.0) {
+                    found.insert(record.offset.0, Source::Record(Owned::of(record)));
+                }
+                Ok(true)
+            })?;
+            if position.next <= *next {
+                let name = &topic.name;
+                bail!(
+                    "{name}-{partition} offset {next} waits for an open transaction; see `chronik transaction why {name}`"
+                );
+            }
+        }
+    }
+    Ok(found)
+}

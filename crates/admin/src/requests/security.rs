@@ -1,0 +1,239 @@
+//! A command's credentials and trusted certificates, read from `--command-config`: a client properties file, as for
+//! Kafka's tools.
+//!
+//! Only `bootstrap.servers`, `security.protocol`, `sasl.mechanism`, `sasl.jaas.config`, `sasl.kerberos.*`,
+//! `sasl.oauthbearer.*`, `sasl.login.*` and `ssl.*` are used, and for the schema registry `schema.registry.url`,
+//! `schema.registry.ssl.*` and `basic.auth.user.info`. Keys meant for other clients are ignored.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::sync::{Arc, OnceLock};
+
+use anyhow::{Context, Result, anyhow, bail};
+use bytes::Bytes;
+use chronik_config::{ListenerSecurity, Secret, SecurityProtocol};
+use chronik_security::sasl::JaasEntry;
+use chronik_security::sasl::kerberos::Name;
+use chronik_types::properties;
+use rustls::ClientConfig;
+
+use super::Address;
+use chronik_net::jvm::JvmOptions;
+use chronik_net::kerberos::OwnTickets;
+use chronik_net::login::Login;
+use chronik_net::own_token::OwnToken;
+use chronik_net::stores;
+
+/// The `client.id` sent in requests.
+pub(crate) const CLIENT_ID: &str = "chronik-cli";
+/// The default `sasl.mechanism` of Kafka's clients.
+const MECHANISM: &str = "GSSAPI";
+
+/// A client's SASL and TLS settings.
+#[derive(Clone, Debug)]
+pub struct Security {
+    /// `bootstrap.servers`; only used when the file is a profile.
+    pub bootstrap: Vec<Address>,
+    pub protocol: SecurityProtocol,
+    pub listener: Arc<ListenerSecurity>,
+    /// The TLS configuration, if the protocol uses TLS.
+    pub tls: Option<Arc<ClientConfig>>,
+    /// The Kerberos principal of the node in this process, which is reached without a host name.
+    pub local_service: Option<String>,
+    /// The settings for the schema registry, some of which are passwords.
+    registry: BTreeMap<String, Secret>,
+    /// The tickets for GSSAPI, each fetched at the first login to its node.
+    tickets: Arc<OwnTickets>,
+    /// The token for OAUTHBEARER, fetched at the first login.
+    token: Arc<OnceLock<Option<Arc<OwnToken>>>>,
+}
+
+/// Picks the settings for the schema registry. If there are `schema.registry.ssl.*` keys, they replace all `ssl.*`.
+fn of_registry(properties: &BTreeMap<String, String>) -> BTreeMap<String, Secret> {
+    const OWN: &str = "schema.registry.";
+    let has_own_tls = properties.keys().any(|key| key.starts_with("schema.registry.ssl."));
+    let picked = properties.iter().filter_map(|(key, value)| {
+        let bare = key.strip_prefix(OWN).unwrap_or(key);
+        let is_tls = bare.starts_with("ssl.") && key.starts_with(OWN) == has_own_tls;
+        let name = if is_tls || bare == "basic.auth.user.info" {
+            bare
+        } else {
+            Some(key).filter(|key| *key == "schema.registry.url")?
+        };
+        Some((name.to_owned(), Secret::new(value.as_str())))
+    });
+    picked.collect()
+}
+
+impl Security {
+    /// Reads the properties file and the key and trust stores that it names.
+    ///
+    /// # Errors
+    /// A file cannot be read, or a required setting is missing.
+    pub fn of_file(path: &str) -> Result<Security> {
+        const JAAS: &str = "sasl.jaas.config";
+        let bytes = fs::read(path).with_context(|| format!("read {path}"))?;
+        let entries = properties::parse(&bytes).map_err(|error| anyhow::anyhow!("{path}: {error}"))?;
+        let entries = entries.into_iter().map(|entry| (entry.key, entry.value.trim().to_owned()));
+        let mut properties: BTreeMap<String, String> = entries.collect();
+        let protocol = properties.get("security.protocol").and_then(|name| SecurityProtocol::from_name(name));
+        if protocol.is_some_and(SecurityProtocol::has_sasl) && !properties.contains_key(JAAS) {
+            let section = JvmOptions::of_process().jaas_sections()?.remove("KafkaClient");
+            properties.extend(section.map(|entry| (JAAS.to_owned(), entry.to_text())));
+        }
+        Security::of(&properties).with_context(|| path.to_owned())
+    }
+
+    /// Returns the SASL username, if any.
+    pub fn user(&self) -> Option<String> {
+        let entry = JaasEntry::own(&self.listener.sasl).ok().filter(|_| self.protocol.has_sasl())?;
+        entry.option("username").map(str::to_owned)
+    }
+
+    /// Returns the SASL user and password as `user:password`, if there are any.
+    pub(crate) fn user_info(&self) -> Option<String> {
+        let entry = JaasEntry::own(&self.listener.sasl).ok()?;
+        Some(format!("{}:{}", self.user()?, entry.option("password")?))
+    }
+
+    /// Returns `schema.registry.url`, `basic.auth.user.info`, and the `ssl.*` settings for the registry.
+    pub fn registry_settings(&self) -> BTreeMap<String, String> {
+        self.registry.iter().map(|(key, value)| (key.clone(), value.reveal().to_owned())).collect()
+    }
+
+    fn of(properties: &BTreeMap<String, String>) -> Result<Security> {
+        let get = |name: &str, default: &'static str| properties.get(name).map_or(default, String::as_str);
+        let servers = get("bootstrap.servers", "").split(',').filter(|server| !server.trim().is_empty());
+        let bootstrap =
+            servers.map(|server| server.parse().map_err(|error| anyhow!("bootstrap.servers: {error}")));
+        let name = get("security.protocol", "PLAINTEXT");
+        let Some(protocol) = SecurityProtocol::from_name(name) else {
+            bail!("security.protocol={name} must be one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL");
+        };
+        let listener = ListenerSecurity::of_client(properties, protocol, get("sasl.mechanism", MECHANISM));
+        let security = Security {
+            bootstrap: bootstrap.collect::<Result<_>>()?,
+            registry: of_registry(properties),
+            ..Security::of_listener(listener)?
+        };
+        // Report configuration errors now, before connecting to a broker, a KDC or an identity provider.
+        if OwnTickets::is_needed(&security.listener) {
+            let is_default = !properties.contains_key("sasl.mechanism");
+            let what = if is_default { "sasl.mechanism is GSSAPI by default" } else { "GSSAPI" };
+            OwnTickets::check(&security.listener.sasl).context(what)?;
+        } else if protocol.has_sasl() && !OwnToken::is_needed(&security.listener) {
+            Login::begin(&security.listener.sasl, None, None, CLIENT_ID)?;
+        }
+        Ok(security)
+    }
+
+    /// Creates client settings from `listener`, and loads its key and trust stores.
+    ///
+    /// # Errors
+    /// The stores cannot be read.
+    pub fn of_listener(listener: ListenerSecurity) -> Result<Security> {
+        let (protocol, listener) = (listener.protocol, Arc::new(listener));
+        let tls = protocol.has_tls().then(|| stores::tls_of_client(&listener.tls)).transpose()?;
+        let (tickets, token) = Default::default();
+        Ok(Security {
+            bootstrap: Vec::new(),
+            protocol,
+            listener,
+            tls,
+            local_service: None,
+            registry: BTreeMap::new(),
+            tickets,
+            token,
+        })
+    }
+
+    /// Returns the same protocol and stores, with the login of a SCRAM user.
+    ///
+    /// # Errors
+    /// The stores cannot be read.
+    pub fn as_scram_user(&self, mechanism: &str, user: &str, password: &str) -> Result<Security> {
+        let [user, password] = [user, password].map(|text| text.replace('\\', "\\\\").replace('"', "\\\""));
+        let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
+        let jaas = format!("{module} required username=\"{user}\" password=\"{password}\";");
+        let properties = BTreeMap::from([("sasl.jaas.config", jaas.as_str())]);
+        let sasl = ListenerSecurity::of_client(&properties, self.protocol, mechanism).sasl;
+        Security::of_listener(ListenerSecurity { sasl, ..(*self.listener).clone() })
+    }
+
+    /// Returns the same credentials and stores for a listener with another protocol. Returns `None` if they do not fit
+    /// that protocol, or if a password or token configured for TLS would be sent in plaintext.
+    pub fn for_protocol(&self, protocol: SecurityProtocol) -> Option<Security> {
+        let is_exposed = self.protocol.has_tls()
+            && !protocol.has_tls()
+            && !self.listener.sasl.own_mechanism.starts_with("SCRAM");
+        if protocol.has_sasl() && (is_exposed || !self.protocol.has_sasl()) {
+            return None;
+        }
+        Security::of_listener(ListenerSecurity { protocol, ..(*self.listener).clone() }).ok()
+    }
+
+    /// Starts a SASL exchange with the node at `address`; see [`Login::begin`]. May block on a KDC.
+    pub fn begin_login(&self, address: &Address) -> Result<(Login, Bytes)> {
+        let settings = Arc::clone(&self.listener);
+        let token = self.token.get_or_init(|| OwnToken::start(move || Some(Arc::clone(&settings))));
+        let sasl = &self.listener.sasl;
+        if !OwnTickets::is_needed(&self.listener) {
+            return Login::begin(sasl, token.as_deref(), None, CLIENT_ID);
+        }
+        // A session of the console has the password to get new tickets with, and must not cost a thread.
+        if self.local_service.is_none() {
+            let settings = Arc::clone(&self.listener);
+            self.tickets.keep_fresh(Arc::new(move || Some(Arc::clone(&settings))))?;
+        }
+        Login::begin(sasl, None, Some(&self.tickets.get(sasl, self.target(address))?), CLIENT_ID)
+    }
+
+    /// Returns the name in the ticket with which the client logs in to the node in its own process, once it has one.
+    pub fn local_kerberos_name(&self) -> Option<Name> {
+        Some(self.tickets.held(self.local_service.as_deref()?)?.client)
+    }
+
+    /// Notes that the node at `address` has refused a login, so that a later one does not use the same ticket.
+    pub(super) fn refused(&self, address: &Address) {
+        self.tickets.refused(self.target(address));
+    }
+
+    fn target<'a>(&'a self, address: &'a Address) -> &'a str {
+        // Only the connection within the process has no port.
+        self.local_service.as_deref().filter(|_| address.port == 0).unwrap_or(&address.host)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(pairs: &[(&str, &str)]) -> Result<Security> {
+        Security::of(&pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect())
+    }
+
+    #[test]
+    fn a_file_of_kafkas_says_what_is_needed() {
+        let jaas =
+            "org.apache.kafka.common.security.scram.ScramLoginModule required username=\"a\" password=\"b\";";
+        let ca = include_str!("../../../security/tests/fixtures/ca.pem");
+        let all = [
+            ("security.protocol", "SASL_SSL"),
+            ("sasl.mechanism", "SCRAM-SHA-256"),
+            ("sasl.jaas.config", jaas),
+            ("ssl.truststore.type", "PEM"),
+            ("ssl.truststore.certificates", ca),
+            ("request.timeout.ms", "5000"),
+        ];
+        assert!(of(&all).unwrap().tls.is_some());
+        assert!(of(&[]).unwrap().tls.is_none());
+        let servers = of(&[("bootstrap.servers", "a:9092, b:9093")]).unwrap().bootstrap;
+        assert_eq!(servers.iter().map(ToString::to_string).collect::<Vec<_>>(), ["a:9092", "b:9093"]);
+        let error = |pairs: &[(&str, &str)]| format!("{:#}", of(pairs).unwrap_err());
+        assert!(error(&all[..1]).contains("GSSAPI by default: there is no sasl.jaas.config"));
+        assert!(error(&[all[0], all[2]]).contains("neither useKeyTab=true nor useTicketCache=true"));
+        assert!(error(&[all[0], ("sasl.mechanism", "NTLM")]).contains("no SASL mechanism NTLM here"));
+        assert!(error(&all[..2]).contains("no sasl.jaas.config"));
+        assert!(error(&[("security.protocol", "TLS")]).contains("must be one of"));
+    }
+}

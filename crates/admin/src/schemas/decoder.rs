@@ -1,0 +1,72 @@
+//! Decodes the keys and values of records with the schemas that they name.
+//!
+//! Any bytes may look as if they named a schema. They count as decoded only if the registry has that schema
+//! and the payload matches it to the last byte.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use chronik_records::batch::Record;
+use chronik_registry::framing::{Identifier, Part};
+use chronik_schema::{Json, Schema};
+
+use super::{Registry, framed};
+
+/// The most identifiers that are looked up in vain. Plain binary data can name a new one in every record.
+const MISSES_MAX: usize = 100;
+
+pub struct Decoded {
+    pub identifier: Identifier,
+    pub data: Json,
+    /// Why the data may be shown as the wrong Protobuf message.
+    pub doubt: Option<String>,
+}
+
+/// The schemas that records have named so far.
+#[derive(Default)]
+pub struct Decoder {
+    /// By topic, since ids are unique only within a context. `None` for an unknown one.
+    schemas: BTreeMap<String, BTreeMap<Identifier, Option<Schema>>>,
+    misses: usize,
+}
+
+impl Decoder {
+    /// Returns the schema with this identifier, if the registry has it.
+    pub fn schema(
+        &mut self,
+        registry: &mut Registry,
+        place: (&str, Part),
+        identifier: Identifier,
+    ) -> Result<Option<&Schema>> {
+        let known = self.schemas.entry(place.0.to_owned()).or_default();
+        if !known.contains_key(&identifier) && self.misses < MISSES_MAX {
+            known.insert(identifier, None);
+            self.misses += 1;
+            if let Some(stored) = registry.of_record(place, identifier)? {
+                self.misses -= 1;
+                known.insert(identifier, Some(registry.parse(&stored.subject, &stored.content)?));
+            }
+        }
+        Ok(known.get(&identifier).and_then(Option::as_ref))
+    }
+
+    /// Decodes the key or the value of a record. `None` if it has no schema, or does not match it.
+    ///
+    /// # Errors
+    /// The schema cannot be fetched or parsed. Later records with that schema give `None`.
+    pub fn decode(
+        &mut self,
+        registry: &mut Registry,
+        place: (&str, Part),
+        record: &Record<'_>,
+    ) -> Result<Option<Decoded>> {
+        let Some(framed) = framed(record, place.1) else { return Ok(None) };
+        let schema = self.schema(registry, place, framed.identifier)?;
+        let reading = schema.and_then(|schema| framed.decode(schema).ok());
+        Ok(reading.map(|reading| Decoded {
+            identifier: framed.identifier,
+            doubt: reading.doubt(),
+            data: reading.data,
+        }))
+    }
+}

@@ -1,0 +1,223 @@
+//! Finds a registry, and sends it requests.
+//!
+//! `basic.auth.user.info` is sent with every request. The SASL user and password are sent only after the
+//! registry has asked for a login, and not without TLS if the brokers get them with TLS.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, bail, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use chronik_registry::api::CONTENT_TYPE;
+use chronik_registry::framing::{Identifier, Part};
+use chronik_registry::model::{Content, SchemaId, name};
+use chronik_schema::{Checks, Dependency, Json, Schema};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
+use crate::{Client, Owner, Security};
+use chronik_net::url;
+
+/// The most versions that one page of `/schemas` has.
+const PAGE: usize = 1000;
+const REFERENCES_DEPTH_MAX: usize = 100;
+
+/// The registry's answer to a request that failed.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct Refusal {
+    pub status: u16,
+    pub message: String,
+}
+
+/// A version as the registry describes it.
+#[derive(Clone, Debug)]
+pub struct Stored {
+    pub subject: String,
+    pub version: i64,
+    pub id: SchemaId,
+    pub is_deleted: bool,
+    pub content: Content,
+    /// The whole answer.
+    pub json: Json,
+}
+
+impl Stored {
+    /// Reads an answer, or a line of an export. Members that it lacks are empty or 0.
+    pub fn new(json: Json) -> Result<Stored> {
+        let number = |name| json.get(name).and_then(Json::as_i64).unwrap_or_default();
+        Ok(Stored {
+            subject: json.get("subject").and_then(Json::as_str).unwrap_or_default().to_owned(),
+            version: number("version"),
+            id: SchemaId(number("id") as i32),
+            is_deleted: json.get("deleted").and_then(Json::as_bool) == Some(true),
+            content: Content::from_json(&json)?,
+            json,
+        })
+    }
+}
+
+/// Escapes a subject for a path or a query.
+pub fn escape(subject: &str) -> String {
+    utf8_percent_encode(subject, NON_ALPHANUMERIC).to_string()
+}
+
+pub struct Registry {
+    url: String,
+    authorization: Option<String>,
+    /// The header with the SASL credentials, until it is needed.
+    login: Option<String>,
+    tls: BTreeMap<String, String>,
+}
+
+impl Registry {
+    /// Creates a client of the registry at `url`.
+    pub fn new(url: &str, security: Option<&Security>) -> Registry {
+        let url = url.split(',').next().unwrap_or_default().trim().trim_end_matches('/');
+        let url = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
+        let basic = |pair: String| format!("Basic {}", STANDARD.encode(pair));
+        let is_safe = |security: &&Security| url.starts_with("https:") || !security.protocol.has_tls();
+        let own = |key| security?.registry_settings().remove(key);
+        Registry {
+            authorization: own("basic.auth.user.info").map(basic),
+            login: security.filter(is_safe).and_then(Security::user_info).map(basic),
+            tls: security.map(Security::registry_settings).unwrap_or_default(),
+            url,
+        }
+    }
+
+    /// Returns the URL of the cluster's own registry; `None` if no broker has `chronik.registry.listener`.
+    pub fn url_of(client: &mut Client, security: Option<&Security>) -> Result<Option<String>> {
+        let scheme =
+            if security.is_some_and(|security| security.protocol.has_tls()) { "https" } else { "http" };
+        let mut failure = None;
+        for broker in client.brokers()? {
+            let listener = client.setting(Owner::Broker(broker), "chronik.registry.listener");
+            let listener = listener.map_err(|error| failure = Some(error)).unwrap_or_default();
+            let port =
+                listener.as_deref().and_then(|listener| listener.rsplit_once(':')).map(|(_, port)| port);
+            if let Some((port, host)) = port.filter(|port| *port != "0").zip(client.host_of(broker)) {
+                let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+                return Ok(Some(format!("{scheme}://{host}:{port}")));
+            }
+        }
+        failure.map_or(Ok(None), |error| Err(error.into()))
+    }
+
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// Sends a request, and returns the answer's JSON.
+    ///
+    /// # Errors
+    /// A [`Refusal`], or the registry cannot be reached.
+    pub fn call(&mut self, method: &str, target: &str, body: Option<&Json>) -> Result<Json> {
+        let (authorization, content) =
+            (self.authorization.as_deref(), body.map(Json::to_string).unwrap_or_default());
+        let sent = url::Body { authorization, content_type: CONTENT_TYPE, content: content.into() };
+        let answer = url::exchange(method, &format!("{}{target}", self.url), sent, &self.tls);
+        let (status, answer) = answer.context("the schema registry does not answer")?;
+        if status == 401 && self.authorization.is_none() && self.login.is_some() {
+            self.authorization = self.login.take();
+            return self.call(method, target, body);
+        }
+        let json =
+            if status == 204 { Ok(Json::Null) } else { Json::parse(&String::from_utf8_lossy(&answer)) };
+        let json = json.ok().with_context(|| {
+            format!("{} is no schema registry: its answer ({status}) is not JSON", self.url)
+        })?;
+        if status >= 300 {
+            let message =
+                json.get("message").and_then(Json::as_str).map_or_else(|| json.to_string(), str::to_owned);
+            bail!(Refusal { status, message });
+        }
+        Ok(json)
+    }
+
+    /// Sends a GET. `None` stands for 404.
+    pub fn find(&mut self, target: &str) -> Result<Option<Json>> {
+        match self.call("GET", target, None) {
+            Err(error) if error.downcast_ref().is_some_and(|refusal: &Refusal| refusal.status == 404) => {
+                Ok(None)
+            }
+            other => other.map(Some),
+        }
+    }
+
+    /// Returns a version, even a soft-deleted one. `version` is a number or `latest`.
+    pub fn version(&mut self, subject: &str, version: &str) -> Result<Stored> {
+        Stored::new(self.call(
+            "GET",
+            &format!("/subjects/{}/versions/{}?deleted=true", escape(subject), escape(version)),
+            None,
+        )?)
+    }
+
+    /// Returns the schema that a record of `topic` names, if the registry has it.
+    pub fn of_record(
+        &mut self,
+        (topic, part): (&str, Part),
+        identifier: Identifier,
+    ) -> Result<Option<Stored>> {
+        let target = match identifier {
+            Identifier::Id(id) => format!("/schemas/ids/{id}?subject={}", escape(&part.subject(topic))),
+            Identifier::Guid(guid) => format!("/schemas/guids/{guid}"),
+        };
+        self.find(&target)?.map(Stored::new).transpose()
+    }
+
+    /// Lists the versions that `query` selects, from all pages.
+    pub fn list(&mut self, query: &str) -> Result<Vec<Stored>> {
+        let (mut all, mut limit) = (Vec::new(), PAGE);
+        loop {
+            let page =
+                match self.call("GET", &format!("/schemas?{query}&limit={limit}&offset={}", all.len()), None)
+                {
+                    Err(error)
+                        if limit > 1
+                            && error
+                                .downcast_ref()
+                                .is_some_and(|refusal: &Refusal| refusal.status == 413) =>
+                    {
+                        limit = limit.div_ceil(10);
+                        continue;
+                    }
+                    answer => answer?,
+                };
+            let Json::Array(page) = page else { bail!("{} answers /schemas with no list", self.url) };
+            let is_last = page.len() != limit;
+            all.extend(page.into_iter().map(Stored::new).collect::<Result<Vec<_>>>()?);
+            if is_last {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Parses a schema of `subject`, after fetching those that it refers to.
+    pub fn parse(&mut self, subject: &str, content: &Content) -> Result<Schema> {
+        let mut texts = Vec::new();
+        self.fetch_references(subject, content, 0, &mut texts)?;
+        let dependencies: Vec<_> = texts.iter().map(|(name, text)| Dependency { name, text }).collect();
+        Ok(Schema::parse(content.format, &content.text, &dependencies, Checks::Stored)?)
+    }
+
+    fn fetch_references(
+        &mut self,
+        subject: &str,
+        content: &Content,
+        depth: usize,
+        texts: &mut Vec<(String, String)>,
+    ) -> Result<()> {
+        ensure!(depth <= REFERENCES_DEPTH_MAX, "the references of {subject} form a circle");
+        for reference in &content.references {
+            if texts.iter().all(|(name, _)| *name != reference.name) {
+                let subject = name::within(name::split(subject).0, &reference.subject);
+                let target = self.version(&subject, &reference.version.to_string());
+                let target = target.with_context(|| format!("the reference {}", reference.name))?;
+                self.fetch_references(&target.subject, &target.content, depth + 1, texts)?;
+                texts.push((reference.name.clone(), target.content.text));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,49 @@
+//! Reads a topic's records to learn which schemas they name.
+
+use anyhow::Result;
+use chronik_records::batch::Record;
+use chronik_registry::framing::{Framed, Part};
+
+use crate::admin::group::Offsets;
+use crate::records::{From, Span, fetch_one, positions};
+use crate::{Client, Isolation};
+
+const FETCH_BYTES_MAX: i32 = 4 << 20;
+
+/// Returns the key or the value of a record, if it seems to name a schema.
+pub fn framed<'a>(record: &Record<'a>, part: Part) -> Option<Framed<'a>> {
+    Framed::of(
+        part,
+        (record.key, record.value),
+        record.headers.iter().map(|header| (header.key, header.value)),
+    )
+}
+
+/// Calls `each` with the partition and each committed record of a topic, or with the `last` records of each partition.
+pub fn scan(
+    client: &mut Client,
+    topic: &str,
+    last: Option<i64>,
+    mut each: impl FnMut(i32, &Record<'_>) -> Result<()>,
+) -> Result<()> {
+    let topic = client.topic(topic, false)?;
+    let partitions: Vec<i32> = topic.partitions.iter().map(|partition| partition.index).collect();
+    let span =
+        Span { from: last.map_or(From::Beginning, From::BeforeEnd), until: None, committed: &Offsets::new() };
+    for mut position in positions(client, &topic, &partitions, &span, Isolation::ReadCommitted)? {
+        let (partition, end) = (position.partition, position.end);
+        while position.next < end {
+            let fetched = fetch_one(client, &topic, position, Isolation::ReadCommitted, FETCH_BYTES_MAX)?;
+            anyhow::ensure!(
+                !fetched.records.is_empty(),
+                "{}-{partition} returns no records at offset {}",
+                topic.name,
+                position.next
+            );
+            fetched.read(&mut position, |_, record| {
+                if record.offset.0 < end { each(partition, record).map(|()| true) } else { Ok(false) }
+            })?;
+        }
+    }
+    Ok(())
+}

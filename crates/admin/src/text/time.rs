@@ -1,0 +1,157 @@
+//! Parses and formats timestamps (ISO 8601 in UTC, from and to epoch milliseconds) and durations.
+
+use std::time::Duration;
+
+use chronik_types::Millis;
+use jiff::civil::DateTime;
+use jiff::{SignedDuration, Span, SpanRelativeTo};
+
+use super::is_number;
+
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
+
+/// Formats a timestamp as `2026-03-01T12:00:00.250Z`, as `-` if there is none, or as milliseconds if the year has more
+/// than four digits.
+pub fn format(timestamp: Millis) -> String {
+    match EPOCH.checked_add(SignedDuration::from_millis(timestamp.0)) {
+        _ if timestamp == Millis::NONE => "-".into(),
+        Ok(time) => format!("{time:.3}Z"),
+        Err(_) => timestamp.0.to_string(),
+    }
+}
+
+/// Reads a date (`2026-03-01`), with or without a time (`T12:00`, `T12:00:00`, `T12:00:00.250`) and a `Z`, in UTC.
+fn parse(text: &str) -> Option<Millis> {
+    let text = text.strip_suffix('Z').unwrap_or(text).replacen(' ', "T", 1);
+    let time: DateTime = text.parse().ok()?;
+    // jiff accepts more forms, and would silently drop an offset such as `+02:00`.
+    let is_known_form = matches!(text.len(), 10 | 16 | 19 | 23) && format!("{time:.3}").starts_with(&text);
+    is_known_form.then(|| Millis(time.duration_since(EPOCH).as_millis() as i64))
+}
+
+/// Parses a point in time: a date in UTC (`2026-03-01`, `2026-03-01T12:00`), a duration before now (`-1h`), or
+/// milliseconds since the epoch (`@1772323200000`).
+///
+/// # Errors
+/// The text is none of these. The message shows the forms.
+pub fn moment(text: &str) -> Result<Millis, String> {
+    let since_epoch = || text.strip_prefix('@').filter(|digits| is_number(digits))?.parse().ok();
+    // `-10` counts records where offsets are allowed too, so it is never ten seconds.
+    let ago = || {
+        let back = duration(text.strip_prefix('-').filter(|back| !is_number(back))?).ok()?;
+        Some(chronik_net::clock::now().0 - i64::try_from(back.as_millis()).ok()?)
+    };
+    let found = since_epoch().or_else(ago).map(Millis).or_else(|| parse(text));
+    found.ok_or_else(|| "write it as 2026-03-01T12:00 (UTC), -1h (an hour ago) or @MILLISECONDS".to_owned())
+}
+
+/// Parses a duration: `500ms`, `30s`, `1h30m`, `7d`, or ISO 8601 as in Kafka's tools (`P7D`). A number without a unit
+/// means seconds.
+///
+/// # Errors
+/// The text is no duration, is negative, or counts months or years, which vary in length.
+pub fn duration(text: &str) -> Result<Duration, String> {
+    let parsed = if is_number(text) {
+        text.parse::<u32>().ok().map(|seconds| Duration::from_secs(seconds.into()))
+    } else {
+        let span = text.parse::<Span>().ok();
+        span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok())
+    };
+    parsed.ok_or_else(|| "write it as 500ms, 30s, 1h30m or 7d".to_owned())
+}
+
+/// Parses a [`duration`] for which a command may wait.
+///
+/// # Errors
+/// It is no duration, zero, or longer than a day.
+pub fn timeout(text: &str) -> Result<Duration, String> {
+    let timeout = duration(text)?;
+    let is_in_range = !timeout.is_zero() && timeout.as_secs() <= 86_400;
+    if is_in_range { Ok(timeout) } else { Err("it must be more than zero, and at most 1d".to_owned()) }
+}
+
+/// Formats the time from `then` to `now` in its two largest units: `45s`, `3m 20s`, `2h 5m`, `4d 1h`.
+pub fn age(then: Millis, now: Millis) -> String {
+    match now.0.saturating_sub(then.0).max(0) / 1000 {
+        seconds @ 0..60 => format!("{seconds}s"),
+        seconds @ 60..3600 => format!("{}m {}s", seconds / 60, seconds % 60),
+        seconds @ 3600..86_400 => format!("{}h {}m", seconds / 3600, seconds % 3600 / 60),
+        seconds => format!("{}d {}h", seconds / 86_400, seconds % 86_400 / 3600),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_types::Millis;
+
+    use super::{age, duration, format, moment, parse};
+
+    #[test]
+    fn an_age_has_two_units_and_is_never_negative() {
+        let ages = [-5_000, 59_999, 200_000, 7_500_000, 349_200_000].map(|ms| age(Millis(0), Millis(ms)));
+        assert_eq!(ages, ["0s", "59s", "3m 20s", "2h 5m", "4d 1h"]);
+    }
+
+    #[test]
+    fn a_duration_has_a_unit_or_is_in_seconds() {
+        for (text, millis) in [
+            ("30", 30_000),
+            ("500ms", 500),
+            ("1.5s", 1500),
+            ("2m", 120_000),
+            ("1h30m", 5_400_000),
+            ("7d", 604_800_000),
+            ("P7D", 604_800_000),
+            ("PT1H30M", 5_400_000),
+        ] {
+            assert_eq!(duration(text).unwrap().as_millis(), millis, "{text}");
+        }
+        for bad in ["", "s", "-1s", "1mo", "1y", "P", "P1H", "99999999999"] {
+            assert!(duration(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_moment_is_a_date_or_a_time_ago() {
+        assert_eq!(moment("2026-03-01"), Ok(Millis(1_772_323_200_000)));
+        assert_eq!(moment("@1772323200000"), Ok(Millis(1_772_323_200_000)));
+        let (before, found, after) =
+            (chronik_net::clock::now(), moment("-1h").unwrap(), chronik_net::clock::now());
+        assert!((before.0..=after.0).contains(&(found.0 + 3_600_000)));
+        for bad in ["", "-", "-10", "--1h", "1h", "@", "@-1"] {
+            assert!(moment(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn known_instants_are_written_and_read() {
+        for (millis, text) in [
+            (0, "1970-01-01T00:00:00.000Z"),
+            (951_782_399_999, "2000-02-28T23:59:59.999Z"),
+            (951_782_400_000, "2000-02-29T00:00:00.000Z"),
+            (1_772_323_200_000, "2026-03-01T00:00:00.000Z"),
+            (-86_400_000, "1969-12-31T00:00:00.000Z"),
+            (4_107_542_400_000, "2100-03-01T00:00:00.000Z"),
+        ] {
+            assert_eq!(format(Millis(millis)), text);
+            assert_eq!(parse(text), Some(Millis(millis)), "{text}");
+        }
+        assert_eq!(format(Millis::NONE), "-");
+        assert_eq!(format(Millis(i64::MAX)), i64::MAX.to_string());
+        assert_eq!(parse("2026-03-01 01:00:01"), Some(Millis(1_772_326_801_000)));
+        assert_eq!(parse("2026-03-01"), Some(Millis(1_772_323_200_000)));
+        assert_eq!(parse("2026-03-01T01:00"), Some(Millis(1_772_326_800_000)));
+        for bad in [
+            "",
+            "2026",
+            "2026-02-29",
+            "2026-13-01",
+            "2026-03-01T24:00",
+            "2026-3-1",
+            "+026-03-01",
+            "2026-03-01T12:00+02",
+        ] {
+            assert_eq!(parse(bad), None, "{bad}");
+        }
+    }
+}

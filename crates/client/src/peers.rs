@@ -1,0 +1,455 @@
+//! Requests to other nodes, over one connection per address and purpose that is opened on first use and kept.
+//!
+//! Calls on a channel are pipelined and answered in order. So calls that may wait long at the peer (a forwarded
+//! request) use a different channel from those that must be quick (a heartbeat). A connection starts with ApiVersions,
+//! and every call is encoded at the newest version that both sides support. A call that times out closes its connection
+//! and fails all calls on it, since the peer may be frozen and later calls would queue behind it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::future::{Future, poll_fn};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_types::ErrorCode;
+use chronik_wire::client::{
+    NEGOTIATION_VERSION, PeerVersions, api_versions_request, correlation_id, decode_response, encode_request,
+    versions,
+};
+use chronik_wire::messages::RequestMessage;
+use chronik_wire::{DecodeError, EncodeError};
+use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
+
+use crate::suspects::{Address, SuspectedBrokers};
+use chronik_runtime::env::{ConnectionError, Destination, Env, Link, Task};
+use chronik_runtime::tasks::Tasks;
+
+/// The most time that connecting may take, even if the first call's timeout is longer: the first packets may have been
+/// lost while the peer restarted, and its host retries at growing intervals.
+const OPENING_MAX: Duration = Duration::from_secs(5);
+
+/// What a connection is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Purpose {
+    /// The quorum's own messages.
+    Quorum,
+    /// A broker's registration and heartbeats to the controller.
+    Lifecycle,
+    /// Requests that a broker sends to the controller for itself or its clients.
+    Forwarding,
+    /// A partition leader's ISR changes (AlterPartition).
+    InSync,
+    /// A partition leader's requests to a transaction coordinator.
+    Transactions,
+    /// Transaction markers from a coordinator to the partition leaders.
+    Markers,
+    /// Requests to a share coordinator.
+    ShareState,
+    /// Pings that check whether a broker is alive.
+    Liveness,
+    /// A follower's fetches from a leader, by fetcher number.
+    Replication(u32),
+    /// Appends and offset lookups of a topic client. The string names the component that uses the client.
+    TopicRequests(&'static str),
+    /// Fetches of a topic client. The string names the component that uses the client.
+    TopicFetches(&'static str),
+}
+
+impl Purpose {
+    /// Returns the kind of listener that the connection goes to, which determines its TLS and SASL settings.
+    fn destination(self) -> Destination {
+        match self {
+            Purpose::Quorum | Purpose::Lifecycle | Purpose::Forwarding | Purpose::InSync => {
+                Destination::Controller
+            }
+            Purpose::Transactions
+            | Purpose::Markers
+            | Purpose::ShareState
+            | Purpose::Liveness
+            | Purpose::Replication(_)
+            | Purpose::TopicRequests(_)
+            | Purpose::TopicFetches(_) => Destination::Broker,
+        }
+    }
+}
+
+/// Why a call has no answer.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum CallError {
+    /// There is no connection, or it was lost before the answer.
+    #[error(transparent)]
+    Broken(#[from] ConnectionError),
+    /// The answer did not come in time.
+    #[error("no answer within {0:?}")]
+    TimedOut(Duration),
+    /// No version of the API is known to both sides.
+    #[error("the peer does not serve API {api} at a version that this node knows")]
+    Unsupported {
+        /// The API key.
+        api: i16,
+    },
+    /// The request cannot be written.
+    #[error(transparent)]
+    Encode(#[from] EncodeError),
+    /// The response is invalid.
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+}
+
+impl CallError {
+    /// The error code that a Kafka client would report for it.
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            CallError::TimedOut(_) => ErrorCode::RequestTimedOut,
+            CallError::Unsupported { .. } => ErrorCode::UnsupportedVersion,
+            CallError::Broken(_) | CallError::Encode(_) | CallError::Decode(_) => ErrorCode::NetworkException,
+        }
+    }
+
+    /// Whether the peer's host answered that no process listens.
+    pub fn is_gone(&self) -> bool {
+        matches!(self, CallError::Broken(broken) if broken.gone)
+    }
+}
+
+/// An encoded request frame and the API version chosen for it.
+pub struct Encoded {
+    pub version: i16,
+    pub frame: Bytes,
+}
+
+/// An answer: the version of the request, and the frame without its size.
+#[derive(Clone, Debug)]
+pub struct Answer {
+    pub version: i16,
+    pub frame: Bytes,
+}
+
+type Encode = Box<dyn FnOnce(&PeerVersions, i32) -> Result<Encoded, CallError> + Send>;
+
+/// The host, port and purpose that identify a channel.
+type Target = (Arc<str>, u16, Purpose);
+
+/// All channels of a node.
+pub struct Peers {
+    env: Arc<dyn Env>,
+    tasks: Arc<Tasks>,
+    client_id: Arc<str>,
+    suspects: Arc<SuspectedBrokers>,
+    channels: Mutex<BTreeMap<Target, Arc<Channel>>>,
+}
+
+impl Peers {
+    /// Creates an empty set of channels. Each open connection runs as a task in `tasks`.
+    pub fn new(
+        env: Arc<dyn Env>,
+        tasks: Arc<Tasks>,
+        client_id: String,
+        suspects: Arc<SuspectedBrokers>,
+    ) -> Arc<Peers> {
+        Arc::new(Peers { env, tasks, client_id: client_id.into(), suspects, channels: Mutex::default() })
+    }
+
+    /// The channel to an address for a purpose.
+    pub fn channel(&self, host: &Arc<str>, port: u16, purpose: Purpose) -> Arc<Channel> {
+        let key = (Arc::clone(host), port, purpose);
+        let mut channels = self.channels.lock();
+        let channel = channels.entry(key).or_insert_with(|| {
+            Arc::new(Channel {
+                env: Arc::clone(&self.env),
+                tasks: Arc::clone(&self.tasks),
+                host: Arc::clone(host),
+                port,
+                purpose,
+                client_id: Arc::clone(&self.client_id),
+                suspects: Arc::clone(&self.suspects),
+                state: Mutex::default(),
+                woken: AtomicWaker::new(),
+            })
+        });
+        Arc::clone(channel)
+    }
+}
+
+/// A connection to one address; the first call after a loss opens it again.
+pub struct Channel {
+    env: Arc<dyn Env>,
+    tasks: Arc<Tasks>,
+    host: Arc<str>,
+    port: u16,
+    purpose: Purpose,
+    client_id: Arc<str>,
+    suspects: Arc<SuspectedBrokers>,
+    state: Mutex<State>,
+    woken: AtomicWaker,
+}
+
+#[derive(Default)]
+struct State {
+    calls: VecDeque<Call>,
+    is_running: bool,
+    /// What the peer offered on the latest connection.
+    versions: Option<Arc<PeerVersions>>,
+}
+
+struct Call {
+    encode: Encode,
+    timeout: Duration,
+    slot: Arc<Slot>,
+}
+
+#[derive(Default)]
+struct Slot {
+    result: Mutex<Option<Result<Answer, CallError>>>,
+    waker: AtomicWaker,
+}
+
+impl Slot {
+    fn fill(&self, result: Result<Answer, CallError>) {
+        *self.result.lock() = Some(result);
+        self.waker.wake();
+    }
+}
+
+/// A future for the response to a call. Dropping it discards the response but does not cancel the call.
+pub struct PendingCall {
+    slot: Arc<Slot>,
+}
+
+impl Future for PendingCall {
+    type Output = Result<Answer, CallError>;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        self.slot.waker.register(cx.waker());
+        self.slot.result.lock().take().map_or(Poll::Pending, Poll::Ready)
+    }
+}
+
+impl Channel {
+    /// Queues a request. `encode` builds its frame from the peer's API versions and the correlation id.
+    pub fn call(
+        self: &Arc<Self>,
+        timeout: Duration,
+        encode: impl FnOnce(&PeerVersions, i32) -> Result<Encoded, CallError> + Send + 'static,
+    ) -> PendingCall {
+        let slot = Arc::<Slot>::default();
+        let mut state = self.state.lock();
+        state.calls.push_back(Call { encode: Box::new(encode), timeout, slot: Arc::clone(&slot) });
+        let is_running = std::mem::replace(&mut state.is_running, true);
+        drop(state);
+        if is_running {
+            self.woken.wake();
+        } else {
+            self.tasks.spawn(Arc::clone(self).run());
+        }
+        PendingCall { slot }
+    }
+
+    /// Sends the request that `make` builds for the negotiated version. The request is queued at once, not when the
+    /// future is first polled.
+    ///
+    /// # Errors
+    /// No response arrives, or it cannot be decoded.
+    pub fn ask<R, F>(
+        self: &Arc<Self>,
+        timeout: Duration,
+        make: F,
+    ) -> impl Future<Output = Result<R::Response, CallError>> + Send + use<R, F>
+    where
+        F: FnOnce(i16) -> R + Send + 'static,
+        R: RequestMessage,
+    {
+        let client_id = Arc::clone(&self.client_id);
+        let answer = self.call(timeout, move |peer, correlation_id| {
+            let version =
+                peer.choose(R::KEY, versions::<R>()).ok_or(CallError::Unsupported { api: R::KEY })?;
+            let frame = encode_request(version, correlation_id, &client_id, &make(version))?;
+            Ok(Encoded { version, frame })
+        });
+        async move {
+            let answer = answer.await?;
+            Ok(decode_response::<R>(answer.version, answer.frame)?.1)
+        }
+    }
+
+    /// Returns the API versions that the peer offered on the latest connection, or `None` before the first.
+    pub fn versions(&self) -> Option<Arc<PeerVersions>> {
+        self.state.lock().versions.clone()
+    }
+
+    /// Returns the client id sent in request headers.
+    pub fn client_id(&self) -> &Arc<str> {
+        &self.client_id
+    }
+
+    /// Whether this is a replication or liveness channel, on which a refused connection makes the broker suspect.
+    fn leads_to_broker(&self) -> bool {
+        self.is_replication() || self.purpose == Purpose::Liveness
+    }
+
+    /// Whether this is a replication channel. It is in constant use, so a peer that closes it has probably died.
+    fn is_replication(&self) -> bool {
+        matches!(self.purpose, Purpose::Replication(_))
+    }
+
+    fn address(&self) -> Address {
+        (Arc::clone(&self.host), self.port)
+    }
+
+    /// Connects, and serves calls until the connection fails or a call times out; then all waiting calls fail.
+    async fn run(self: Arc<Self>) {
+        let first =
+            self.state.lock().calls.front().map_or(Duration::ZERO, |call| call.timeout.min(OPENING_MAX));
+        let mut overdue = self.env.sleep(first);
+        let opened = {
+            let mut opening = Box::pin(self.open());
+            poll_fn(|cx| match opening.as_mut().poll(cx) {
+                Poll::Ready(opened) => Poll::Ready(opened),
+                Poll::Pending => overdue.as_mut().poll(cx).map(|()| Err(CallError::TimedOut(first))),
+            })
+            .await
+        };
+        let (error, in_flight) = match opened {
+            Err(error) => {
+                if self.leads_to_broker() && error.is_gone() {
+                    self.suspects.missed(self.address(), self.env.elapsed());
+                }
+                (error, VecDeque::new())
+            }
+            Ok((link, versions)) => {
+                self.suspects.heard(&self.address());
+                let versions = Arc::new(versions);
+                self.state.lock().versions = Some(Arc::clone(&versions));
+                let mut open = Open { channel: &self, link, versions, next: 1, in_flight: VecDeque::new() };
+                let error = open.serve().await;
+                if self.is_replication() && error.is_gone() {
+                    self.suspects.lost(self.address(), self.env.elapsed());
+                }
+                (error, open.in_flight)
+            }
+        };
+        let mut state = self.state.lock();
+        state.is_running = false;
+        let waiting = std::mem::take(&mut state.calls);
+        drop(state);
+        let slots = in_flight.into_iter().map(|sent| sent.slot);
+        for slot in slots.chain(waiting.into_iter().map(|call| call.slot)) {
+            slot.fill(Err(error.clone()));
+        }
+    }
+
+    async fn open(&self) -> Result<(Box<dyn Link>, PeerVersions), CallError> {
+        let mut link = self.env.connect(&self.host, self.port, self.purpose.destination()).await?;
+        link.send(encode_request(NEGOTIATION_VERSION, 0, &self.client_id, &api_versions_request())?);
+        let frame = poll_fn(|cx| link.poll_receive(cx)).await?;
+        match PeerVersions::decode(frame)? {
+            (ErrorCode::None, versions) => Ok((link, versions)),
+            (code, _) => {
+                let reason = format!("the peer answers ApiVersions with {code}");
+                Err(ConnectionError { gone: false, reason }.into())
+            }
+        }
+    }
+}
+
+/// A call that was sent.
+struct Sent {
+    correlation_id: i32,
+    version: i16,
+    deadline: Duration,
+    timeout: Duration,
+    slot: Arc<Slot>,
+}
+
+struct Open<'a> {
+    channel: &'a Channel,
+    link: Box<dyn Link>,
+    versions: Arc<PeerVersions>,
+    next: i32,
+    in_flight: VecDeque<Sent>,
+}
+
+impl Open<'_> {
+    /// Sends and receives until the connection fails, and returns the error.
+    async fn serve(&mut self) -> CallError {
+        let mut timer: Option<(Duration, Task)> = None;
+        poll_fn(|cx| {
+            loop {
+                self.channel.woken.register(cx.waker());
+                self.send_waiting();
+                match self.link.poll_receive(cx) {
+                    Poll::Pending => {}
+                    Poll::Ready(Err(broken)) => return Poll::Ready(CallError::Broken(broken)),
+                    Poll::Ready(Ok(frame)) => match self.received(frame) {
+                        Ok(()) => continue,
+                        Err(error) => return Poll::Ready(error),
+                    },
+                }
+                match self.poll_overdue(&mut timer, cx) {
+                    Poll::Pending => return Poll::Pending,
+                    Poll::Ready(Some(error)) => return Poll::Ready(error),
+                    Poll::Ready(None) => {}
+                }
+            }
+        })
+        .await
+    }
+
+    fn send_waiting(&mut self) {
+        let waiting = std::mem::take(&mut self.channel.state.lock().calls);
+        for call in waiting {
+            let correlation_id = self.next;
+            self.next = self.next.checked_add(1).unwrap_or(1);
+            match (call.encode)(&self.versions, correlation_id) {
+                Err(error) => call.slot.fill(Err(error)),
+                Ok(Encoded { version, frame }) => {
+                    self.link.send(frame);
+                    let deadline = self.channel.env.elapsed() + call.timeout;
+                    let (timeout, slot) = (call.timeout, call.slot);
+                    self.in_flight.push_back(Sent { correlation_id, version, deadline, timeout, slot });
+                }
+            }
+        }
+    }
+
+    fn received(&mut self, frame: Bytes) -> Result<(), CallError> {
+        let correlation_id = correlation_id(&frame).unwrap_or(-1);
+        let first = self.in_flight.pop_front_if(|first| first.correlation_id == correlation_id);
+        let Some(first) = first else {
+            let reason = format!("the peer responded with unexpected correlation id {correlation_id}");
+            return Err(ConnectionError { gone: false, reason }.into());
+        };
+        first.slot.fill(Ok(Answer { version: first.version, frame }));
+        Ok(())
+    }
+
+    /// Polls the earliest deadline of the calls in flight. Yields an error if it has passed, or `None` if the timer
+    /// fired and the deadline must be checked again.
+    fn poll_overdue(
+        &self,
+        timer: &mut Option<(Duration, Task)>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<CallError>> {
+        let Some((deadline, timeout)) = self.in_flight.iter().map(|sent| (sent.deadline, sent.timeout)).min()
+        else {
+            return Poll::Pending;
+        };
+        let now = self.channel.env.elapsed();
+        if deadline <= now {
+            return Poll::Ready(Some(CallError::TimedOut(timeout)));
+        }
+        // A timer that is set for an earlier call is left to fire: moving it for every call would cost more.
+        if timer.as_ref().is_none_or(|(at, _)| *at > deadline) {
+            *timer = Some((deadline, self.channel.env.sleep(deadline.saturating_sub(now))));
+        }
+        let Some((_, sleep)) = timer else { return Poll::Pending };
+        if sleep.as_mut().poll(cx).is_pending() {
+            return Poll::Pending;
+        }
+        *timer = None;
+        Poll::Ready(None)
+    }
+}

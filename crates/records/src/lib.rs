@@ -1,0 +1,3 @@
+//! Kafka's formats of records, byte for byte: [`batch`] has the record batches of every topic.
+
+pub mod batch;
