@@ -3,9 +3,22 @@
 //! `start` and `dev` run nodes; every other command is an ordinary Kafka client, or works on files. The exit code is 0
 //! on success, 1 when a command failed and 2 for a usage error; `dev` passes on that of the command it runs. Results
 //! and the log of `start` go to stdout, everything else to stderr.
+//!
+//! Only the commands that need a node's code are here. The others are in `chronik_commands`, which compiles beside the
+//! broker.
 #![allow(unreachable_pub, reason = "in a binary, `pub` means: for the other modules")]
 
+mod adopt;
 mod cli;
+mod dev;
+mod examples;
+mod first_users;
+mod format;
+mod log;
+#[cfg(test)]
+mod pages;
+mod replay;
+mod start;
 
 use std::process::ExitCode;
 
@@ -16,5 +29,5 @@ fn main() -> ExitCode {
     // The allocator asks for huge pages, of which an idle node fills only a small part. If disabling them fails, the
     // node merely uses more memory.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
-    cli::main(chronik_console::open)
+    cli::main()
 }

@@ -92,6 +92,11 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
+    /// Whether this node is a controller, and its settings name no more than one.
+    pub fn is_only_controller(&self) -> bool {
+        self.is_controller && self.quorum.voters.len().max(self.quorum.bootstrap_servers.len()) <= 1
+    }
+
     /// Returns whether the value of an HTTP `Host` header names this node. A page of another site can point its own
     /// name at the node (DNS rebinding), but cannot change that header.
     pub fn is_own_host(&self, host: &str) -> bool {

@@ -275,6 +275,13 @@ impl SecurityConfig {
         self.listeners.get(name)
     }
 
+    /// Whether clients of the listener must present a certificate.
+    pub fn requires_certificate(&self, endpoint: &Endpoint) -> bool {
+        let security = self.listener(&endpoint.listener);
+        endpoint.protocol.has_tls()
+            && security.is_none_or(|security| security.tls.client_auth == ClientAuth::Required)
+    }
+
     /// Returns the endpoints that the broker should listen on.
     pub fn broker_endpoints(&self) -> &[Endpoint] {
         &self.broker_endpoints

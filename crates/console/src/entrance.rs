@@ -7,9 +7,9 @@
 //!
 //! The choice is made for each request, since `ssl.client.auth` can change while the node runs.
 
-use chronik_broker::Node;
 use chronik_config::Endpoint;
-use chronik_server::http_access::requires_certificate;
+
+use crate::node::LocalNode;
 
 /// How the console's requests enter the node, and whether visitors must log in.
 #[derive(Clone, Debug, PartialEq)]
@@ -24,14 +24,16 @@ pub(crate) enum AccessMode {
 
 impl AccessMode {
     /// Chooses the access mode from the node's current configuration.
-    pub(crate) fn of(node: &Node) -> AccessMode {
+    pub(crate) fn of(node: &dyn LocalNode) -> AccessMode {
         let (listeners, config) = (&node.options().listeners, node.config());
         let advertised = |bound: &Endpoint| {
             let mut all = listeners.advertised_broker.iter();
             all.find(|advertised| advertised.listener == bound.listener).unwrap_or(bound).clone()
         };
         let all = listeners.broker.iter().map(advertised).collect();
-        AccessMode::choose(all, &listeners.inter_broker, |listener| requires_certificate(&config, listener))
+        AccessMode::choose(all, &listeners.inter_broker, |listener| {
+            config.security.requires_certificate(listener)
+        })
     }
 
     fn choose(

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use chronik_server::http_access::{host, host_name};
 use chronik_types::Network;
 
 /// The Content-Security-Policy: no resources from other servers, no inline scripts or styles, no framing.
@@ -21,6 +20,21 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 /// Headers that show that a request came through a proxy.
 const FORWARDED: &[&str] = &["forwarded", "x-forwarded-for", "x-real-ip", "via"];
+
+/// Returns the host that the request was sent to, including its port.
+pub fn host(request: &Parts) -> &str {
+    let header = request.headers.get(header::HOST).and_then(|value| value.to_str().ok());
+    header.or(request.uri.authority().map(|authority| authority.as_str())).unwrap_or_default()
+}
+
+/// Returns the host without its port: `localhost` for `localhost:9404`, `::1` for `[::1]:9404`.
+fn host_name(request: &Parts) -> &str {
+    let host = host(request);
+    match host.strip_prefix('[') {
+        Some(rest) => rest.split(']').next().unwrap_or_default(),
+        None => host.split(':').next().unwrap_or_default(),
+    }
+}
 
 /// The host names and client networks that may use the console.
 pub(crate) struct Guard {

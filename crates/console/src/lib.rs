@@ -17,6 +17,7 @@ mod groups;
 mod guard;
 mod history;
 mod json;
+pub mod node;
 mod page;
 mod parts;
 mod rates;
@@ -31,6 +32,7 @@ mod transactions;
 mod trends;
 mod visit;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,15 +41,16 @@ use axum::Router;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use chronik_broker::Node;
-use chronik_server::{Address, InProcessListener};
 use tokio::sync::Semaphore;
 
 use guard::Guard;
+use node::LocalNode;
 use rates::Rates;
 use session::Sessions;
 use trends::Trends;
 use visit::{Answer, Visit};
+
+pub use guard::host;
 
 /// The most pages rendered concurrently. Further requests wait.
 const CONCURRENT_PAGES_MAX: usize = 8;
@@ -110,8 +113,7 @@ const ACTIONS: &[(&str, Page)] = &[
 
 /// The state shared by all console requests.
 pub struct Console {
-    node: Arc<Node>,
-    listener: InProcessListener,
+    node: Box<dyn LocalNode>,
     guard: Guard,
     sessions: Sessions,
     rates: Rates,
@@ -120,20 +122,16 @@ pub struct Console {
     login_permits: Arc<Semaphore>,
 }
 
-/// Starts the console of a node and returns its router ([`chronik_server::Pages`]).
-pub fn open(node: &Arc<Node>) -> Router {
-    let console = Console::new(Arc::clone(node));
-    node.tasks().spawn(Arc::clone(&console).count());
-    console.pages()
-}
+/// An HTTP client's address.
+#[derive(Clone, Copy, Debug)]
+pub struct Address(pub SocketAddr);
 
 impl Console {
-    fn new(node: Arc<Node>) -> Arc<Console> {
+    pub fn new(node: Box<dyn LocalNode>) -> Arc<Console> {
         let options = node.options();
         let console = Console {
-            listener: InProcessListener::new(Arc::clone(&node)),
             guard: Guard::new(options.console_hosts.clone(), options.console_networks.clone()),
-            sessions: Sessions::new(&node),
+            sessions: Sessions::new(&*node),
             rates: Rates::default(),
             trends: Trends::default(),
             page_permits: Arc::new(Semaphore::new(CONCURRENT_PAGES_MAX)),
@@ -144,16 +142,16 @@ impl Console {
     }
 
     /// Samples the node's byte counters for the chart and frees old trends, until the node stops.
-    async fn count(self: Arc<Console>) {
+    pub async fn sample(self: Arc<Console>) {
         loop {
-            self.rates.sample(&self.node.metrics);
+            self.rates.sample(self.node.metrics());
             self.trends.expire();
             tokio::time::sleep(rates::INTERVAL).await;
         }
     }
 
     /// Builds the router. The server must supply each visitor's address as `ConnectInfo`.
-    fn pages(self: &Arc<Console>) -> Router {
+    pub fn pages(self: &Arc<Console>) -> Router {
         let mut router = Router::new();
         for (path, page) in PAGES {
             let ask = |State(console), ConnectInfo(from), request| answer(console, from, request, *page);

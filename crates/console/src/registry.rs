@@ -3,24 +3,23 @@
 //! The registry is called inside the process, with the principal that the visitor's Kafka login has. If that principal
 //! cannot be determined, the visitor gets no schemas.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use chronik_admin::Client;
 use chronik_admin::schemas::Refusal;
-use chronik_broker::{HttpClient, RegistryAnswer, Schemas};
 use chronik_registry::api::Request;
 use chronik_schema::Json;
 use tokio::runtime::Handle;
 
+use super::node::{LocalRegistry, LocalSchemas};
 use super::visit::Visit;
 
 /// How long a page waits for the registry to load or to catch up with its topic.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The visitor's access to the registry.
-pub(crate) struct Registry(HttpClient);
+pub(crate) struct Registry(Box<dyn LocalRegistry>);
 
 impl Registry {
     /// Returns whether this node has a registry.
@@ -38,8 +37,7 @@ impl Registry {
         let listener = visit.entrance.listener().context("the console has no listener")?;
         let principal =
             visit.principal().context("Schemas are not shown, because your principal is unknown")?;
-        let node = &visit.console.node;
-        Ok(Registry(node.http_client(Arc::clone(&listener.listener), visit.address, Arc::new(principal))))
+        Ok(Registry(visit.console.node.registry(listener, visit.address, principal)))
     }
 
     /// Sends a GET of the REST API, and returns the answer.
@@ -47,10 +45,8 @@ impl Registry {
     /// # Errors
     /// A [`Refusal`], or the registry does not answer in time.
     pub(crate) fn get(&self, target: &str) -> Result<Json> {
-        let request = Arc::new(Request::new("GET", target, Vec::new())?);
-        let RegistryAnswer::Response(response) = wait(self.0.ask_registry(request))?? else {
-            bail!("Only the registry's leader can answer this.");
-        };
+        let response = wait(self.0.ask(Request::new("GET", target, Vec::new())?))??;
+        let response = response.context("Only the registry's leader can answer this.")?;
         let json = Json::parse(&response.body)?;
         if response.status >= 300 {
             let message = json.get("message").and_then(Json::as_str).unwrap_or_default().to_owned();
@@ -60,7 +56,7 @@ impl Registry {
     }
 
     /// Returns all schemas that were registered so far or, if the end of their topic is unknown, those loaded here.
-    pub(crate) fn schemas(&self) -> Result<Schemas> {
+    pub(crate) fn schemas(&self) -> Result<Box<dyn LocalSchemas>> {
         match wait(self.0.schemas(true)) {
             Ok(Ok(schemas)) => Ok(schemas),
             _ => Ok(wait(self.0.schemas(false))??),

@@ -15,7 +15,6 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chronik_admin::{Error, Security};
-use chronik_broker::Node;
 use chronik_config::{Endpoint, ListenerSecurity, Secret};
 use chronik_net::kerberos;
 use chronik_security::Principal;
@@ -25,6 +24,7 @@ use maud::html;
 use parking_lot::Mutex;
 
 use super::entrance::AccessMode;
+use super::node::LocalNode;
 use super::page;
 use super::visit::{Answer, Visit};
 
@@ -78,7 +78,7 @@ fn secret() -> String {
 impl Sessions {
     /// Creates an empty session table. The cookie name includes the cluster and node id, because all ports of a host
     /// share their cookies.
-    pub(crate) fn new(node: &Node) -> Sessions {
+    pub(crate) fn new(node: &dyn LocalNode) -> Sessions {
         let cluster: String = node.cluster_id().chars().filter(char::is_ascii_alphanumeric).take(8).collect();
         let cookie = format!("chronik-{cluster}-{}", node.id());
         Sessions { cookie, token: secret(), by_id: Mutex::default() }

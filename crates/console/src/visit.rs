@@ -53,7 +53,7 @@ impl Visit {
         let fields = fields.map(|(name, value)| (name.into_owned(), value.into_owned())).collect();
         let here = asked.uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
         Visit {
-            entrance: AccessMode::of(&console.node),
+            entrance: AccessMode::of(&*console.node),
             console,
             address,
             session,
@@ -153,7 +153,7 @@ impl Visit {
         let (console, address) = (Arc::clone(&self.console), self.address);
         let listener = self.entrance.listener().cloned();
         let connect = Arc::new(move || match &listener {
-            Some(listener) => console.listener.open(listener, address),
+            Some(listener) => console.node.connect(listener, address),
             None => Err(std::io::ErrorKind::NotConnected.into()),
         });
         Client::inside(options, InProcess { node: self.console.node.id(), connect })
@@ -184,7 +184,7 @@ impl Visit {
                 "The node has restarted since this page was loaded: load it again.",
             );
         }
-        if let Some(reason) = self.console.node.waits_for().filter(|_| !self.console.node.is_serving()) {
+        if let Some(reason) = self.console.node.waits_for() {
             return page::refusal(
                 self,
                 StatusCode::SERVICE_UNAVAILABLE,

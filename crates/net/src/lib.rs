@@ -6,6 +6,7 @@ pub mod kerberos;
 pub mod login;
 pub mod names;
 pub mod own_token;
+pub mod signals;
 pub mod stores;
 pub mod stream;
 pub mod url;

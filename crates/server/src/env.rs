@@ -31,7 +31,7 @@ use tracing::{Instrument, Span};
 use super::audit::AuditLog;
 use super::lane::{Lane, Limits};
 use super::link::Connector;
-use crate::{logging, store};
+use crate::{logging, memory};
 
 /// The number of threads for background work, and again for reading ahead and for maintenance. They mostly wait for
 /// the disk, so they may outnumber the cores.
@@ -100,7 +100,11 @@ impl TokioEnv {
             heavy,
             connector,
             audit,
-            store: node.tier.as_ref().map(store::open_for_node).transpose()?,
+            store: node
+                .tier
+                .as_ref()
+                .map(|tier| chronik_store::open_for_node(tier, memory::give_back_if_due))
+                .transpose()?,
             span,
         }))
     }

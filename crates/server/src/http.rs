@@ -17,15 +17,13 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use chronik_broker::{Node, Stall};
+use chronik_console::Address;
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 
 use super::http_access::may_see_names;
 use super::kafka_names::KafkaNames;
-use super::page_listener::{Address, PageListener};
-
-/// Builds a node's console routes. Called within the runtime that serves them.
-pub type Pages = fn(&Arc<Node>) -> Router;
+use super::page_listener::PageListener;
 
 /// Serves the HTTP endpoints, including before the node has joined its cluster.
 pub(crate) async fn serve(listener: TcpListener, node: Arc<Node>, console: Router) {

@@ -24,7 +24,7 @@ use super::spare_buffers::SpareBuffers;
 const IDLE_MAX: Duration = Duration::from_mins(1);
 
 /// Opens connections that are served like those of one of the broker's listeners.
-pub struct InProcessListener {
+pub(crate) struct InProcessListener {
     node: Arc<Node>,
     runtime: Handle,
     silent_connections: Arc<NewConnections>,
@@ -33,7 +33,7 @@ pub struct InProcessListener {
 
 impl InProcessListener {
     /// Creates the listener. Must be called within the runtime that serves the node.
-    pub fn new(node: Arc<Node>) -> InProcessListener {
+    pub(crate) fn new(node: Arc<Node>) -> InProcessListener {
         let (silent_connections, spares) = (Arc::default(), Arc::default());
         InProcessListener { node, runtime: Handle::current(), silent_connections, spares }
     }
@@ -42,7 +42,7 @@ impl InProcessListener {
     ///
     /// # Errors
     /// There are no file descriptors left.
-    pub fn open(&self, listener: &Endpoint, address: IpAddr) -> io::Result<TcpStream> {
+    pub(crate) fn open(&self, listener: &Endpoint, address: IpAddr) -> io::Result<TcpStream> {
         let (ours, theirs) = UnixStream::pair()?;
         theirs.set_nonblocking(true)?;
         let _inside = self.runtime.enter();

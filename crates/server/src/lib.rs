@@ -2,14 +2,14 @@
 
 mod audit;
 mod broker_state;
-pub mod config;
 mod connection;
+mod console;
 mod descriptors;
 mod env;
 mod fair_queue;
 mod guard;
 mod http;
-pub mod http_access;
+mod http_access;
 mod in_process;
 mod kafka_names;
 mod lane;
@@ -29,8 +29,6 @@ mod permits;
 mod process_metrics;
 mod registry_listener;
 mod spare_buffers;
-mod stop;
-pub mod store;
 mod tickets;
 mod transport;
 
@@ -43,8 +41,10 @@ use arc_swap::ArcSwap;
 use chronik_broker::storage::{Format, format_directories};
 use chronik_broker::{Node, NodeOptions, check_may_format, in_force};
 use chronik_config::{BrokerConfig, Endpoint, NodeConfig};
+use chronik_loader::validate;
 use chronik_log::Files;
 use chronik_log::disk::real::RealDisk;
+use chronik_net::signals::stop_signal;
 use chronik_runtime::env::Env;
 use chronik_wire::Listener;
 use tokio::net::TcpListener;
@@ -58,16 +58,10 @@ use env::TokioEnv;
 use listener::{Acceptor, BoundListener};
 use listeners::{BrokerListeners, Listeners};
 
-use crate::config::validate;
-
 pub use descriptors::prepare_descriptors;
-pub use http::Pages;
-pub use in_process::InProcessListener;
 pub use listener::{Held, hold};
 pub use many_nodes::run as run_several;
 pub use notify::Supervisor;
-pub use page_listener::Address;
-pub use stop::stop_signal;
 
 /// Disk space reserved for the quorum. A vote takes a few bytes, a topic deletion a few hundred.
 const RESERVE_BYTES: u64 = 4 << 20;
@@ -83,14 +77,12 @@ pub struct Launch {
     pub held: Held,
     /// The span within which the node logs.
     pub span: Span,
-    /// Builds the console, which is served on the metrics port.
-    pub console: Pages,
 }
 
 impl Launch {
     /// Describes a node that has its process to itself.
-    pub fn alone(config: NodeConfig, file: BTreeMap<String, String>, console: Pages) -> Launch {
-        Launch { config, file, held: Held::new(), span: Span::none(), console }
+    pub fn alone(config: NodeConfig, file: BTreeMap<String, String>) -> Launch {
+        Launch { config, file, held: Held::new(), span: Span::none() }
     }
 }
 
@@ -194,7 +186,7 @@ async fn start(
     descriptors: Descriptors,
 ) -> anyhow::Result<Arc<Node>> {
     let began = Instant::now();
-    let Launch { mut config, file, mut held, console, .. } = launch;
+    let Launch { mut config, file, mut held, .. } = launch;
     let now = in_force.load_full();
     let network = &now.network;
     validate::at_start(&file)?;
@@ -230,7 +222,7 @@ async fn start(
     if let Some(page) = page {
         tracing::info!(address = %page.local_addr()?, "console at /, metrics page at /metrics");
         let page = TcpListener::from_std(page)?;
-        node.tasks().spawn(http::serve(page, Arc::clone(&node), console(&node)));
+        node.tasks().spawn(http::serve(page, Arc::clone(&node), console::open(&node)));
     }
     if let Some(page) = broker_state {
         node.tasks().spawn(page.serve(Arc::clone(&node)));

@@ -90,7 +90,7 @@ impl Connector {
             .context("log in to the controllers")?;
         // Unusable settings are left to the validation, because GSSAPI is the default.
         if let Some(listener) = in_force.load_full().security.of_controllers()
-            && !is_only_controller(node)
+            && !node.is_only_controller()
             && OwnTickets::is_needed(listener)
             && OwnTickets::check(&listener.sasl).is_ok()
         {
@@ -127,11 +127,6 @@ impl Connector {
             handshake_result.map_err(|error| broken(&error, &format!("begin TLS with {host}:{port}")))?;
         log_in(Socket::new(tls), security, own, host).await
     }
-}
-
-/// Whether this node is a controller, and its settings name no more than one.
-pub(crate) fn is_only_controller(node: &NodeConfig) -> bool {
-    node.is_controller && node.quorum.voters.len().max(node.quorum.bootstrap_servers.len()) <= 1
 }
 
 async fn open(host: &str, port: u16) -> Result<TcpStream, ConnectionError> {

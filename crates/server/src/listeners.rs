@@ -9,12 +9,12 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use chronik_broker::Node;
 use chronik_config::{BrokerConfig, Finding, Layers, ListenerConfig, Occasion, Severity, Validator};
+use chronik_loader::validate::{OpenListener, validate};
 use chronik_runtime::tasks::Tasks;
 use chronik_wire::Listener;
 use parking_lot::Mutex;
 
 use super::listener::{self, Acceptor, BoundListener, Held};
-use crate::config::validate::{OpenListener, validate};
 
 /// The delay before retrying a listener that could not be opened.
 const RETRY_AFTER: Duration = Duration::from_secs(10);

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use axum::extract::connect_info::Connected;
 use axum::serve::{IncomingStream, Listener};
+use chronik_console::Address;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -25,10 +26,6 @@ const OPEN_MAX: usize = 48;
 const CONNECTIONS_MAX: usize = 64;
 /// A connection that sends nothing for this long is closed.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-
-/// An HTTP client's address.
-#[derive(Clone, Copy, Debug)]
-pub struct Address(pub SocketAddr);
 
 /// An HTTP listener with a connection limit and eviction.
 pub struct PageListener {

@@ -15,7 +15,6 @@ use chronik_config::{BrokerConfig, Endpoint, NodeConfig};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
-use super::http_access::requires_certificate;
 use super::outbox::Outbox;
 use super::transport::Transport;
 
@@ -34,7 +33,7 @@ pub(crate) fn endpoint(node: &NodeConfig, now: &BrokerConfig) -> anyhow::Result<
     let Some(registry) = node.registry.as_ref().filter(|_| node.is_broker) else { return Ok(None) };
     let is_named =
         |own: &&Endpoint| registry.security_listener.as_ref().is_none_or(|name| *name == own.listener);
-    let authenticates = |own: &Endpoint| own.protocol.has_sasl() || requires_certificate(now, own);
+    let authenticates = |own: &Endpoint| own.protocol.has_sasl() || now.security.requires_certificate(own);
     let rank = |own: &&Endpoint| {
         (!authenticates(own), own.listener == node.listeners.inter_broker, !own.protocol.has_tls())
     };

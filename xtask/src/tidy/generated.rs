@@ -8,9 +8,9 @@ use crate::repo::Repo;
 
 /// Each generated page, and the source file whose test keeps it up to date.
 const PAGES: &[(&str, &str)] = &[
-    ("docs/reference/apis.md", "crates/chronik/src/cli/pages.rs"),
-    ("docs/reference/levels.md", "crates/chronik/src/cli/pages.rs"),
-    ("docs/reference/commands.md", "crates/chronik/src/cli/pages.rs"),
+    ("docs/reference/apis.md", "crates/chronik/src/pages.rs"),
+    ("docs/reference/levels.md", "crates/chronik/src/pages.rs"),
+    ("docs/reference/commands.md", "crates/chronik/src/pages.rs"),
     ("docs/reference/configuration.md", "crates/config/tests/it/reference.rs"),
     ("docs/reference/helm-values.md", "clients/kubernetes/test_helm.py"),
 ];

@@ -16,7 +16,9 @@ use crate::repo::Repo;
 const START_UP: [&str; 2] = ["crates/broker/src/node/", "crates/broker/src/lib.rs"];
 
 /// The folder with one module for each command.
-const COMMANDS: &str = "crates/chronik/src/cli/";
+const COMMANDS: &str = "crates/commands/src/";
+/// The file that lists the commands.
+const COMMAND_LINE: &str = "crates/chronik/src/cli.rs";
 
 /// The imports of each top-level module of a crate.
 type Imports = BTreeMap<String, BTreeSet<String>>;
@@ -66,16 +68,16 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
 fn check_commands(repo: &Repo) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     for file in repo.files_ending(".rs") {
-        let Some(inside) = file.strip_prefix(COMMANDS).filter(|inside| *inside != "mod.rs") else { continue };
-        let command_line = repo.read(&format!("{COMMANDS}mod.rs"))?;
+        let Some(inside) = file.strip_prefix(COMMANDS).filter(|inside| *inside != "lib.rs") else { continue };
+        let command_line = repo.read(COMMAND_LINE)?;
         let is_command = |module: &str| command_line.contains(&format!("({module}::Arguments)"));
         let code = without_tests(&Source::split(&repo.read(file)?).code);
-        let mut modules = imported(&code, "crate::cli::");
+        let mut modules = imported(&code, "crate::");
         if !inside.trim_end_matches("/mod.rs").contains('/') {
             modules.extend(imported(&code, "super::"));
         }
         for other in modules.iter().filter(|module| **module != first_word(inside) && is_command(module)) {
-            let remedy = "move what both need to `chronik-client`, or to a module that is not a command";
+            let remedy = "move what both need to `chronik-admin`, or to a module that is not a command";
             findings.push(Finding::new(file, 0, format!("imports the command `{other}`"), remedy));
         }
     }

@@ -1,5 +1,6 @@
 //! Administration that takes more than one request.
 
+pub mod authorizer;
 pub mod credentials;
 pub mod facts;
 pub mod group;

@@ -21,7 +21,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let name = visit.field("topic");
     let index = visit.number::<i32>("partition")?.context("the URL must name a partition")?;
     find(&mut visit.client(), name)?;
-    let committed = visit.console.node.inspect().image.end;
+    let committed = visit.console.node.metadata_end();
     let mut why = Why::of(name, PartitionIndex(index));
     read_directory(&visit.console.node.options().metadata_log_dir, &mut |entry| {
         match entry {

@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use chronik_admin::records::InternalRecord;
 use chronik_admin::schemas::framed;
-use chronik_broker::Schemas;
 use chronik_records::batch::Record;
 use chronik_registry::Version;
 use chronik_registry::framing::{Framed, Identifier, Part, Reading};
 
 use super::format::Format;
+use crate::node::LocalSchemas;
 use crate::registry::Registry;
 use crate::visit::Visit;
 
@@ -103,7 +103,7 @@ pub(crate) struct Decoder<'a> {
     /// The most bytes that are kept of a key, of a value, and of the headers together.
     pub limit: usize,
     /// Loaded for the first record that seems to name a schema. The error says why there are none.
-    schemas: OnceCell<Result<Schemas, String>>,
+    schemas: OnceCell<Result<Box<dyn LocalSchemas>, String>>,
 }
 
 impl<'a> Decoder<'a> {
@@ -155,7 +155,7 @@ impl<'a> Decoder<'a> {
         let schemas = self.schemas.get_or_init(|| self.load());
         let schemas = schemas.as_ref().map_err(|reason| is_likely.then(|| note(reason)))?;
         let (version, schema) = schemas
-            .of_record((self.topic, part), identifier)
+            .of_record(self.topic, part, identifier)
             .ok_or_else(|| is_likely.then(|| note("the registry has no such schema that you may read")))?;
         match framed.decode(&schema) {
             Ok(reading) => Ok((reading, version)),
@@ -163,7 +163,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    fn load(&self) -> Result<Schemas, String> {
+    fn load(&self) -> Result<Box<dyn LocalSchemas>, String> {
         if !Registry::is_enabled(self.visit) {
             return Err("this node has no schema registry".to_owned());
         }

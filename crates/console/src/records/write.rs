@@ -8,7 +8,6 @@ use chronik_admin::records::{Partitioner, Sender, SenderOptions};
 use chronik_admin::schemas::pretty;
 use chronik_admin::text::format_error;
 use chronik_admin::{Client, Error, Topic};
-use chronik_broker::ParsedVersion;
 use chronik_net::clock;
 use chronik_records::batch::{Compression, NewRecord};
 use chronik_registry::framing::{Identifier, Part};
@@ -16,6 +15,7 @@ use chronik_schema::Json;
 use maud::{Markup, html};
 
 use super::format::Format;
+use crate::node::ParsedVersion;
 use crate::parts::{command, quoted, topic_link};
 use crate::registry::Registry;
 use crate::topics::find;
@@ -49,7 +49,7 @@ impl Target {
     fn find_schemas(&mut self, visit: &Visit, client: &mut Client) -> Result<()> {
         let schemas = Registry::open(visit, client)?.schemas()?;
         let latest = |part: Part| {
-            schemas.pick(|state| state.live(&state.unaliased(part.subject(&self.topic.name))).next_back())
+            schemas.pick(&|state| state.live(&state.unaliased(part.subject(&self.topic.name))).next_back())
         };
         self.value_schema = latest(Part::Value)?;
         self.key_schema = latest(Part::Key)?;

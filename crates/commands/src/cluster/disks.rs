@@ -1,0 +1,287 @@
+//! `chronik cluster drain --dir` and `rebalance --disks`: move replicas between the log directories of a broker.
+//!
+//! All state is on the brokers. The moves that an interrupted run has begun go on, and the next run counts them as done
+//! and waits for them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use anyhow::{Result, anyhow, bail};
+use chronik_admin::text::{counted, named, size};
+use chronik_admin::{Client, LogDir, Owner, Replica, Wanted};
+use chronik_types::NodeId;
+use serde_json::json;
+
+use super::balance::Execution;
+use super::cordon;
+use super::execute::POLL_INTERVAL;
+use super::observe::brokers;
+use super::plan::Name;
+use super::plan::disks::{self, Disk, DiskMove};
+use crate::Printer;
+use crate::terminal::interrupt;
+
+const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+
+/// The moves within one broker.
+struct Plan {
+    node: i32,
+    dirs: Vec<LogDir>,
+    waiting: VecDeque<DiskMove>,
+    /// The moves in progress, each with the index of its destination.
+    running: BTreeMap<Name, usize>,
+}
+
+impl Plan {
+    fn observe(client: &mut Client, node: i32) -> Result<Plan> {
+        let dirs = cordon::dirs_of(client, node)?;
+        let arriving =
+            dirs.iter().enumerate().flat_map(|(at, dir)| dir.arriving.iter().map(move |one| (name(one), at)));
+        Ok(Plan { node, running: arriving.collect(), dirs, waiting: VecDeque::new() })
+    }
+
+    /// Returns the directories as they will be. A replica on its way may move again only to leave `emptied`.
+    fn disks(&self, emptied: Option<usize>) -> Vec<Disk> {
+        let disks = self.dirs.iter().map(|dir| {
+            let (total_bytes, free_bytes) = dir.bytes.unwrap_or((u64::MAX / 2, u64::MAX / 2));
+            let free_bytes = free_bytes + dir.arriving.iter().map(|one| one.bytes).sum::<u64>();
+            Disk { total_bytes, free_bytes, is_open: !dir.is_offline && !dir.is_cordoned, ..Disk::default() }
+        });
+        let mut disks: Vec<Disk> = disks.collect();
+        for (at, replica) in
+            self.dirs.iter().enumerate().flat_map(|(at, dir)| dir.replicas.iter().map(move |one| (at, one)))
+        {
+            let heading = self.running.get(&name(replica)).copied();
+            let disk = &mut disks[heading.unwrap_or(at)];
+            disk.used_bytes += replica.bytes;
+            disk.free_bytes = disk.free_bytes.saturating_sub(heading.map_or(0, |_| replica.bytes));
+            if heading.is_none() || heading == emptied {
+                disk.replicas.insert((replica.bytes, name(replica)));
+            }
+        }
+        disks
+    }
+
+    /// Starts moves until `at_once` are in progress.
+    fn submit(&mut self, client: &mut Client, at_once: usize) -> Result<()> {
+        let count = at_once.saturating_sub(self.running.len()).min(self.waiting.len());
+        let mut wanted: BTreeMap<usize, Wanted> = BTreeMap::new();
+        for DiskMove { name, to, .. } in self.waiting.drain(..count) {
+            wanted.entry(to).or_default().entry(name.0.clone()).or_default().push(name.1);
+            self.running.insert(name, to);
+        }
+        for (to, replicas) in wanted {
+            client.retry(|client| client.move_replicas(NodeId(self.node), &self.dirs[to].path, &replicas))?;
+        }
+        Ok(())
+    }
+
+    /// Forgets the moves that have ended. Returns those that have not arrived.
+    fn poll(&mut self, client: &mut Client) -> Result<Vec<Name>> {
+        let mut wanted = Wanted::new();
+        for (topic, index) in self.running.keys() {
+            wanted.entry(topic.clone()).or_default().push(*index);
+        }
+        let dirs = client.retry(|client| client.log_dirs_with(NodeId(self.node), &wanted))?;
+        if let Some(dir) = dirs.iter().find(|dir| dir.is_offline && self.needs(&dir.path)) {
+            bail!("{} of node {} has gone offline: see the broker's log", dir.path, self.node);
+        }
+        let mut failed = Vec::new();
+        self.running.retain(|moved, to| {
+            let has = |replicas: &[Replica]| replicas.iter().any(|one| name(one) == *moved);
+            let (there, others): (Vec<_>, Vec<_>) =
+                dirs.iter().partition(|dir| dir.path == self.dirs[*to].path);
+            let is_running = there.iter().any(|dir| has(&dir.arriving));
+            if !is_running
+                && !there.iter().any(|dir| has(&dir.replicas))
+                && others.iter().any(|dir| has(&dir.replicas))
+            {
+                failed.push(moved.clone());
+            }
+            is_running
+        });
+        Ok(failed)
+    }
+
+    /// Whether the directory was online when the plan was made.
+    fn needs(&self, path: &str) -> bool {
+        self.dirs.iter().any(|dir| dir.path == path && !dir.is_offline)
+    }
+
+    fn left(&self) -> usize {
+        self.waiting.len() + self.running.len()
+    }
+}
+
+fn name(replica: &Replica) -> Name {
+    (replica.topic.clone(), replica.partition)
+}
+
+/// Cordons a log directory, and moves its replicas to the broker's others.
+pub fn drain(node: i32, path: &str, execution: &Execution, printer: &mut Printer) -> Result<()> {
+    let client = &mut execution.connect.client();
+    if !client.retry(brokers)?.1.0.contains_key(&node) {
+        bail!("there is no live broker {node}");
+    }
+    let (plan, from) = plan_drain(client, node, path)?;
+    let is_cordoned = execution.execute && cordon::cordon(client, node, Some((&plan.dirs, from)));
+    run(vec![plan], execution, client, printer)?;
+    if !execution.execute {
+        return Ok(());
+    }
+    let (again, _) = plan_drain(client, node, path)?;
+    if again.left() > 0 {
+        bail!("{path} has got {} meanwhile: run this again", counted(again.left(), "replica"));
+    }
+    // DescribeLogDirs does not say in which directory such replicas are.
+    if let Some((reason, names)) = client.storage(Some(NodeId(node)))?.unserved.iter().next() {
+        bail!(
+            "{path} may still hold {}, which node {node} cannot serve or move: {reason}. Resolve that, and run this again",
+            named(names)
+        );
+    }
+    if !printer.is_json() {
+        let rest = if is_cordoned { "and cordoned" } else { "but may get new ones" };
+        printer.line(format!("{path} of node {node} is without replicas, {rest}"))?;
+    }
+    Ok(())
+}
+
+/// Returns the plan, and the index of the directory.
+fn plan_drain(client: &mut Client, node: i32, path: &str) -> Result<(Plan, usize)> {
+    let mut plan = Plan::observe(client, node)?;
+    let from = cordon::find(&plan.dirs, node, path)?;
+    if plan.dirs[from].is_offline {
+        bail!(
+            "{path} is offline, so nothing can be copied from it: replace its disk, and restart node {node}"
+        );
+    }
+    let moves = disks::empty(&plan.disks(Some(from)), from).map_err(|(bytes, (topic, index))| {
+        anyhow!(
+            "{path} cannot be emptied: no other log directory of node {node} that is online and not cordoned has room \
+             for {topic}-{index} ({}). Add one, or drain the whole node",
+            size(bytes)
+        )
+    })?;
+    plan.running.retain(|_, to| *to != from);
+    plan.waiting = moves.into();
+    Ok((plan, from))
+}
+
+/// Evens out the log directories of each live broker.
+pub fn rebalance(execution: &Execution, printer: &mut Printer) -> Result<()> {
+    let client = &mut execution.connect.client();
+    let mut plans = Vec::new();
+    for node in client.retry(brokers)?.1.0.into_keys() {
+        let mut plan = Plan::observe(client, node)?;
+        plan.waiting = disks::even(&plan.disks(None)).into();
+        plans.push(plan);
+    }
+    run(plans, execution, client, printer)?;
+    if execution.execute && !printer.is_json() {
+        printer.line("the log directories of each broker are as even as their replicas allow")?;
+    }
+    Ok(())
+}
+
+fn run(
+    mut plans: Vec<Plan>,
+    execution: &Execution,
+    client: &mut Client,
+    printer: &mut Printer,
+) -> Result<()> {
+    show(&plans, execution.execute, printer)?;
+    printer.flush()?;
+    if !execution.execute {
+        return Ok(());
+    }
+    let interrupted = interrupt::watch()?;
+    plans.retain(|plan| plan.left() > 0);
+    let throttled: Vec<i32> =
+        plans.iter().map(|plan| plan.node).filter(|_| execution.throttle.is_some()).collect();
+    let throttle = |client: &mut Client, rate: Option<u64>| {
+        throttled.iter().try_for_each(|node| {
+            let change = (RATE.to_owned(), rate.map(|rate| rate.to_string()));
+            client.alter_settings(&[(Owner::Broker(NodeId(*node)), vec![change])])
+        })
+    };
+    throttle(client, execution.throttle)?;
+    let failed = run_moves(&mut plans, client, execution.at_once.into(), &interrupted).inspect_err(|_| {
+        eprintln!("moves in progress continue by themselves; run this again for the rest");
+        for node in &throttled {
+            eprintln!("the limit stays until: chronik config set --broker {node} --unset {RATE}");
+        }
+    })?;
+    throttle(client, None)?;
+    if let Some((node, (topic, index))) = failed.first() {
+        bail!(
+            "{} did not move, such as {topic}-{index} of node {node}: the broker's log has the reason",
+            counted(failed.len(), "replica")
+        );
+    }
+    Ok(())
+}
+
+/// Runs all moves to their end. Returns those that failed, each with its broker.
+fn run_moves(
+    plans: &mut [Plan],
+    client: &mut Client,
+    at_once: usize,
+    interrupted: &AtomicBool,
+) -> Result<Vec<(i32, Name)>> {
+    let left = |plans: &[Plan]| plans.iter().map(Plan::left).sum::<usize>();
+    let (total, mut reported, mut failed) = (left(plans), None, Vec::new());
+    while left(plans) > 0 {
+        if interrupted.load(Ordering::Relaxed) {
+            bail!("interrupted with {} not moved yet", counted(left(plans), "replica"));
+        }
+        for plan in plans.iter_mut().filter(|plan| plan.left() > 0) {
+            plan.submit(client, at_once)?;
+            failed.extend(plan.poll(client)?.into_iter().map(|name| (plan.node, name)));
+        }
+        let done = total - left(plans) - failed.len();
+        if reported.replace(done) != Some(done) {
+            eprintln!("{done} of {} moved", counted(total, "replica"));
+        }
+        if plans.iter().any(|plan| !plan.running.is_empty()) {
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+    Ok(failed)
+}
+
+fn show(plans: &[Plan], executes: bool, printer: &mut Printer) -> Result<()> {
+    let moves = || plans.iter().flat_map(|plan| plan.waiting.iter().map(move |one| (plan, one)));
+    let bytes: u64 = moves().map(|(_, one)| one.bytes).sum();
+    let running: usize = plans.iter().map(|plan| plan.running.len()).sum();
+    if printer.is_json() {
+        let moves = moves().map(|(plan, one)| {
+            json!({
+                "node": plan.node, "topic": one.name.0, "partition": one.name.1, "bytes": one.bytes,
+                "from": plan.dirs[one.from].path, "to": plan.dirs[one.to].path,
+            })
+        });
+        let moves: Vec<_> = moves.collect();
+        return printer.document(
+            &json!({ "executes": executes, "moves": moves, "bytesToCopy": bytes, "underWay": running }),
+        );
+    }
+    let rows = moves().map(|(plan, DiskMove { name: (topic, index), bytes, from, to })| {
+        let [from, to] = [from, to].map(|at| plan.dirs[*at].path.clone());
+        vec![plan.node.to_string(), format!("{topic}-{index}"), size(*bytes), from, to]
+    });
+    let rows: Vec<_> = rows.collect();
+    let count = rows.len();
+    if count > 0 {
+        printer.table(&["NODE", "PARTITION", "SIZE", "FROM", "TO"], rows)?;
+    }
+    printer.line(format!(
+        "{} to move ({}), {running} already in progress",
+        counted(count, "replica"),
+        size(bytes)
+    ))?;
+    if count > 0 && !executes {
+        printer.line("nothing was changed; use --execute to do it")?;
+    }
+    Ok(())
+}

@@ -1,0 +1,110 @@
+//! `chronik cluster resize`: takes the steps that make a list of nodes the whole cluster.
+//!
+//! No timeout can tell a node that has left for good from one that is being repaired, so whoever adds and removes nodes
+//! says which ones there are. Each step starts from the state that it finds, so the command can be run again.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use chronik_admin::Client;
+use chronik_admin::admin::quorum;
+use chronik_admin::text::time;
+use chronik_types::NodeId;
+
+use super::balance::{self, Execution};
+use super::execute::POLL_INTERVAL;
+use super::observe::brokers;
+use super::{cordon, unregister, voters};
+use crate::Printer;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Ids of the brokers that the cluster is to have, separated by commas
+    #[arg(long, required = true, value_name = "IDS", value_delimiter = ',')]
+    keep: Vec<i32>,
+    /// Ids of the controllers that stay voters; the others are removed from the quorum [default: all]
+    #[arg(long, value_name = "IDS", value_delimiter = ',')]
+    keep_voters: Vec<i32>,
+    /// How long to wait for the listed brokers to run and, once the others are empty, for those to stop [default:
+    /// they are left registered if they still run]
+    #[arg(long, value_name = "DURATION", value_parser = time::duration)]
+    wait: Option<Duration>,
+    #[command(flatten)]
+    execution: Execution,
+}
+
+/// Runs `chronik cluster resize`.
+///
+/// # Errors
+/// A listed broker does not run, the listed ones are too few for a partition, or a step fails.
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let Arguments { keep, keep_voters, wait, execution } = arguments;
+    printer.stream_documents();
+    let mut client = execution.connect.client();
+    if let Some(id) = wait_for(&mut client, keep, true, *wait)?.first() {
+        bail!("broker {id} is not running: start it, or leave it out of --keep");
+    }
+    let (known, _) = client.retry(brokers)?;
+    let leaving: Vec<i32> = known.into_iter().filter(|id| !keep.contains(id)).collect();
+    for id in keep {
+        if cordon::is_cordoned(&mut client, *id) && is_due(execution, &format!("uncordon broker {id}")) {
+            cordon::lift(&mut client, *id, None, printer)?;
+        }
+    }
+    for id in &leaving {
+        eprintln!("draining broker {id}");
+        balance::drain_node(*id, &leaving, execution, printer)?;
+    }
+    if !keep_voters.is_empty() {
+        remove_voters(&mut client, keep_voters, execution)?;
+    }
+    let running = wait_for(&mut client, &leaving, false, wait.filter(|_| execution.execute))?;
+    for id in &leaving {
+        if running.contains(id) {
+            eprintln!(
+                "broker {id} still runs: stop it once it is empty, and run this again to unregister it"
+            );
+        } else if is_due(execution, &format!("unregister broker {id}")) {
+            unregister::unregister_broker(&mut client, NodeId(*id), false)?;
+        }
+    }
+    // Brokers that still run may be without a cordon, and would get replicas back.
+    if running.is_empty() && (execution.execute || leaving.is_empty()) {
+        balance::spread(execution, printer)?;
+    }
+    Ok(())
+}
+
+/// Announces a step, and returns whether to take it.
+fn is_due(execution: &Execution, step: &str) -> bool {
+    eprintln!("{}{step}", if execution.execute { "" } else { "with --execute: " });
+    execution.execute
+}
+
+fn remove_voters(client: &mut Client, keep: &[i32], execution: &Execution) -> Result<()> {
+    let current = quorum::describe(client)?.voters;
+    if let Some(id) = keep.iter().find(|id| !current.iter().any(|voter| voter.id.0 == **id)) {
+        bail!(
+            "node {id} is not a voter: see `chronik cluster add-voter`, or controller.quorum.auto.join.enable"
+        );
+    }
+    for voter in current.iter().filter(|voter| !keep.contains(&voter.id.0)) {
+        if is_due(execution, &format!("remove voter {}", voter.id)) {
+            voters::remove_voter(client, voter.id, voter.directory)?;
+        }
+    }
+    Ok(())
+}
+
+/// Waits until all of `ids` are live, or none is. Returns those for which it waited in vain.
+fn wait_for(client: &mut Client, ids: &[i32], is_live: bool, limit: Option<Duration>) -> Result<Vec<i32>> {
+    let deadline = Instant::now() + limit.unwrap_or_default();
+    loop {
+        let (_, live) = client.retry(brokers)?;
+        let others: Vec<i32> = ids.iter().copied().filter(|id| live.0.contains_key(id) != is_live).collect();
+        if others.is_empty() || Instant::now() >= deadline {
+            return Ok(others);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}

@@ -1,0 +1,290 @@
+//! `chronik cluster status`: nodes with their roles, the quorum, partitions, and what is wrong with them.
+
+use anyhow::{Result, bail};
+use chronik_admin::admin::facts::{Facts, QuorumStatus};
+use chronik_admin::admin::quorum::Member;
+use chronik_admin::text::counted;
+use chronik_admin::{Partition, Topic};
+use chronik_types::NodeId;
+
+use crate::Printer;
+use crate::options::connect::Connect;
+use crate::status::{LEADERLESS, UNDER_REPLICATED, UNSERVED, count, json, judged, lag, members, problems};
+
+/// Followers fetch twice a second, so one that caught up within this time is shown as up to date.
+const JUST_NOW_MS: i64 = 2_000;
+
+/// How many partitions with a problem are listed without `--partitions`. One failed broker may affect all of them.
+const LISTED_MAX: usize = 100;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// List every partition, not only those with a problem; JSON always has all of them
+    #[arg(long, short)]
+    partitions: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+/// Runs `chronik cluster status`.
+///
+/// # Errors
+/// The cluster has a problem.
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let facts = arguments.connect.facts()?;
+    if printer.is_json() {
+        printer.document(&json(&facts))?;
+    } else {
+        print(&facts, printer, arguments.partitions)?;
+    }
+    printer.flush()?;
+    match &problems(&facts)[..] {
+        [] => Ok(()),
+        problems => bail!(problems.join("\n")),
+    }
+}
+
+fn print(facts: &Facts, printer: &mut Printer, all: bool) -> Result<()> {
+    printer.line(format!("cluster     {}", facts.cluster))?;
+    match &facts.quorum {
+        QuorumStatus::Quorum(quorum) => printer.line(format!(
+            "controller  {}, epoch {}, metadata committed to {}",
+            quorum.leader, quorum.epoch, quorum.high_watermark
+        ))?,
+        QuorumStatus::Unavailable => {
+            printer.line("controller  NONE: is a majority of the controllers running?")?;
+            printer.line("            The rest is this broker's last known state.")?;
+        }
+        QuorumStatus::Hidden => {}
+    }
+    let unserved = match count(facts, UNSERVED) {
+        0 => String::new(),
+        count => format!("{count} {UNSERVED}, "),
+    };
+    let sized = |is_internal: bool| {
+        let topics = facts.topics.iter().filter(|topic| topic.is_internal == is_internal);
+        (topics.clone().count(), counted(topics.map(|topic| topic.partitions.len()).sum(), "partition"))
+    };
+    let ((topics, of_topics), (internal, of_internal)) = (sized(false), sized(true));
+    printer.line(format!("topics      {topics} with {of_topics}; {internal} internal with {of_internal}"))?;
+    printer.line(format!(
+        "partitions  {unserved}{} {LEADERLESS}, {} {UNDER_REPLICATED}",
+        count(facts, LEADERLESS),
+        count(facts, UNDER_REPLICATED),
+    ))?;
+    for hidden in facts.hidden() {
+        printer.line(format!("rights      {hidden}"))?;
+    }
+    printer.line("")?;
+    let (headings, rows) = nodes(facts);
+    printer.table(&headings, rows)?;
+    let mut shown: Vec<_> = judged(facts).filter(|(_, _, trouble)| all || trouble.is_some()).collect();
+    if shown.is_empty() {
+        return Ok(());
+    }
+    let more = if all { 0 } else { shown.len().saturating_sub(LISTED_MAX) };
+    if more > 0 {
+        shown.sort_by_key(|(_, _, trouble)| *trouble == Some(UNDER_REPLICATED));
+        shown.truncate(LISTED_MAX);
+    }
+    printer.line("")?;
+    let headings = ["PARTITION", "LEADER", "REPLICAS", "ISR", "OFFLINE", "STATE"];
+    let rows = shown.into_iter().map(|(topic, partition, trouble)| partition_row(topic, partition, trouble));
+    printer.table(&headings, rows.collect())?;
+    if more > 0 {
+        printer.line(format!("and {more} more; --partitions lists all"))?;
+    }
+    Ok(())
+}
+
+/// Returns the headings and one row per known node. The rack and quorum columns are omitted if there is no data for
+/// them.
+fn nodes(facts: &Facts) -> (Vec<&'static str>, Vec<Vec<String>>) {
+    let has_racks = facts.brokers.values().any(|broker| broker.rack.is_some());
+    let now = members(facts).map(|(_, member)| member.last_caught_up).max().unwrap_or(0);
+    let row = |id: NodeId, member: Option<(&str, &Member)>| {
+        let broker = facts.brokers.get(&id);
+        let dash = || "-".to_owned();
+        let mut row = vec![
+            id.to_string(),
+            broker.map_or_else(dash, |broker| if broker.fenced { "fenced" } else { "active" }.into()),
+            broker.map_or_else(dash, |broker| broker.address.to_string()),
+        ];
+        if has_racks {
+            row.push(broker.and_then(|broker| broker.rack.clone()).unwrap_or_else(dash));
+        }
+        if facts.quorum().is_some() {
+            let lag = member.and_then(|(_, member)| lag(facts, member));
+            row.push(member.map_or_else(dash, |(role, _)| role.to_owned()));
+            row.push(lag.map_or_else(dash, |lag| lag.to_string()));
+            row.push(member.map_or_else(dash, |(_, member)| since(now, member.last_caught_up)));
+        }
+        row
+    };
+    let mut rows: Vec<(NodeId, Vec<String>)> =
+        members(facts).map(|(role, member)| (member.id, row(member.id, Some((role, member))))).collect();
+    let alone = facts.brokers.keys().filter(|id| members(facts).all(|(_, member)| member.id != **id));
+    rows.extend(alone.map(|id| (*id, row(*id, None))));
+    rows.sort_by_key(|(id, _)| *id);
+    let mut headings = vec!["NODE", "BROKER", "ADDRESS"];
+    headings.extend(has_racks.then_some("RACK"));
+    if facts.quorum().is_some() {
+        headings.extend(["QUORUM", "LAG", "CAUGHT UP"]);
+    }
+    (headings, rows.into_iter().map(|(_, row)| row).collect())
+}
+
+/// Formats how long ago a replica was last caught up, as the leader sees it.
+fn since(now: i64, caught_up: i64) -> String {
+    let seconds = (now - caught_up) / 1000;
+    match seconds {
+        _ if caught_up < 0 => "-".to_owned(),
+        _ if now - caught_up < JUST_NOW_MS => "now".to_owned(),
+        0..120 => format!("{seconds} s ago"),
+        120..7200 => format!("{} min ago", seconds / 60),
+        _ => format!("{} h ago", seconds / 3600),
+    }
+}
+
+fn partition_row(topic: &Topic, partition: &Partition, trouble: Option<&str>) -> Vec<String> {
+    let ids = |ids: &[i32]| {
+        if ids.is_empty() {
+            "-".to_owned()
+        } else {
+            ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+        }
+    };
+    vec![
+        format!("{}-{}", topic.name, partition.index),
+        partition.leader.map_or("none".into(), |leader| leader.to_string()),
+        ids(&partition.replicas),
+        ids(&partition.isr),
+        ids(&partition.offline),
+        trouble.unwrap_or("ok").to_owned(),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::needless_raw_string_hashes, reason = "expect-test writes them")]
+
+    use std::collections::BTreeMap;
+
+    use chronik_types::{ErrorCode, TopicId};
+    use expect_test::expect;
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::output::print::Output;
+    use chronik_admin::Address;
+    use chronik_admin::admin::facts::Broker;
+    use chronik_admin::admin::quorum::Quorum;
+
+    const NOW: i64 = 1_800_000_000_000;
+
+    fn member(id: i32, log_end: i64, last_caught_up: i64) -> Member {
+        let listeners = Vec::new();
+        Member { id: NodeId(id), directory: Uuid::nil(), log_end, last_fetch: -1, last_caught_up, listeners }
+    }
+
+    fn facts(quorum: QuorumStatus, is_all_allowed: bool) -> Facts {
+        let broker = |id: i32| {
+            let address = Address { host: format!("kafka-{id}.prod.example"), port: 9092 };
+            (NodeId(id), Broker { address, rack: Some(format!("zone-{id}")), fenced: id == 3 })
+        };
+        let partition = Partition {
+            index: 11,
+            error: ErrorCode::None,
+            leader: Some(NodeId(1)),
+            leader_epoch: 4,
+            replicas: vec![1, 2, 3],
+            isr: vec![1, 2],
+            offline: vec![3],
+        };
+        let topic = Topic {
+            name: "customer-orders".into(),
+            id: TopicId::ZERO,
+            is_internal: false,
+            error: ErrorCode::None,
+            partitions: vec![partition],
+        };
+        let (brokers, dirs) = ([broker(1), broker(2), broker(3)].into(), BTreeMap::new());
+        Facts {
+            cluster: "c".into(),
+            brokers,
+            quorum,
+            topics: vec![topic],
+            dirs,
+            unserved: BTreeMap::new(),
+            is_all_allowed,
+        }
+    }
+
+    fn shown(facts: &Facts) -> String {
+        let (mut printer, written) = Printer::memory(Output::Text);
+        print(facts, &mut printer, false).unwrap();
+        let text = written.text();
+        assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
+        text
+    }
+
+    #[test]
+    fn eighty_columns_are_enough_and_nothing_unknown_is_shown() {
+        let voters = vec![member(1, 1_234_567, NOW), member(2, 1_234_560, NOW - 300), member(3, -1, -1)];
+        let (leader, observers) = (NodeId(1), vec![member(4, 1_200_000, NOW - 150_000)]);
+        let quorum = Quorum { leader, epoch: 5, high_watermark: 1_234_560, voters, observers };
+        expect![[r#"
+            cluster     c
+            controller  1, epoch 5, metadata committed to 1234560
+            topics      1 with 1 partition; 0 internal with 0 partitions
+            partitions  0 without a leader, 1 under-replicated
+
+            NODE  BROKER  ADDRESS                    RACK    QUORUM    LAG    CAUGHT UP
+            1     active  kafka-1.prod.example:9092  zone-1  leader    0      now
+            2     active  kafka-2.prod.example:9092  zone-2  follower  7      now
+            3     fenced  kafka-3.prod.example:9092  zone-3  follower  -      -
+            4     -       -                          -       observer  34567  2 min ago
+
+            PARTITION           LEADER  REPLICAS  ISR  OFFLINE  STATE
+            customer-orders-11  1       1,2,3     1,2  3        under-replicated
+        "#]]
+        .assert_eq(&shown(&facts(QuorumStatus::Quorum(quorum), true)));
+    }
+
+    #[test]
+    fn of_many_problems_the_worst_are_listed() {
+        let mut facts = facts(QuorumStatus::Hidden, true);
+        let partitions = &mut facts.topics[0].partitions;
+        *partitions = (0..1000).map(|index| Partition { index, ..partitions[0].clone() }).collect();
+        partitions[999].leader = None;
+        let text = shown(&facts);
+        let rows: Vec<&str> = text.lines().filter(|line| line.starts_with("customer-orders")).collect();
+        assert!(rows.len() == LISTED_MAX && rows[0].ends_with(LEADERLESS), "{text}");
+        assert!(text.ends_with("and 900 more; --partitions lists all\n"), "{text}");
+    }
+
+    #[test]
+    fn missing_rights_are_reported() {
+        let facts = facts(QuorumStatus::Hidden, false);
+        expect![[r#"
+            cluster     c
+            topics      1 with 1 partition; 0 internal with 0 partitions
+            partitions  0 without a leader, 1 under-replicated
+            rights      Only topics that you may describe are shown; there may be more.
+            rights      Only users who may describe the cluster see the quorum and disks.
+
+            NODE  BROKER  ADDRESS                    RACK
+            1     active  kafka-1.prod.example:9092  zone-1
+            2     active  kafka-2.prod.example:9092  zone-2
+            3     fenced  kafka-3.prod.example:9092  zone-3
+
+            PARTITION           LEADER  REPLICAS  ISR  OFFLINE  STATE
+            customer-orders-11  1       1,2,3     1,2  3        under-replicated
+        "#]]
+        .assert_eq(&shown(&facts));
+        assert_eq!(
+            problems(&facts),
+            ["broker 3 (kafka-3.prod.example:9092) is down", "1 partition under-replicated"]
+        );
+    }
+}

@@ -1,0 +1,77 @@
+//! `chronik config explain`: shows everything that the config table has on a key.
+
+use anyhow::{Result, bail};
+use chronik_config::{Key, Scope, Support, keys, nearest, valid_values};
+use serde_json::Value;
+
+use super::row;
+use crate::Printer;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The key, or a part of its name to list all keys that contain it
+    key: String,
+}
+
+const SCOPES: [Scope; 4] = [Scope::Broker, Scope::Topic, Scope::Group, Scope::ClientMetrics];
+
+/// Runs `chronik config explain`.
+///
+/// # Errors
+/// No key matches.
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let wanted = arguments.key.trim().to_lowercase();
+    let documented = || SCOPES.into_iter().flat_map(keys).filter(|key| !key.internal);
+    let mut found: Vec<&Key> = documented().filter(|key| key.name == wanted).collect();
+    let is_part = found.is_empty();
+    if is_part {
+        found = documented().filter(|key| key.name.contains(&wanted)).collect();
+    }
+    if found.is_empty() {
+        let like = SCOPES.into_iter().find_map(|scope| nearest(scope, &wanted));
+        bail!(
+            "there is no key {wanted}{}",
+            like.map_or_else(String::new, |like| format!("; did you mean {like}?"))
+        );
+    }
+    if printer.is_json() {
+        return printer.document(&found.into_iter().map(row).collect::<Vec<Value>>());
+    }
+    if is_part {
+        let rows = found.into_iter().map(|key| {
+            vec![key.name.to_owned(), key.scope.word().to_owned(), key.default.unwrap_or("-").to_owned()]
+        });
+        return printer.table(&["KEY", "SCOPE", "DEFAULT"], rows.collect());
+    }
+    for (at, key) in found.into_iter().enumerate() {
+        if at > 0 {
+            printer.line("")?;
+        }
+        print(key, printer)?;
+    }
+    Ok(())
+}
+
+fn print(key: &Key, printer: &mut Printer) -> Result<()> {
+    printer.line(format!("{} ({} key)", key.name, key.scope.word()))?;
+    printer.line(format!("  {}", key.doc))?;
+    printer.line(format!("  type     {}", key.kind.name().to_lowercase()))?;
+    printer.line(format!("  default  {}", key.default.filter(|text| !text.is_empty()).unwrap_or("none")))?;
+    let valid = valid_values(key.valid);
+    if !valid.is_empty() {
+        printer.line(format!("  values   {valid}"))?;
+    }
+    let how = match (key.scope, key.is_dynamic()) {
+        (Scope::Broker, true) => "while the node runs: `chronik config set`",
+        (Scope::Broker, false) => "with a restart",
+        (Scope::Topic, _) => "at any time: `chronik topic alter`",
+        _ => "at any time: `kafka-configs.sh`",
+    };
+    printer.line(format!("  changes  {how}"))?;
+    match key.support {
+        Support::Acts => Ok(()),
+        Support::NoMeaning(why) => printer.line(format!("  here     ignored: {why}")),
+        Support::NotYet(what) => printer.line(format!("  here     no effect: {what}: not built yet")),
+        Support::Refused(what) => printer.line(format!("  here     refused: it needs {what}")),
+    }
+}

@@ -1,0 +1,91 @@
+//! Shows keys and values that have a schema as JSON.
+//!
+//! The registry is not contacted before a record seems to name a schema, and a cluster without one is no error.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use chronik_admin::schemas::{Decoded, Decoder, Registry, framed};
+use chronik_admin::text::format_error;
+use chronik_records::batch::Record;
+use chronik_registry::framing::Part;
+
+use super::Arguments;
+use crate::Printer;
+use crate::output::print::printable;
+use crate::output::record::{self, Place};
+
+pub struct Decoding<'a> {
+    arguments: &'a Arguments,
+    registry: Option<Registry>,
+    has_looked: bool,
+    decoder: Decoder,
+    /// What has been warned of.
+    doubts: BTreeSet<String>,
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "it is passed to `unwrap_or_else`")]
+fn warn<T>(error: anyhow::Error) -> Option<T> {
+    eprintln!("warning: records are printed undecoded: {}", printable(&format_error(&error)));
+    None
+}
+
+impl<'a> Decoding<'a> {
+    pub fn new(arguments: &'a Arguments) -> Decoding<'a> {
+        Decoding {
+            arguments,
+            registry: None,
+            has_looked: arguments.raw,
+            decoder: Decoder::default(),
+            doubts: BTreeSet::new(),
+        }
+    }
+
+    fn decode(&mut self, topic: &str, part: Part, record: &Record<'_>) -> Option<Decoded> {
+        if !self.has_looked && framed(record, part).is_some() {
+            self.has_looked = true;
+            self.registry = self.arguments.location.find(&self.arguments.connect).unwrap_or_else(warn);
+        }
+        let decoded =
+            self.decoder.decode(self.registry.as_mut()?, (topic, part), record).unwrap_or_else(warn)?;
+        if let Some(doubt) = decoded.doubt.as_ref().filter(|doubt| self.doubts.insert((*doubt).clone())) {
+            eprintln!(
+                "warning: the {} at offset {}, and others like it: {}",
+                part.name(),
+                record.offset,
+                printable(doubt)
+            );
+        }
+        Some(decoded)
+    }
+
+    /// Prints a record, unless `--key` or `--grep` leave it out. Returns whether it was printed.
+    ///
+    /// JSON output keeps the bytes, so that `produce --json` can write them again, and adds what was decoded.
+    pub fn print(&mut self, printer: &mut Printer, place: Place<'_>, record: &Record<'_>) -> Result<bool> {
+        let decoded = [Part::Key, Part::Value].map(|part| self.decode(place.topic, part, record));
+        let [key, value] =
+            decoded.each_ref().map(|decoded| decoded.as_ref().map(|decoded| decoded.data.to_string()));
+        let [shown_key, shown_value] = [(&key, record.key), (&value, record.value)]
+            .map(|(text, raw)| text.as_deref().map(str::as_bytes).or(raw));
+        let shown = Record { key: shown_key, value: shown_value, ..*record };
+        if !self.arguments.wants(&shown) {
+            return Ok(false);
+        }
+        if !printer.is_json() {
+            return record::print(printer, &self.arguments.layout, place, &shown).map(|()| true);
+        }
+        let mut line = serde_json::to_string(&record::json(place, record))?;
+        for (decoded, (schema, data)) in
+            decoded.iter().zip([("keySchema", "decodedKey"), ("valueSchema", "decodedValue")])
+        {
+            if let Some(decoded) = decoded {
+                line.insert_str(
+                    line.len() - 1,
+                    &format!(r#","{schema}":"{}","{data}":{}"#, decoded.identifier, decoded.data),
+                );
+            }
+        }
+        printer.line(line).map(|()| true)
+    }
+}

@@ -1,0 +1,285 @@
+//! `chronik consume`: reads records from topics and prints them.
+//!
+//! With `--group`, the command starts at the group's committed offsets and commits the offsets of the records it has
+//! printed, without joining. With `--share`, it is a member of a share group.
+
+mod decode;
+mod share;
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use chronik_admin::admin::group::{self, Kind, Offsets};
+use chronik_admin::records::{Fetched, From, Position, Span, fetch, positions};
+use chronik_admin::text::time;
+use chronik_admin::{Client, Error, Isolation, Topic};
+use chronik_records::batch::Record;
+use regex::bytes::Regex;
+
+use crate::Printer;
+use crate::options::candidates::{groups, topics};
+use crate::options::connect::Connect;
+use crate::options::registry::Location;
+use crate::options::topic_pattern::matching;
+use crate::output::record::{Layout, Place};
+use crate::terminal::progress::Progress;
+use decode::Decoding;
+
+/// How long one round of fetches waits for records. It is split among the round's fetches.
+const WAIT_MS: i32 = 500;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Topics to read, or patterns such as 'orders-*'
+    #[arg(required = true, add = topics())]
+    topics: Vec<String>,
+    /// Partitions to read, separated by commas [default: all]
+    #[arg(long, short, value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
+    partition: Vec<i32>,
+    /// Where to start: beginning, end, an offset, -N (N before the end), or a time: 2026-03-01T12:00 (UTC), -1h, @MILLIS
+    #[arg(long, default_value = "beginning", allow_hyphen_values = true, value_name = "PLACE")]
+    from: From,
+    /// Where to stop, if that is before the current end; takes the same values as --from
+    #[arg(long, allow_hyphen_values = true, value_name = "PLACE", conflicts_with_all = ["follow", "idle_timeout"])]
+    until: Option<From>,
+    /// Start at this group's committed offsets (--from applies to partitions without one), and commit what was printed;
+    /// the group must have no members
+    #[arg(long, short, value_name = "GROUP", conflicts_with_all = ["key", "grep"], add = groups())]
+    group: Option<String>,
+    /// Join this share group, and accept each record after printing it; waits for new records, like --follow
+    #[arg(long, value_name = "GROUP", add = groups(),
+        conflicts_with_all = ["partition", "from", "until", "group", "key", "grep", "read_committed"])]
+    share: Option<String>,
+    /// With --share: hold the printed records and release them at the end, which uses up one delivery attempt of each
+    #[arg(long, requires = "share", conflicts_with = "reject")]
+    release: bool,
+    /// With --share: reject the printed records, so that they become dead letters or are discarded
+    #[arg(long, requires = "share")]
+    reject: bool,
+    /// Only records with this key
+    #[arg(long, short, value_name = "TEXT")]
+    key: Option<String>,
+    /// Only records whose key, value or headers match this regular expression
+    #[arg(long, value_name = "REGEX")]
+    grep: Option<Regex>,
+    /// Stop after this many records
+    #[arg(long, short = 'n', value_name = "N")]
+    max_messages: Option<u64>,
+    /// Keep waiting for new records [default: stop at the end offset from when reading started]
+    #[arg(long, short)]
+    follow: bool,
+    /// Wait for new records until none has arrived for this long, such as 10s
+    #[arg(long, value_name = "DURATION", value_parser = time::duration)]
+    idle_timeout: Option<Duration>,
+    /// Skip records of open and aborted transactions
+    #[arg(long)]
+    read_committed: bool,
+    /// Print keys and values as they are stored [default: as JSON, if they name a schema of the registry]
+    #[arg(long)]
+    raw: bool,
+    #[command(flatten)]
+    layout: Layout,
+    #[command(flatten)]
+    location: Location,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let mut client = arguments.connect.client();
+    let mut names = arguments.topics.clone();
+    if names.iter().any(|name| name.contains(['*', '?'])) {
+        names = matching(&names, &client.retry(Client::all_topics)?)?;
+    }
+    if let Some(group) = &arguments.share {
+        return share::run(arguments, client, (group, &names), printer);
+    }
+    let isolation =
+        if arguments.read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
+    let mut committed = Offsets::new();
+    if let Some(group) = &arguments.group {
+        if group::describe_if_exists(&mut client, group)?.is_some_and(|found| found.kind == Kind::Share) {
+            bail!("{group} is a share group; read from it with --share");
+        }
+        group::check_empty(&mut client, group)?;
+        committed = client.retry(|client| group::committed(client, group))?;
+    }
+    let span = Span { from: arguments.from, until: arguments.until, committed: &committed };
+    let mut sources = Vec::new();
+    for name in &names {
+        let topic = client.topic(name, false)?;
+        let mut partitions = arguments.partition.clone();
+        if partitions.is_empty() {
+            partitions = topic.partitions.iter().map(|partition| partition.index).collect();
+        }
+        let positions = positions(&mut client, &topic, &partitions, &span, isolation)?;
+        let reads_all_there_is =
+            !arguments.follows() && arguments.group.is_none() && arguments.until.is_none();
+        if let Some(note) = empty_note(name, &positions).filter(|_| reads_all_there_is) {
+            eprintln!("{note}");
+        }
+        sources.push(Source { topic, positions });
+    }
+    let progress = if printer.is_terminal() { Progress::hidden() } else { Progress::new(None) };
+    let left = arguments.max_messages.unwrap_or(u64::MAX);
+    let mut reader =
+        Reader { arguments, client, isolation, decoding: Decoding::new(arguments), left, progress };
+    let result = reader.run(&mut sources, printer);
+    reader.progress.finish();
+    result
+}
+
+/// Returns a note for the user if there is nothing to read, as when `--from` is past the end of every partition.
+fn empty_note(name: &str, positions: &[Position]) -> Option<String> {
+    if positions.iter().any(|position| position.next < position.end) {
+        return None;
+    }
+    let last = positions.iter().max_by_key(|position| position.end)?;
+    Some(match (last.end, positions.len()) {
+        (0, _) => format!("{name} has no records yet; --follow waits for them"),
+        (end, 1) => format!(
+            "no records from there on: {name}-{} ends at {end}; --follow waits at the end",
+            last.partition
+        ),
+        (end, count) => format!(
+            "no records from there on: the longest of {count} partitions of {name} ends at {end}; --follow waits at the end"
+        ),
+    })
+}
+
+/// A topic being read, with the position in each partition.
+struct Source {
+    topic: Topic,
+    /// Sorted by partition.
+    positions: Vec<Position>,
+}
+
+fn find(positions: &[Position], partition: i32) -> Option<usize> {
+    positions.binary_search_by_key(&partition, |position| position.partition).ok()
+}
+
+struct Reader<'a> {
+    arguments: &'a Arguments,
+    client: Client,
+    isolation: Isolation,
+    decoding: Decoding<'a>,
+    /// How many records may still be printed.
+    left: u64,
+    progress: Progress,
+}
+
+impl Reader<'_> {
+    fn run(&mut self, sources: &mut [Source], printer: &mut Printer) -> Result<()> {
+        let mut last_progress = Instant::now();
+        while self.left > 0 {
+            let open = sources.iter().filter(|source| !self.wanted(source).is_empty()).count();
+            if open == 0 {
+                break;
+            }
+            let mut offsets = BTreeMap::new();
+            for source in &mut *sources {
+                self.read(source, open, &mut offsets, printer)?;
+            }
+            // Flush after each round, so that the reader of a pipe sees records without waiting for a full buffer.
+            printer.flush()?;
+            if offsets.is_empty() {
+                if self.arguments.idle_timeout.is_some_and(|limit| last_progress.elapsed() >= limit) {
+                    break;
+                }
+                continue;
+            }
+            last_progress = Instant::now();
+            if let Some(group) = &self.arguments.group {
+                group::commit(&mut self.client, group, &offsets)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fetches once from a topic and prints the records. Adds the new position of each partition that advanced to
+    /// `offsets`.
+    fn read(
+        &mut self,
+        source: &mut Source,
+        open: usize,
+        offsets: &mut BTreeMap<(String, i32), i64>,
+        printer: &mut Printer,
+    ) -> Result<()> {
+        let wanted = self.wanted(source);
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        for fetched in self.fetch(source, &wanted, open)? {
+            let Some(at) = find(&source.positions, fetched.partition) else { continue };
+            let position = &mut source.positions[at];
+            let (left, decoding, progress) = (&mut self.left, &mut self.decoding, &mut self.progress);
+            let (arguments, before, end) = (self.arguments, position.next, position.end);
+            fetched.read(position, |timestamp_type, record| {
+                if *left == 0 || (!arguments.follows() && record.offset.0 >= end) {
+                    return Ok(false);
+                }
+                let place = Place {
+                    topic: &source.topic.name,
+                    partition: fetched.partition,
+                    timestamp_type,
+                    delivery_count: None,
+                };
+                if decoding.print(printer, place, record)? {
+                    *left -= 1;
+                    progress.add(1, record.value.map_or(0, <[u8]>::len) as u64);
+                }
+                Ok(true)
+            })?;
+            if position.next > before {
+                offsets.insert((source.topic.name.clone(), position.partition), position.next);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the partitions that have not been read to their end.
+    fn wanted(&self, source: &Source) -> Vec<i32> {
+        let is_open = |position: &&Position| self.arguments.follows() || position.next < position.end;
+        source.positions.iter().filter(is_open).map(|position| position.partition).collect()
+    }
+
+    /// Fetches from all leaders of a topic, refreshing the metadata on each retry. `open` is the number of topics still
+    /// being read.
+    fn fetch(&mut self, source: &mut Source, wanted: &[i32], open: usize) -> Result<Vec<Fetched>, Error> {
+        let (topic, positions, isolation) = (&mut source.topic, &source.positions, self.isolation);
+        let mut is_stale = false;
+        self.client.retry(|client| {
+            if is_stale {
+                *topic = client.topic(&topic.name, false)?;
+            }
+            is_stale = true;
+            let leaders = topic.by_leader(wanted)?;
+            // Split the wait among the fetches: they run in sequence, so a long poll at one leader delays the others'
+            // records.
+            let wait_ms = WAIT_MS / i32::try_from(leaders.len() * open).unwrap_or(WAIT_MS).max(1);
+            let mut all = Vec::new();
+            for (leader, partitions) in leaders {
+                let places = partitions.iter().filter_map(|partition| find(positions, *partition));
+                let positions: Vec<Position> = places.map(|at| positions[at]).collect();
+                all.extend(fetch(client, leader, topic, &positions, isolation, wait_ms)?);
+            }
+            Ok(all)
+        })
+    }
+}
+
+impl Arguments {
+    /// Returns whether reading continues past the end offset.
+    fn follows(&self) -> bool {
+        self.follow || self.idle_timeout.is_some()
+    }
+
+    /// Returns whether a record passes the `--key` and `--grep` filters.
+    fn wants(&self, record: &Record<'_>) -> bool {
+        let has_key = self.key.as_ref().is_none_or(|key| record.key == Some(key.as_bytes()));
+        let headers = record.headers.iter().flat_map(|header| [Some(header.key), header.value]);
+        let mut parts = [record.key, record.value].into_iter().chain(headers).flatten();
+        has_key && self.grep.as_ref().is_none_or(|regex| parts.any(|part| regex.is_match(part)))
+    }
+}

@@ -1,0 +1,105 @@
+//! `chronik consume --share`: takes records from a share group's queue.
+//!
+//! Records are acknowledged only after they have been written to stdout. However the command ends, it releases the
+//! records that it still holds and leaves the group.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use anyhow::{Result, bail};
+use chronik_admin::admin::group::{self, Kind};
+use chronik_admin::queue::{Acknowledge, ShareConsumer};
+use chronik_admin::text::counted;
+use chronik_admin::{Client, Owner};
+
+use super::Arguments;
+use super::decode::Decoding;
+use crate::Printer;
+use crate::output::print::printable;
+use crate::output::record::Place;
+use crate::terminal::interrupt;
+
+const OFFSET_RESET_KEY: &str = "share.auto.offset.reset";
+
+pub fn run(
+    arguments: &Arguments,
+    mut client: Client,
+    (group, topics): (&str, &[String]),
+    printer: &mut Printer,
+) -> Result<()> {
+    check_group(&mut client, group)?;
+    let mut consumer = ShareConsumer::new(client, group, topics)?;
+    let interrupted = interrupt::watch()?;
+    let consumed = consume(arguments, &mut consumer, &interrupted, printer);
+    let closed = consumer.close();
+    consumed?;
+    Ok(closed?)
+}
+
+/// Fails if the group has another type, and tells the user if a new group skips the existing records.
+fn check_group(client: &mut Client, group: &str) -> Result<()> {
+    match group::describe_if_exists(client, group)?.map(|found| found.kind) {
+        Some(Kind::Share) => {}
+        Some(kind) => bail!("{group} is a {} group, not a share group", kind.name()),
+        None => {
+            let start = client.setting(Owner::Group(group.to_owned()), OFFSET_RESET_KEY);
+            if start.ok().flatten().is_none_or(|start| start == "latest") {
+                let group = printable(group);
+                eprintln!(
+                    "note: share group {group} is new, and by default starts at the end; \
+                     for the existing records, run `chronik group reset {group} --to-earliest --execute`"
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
+fn consume(
+    arguments: &Arguments,
+    consumer: &mut ShareConsumer,
+    interrupted: &AtomicBool,
+    printer: &mut Printer,
+) -> Result<()> {
+    let how = if arguments.reject { Acknowledge::Reject } else { Acknowledge::Accept };
+    let mut decoding = Decoding::new(arguments);
+    let mut left = arguments.max_messages.unwrap_or(u64::MAX);
+    let assignment_deadline = Instant::now() + arguments.connect.options().timeout;
+    let (mut idle_since, mut release_at, mut unacknowledged) = (Instant::now(), None, 0);
+    while left > 0 && !interrupted.load(Ordering::Relaxed) && release_at.is_none_or(|at| Instant::now() < at)
+    {
+        let polled = consumer.poll(left)?;
+        // The wait for the first assignment is not idle time.
+        if !polled.is_empty() || (!consumer.is_assigned() && Instant::now() < assignment_deadline) {
+            idle_since = Instant::now();
+        } else if arguments.idle_timeout.is_some_and(|limit| idle_since.elapsed() >= limit) {
+            break;
+        }
+        for mut acquired in polled {
+            let (topic, partition, before) = (acquired.topic.clone(), acquired.partition(), left);
+            acquired.read(|timestamp_type, record, count| {
+                if left == 0 {
+                    return Ok(false);
+                }
+                left -= 1;
+                let place = Place { topic: &topic, partition, timestamp_type, delivery_count: Some(count) };
+                decoding.print(printer, place, record)
+            })?;
+            printer.flush()?;
+            if arguments.release {
+                // End before a lock expires. The record would come back, and lose one attempt after the other.
+                release_at.get_or_insert(Instant::now() + acquired.lock / 2);
+            } else if let Err(error) = consumer.acknowledge(&acquired, how) {
+                eprintln!("warning: {}", printable(&error.to_string()));
+                unacknowledged += (before - left) as usize;
+            }
+        }
+    }
+    if unacknowledged > 0 {
+        bail!(
+            "{} may be delivered again: the acknowledgement failed",
+            counted(unacknowledged, "printed record")
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,155 @@
+//! Checks that the machine and the configuration are fit to run a node.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use chronik_admin::text::size;
+use chronik_config::{Layers, Severity};
+use chronik_loader::Loaded;
+use chronik_loader::validate::validate;
+use rustix::fs::{FsWord, StatVfs, statfs, statvfs};
+use rustix::process::{Resource, getrlimit};
+
+use super::Finding;
+
+/// The recommended open file limit: enough for 13,000 clients and any number of partitions.
+const OPEN_FILES: u64 = 20_000;
+/// Warn when less than this percentage of the disk is free.
+const FREE_PERCENT: u64 = 10;
+/// File system magic numbers, from `statfs(2)`.
+const TMPFS: FsWord = 0x0102_1994;
+const NFS: FsWord = 0x6969;
+
+/// Checks the open file limit and the configuration and, if the user named a configuration, its log directories.
+pub fn check(loaded: &anyhow::Result<Loaded>, is_named: bool) -> Vec<Finding> {
+    let mut findings = vec![open_files(getrlimit(Resource::Nofile).maximum)];
+    match loaded {
+        Err(error) => {
+            findings.push(Finding::wrong(
+                "configuration",
+                format!("{error:#}"),
+                "`chronik config explain KEY` explains a key",
+            ));
+        }
+        Ok(loaded) => {
+            let warnings = loaded.warnings().into_iter();
+            findings.extend(warnings.map(|warning| {
+                Finding::warning("configuration", warning, "see docs/reference/configuration.md")
+            }));
+            let validated = validate(&Layers { file: &loaded.file, ..Layers::none() }, &[]);
+            let can_start = !validated.iter().any(chronik_config::Finding::is_fault);
+            findings.extend(validated.into_iter().map(|found| {
+                let finding =
+                    if found.severity == Severity::Warning { Finding::warning } else { Finding::wrong };
+                finding("configuration", found.message, "see docs/operate/security.md")
+            }));
+            if is_named {
+                let text = format!("node {} can start with it", loaded.node.node_id);
+                findings.extend(can_start.then(|| Finding::fine("configuration", text)));
+                findings.extend(loaded.node.log_dirs.iter().flat_map(|dir| directory(dir)));
+            }
+        }
+    }
+    findings
+}
+
+fn open_files(limit: Option<u64>) -> Finding {
+    match limit {
+        Some(limit) if limit < OPEN_FILES => Finding::warning(
+            "limits",
+            format!("a process may open {limit} files"),
+            format!(
+                "allow {OPEN_FILES} or more: LimitNOFILE in the unit, ulimits in a compose file, or /etc/security/limits.conf"
+            ),
+        ),
+        _ => Finding::fine("limits", "a process may open enough files"),
+    }
+}
+
+/// Checks that a log directory is writable, has free space, and is on a persistent local file system.
+fn directory(dir: &Path) -> Vec<Finding> {
+    // A node creates missing directories, so check the nearest one that exists.
+    let there = existing(dir);
+    let shown = dir.display();
+    let mut findings = Vec::new();
+    if let Err(error) = tempfile::tempfile_in(&there) {
+        let remedy = format!("`chown -R` it to the user that runs the node (this is {})", user());
+        findings.push(Finding::wrong(
+            "disk",
+            format!("{} cannot be written to: {error}", there.display()),
+            remedy,
+        ));
+    }
+    if let Ok(kind) = statfs(&there).map(|found| found.f_type) {
+        match kind {
+            TMPFS => findings.push(Finding::warning(
+                "disk",
+                format!("{shown} is on a file system in memory"),
+                "set log.dirs to a disk: this data is lost when the machine restarts",
+            )),
+            NFS => findings.push(Finding::warning(
+                "disk",
+                format!("{shown} is on NFS"),
+                "set log.dirs to a local disk: a lost connection is a failed disk",
+            )),
+            _ => {}
+        }
+    }
+    match statvfs(&there) {
+        Ok(found) => findings.push(free_space(dir, &found)),
+        Err(error) => findings.push(Finding::wrong(
+            "disk",
+            format!("{shown}: {error}"),
+            "see whether the disk is mounted",
+        )),
+    }
+    findings
+}
+
+fn free_space(dir: &Path, found: &StatVfs) -> Finding {
+    let (total, free) = (found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize);
+    let text = format!("{} has {} of {} free", dir.display(), size(free), size(total));
+    let remedy = "free disk space, or reduce retention (log.retention.bytes, log.retention.hours)";
+    if free < 1 << 20 {
+        Finding::wrong("disk", text, remedy)
+    } else if free < total / 100 * FREE_PERCENT {
+        Finding::warning("disk", text, remedy)
+    } else {
+        Finding::fine("disk", text)
+    }
+}
+
+/// Returns `dir`, or its nearest ancestor that exists.
+fn existing(dir: &Path) -> PathBuf {
+    let absolute = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    absolute.ancestors().find(|above| above.is_dir()).unwrap_or(Path::new("/")).to_owned()
+}
+
+fn user() -> String {
+    let id = rustix::process::getuid().as_raw().to_string();
+    let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let mut lines = users.lines().map(|line| line.split(':').collect::<Vec<_>>());
+    let name = lines.find(|fields| fields.get(2) == Some(&id.as_str())).map(|fields| fields[0].to_owned());
+    name.unwrap_or(id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Severity;
+    use super::*;
+
+    #[test]
+    fn a_low_limit_is_reported() {
+        assert_eq!(open_files(Some(1024)).severity, Severity::Warning);
+        assert_eq!(open_files(Some(1 << 20)).severity, Severity::Fine);
+        assert_eq!(open_files(None).severity, Severity::Fine);
+    }
+
+    #[test]
+    fn a_directory_that_a_node_would_make_is_fine_and_a_file_is_not() {
+        let dir = tempfile::tempdir().unwrap();
+        let findings = directory(&dir.path().join("not/yet"));
+        assert!(findings.iter().all(|finding| finding.severity != Severity::Wrong), "{findings:?}");
+        assert_eq!(existing(&dir.path().join("not/yet")), dir.path());
+    }
+}

@@ -1,0 +1,41 @@
+//! `chronik group delete`: DeleteGroups (42) for one or more groups.
+
+use anyhow::Result;
+use chronik_admin::admin::group::streams::Topology;
+use chronik_admin::admin::group::{delete, describe_if_exists};
+use serde_json::json;
+
+use crate::Printer;
+use crate::options::candidates::groups;
+use crate::options::connect::Connect;
+use crate::output::print::printable;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The groups; none of them may have members
+    #[arg(required = true, add = groups())]
+    groups: Vec<String>,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let mut client = arguments.connect.client();
+    for group in &arguments.groups {
+        // Deleting needs no right to describe.
+        let topology = describe_if_exists(&mut client, group).ok().flatten().and_then(|found| found.topology);
+        delete(&mut client, group)?;
+        let internal: Vec<String> = topology.iter().flat_map(Topology::internal_topics).collect();
+        if !internal.is_empty() {
+            let note = format!(
+                "note: its internal topics remain; see `chronik topic delete {}`",
+                internal.join(" ")
+            );
+            eprintln!("{}", printable(&note));
+        }
+        if !printer.is_json() {
+            printer.line(format!("deleted group {group}"))?;
+        }
+    }
+    if printer.is_json() { printer.document(&json!({ "deleted": arguments.groups })) } else { Ok(()) }
+}

@@ -1,0 +1,90 @@
+//! `chronik group copy-offsets` and `delete-offsets`.
+
+use anyhow::{Result, bail};
+use chronik_admin::Client;
+use chronik_admin::admin::group::{self, Kind, Offsets};
+use chronik_admin::text::counted;
+use serde_json::json;
+
+use crate::Printer;
+use crate::options::candidates::{groups, topics};
+use crate::options::connect::Connect;
+
+#[derive(clap::Args)]
+pub struct Copy {
+    /// The group whose offsets are read
+    #[arg(add = groups())]
+    from: String,
+    /// The group that gets them; it is created if it does not exist
+    #[arg(add = groups())]
+    to: String,
+    /// The topics [default: every topic for which the first group has offsets]
+    #[arg(long = "topic", value_name = "TOPIC", add = topics())]
+    topics: Vec<String>,
+    /// Replace offsets that the second group already has
+    #[arg(long)]
+    overwrite: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+#[derive(clap::Args)]
+pub struct Delete {
+    /// The group
+    #[arg(add = groups())]
+    group: String,
+    /// The topics
+    #[arg(long = "topic", required = true, value_name = "TOPIC", add = topics())]
+    topics: Vec<String>,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub fn copy(arguments: &Copy, printer: &mut Printer) -> Result<()> {
+    let Copy { from, to, topics, overwrite, connect } = arguments;
+    let mut client = connect.client();
+    let offsets = offsets_for(&mut client, from, topics)?;
+    group::check_empty(&mut client, to)?;
+    let present = client.retry(|client| group::committed(client, to))?;
+    if let Some((topic, index)) = offsets.keys().find(|key| present.contains_key(key))
+        && !overwrite
+    {
+        bail!("group {to} already has an offset for {topic}-{index}; use --overwrite to replace its offsets");
+    }
+    group::commit_all(&mut client, to, &offsets)?;
+    if printer.is_json() {
+        return printer.document(&json!({ "from": from, "to": to, "copied": offsets.len() }));
+    }
+    printer.line(format!("copied {} from group {from} to {to}", counted(offsets.len(), "offset")))
+}
+
+pub fn delete(arguments: &Delete, printer: &mut Printer) -> Result<()> {
+    let Delete { group, topics, connect } = arguments;
+    let mut client = connect.client();
+    let offsets = offsets_for(&mut client, group, topics)?;
+    group::delete_offsets(&mut client, group, &offsets)?;
+    if printer.is_json() {
+        return printer.document(&json!({ "group": group, "deleted": offsets.len() }));
+    }
+    printer.line(format!("deleted {} of group {group}", counted(offsets.len(), "offset")))
+}
+
+/// Returns the offsets of `group` for `topics`, or for all topics if none is named. Fails if there are none.
+fn offsets_for(client: &mut Client, group: &str, topics: &[String]) -> Result<Offsets> {
+    match group::describe_if_exists(client, group)?.map(|found| found.kind) {
+        None => bail!("there is no group {group}; see `chronik group list`"),
+        Some(Kind::Share) => {
+            bail!("{group} is a share group, which commits no offsets; see `chronik group reset`")
+        }
+        Some(_) => {}
+    }
+    let mut offsets = client.retry(|client| group::committed(client, group))?;
+    offsets.retain(|(topic, _), _| topics.is_empty() || topics.contains(topic));
+    if let Some(topic) = topics.iter().find(|topic| !offsets.keys().any(|(name, _)| name == *topic)) {
+        bail!("group {group} has no offsets for topic {topic}; see `chronik group lag {group}`");
+    }
+    if offsets.is_empty() {
+        bail!("group {group} has no committed offsets");
+    }
+    Ok(offsets)
+}

@@ -1,0 +1,90 @@
+//! `chronik group reset`: resets the offsets of a group without members, like `--reset-offsets` of Kafka's tools.
+//!
+//! Without --execute it only shows what it would commit. An offset outside the log is clamped to the log's start or
+//! end, with a warning on stderr.
+
+use anyhow::{Result, bail};
+use chronik_admin::admin::group::{Kind, Move, OutOfRange, To, describe_if_exists, execute, plan};
+use serde_json::json;
+
+use crate::Printer;
+use crate::options::candidates::{groups, topics};
+use crate::options::connect::Connect;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The group
+    #[arg(add = groups())]
+    group: String,
+    /// The topics, or some partitions as orders:0,2 [default: every topic for which the group has offsets, except
+    /// repartition topics]
+    #[arg(long = "topic", value_name = "TOPIC", add = topics())]
+    topics: Vec<String>,
+    #[command(flatten)]
+    to: To,
+    /// If the group does not exist, create a share group instead of a consumer group
+    #[arg(long)]
+    share: bool,
+    /// Apply the change; without this, it is only shown
+    #[arg(long)]
+    execute: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let mut client = arguments.connect.client();
+    let group = &arguments.group;
+    let kind = match describe_if_exists(&mut client, group)?.map(|found| found.kind) {
+        Some(kind) if arguments.share && kind != Kind::Share => {
+            bail!("{group} is a {} group, not a share group", kind.name())
+        }
+        Some(kind) => kind,
+        None if arguments.share => Kind::Share,
+        None => Kind::Classic,
+    };
+    let moves = plan(&mut client, group, kind, &arguments.topics, &arguments.to)?;
+    for Move { topic, partition, to, beyond, .. } in &moves {
+        if let Some(OutOfRange { wanted, is_lower }) = beyond {
+            // Use the same wording as Kafka's tool.
+            let than = if *is_lower { "lower than earliest" } else { "higher than latest" };
+            eprintln!(
+                "WARN New offset ({wanted}) is {than} offset for topic partition {topic}-{partition}. Value will be set to {to}"
+            );
+        }
+    }
+    if moves.iter().all(|each| each.from.is_none()) {
+        eprintln!(
+            "note: group {group} has no offsets for these topics yet; `chronik group list` shows the groups that exist"
+        );
+    }
+    if let Some(warning) = kind.reset_warning() {
+        eprintln!("{warning}");
+    }
+    if arguments.execute {
+        execute(&mut client, group, kind, &moves)?;
+    }
+    show(arguments, &moves, printer)
+}
+
+fn show(arguments: &Arguments, moves: &[Move], printer: &mut Printer) -> Result<()> {
+    if printer.is_json() {
+        let moves = moves.iter().map(|each| {
+            json!({ "topic": each.topic, "partition": each.partition, "from": each.from, "to": each.to })
+        });
+        return printer.document(&json!({
+            "group": arguments.group,
+            "executed": arguments.execute,
+            "offsets": moves.collect::<Vec<_>>(),
+        }));
+    }
+    let row = |each: &Move| {
+        let from = each.from.map_or_else(|| "-".to_owned(), |from| from.to_string());
+        vec![each.topic.clone(), each.partition.to_string(), from, each.to.to_string()]
+    };
+    printer.table(&["TOPIC", "PARTITION", "FROM", "TO"], moves.iter().map(row).collect())?;
+    if arguments.execute {
+        return Ok(());
+    }
+    printer.line("nothing was changed; use --execute to do it")
+}

@@ -1,0 +1,37 @@
+//! The commands that do not run a node: ordinary Kafka clients, and tools for files and object stores.
+//!
+//! One file or folder per command. A command prints through [`Printer`] and returns an error that says what to do; only
+//! the binary prints that error and turns it into an exit code. No command imports another: shared code is in
+//! `chronik_admin`, or in a module here that is not a command.
+#![allow(unreachable_pub, reason = "within a command, `pub` means: for its other files")]
+
+pub mod acl;
+pub mod apply;
+pub mod cluster;
+pub mod completions;
+pub mod config;
+pub mod consume;
+pub mod debug;
+pub mod doctor;
+pub mod group;
+pub mod health;
+pub mod log_dump;
+pub mod metadata;
+mod metadata_source;
+pub mod options;
+pub mod output;
+pub mod preflight;
+pub mod produce;
+pub mod quota;
+pub mod recover;
+pub mod schema;
+mod status;
+pub mod strimzi;
+mod terminal;
+pub mod tier;
+pub mod top;
+pub mod topic;
+pub mod transaction;
+pub mod user;
+
+pub use output::print::Printer;

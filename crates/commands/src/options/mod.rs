@@ -1,0 +1,9 @@
+//! Options and arguments that several commands share.
+
+pub(crate) mod candidates;
+pub(crate) mod connect;
+pub mod feature_level;
+pub(crate) mod partition_name;
+pub(crate) mod password;
+pub(crate) mod registry;
+pub(crate) mod topic_pattern;

@@ -1,0 +1,77 @@
+//! Encodes keys or values from JSON with a schema, as Confluent's serializers do.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use chronik_admin::schemas::Registry;
+use chronik_registry::framing::{Identifier, Part};
+use chronik_registry::model::SchemaId;
+use chronik_schema::{Json, Schema};
+
+use super::Arguments;
+use super::json::Parts;
+use crate::options::registry::{SchemaFile, register};
+
+pub struct Encoder {
+    part: Part,
+    schema: Schema,
+    /// The position of a Protobuf message in its file.
+    message: Vec<u32>,
+    /// The identifier and the message's indexes.
+    frame: Vec<u8>,
+    is_in_header: bool,
+}
+
+impl Encoder {
+    /// Returns the encoders that the options ask for.
+    pub fn all(arguments: &Arguments) -> Result<Vec<Encoder>> {
+        let wanted = [(Part::Key, &arguments.key_schema), (Part::Value, &arguments.value_schema)];
+        let open = |(part, named): (Part, &Option<String>)| {
+            let named = named.as_deref()?;
+            let new = |mut registry| Encoder::new(arguments, &mut registry, part, named);
+            let encoder = arguments.location.open(&arguments.connect).and_then(new);
+            Some(encoder.with_context(|| format!("--{}-schema {named}", part.name())))
+        };
+        wanted.into_iter().filter_map(open).collect()
+    }
+
+    fn new(arguments: &Arguments, registry: &mut Registry, part: Part, named: &str) -> Result<Encoder> {
+        let subject = part.subject(&arguments.topic);
+        let id = match named.parse() {
+            Ok(id) => SchemaId(id),
+            Err(_) if named == "latest" => registry.version(&subject, named)?.id,
+            Err(_) => register(registry, &subject, &SchemaFile::at(Path::new(named)).read()?, false)?.id,
+        };
+        let stored = registry.of_record((&arguments.topic, part), Identifier::Id(id))?;
+        let stored = stored.with_context(|| format!("the registry has no schema with id {id}"))?;
+        let schema = registry.parse(&stored.subject, &stored.content)?;
+        let message = match arguments.message.as_ref().filter(|_| part == Part::Value) {
+            Some(name) => {
+                schema.message_indexes(name).with_context(|| format!("it has no Protobuf message {name}"))?
+            }
+            None => vec![0],
+        };
+        let (is_in_header, mut frame) = (arguments.schema_in_header, Vec::new());
+        let identifier =
+            if is_in_header { Identifier::Guid(stored.content.guid()) } else { Identifier::Id(id) };
+        identifier.write(schema.format(), &message, &mut frame);
+        Ok(Encoder { part, schema, message, frame, is_in_header })
+    }
+
+    /// Replaces the JSON in its part of a record by the encoded bytes. A null stays.
+    pub fn encode(&self, record: &mut Parts) -> Result<(), String> {
+        let Some(text) = self.part.of(&mut record.key, &mut record.value) else { return Ok(()) };
+        let name = self.part.name();
+        let json = Json::parse(&String::from_utf8_lossy(text))
+            .map_err(|error| format!("the {name} is not JSON: {error}"))?;
+        text.clear();
+        if self.is_in_header {
+            record.headers.push((self.part.header().into(), Some(self.frame.clone())));
+        } else {
+            text.extend(&self.frame);
+        }
+        self.schema
+            .encode(&self.message, &json, text)
+            .map_err(|error| format!("the {name} does not match its schema: {error}"))
+    }
+}

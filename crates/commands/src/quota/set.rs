@@ -1,0 +1,48 @@
+//! `chronik quota set`.
+
+use anyhow::Result;
+use chronik_admin::text::byte_count;
+use chronik_admin::text::quota::whom;
+use serde_json::json;
+
+use super::{EntityArguments, key};
+use crate::Printer;
+use crate::options::connect::Connect;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Limits: producer_byte_rate, consumer_byte_rate, request_percentage, controller_mutation_rate,
+    /// connection_creation_rate
+    #[arg(required = true, value_name = "LIMIT=NUMBER", value_parser = limit)]
+    limits: Vec<(String, f64)>,
+    #[command(flatten)]
+    whom: EntityArguments,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+fn limit(text: &str) -> Result<(String, f64), String> {
+    let (name, value) = text.split_once('=').ok_or("write LIMIT=NUMBER, such as producer_byte_rate=1MB")?;
+    let name = key(name)?;
+    let value = match value.parse() {
+        Ok(number) => number,
+        Err(_) if name.ends_with("_byte_rate") => byte_count(value)? as f64,
+        Err(_) => return Err(format!("{text}: {value:?} is not a number")),
+    };
+    Ok((name, value))
+}
+
+/// Runs `chronik quota set`.
+///
+/// # Errors
+/// The cluster rejects the request.
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let entity = arguments.whom.entity();
+    let limits: Vec<_> = arguments.limits.iter().map(|(key, value)| (&**key, Some(*value))).collect();
+    arguments.connect.client().alter_quotas(&entity, &limits)?;
+    if printer.is_json() {
+        return printer.document(&json!({ "whom": whom(&entity), "set": arguments.limits }));
+    }
+    let said: Vec<String> = arguments.limits.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    printer.line(format!("{}: {}", whom(&entity), said.join(", ")))
+}

@@ -1,0 +1,144 @@
+//! `chronik schema check`: the registry's verdict, and whether the schema can read what a topic really holds.
+//!
+//! The registry compares with the versions that the subject's level names. A topic may hold older ones, or
+//! schemas of other subjects. Records of a JSON Schema are validated one by one; for the other formats, the
+//! schema that each record names is compared.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, bail};
+use chronik_admin::schemas::{Decoder, Registry, escape, framed, scan};
+use chronik_admin::text::counted;
+use chronik_registry::framing::Part;
+use chronik_schema::{Format, Json, Policy, Schema};
+
+use super::{Target, document};
+use crate::Printer;
+use crate::options::registry::SchemaFile;
+
+/// The most different problems of records that are reported.
+const PROBLEMS_MAX: usize = 20;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The subject
+    subject: String,
+    #[command(flatten)]
+    schema: SchemaFile,
+    /// Also test whether the schema can read this topic's recent records: its keys if the subject ends in -key
+    #[arg(long, add = crate::options::candidates::topics())]
+    topic: Option<String>,
+    /// How many records of each partition to test
+    #[arg(long, default_value_t = 1000, value_name = "N", requires = "topic")]
+    last: u32,
+    #[command(flatten)]
+    target: Target,
+}
+
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let (content, mut registry) = (arguments.schema.read()?, arguments.target.open()?);
+    let target =
+        format!("/compatibility/subjects/{}/versions?verbose=true&warnings=true", escape(&arguments.subject));
+    let verdict = registry.call("POST", &target, Some(&content.to_json()))?;
+    let texts = |name| -> Vec<String> {
+        let items = verdict.get(name).and_then(Json::as_array).unwrap_or_default();
+        items.iter().filter_map(Json::as_str).map(str::to_owned).collect()
+    };
+    let (messages, warnings) = (texts("messages"), texts("warnings"));
+    let is_compatible = verdict.get("is_compatible") == Some(&true.into());
+    let (tested, problems) = match (&arguments.topic, registry.parse(&arguments.subject, &content)) {
+        (Some(topic), Ok(schema)) => test_records(arguments, &mut registry, topic, &schema)?,
+        (Some(_), Err(error)) if is_compatible => return Err(error),
+        _ => Default::default(),
+    };
+    if printer.is_json() {
+        let records =
+            Json::object([("tested", (tested as i64).into()), ("problems", Json::array(problems.clone()))]);
+        let members = [
+            ("compatible", is_compatible.into()),
+            ("messages", Json::array(messages)),
+            ("warnings", Json::array(warnings)),
+        ];
+        document(printer, &Json::object(members.into_iter().chain([("records", records)])))?;
+    } else {
+        printer.line(format!(
+            "{} with {}",
+            if is_compatible { "compatible" } else { "not compatible" },
+            arguments.subject
+        ))?;
+        messages
+            .iter()
+            .filter_map(|message| plain(message))
+            .try_for_each(|message| printer.line(format!("  {message}")))?;
+        warnings.iter().try_for_each(|warning| printer.line(format!("  warning: {warning}")))?;
+        if let Some(topic) = &arguments.topic {
+            let outcome = if problems.is_empty() {
+                "the schema reads all of them"
+            } else {
+                "the schema cannot read all of them"
+            };
+            printer.line(format!("{} of {topic} tested: {outcome}", counted(tested, "record")))?;
+            problems.iter().try_for_each(|problem| printer.line(format!("  {problem}")))?;
+        }
+    }
+    printer.flush()?;
+    if !is_compatible || !problems.is_empty() {
+        bail!("the schema did not pass");
+    }
+    Ok(())
+}
+
+/// Unwraps one of the registry's messages; `None` for those that only repeat the request.
+fn plain(message: &str) -> Option<String> {
+    match message.split_once("description:'").filter(|_| message.starts_with("{errorType")) {
+        Some((_, text)) => Some(text.trim_end_matches("'}").replace("', remedy:'", "\n    remedy: ")),
+        None => (!message.starts_with('{')).then(|| message.to_owned()),
+    }
+}
+
+/// Returns how many records were tested, and a line for each kind of failure.
+fn test_records(
+    arguments: &Arguments,
+    registry: &mut Registry,
+    topic: &str,
+    schema: &Schema,
+) -> Result<(usize, Vec<String>)> {
+    let part = if arguments.subject.ends_with("-key") { Part::Key } else { Part::Value };
+    let (mut decoder, mut verdicts, mut tested) = (Decoder::default(), BTreeMap::new(), 0);
+    let mut problems: BTreeMap<String, (usize, String)> = BTreeMap::new();
+    scan(&mut arguments.target.connect.client(), topic, Some(arguments.last.into()), |partition, record| {
+        let Some(bytes) = part.of(record.key, record.value) else { return Ok(()) };
+        tested += 1;
+        let problem = match (framed(record, part), schema.format()) {
+            (Some(framed), Format::Json) => {
+                framed.read_with(schema, Schema::validate).err().map(|error| error.to_string())
+            }
+            (None, Format::Json) => schema.validate(&[], bytes).err().map(|error| error.to_string()),
+            (None, _) => Some("no schema is named".to_owned()),
+            (Some(framed), _) => {
+                let id = framed.identifier;
+                let writer = decoder.schema(registry, (topic, part), id)?;
+                let compare = || {
+                    let Some(writer) = writer else {
+                        return Some(format!("schema {id} is not in the registry"));
+                    };
+                    let first = schema.incompatibilities(writer, Policy::Strict).into_iter().next()?;
+                    Some(format!("written with schema {id}: {}: {}", first.path, first.problem))
+                };
+                verdicts.entry(id).or_insert_with(compare).clone()
+            }
+        };
+        if let Some(problem) = problem {
+            let is_listed = problems.len() < PROBLEMS_MAX || problems.contains_key(&problem);
+            let first = || (0, format!("partition {partition}, offset {}", record.offset));
+            problems
+                .entry(if is_listed { problem } else { "other problems".to_owned() })
+                .or_insert_with(first)
+                .0 += 1;
+        }
+        Ok(())
+    })?;
+    let line =
+        |(problem, (count, first))| format!("{} (first at {first}): {problem}", counted(count, "record"));
+    Ok((tested, problems.into_iter().map(line).collect()))
+}

@@ -1,0 +1,48 @@
+//! `chronik schema config`.
+
+use anyhow::Result;
+use chronik_admin::schemas::escape;
+use chronik_schema::Json;
+
+use super::{Target, document};
+use crate::Printer;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// A subject, or a context as :.NAME: [default: the default context]
+    subject: Option<String>,
+    /// Set the level: NONE, BACKWARD, FORWARD or FULL, the last three also with _TRANSITIVE
+    #[arg(long, value_name = "LEVEL")]
+    compatibility: Option<String>,
+    /// Whether to refuse changes that are compatible but alter values, such as another scale of a decimal
+    #[arg(long, value_name = "true|false")]
+    strict: Option<bool>,
+    #[command(flatten)]
+    target: Target,
+}
+
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let mut registry = arguments.target.open()?;
+    let path = arguments
+        .subject
+        .as_ref()
+        .map_or_else(|| "/config".to_owned(), |subject| format!("/config/{}", escape(subject)));
+    let in_force = format!("{path}?defaultToGlobal=true");
+    let mut config = registry.call("GET", &in_force, None)?;
+    if arguments.compatibility.is_some() || arguments.strict.is_some() {
+        // A config counts as a whole, so a first one must repeat what the subject has inherited so far.
+        let mut members = config.as_object().cloned().unwrap_or_default();
+        let level = members.shift_remove("compatibilityLevel").unwrap_or_default();
+        members.insert("compatibility".to_owned(), arguments.compatibility.clone().map_or(level, Json::from));
+        members.extend(arguments.strict.map(|is_strict| ("chronikStrict".to_owned(), is_strict.into())));
+        registry.call("PUT", &path, Some(&Json::from(members)))?;
+        config = registry.call("GET", &in_force, None)?;
+    }
+    if printer.is_json() {
+        return document(printer, &config);
+    }
+    let row = |(key, value): (&String, &Json)| {
+        vec![key.clone(), value.as_str().map_or_else(|| value.to_string(), str::to_owned)]
+    };
+    printer.table(&["KEY", "VALUE"], config.as_object().into_iter().flatten().map(row).collect())
+}

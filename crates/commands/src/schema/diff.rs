@@ -1,0 +1,81 @@
+//! `chronik schema diff`.
+
+use anyhow::{Context, Result};
+use chronik_admin::schemas::{differences, escape, pretty};
+use chronik_schema::{Json, Policy, Schema};
+
+use super::{Target, document};
+use crate::Printer;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The subject
+    subject: String,
+    /// The older version [default: the one before the newer]
+    #[arg(long, value_name = "VERSION")]
+    from: Option<String>,
+    /// The newer version
+    #[arg(long, value_name = "VERSION", default_value = "latest")]
+    to: String,
+    #[command(flatten)]
+    target: Target,
+}
+
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let (mut registry, subject) = (arguments.target.open()?, &arguments.subject);
+    let new = registry.version(subject, &arguments.to)?;
+    let from = match arguments.from.clone() {
+        Some(from) => from,
+        None => {
+            let all = registry.call("GET", &format!("/subjects/{}/versions", escape(&new.subject)), None)?;
+            let earlier = all
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(Json::as_i64)
+                .filter(|number| *number < new.version);
+            earlier
+                .max()
+                .with_context(|| format!("{subject} has no version before {}", new.version))?
+                .to_string()
+        }
+    };
+    let old = registry.version(subject, &from)?;
+    let [old_text, new_text] = [&old, &new].map(|stored| pretty(stored.content.format, &stored.content.text));
+    let lines = differences(&old_text, &new_text).into_iter().map(|(mark, line)| format!("{mark} {line}"));
+    let (before, after) =
+        (registry.parse(&old.subject, &old.content)?, registry.parse(&new.subject, &new.content)?);
+    let problems = |reader: &Schema, writer| -> Vec<String> {
+        let found = reader.incompatibilities(writer, Policy::Strict);
+        found.into_iter().map(|found| format!("{}: {}", found.path, found.problem)).collect()
+    };
+    let (backward, forward) = (problems(&after, &before), problems(&before, &after));
+    let mut warnings =
+        after.hazards(&before).into_iter().map(|hazard| format!("{}: {}", hazard.path, hazard.problem));
+    if printer.is_json() {
+        let versions =
+            [("from", old.version.into()), ("to", new.version.into()), ("lines", Json::array(lines))];
+        let verdicts = [
+            ("backward", Json::array(backward)),
+            ("forward", Json::array(forward)),
+            ("warnings", Json::array(warnings)),
+        ];
+        return document(printer, &Json::object(versions.into_iter().chain(verdicts)));
+    }
+    printer.line(format!(
+        "--- version {} (id {})\n+++ version {} (id {})",
+        old.version, old.id, new.version, new.id
+    ))?;
+    lines.into_iter().try_for_each(|line| printer.line(line))?;
+    for (level, reader, writer, problems) in
+        [("backward", &new, &old, backward), ("forward", &old, &new, forward)]
+    {
+        let verb = if problems.is_empty() { "reads all" } else { "cannot read all" };
+        printer.line(format!(
+            "{level}: version {} {verb} records of version {}",
+            reader.version, writer.version
+        ))?;
+        problems.iter().try_for_each(|problem| printer.line(format!("  {problem}")))?;
+    }
+    warnings.try_for_each(|warning| printer.line(format!("warning: {warning}")))
+}

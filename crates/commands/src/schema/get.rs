@@ -1,0 +1,42 @@
+//! `chronik schema get`.
+
+use anyhow::Result;
+use chronik_admin::schemas::{Stored, escape, pretty};
+
+use super::{Target, document};
+use crate::Printer;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The subject; with --id, it only selects the context
+    #[arg(required_unless_present = "id")]
+    subject: Option<String>,
+    /// The version's number
+    #[arg(long, default_value = "latest", conflicts_with = "id")]
+    version: String,
+    /// The schema's id or GUID
+    #[arg(long)]
+    id: Option<String>,
+    #[command(flatten)]
+    target: Target,
+}
+
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let (mut registry, subject) =
+        (arguments.target.open()?, arguments.subject.as_deref().unwrap_or_default());
+    let stored = match &arguments.id {
+        None => registry.version(subject, &arguments.version)?,
+        Some(id) => {
+            let kind = if id.parse::<i32>().is_ok() { "ids" } else { "guids" };
+            Stored::new(registry.call(
+                "GET",
+                &format!("/schemas/{kind}/{}?subject={}", escape(id), escape(subject)),
+                None,
+            )?)?
+        }
+    };
+    if printer.is_json() {
+        return document(printer, &stored.json);
+    }
+    printer.line(pretty(stored.content.format, &stored.content.text).trim_end())
+}

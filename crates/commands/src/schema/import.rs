@@ -1,0 +1,181 @@
+//! `chronik schema import`: registers the lines of `schema export` under their ids and version numbers.
+//!
+//! Each subject is in IMPORT mode while it is written. Nothing that the registry has is overwritten: a
+//! conflict is found before the first write. An import that failed can be run again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, bail};
+use chronik_admin::schemas::{Registry, Stored, escape};
+use chronik_admin::text::counted;
+use chronik_registry::model::name;
+use chronik_schema::Json;
+use serde_json::json;
+
+use super::Target;
+use crate::Printer;
+use crate::output::print::printable;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The output of `chronik schema export`
+    file: PathBuf,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// A line of the file: its type, its subject and its value.
+type Line = (String, String, Json);
+
+fn read(text: &str) -> Result<Line> {
+    let json = Json::parse(text)?;
+    let member = |name| json.get(name).with_context(|| format!("it has no {name}"));
+    let text = |name| member(name).map(|value| value.as_str().unwrap_or_default().to_owned());
+    Ok((text("type")?, text("subject")?, member("value")?.clone()))
+}
+
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let path = arguments.file.display();
+    let text = std::fs::read_to_string(&arguments.file).with_context(|| format!("read {path}"))?;
+    let lines = (1..)
+        .zip(text.lines())
+        .map(|(number, line)| read(line).with_context(|| format!("{path}, line {number}")));
+    let (versions, settings): (Vec<_>, Vec<_>) =
+        lines.collect::<Result<Vec<_>>>()?.into_iter().partition(|line| line.0 == "version");
+    let versions =
+        versions.into_iter().map(|(_, _, value)| Stored::new(value)).collect::<Result<Vec<_>>>()?;
+    let mut registry = arguments.target.open()?;
+    let missing = in_order(missing(&mut registry, &versions)?);
+    missing.iter().try_for_each(|stored| import(&mut registry, stored))?;
+    // Referrers first, since a version cannot be deleted while a live one refers to it.
+    for stored in missing.iter().rev().filter(|stored| stored.is_deleted) {
+        registry.call(
+            "DELETE",
+            &format!("/subjects/{}/versions/{}", escape(&stored.subject), stored.version),
+            None,
+        )?;
+    }
+    // Modes last, since READONLY refuses the others.
+    for kind in ["association", "config", "mode"] {
+        for (_, subject, value) in settings.iter().filter(|line| line.0 == kind) {
+            apply(&mut registry, kind, subject, value)
+                .with_context(|| format!("the {kind} of '{subject}'"))?;
+        }
+    }
+    let (imported, present) = (missing.len(), versions.len() - missing.len());
+    if printer.is_json() {
+        return printer.document(&json!({ "imported": imported, "present": present }));
+    }
+    printer.line(format!("imported {}; the registry had {present} already", counted(imported, "version")))
+}
+
+/// Returns the versions that the registry lacks, or the first conflict with what it has.
+fn missing<'a>(registry: &mut Registry, versions: &'a [Stored]) -> Result<Vec<&'a Stored>> {
+    let present = registry.list("deleted=true&subjectPrefix=:*:")?;
+    let id = |stored: &Stored| (name::split(&stored.subject).0.to_owned(), stored.id);
+    let by_id: BTreeMap<_, _> = present.iter().map(|stored| (id(stored), stored)).collect();
+    let by_number: BTreeMap<_, _> =
+        present.iter().map(|stored| ((&stored.subject, stored.version), stored.id)).collect();
+    let mut missing = Vec::new();
+    for stored in versions {
+        let Stored { subject, version, .. } = stored;
+        match (by_number.get(&(subject, *version)), by_id.get(&id(stored))) {
+            (Some(other), _) if *other != stored.id => {
+                bail!(
+                    "version {version} of {subject} has the id {other} here, not {}; nothing was imported",
+                    stored.id
+                );
+            }
+            (_, Some(owner)) if !is_same(registry, owner, stored) => bail!(
+                "id {} of {subject} belongs to another schema here, version {} of {}; nothing was imported",
+                stored.id,
+                owner.version,
+                owner.subject
+            ),
+            (Some(_), _) => {}
+            (None, _) => missing.push(stored),
+        }
+    }
+    Ok(missing)
+}
+
+/// The registry prints what it imports anew, so another registry's text may differ and mean the same.
+fn is_same(registry: &mut Registry, present: &Stored, exported: &Stored) -> bool {
+    let mut parse = |stored: &Stored| registry.parse(&stored.subject, &stored.content).ok();
+    present.content.text == exported.content.text
+        || parse(present)
+            .zip(parse(exported))
+            .is_some_and(|(present, exported)| present.is_equivalent(&exported))
+}
+
+/// Sorts versions so that each comes after those that it refers to.
+fn in_order(mut rest: Vec<&Stored>) -> Vec<&Stored> {
+    let mut sorted = Vec::new();
+    while !rest.is_empty() {
+        let pending: BTreeSet<_> =
+            rest.iter().map(|stored| (stored.subject.clone(), stored.version)).collect();
+        let waits = |stored: &&Stored| {
+            let (context, mut references) =
+                (name::split(&stored.subject).0, stored.content.references.iter());
+            references.any(|to| pending.contains(&(name::within(context, &to.subject), to.version.0.into())))
+        };
+        let (waiting, ready): (Vec<_>, Vec<_>) = rest.into_iter().partition(waits);
+        if ready.is_empty() {
+            // They refer to each other in a circle, which the registry will report.
+            return [sorted, waiting].concat();
+        }
+        sorted.extend(ready);
+        rest = waiting;
+    }
+    sorted
+}
+
+fn import(registry: &mut Registry, stored: &Stored) -> Result<()> {
+    let (subject, version) = (&stored.subject, stored.version);
+    let mode = format!("/mode/{}", escape(subject));
+    let before = registry.find(&mode)?;
+    registry.call("PUT", &format!("{mode}?force=true"), Some(&Json::object([("mode", "IMPORT".into())])))?;
+    let answer =
+        registry.call("POST", &format!("/subjects/{}/versions", escape(subject)), Some(&stored.json));
+    match before {
+        Some(before) => registry.call("PUT", &format!("{mode}?force=true"), Some(&before))?,
+        None => registry.call("DELETE", &mode, None)?,
+    };
+    let answer = answer.with_context(|| format!("import version {version} of {subject}"))?;
+    if answer.get("schema").is_some_and(|text| text.as_str() != Some(&stored.content.text)) {
+        eprintln!(
+            "warning: version {version} of {} is stored with another text, and so another GUID",
+            printable(subject)
+        );
+    }
+    Ok(())
+}
+
+fn apply(registry: &mut Registry, kind: &str, subject: &str, value: &Json) -> Result<()> {
+    let mut members = value.as_object().context("it is no JSON object")?.clone();
+    if kind == "association" {
+        members.insert("associations".to_owned(), Json::array([value.clone()]));
+        return registry.call("POST", "/associations", Some(&Json::from(members))).map(drop);
+    }
+    let path = format!("/{kind}/{}", escape(subject));
+    // A registry reports these for the default context even if nobody has set them.
+    let defaults = [r#"{"compatibilityLevel":"BACKWARD"}"#, r#"{"mode":"READWRITE"}"#];
+    let is_set =
+        |value: &Json| !["", ":.__GLOBAL:"].contains(&subject) || !defaults.contains(&&*value.to_string());
+    let present = registry.find(&path)?.filter(is_set);
+    if present.as_ref() == Some(value) || !is_set(value) {
+        return Ok(());
+    }
+    if let Some(present) = present {
+        eprintln!(
+            "{}",
+            printable(&format!("warning: the {kind} of '{subject}' stays {present}, not {value}"))
+        );
+        return Ok(());
+    }
+    if let Some(level) = members.shift_remove("compatibilityLevel") {
+        members.insert("compatibility".to_owned(), level);
+    }
+    registry.call("PUT", &format!("{path}?force=true"), Some(&Json::from(members))).map(drop)
+}

@@ -1,0 +1,5 @@
+//! What a long-running command exchanges with the person at the terminal: progress, keys and signals.
+
+pub mod interrupt;
+pub mod keyboard;
+pub mod progress;

@@ -1,0 +1,210 @@
+//! `chronik tier recall`: copies a topic's remote records back to the disks of all its replicas.
+//!
+//! The brokers do the copying, as long as the topic's uploads are off and `chronik.tier.recall` names it. The command
+//! sets both and asks every replica until it has the whole log, so it can be interrupted and run again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use chronik_admin::admin::tier::{ENABLE_KEY, TieredTopic, tiered};
+use chronik_admin::text::{counted, size};
+use chronik_admin::{Client, Owner, Topic};
+use chronik_log::staging_room;
+use chronik_types::{NodeId, PartitionIndex};
+use chronik_wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use chronik_wire::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use serde_json::json;
+
+use crate::Printer;
+use crate::options::candidates::topics;
+use crate::options::connect::Connect;
+use crate::terminal::progress::Progress;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const DESCRIBE_VERSION_MAX: i16 = 5;
+const RECALL: &str = "chronik.tier.recall";
+const COPY_DISABLE: &str = "remote.log.copy.disable";
+/// Kafka's settings for a topic whose disks keep all that they have.
+const KEEP_LOCAL: [(&str, Option<&str>); 3] =
+    [(COPY_DISABLE, Some("true")), ("local.retention.ms", Some("-2")), ("local.retention.bytes", Some("-2"))];
+const DISABLE: [(&str, Option<&str>); 3] =
+    [(ENABLE_KEY, Some("false")), ("remote.log.delete.on.disable", Some("true")), (COPY_DISABLE, None)];
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Name of the topic
+    #[arg(add = topics())]
+    topic: String,
+    /// When every replica has all records, switch tiering off for the topic and delete its objects
+    #[arg(long)]
+    disable: bool,
+    /// End a recall and resume uploads; set the local retention again afterwards
+    #[arg(long, conflicts_with = "disable")]
+    cancel: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+/// What the replicas of a topic report.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Survey {
+    replicas: usize,
+    recalled: usize,
+    missing_bytes: u64,
+    /// What keeps the recall from finishing.
+    obstacles: BTreeSet<String>,
+}
+
+/// Runs `chronik tier recall`.
+///
+/// # Errors
+/// There is no such topic, a replica cannot take its records, or the cluster refuses a change.
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let (name, mut client) = (&arguments.topic, arguments.connect.client());
+    let topic = client.topic(name, false)?;
+    let Some(TieredTopic { is_read_only, .. }) = tiered(&mut client, std::slice::from_ref(&topic))?.pop()
+    else {
+        set_listed(&mut client, &topic, false)?;
+        return report(printer, name, "not tiered", "tiering is off, so there is nothing to recall");
+    };
+    ensure!(!is_read_only, "topic {name} follows a bucket: finish `chronik tier restore` first");
+    if arguments.cancel {
+        set_listed(&mut client, &topic, false)?;
+        alter(&mut client, name, &[(COPY_DISABLE, None)])?;
+        return report(printer, name, "cancelled", "uploads resume; set its local retention again");
+    }
+    let first = survey(&mut client, &topic)?;
+    if !first.obstacles.is_empty() && !listed(&mut client)?.contains(&topic.id.to_string()) {
+        let obstacles = Vec::from_iter(first.obstacles).join("\n  ");
+        bail!("topic {name} cannot be recalled now, and nothing was changed:\n  {obstacles}");
+    }
+    alter(&mut client, name, &KEEP_LOCAL)?;
+    if !printer.is_json() {
+        let (bytes, replicas) = (size(first.missing_bytes), counted(first.replicas, "replica"));
+        printer.line(format!("topic {name}: uploads are off; copying {bytes} to {replicas}"))?;
+        printer.flush()?;
+    }
+    wait(&mut client, &topic, first.missing_bytes)?;
+    if !arguments.disable {
+        let text =
+            "every replica has all records. Add --disable to switch tiering off and delete the objects";
+        return report(printer, name, "recalled", text);
+    }
+    alter(&mut client, name, &DISABLE)?;
+    set_listed(&mut client, &topic, false)?;
+    report(
+        printer,
+        name,
+        "disabled",
+        "every replica has all records; tiering is off, and the objects will be deleted",
+    )
+}
+
+fn report(printer: &mut Printer, name: &str, state: &str, text: &str) -> Result<()> {
+    if printer.is_json() {
+        return printer.document(&json!({ "topic": name, "state": state }));
+    }
+    printer.line(format!("topic {name}: {text}"))
+}
+
+/// Waits until all replicas are in sync and have the whole log. Each new obstacle is printed to stderr.
+fn wait(client: &mut Client, topic: &Topic, bytes: u64) -> Result<()> {
+    let (mut progress, mut told) = (Progress::new(Some(bytes)), BTreeSet::new());
+    loop {
+        // Another command may have overwritten the list.
+        set_listed(client, topic, true)?;
+        let now = survey(client, topic)?;
+        if now.recalled == now.replicas && now.obstacles.is_empty() {
+            progress.finish();
+            return Ok(());
+        }
+        if now.obstacles.is_empty() {
+            progress.add(0, bytes.saturating_sub(now.missing_bytes).saturating_sub(progress.bytes()));
+        }
+        now.obstacles.difference(&told).for_each(|obstacle| eprintln!("waiting: {obstacle}"));
+        told = now.obstacles;
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn survey(client: &mut Client, known: &Topic) -> Result<Survey> {
+    let topic = client.topic(&known.name, false)?;
+    ensure!(topic.id == known.id, "topic {} was deleted and created again", topic.name);
+    let (mut survey, mut brokers) = (Survey::default(), BTreeMap::<i32, Vec<PartitionIndex>>::new());
+    for partition in &topic.partitions {
+        for &broker in &partition.replicas {
+            survey.replicas += 1;
+            brokers.entry(broker).or_default().push(PartitionIndex(partition.index));
+            if !partition.isr.contains(&broker) {
+                survey.obstacles.insert(format!("broker {broker} has a replica that is not in sync"));
+            }
+        }
+    }
+    for (broker, partitions) in brokers {
+        let asked = DescribableLogDirTopic { topic: topic.name.as_str().into(), partitions };
+        let request = DescribeLogDirsRequest { topics: Some(vec![asked]) };
+        match client.call_node(NodeId(broker), DESCRIBE_VERSION_MAX, |_| request) {
+            Ok(response) => survey.add(broker, &response),
+            Err(error) => drop(survey.obstacles.insert(format!("broker {broker} does not answer: {error}"))),
+        }
+    }
+    Ok(survey)
+}
+
+impl Survey {
+    fn add(&mut self, broker: i32, response: &DescribeLogDirsResponse) {
+        let mut obstacle = |text: String| self.obstacles.insert(format!("broker {broker} {text}"));
+        if !response.error_code.is_none() {
+            obstacle(format!("does not describe its disks: {}", response.error_code));
+            return;
+        }
+        let Some(tier) = response.tier.first().filter(|tier| tier.has_store) else {
+            obstacle("does not run Chronik with tiered storage".to_owned());
+            return;
+        };
+        let mut missing = BTreeMap::new();
+        for replica in &tier.replicas {
+            self.recalled += usize::from(replica.is_recalled);
+            let bytes = u64::try_from(replica.missing_bytes).ok();
+            if bytes.is_none() {
+                obstacle("is still loading the list of remote segments".to_owned());
+            }
+            if !replica.failure.is_empty() {
+                obstacle(format!("cannot copy partition {}: {}", replica.partition_index, replica.failure));
+            }
+            missing.insert(replica.partition_index, bytes.unwrap_or(0));
+        }
+        for dir in &response.results {
+            let here = dir.topics.iter().flat_map(|topic| &topic.partitions).filter(|one| !one.is_future_key);
+            let needed: u64 = here.filter_map(|one| missing.get(&one.partition_index)).sum();
+            self.missing_bytes += needed;
+            let [free, total] = [dir.usable_bytes, dir.total_bytes].map(|bytes| bytes.max(0).cast_unsigned());
+            let room = staging_room(free, total);
+            if needed > room {
+                obstacle(format!("needs {} in {}, and can spare {}", size(needed), dir.log_dir, size(room)));
+            }
+        }
+    }
+}
+
+fn alter(client: &mut Client, topic: &str, changes: &[(&str, Option<&str>)]) -> Result<()> {
+    let changes = changes.iter().map(|(key, value)| ((*key).to_owned(), value.map(str::to_owned)));
+    Ok(client.alter_settings(&[(Owner::Topic(topic.to_owned()), changes.collect())])?)
+}
+
+/// Returns the ids in `chronik.tier.recall`.
+fn listed(client: &mut Client) -> Result<BTreeSet<String>> {
+    let list = client.setting(Owner::AllBrokers, RECALL)?.unwrap_or_default();
+    Ok(list.split(',').map(str::trim).filter(|id| !id.is_empty()).map(str::to_owned).collect())
+}
+
+fn set_listed(client: &mut Client, topic: &Topic, is_listed: bool) -> Result<()> {
+    let (mut ids, id) = (listed(client)?, topic.id.to_string());
+    let has_changed = if is_listed { ids.insert(id) } else { ids.remove(&id) };
+    if has_changed {
+        let list = Some(Vec::from_iter(ids).join(",")).filter(|list| !list.is_empty());
+        client.alter_settings(&[(Owner::AllBrokers, vec![(RECALL.to_owned(), list)])])?;
+    }
+    Ok(())
+}

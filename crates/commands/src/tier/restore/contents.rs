@@ -1,0 +1,332 @@
+//! Reads what a bucket holds of one cluster: its saved state, and one lineage of each partition's manifests.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use anyhow::{Context, Result, bail};
+use chronik_admin::admin::tier::ENABLE_KEY;
+use chronik_admin::text::{counted, named, time};
+use chronik_config::RegistryConfig;
+use chronik_tier::bucket::{Bucket, Error, Listed};
+use chronik_tier::restore::{self, Id, Restorable, Saved, SavedSchemas, SavedTopic};
+use chronik_tier::{PartitionId, RemoteSegment, SegmentId};
+use chronik_types::{Millis, Offset, PartitionIndex, TopicId};
+use futures_util::{StreamExt, stream};
+
+use super::{Selection, Warnings};
+use crate::tier::source::READS_MAX;
+
+/// The complete segments under one prefix.
+type Listing = BTreeMap<TopicId, Vec<Listed>>;
+
+/// A topic to restore.
+pub struct SourceTopic {
+    pub id: TopicId,
+    pub saved: SavedTopic,
+    /// The partitions that have records or do not begin at 0.
+    pub partitions: BTreeMap<i32, Restorable>,
+    /// Its own id, and those of the topics that it was restored from.
+    pub origins: BTreeSet<TopicId>,
+}
+
+/// What is to be restored.
+pub struct Contents {
+    pub prefix: Arc<str>,
+    /// `None` if the segments are all there is.
+    pub saved: Option<Saved>,
+    pub topics: BTreeMap<String, SourceTopic>,
+    /// The topics of any cluster that have segments or are saved as tiered.
+    pub live: BTreeSet<TopicId>,
+    /// `None` if the cluster had no registry, or it is left out.
+    pub registry: Option<SourceRegistry>,
+}
+
+/// The schema registry to restore.
+pub struct SourceRegistry {
+    pub topic: SavedTopic,
+    /// `None` if its records did not reach the bucket.
+    pub schemas: Option<SavedSchemas>,
+}
+
+/// Reads a bucket again and again, but each manifest only once.
+pub struct Reader {
+    bucket: Bucket,
+    /// Merged over all passes, so that a listing that misses an object cannot turn back time.
+    clusters: BTreeMap<String, Saved>,
+    /// The cluster that the first pass chose.
+    chosen: Option<String>,
+    manifests: BTreeMap<SegmentId, RemoteSegment>,
+}
+
+impl Reader {
+    pub fn new(bucket: Bucket) -> Reader {
+        Reader { bucket, clusters: BTreeMap::new(), chosen: None, manifests: BTreeMap::new() }
+    }
+
+    /// `target` is the id of the new cluster's metadata topic: what that cluster saves is no candidate.
+    pub async fn read(
+        &mut self,
+        selection: &Selection,
+        target: Option<TopicId>,
+        warnings: &mut Warnings,
+    ) -> Result<Contents> {
+        let saved = if selection.ignore_saved { None } else { self.saved(selection, target).await? };
+        let prefix = Arc::clone(self.bucket.prefix());
+        let mut listings = BTreeMap::from([(Arc::clone(&prefix), list(&self.bucket, selection).await?)]);
+        let own = &listings[&prefix];
+        let mut live: BTreeSet<TopicId> = own.keys().copied().collect();
+        let all = self.clusters.values().flat_map(|saved| &saved.topics.all);
+        live.extend(all.filter(|(_, topic)| topic.is_tiered).map(|(id, _)| id.0));
+        let mut found = match &saved {
+            Some(saved) => {
+                self.report_unsaved(own, warnings);
+                saved.topics.all.clone()
+            }
+            None => guess_topics(own, warnings),
+        };
+        let registry = match &saved {
+            Some(saved) => self.registry(saved, selection).await?,
+            None => None,
+        };
+        // Without a copy of its records, only a tiered topic has anything to restore.
+        let name = saved.as_ref().map(schemas_topic);
+        let has_copy = registry.as_ref().is_some_and(|registry| registry.schemas.is_some());
+        found.retain(|_, topic| {
+            name != Some(&topic.name) || (topic.is_tiered && !has_copy && !selection.skip_schemas)
+        });
+        let registry = registry.filter(|registry| has_copy || !registry.topic.is_tiered);
+        let (mut topics, mut known) = (BTreeMap::new(), std::mem::take(&mut self.manifests));
+        for (id, mut topic) in found.into_iter().filter(|(_, topic)| selection.includes(&topic.name)) {
+            let mut of_topic = SourceTopic::new(id.0);
+            if topic.is_tiered {
+                let starts = saved.as_ref().and_then(|saved| saved.partitions.get(&id));
+                let mut sources = BTreeMap::from([(id.0, Arc::clone(&prefix))]);
+                for ancestor in starts.into_iter().flat_map(BTreeMap::values).flat_map(|one| &one.ancestors) {
+                    sources.insert(ancestor.topic_id.0, ancestor.prefix.as_str().into());
+                }
+                let mut lineages = BTreeMap::new();
+                for (source, prefix) in sources {
+                    let bucket = self.bucket.with_prefix(&prefix);
+                    let listing = match listings.entry(prefix) {
+                        Entry::Occupied(entry) => entry.into_mut(),
+                        Entry::Vacant(entry) => entry.insert(list(&bucket, selection).await?),
+                    };
+                    let listed = listing.get(&source).map_or(&[][..], Vec::as_slice);
+                    for (index, segments) in self
+                        .describe(
+                            &bucket,
+                            listed,
+                            &mut known,
+                            selection.accept_holes.then_some(&mut *warnings),
+                        )
+                        .await?
+                    {
+                        lineages.insert((source, index), choose(&bucket, &segments).await?);
+                    }
+                    of_topic.origins.insert(source);
+                }
+                of_topic.join(&prefix, &topic.name, saved.as_ref(), lineages);
+            }
+            let highest =
+                of_topic.partitions.last_key_value().map_or(0, |(index, _)| index.saturating_add(1));
+            topic.partitions = topic.partitions.max(highest);
+            topics.insert(topic.name.clone(), SourceTopic { saved: topic, ..of_topic });
+        }
+        Ok(Contents { prefix, saved, topics, live, registry })
+    }
+
+    async fn registry(&self, saved: &Saved, selection: &Selection) -> Result<Option<SourceRegistry>> {
+        let Some(cluster) = self.chosen.as_ref().filter(|_| !selection.skip_schemas) else { return Ok(None) };
+        let schemas = SavedSchemas::load(&self.bucket, cluster).await;
+        let schemas = schemas.context("read the saved schemas (--skip-schemas does without them)")?;
+        let name = schemas_topic(saved);
+        let topic = saved.topics.all.values().find(|topic| topic.name == name).cloned();
+        // The first schema may be in the bucket before the list of topics that has its topic.
+        let unlisted = || SavedTopic { name: name.to_owned(), ..SavedTopic::default() };
+        let topic = topic.or_else(|| schemas.is_some().then(unlisted));
+        Ok(topic.map(|topic| SourceRegistry { topic, schemas }))
+    }
+
+    async fn saved(&mut self, selection: &Selection, target: Option<TopicId>) -> Result<Option<Saved>> {
+        let loaded = restore::load(&self.bucket).await;
+        for (cluster, saved) in loaded.context("read the saved state (--ignore-saved does without it)")? {
+            self.clusters.entry(cluster).or_default().merge(saved);
+        }
+        if self.chosen.is_none() {
+            let own = target.map(|id| format!(".{id}"));
+            let is_other = |name: &&String| own.as_ref().is_none_or(|own| !name.ends_with(own));
+            let others: Vec<&String> = self.clusters.keys().filter(is_other).collect();
+            let wanted = selection.cluster.as_deref().unwrap_or_default();
+            let fitting: Vec<&String> =
+                others.iter().copied().filter(|name| name.starts_with(wanted)).collect();
+            if fitting.len() > 1 || (fitting.is_empty() && selection.cluster.is_some()) {
+                let line = |name: &String| {
+                    let Saved { time: at, topics, .. } = &self.clusters[name];
+                    format!(
+                        "\n  {name}  {}, saved {}",
+                        counted(topics.all.len(), "topic"),
+                        time::format(Millis(*at))
+                    )
+                };
+                let lines: String = others.iter().copied().map(line).collect();
+                bail!(
+                    "the bucket has the state of {}; choose one with --cluster{lines}",
+                    counted(others.len(), "cluster")
+                );
+            }
+            self.chosen = fitting.first().copied().cloned();
+        }
+        Ok(self.chosen.as_ref().map(|name| self.clusters[name].clone()))
+    }
+
+    fn report_unsaved(&self, listing: &Listing, warnings: &mut Warnings) {
+        let is_saved = |id: TopicId| self.clusters.values().any(|saved| saved.topic(id).is_some());
+        let unsaved = listing.iter().filter(|(id, _)| !is_saved(**id));
+        let names: Vec<String> =
+            unsaved.map(|(_, segments)| segments[0].partition.topic.to_string()).collect();
+        if !names.is_empty() {
+            warnings.add(format!(
+                "not restored, because they were deleted, created at the last moment, or written by another cluster: \
+                 segments of {}. --ignore-saved with --topic restores them",
+                named(&names)
+            ));
+        }
+    }
+
+    /// Returns the segments by partition. Takes manifests from `known` if they were read before. A damaged
+    /// one is an error, unless there are `warnings` to add it to.
+    async fn describe(
+        &mut self,
+        bucket: &Bucket,
+        listed: &[Listed],
+        known: &mut BTreeMap<SegmentId, RemoteSegment>,
+        mut warnings: Option<&mut Warnings>,
+    ) -> Result<BTreeMap<PartitionIndex, Vec<RemoteSegment>>> {
+        let reads = listed.iter().map(|one| {
+            let known = known.remove(&one.id);
+            async move {
+                match known {
+                    Some(segment) => Ok(segment),
+                    None => bucket.describe(one).await.map(|described| described.segment),
+                }
+            }
+        });
+        let mut reads = stream::iter(reads).buffer_unordered(READS_MAX);
+        let mut partitions: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        while let Some(read) = reads.next().await {
+            match read {
+                Ok(segment) => {
+                    self.manifests.insert(segment.id, segment.clone());
+                    partitions.entry(segment.partition.index).or_default().push(segment);
+                }
+                // Its cluster has deleted it since the listing.
+                Err(Error::Missing(_)) => {}
+                Err(error @ Error::Damaged { .. }) => match &mut warnings {
+                    Some(warnings) => warnings.add(format!("a segment is left out: {error}")),
+                    None => bail!("{error}. Put it back, or restore without it: --accept-holes"),
+                },
+                Err(error) => return Err(error).context("read a manifest"),
+            }
+        }
+        Ok(partitions)
+    }
+}
+
+impl SourceTopic {
+    fn new(id: TopicId) -> SourceTopic {
+        SourceTopic {
+            id,
+            saved: SavedTopic::default(),
+            partitions: BTreeMap::new(),
+            origins: BTreeSet::new(),
+        }
+    }
+
+    /// Fills the partitions from the lineages of this topic and of its ancestors.
+    fn join(
+        &mut self,
+        prefix: &Arc<str>,
+        name: &str,
+        saved: Option<&Saved>,
+        mut lineages: BTreeMap<(TopicId, PartitionIndex), Vec<RemoteSegment>>,
+    ) {
+        let mut indexes: BTreeSet<_> = lineages.keys().map(|(_, index)| *index).collect();
+        let started = saved.and_then(|saved| saved.partitions.get(&Id(self.id)));
+        indexes.extend(started.into_iter().flat_map(BTreeMap::keys).map(|index| PartitionIndex(*index)));
+        for index in indexes {
+            let mut take = |id| lineages.remove(&(id, index)).unwrap_or_default();
+            let mut parts = vec![(Arc::clone(prefix), take(self.id), Offset(i64::MAX))];
+            for one in
+                saved.and_then(|saved| saved.partition(self.id, index)).iter().flat_map(|one| &one.ancestors)
+            {
+                parts.push((one.prefix.as_str().into(), take(one.topic_id.0), Offset(one.end)));
+            }
+            let id = PartitionId { topic: name.into(), topic_id: self.id, index };
+            let found =
+                Restorable::new((prefix, &id), &parts, saved.and_then(|saved| saved.start(self.id, index)));
+            self.partitions.extend((found.end > Offset::ZERO).then_some((index.0, found)));
+        }
+    }
+}
+
+fn schemas_topic(saved: &Saved) -> &str {
+    saved.topics.schemas_topic.as_deref().unwrap_or(RegistryConfig::DEFAULT_TOPIC)
+}
+
+async fn list(bucket: &Bucket, selection: &Selection) -> Result<Listing> {
+    let names: BTreeSet<Option<&str>> = selection.topic.iter().map(|name| Some(name.as_str())).collect();
+    let mut listing = Listing::new();
+    for name in if names.is_empty() { BTreeSet::from([None]) } else { names } {
+        let segments = bucket.list(name).await.context("list the bucket")?.segments;
+        for segment in segments.into_iter().filter(|segment| segment.is_complete) {
+            listing.entry(segment.partition.topic_id).or_default().push(segment);
+        }
+    }
+    Ok(listing)
+}
+
+/// Chooses a lineage, with the newest segment's leader epoch index if the manifests contradict each other.
+pub async fn choose(bucket: &Bucket, segments: &[RemoteSegment]) -> Result<Vec<RemoteSegment>> {
+    let chosen = restore::choose(segments, &[]);
+    let Some(newest) = restore::newest(segments).filter(|_| chosen.has_conflicts) else {
+        return Ok(chosen.segments);
+    };
+    let history = bucket.open(newest).await?.indexes().await?.epochs();
+    let history =
+        history.with_context(|| format!("the leader epochs of segment {} are damaged", newest.id))?;
+    Ok(restore::choose(segments, &history).segments)
+}
+
+/// Makes up the topics of a bucket without saved state. Of several with one name, takes the one uploaded to last.
+fn guess_topics(listing: &Listing, warnings: &mut Warnings) -> BTreeMap<Id, SavedTopic> {
+    let mut by_name: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+    for (id, segments) in listing {
+        let modified =
+            segments.iter().flat_map(|segment| &segment.objects).map(|object| object.modified).max();
+        by_name.entry(&segments[0].partition.topic).or_default().push((modified, *id));
+    }
+    if !listing.is_empty() {
+        warnings.add(
+            "only the segments are used, without saved state: topics get default settings and retention.ms=-1, \
+             partitions above the last with segments are missing, deleted records and topics return if their segments \
+             are still there, and no group gets offsets. No schemas are restored either: if records name any, \
+             import them with their ids before anything else is registered, or they will be decoded wrongly",
+        );
+    }
+    let settings = [(ENABLE_KEY, "true"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
+    let settings = BTreeMap::from(settings.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    let topics = by_name.into_iter().filter_map(|(name, found)| {
+        let (_, id) = found.iter().max()?;
+        if found.len() > 1 {
+            warnings
+                .add(format!("{} topics were named {name}; taking the latest, with id {id}", found.len()));
+        }
+        let (name, settings) = (name.to_owned(), settings.clone());
+        Some((
+            Id(*id),
+            SavedTopic { name, partitions: 1, replication_factor: None, is_tiered: true, settings },
+        ))
+    });
+    topics.collect()
+}

@@ -1,0 +1,127 @@
+//! Restores the numbers that records carry, before there are any records: the ids of schemas, and of producers.
+//!
+//! A new cluster counts both from the beginning. A schema id that is given again decodes old records as something else.
+//! A producer id that is given again makes one producer's records look like duplicates of another's, and they are
+//! dropped.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, anyhow};
+use chronik_admin::records::{Sender, read_to_end};
+use chronik_admin::{Client, Error, NewTopic, Owner};
+use chronik_config::TransactionConfig;
+use chronik_net::clock;
+use chronik_records::batch::NewRecord;
+use chronik_registry::{History, IDS_SKIPPED, Logged, Record};
+use chronik_tier::restore::SavedSchemas;
+use chronik_types::Millis;
+
+use super::Warnings;
+use super::contents::{Contents, SourceRegistry};
+use super::fill::Target;
+use crate::tier::catalog::SENDING;
+
+/// Where producer ids go on if the bucket does not tell. No cluster gets there by counting.
+const PRODUCER_IDS_END_UNKNOWN: i64 = 1 << 48;
+
+/// Makes the cluster hand out only producer ids that the lost one has not.
+pub fn skip_producer_ids(client: &mut Client, contents: &Contents) -> Result<()> {
+    const KEY: &str = TransactionConfig::PRODUCER_ID_MIN;
+    let saved = contents.saved.as_ref().and_then(|saved| saved.topics.producer_ids_end);
+    let wanted = saved.unwrap_or(PRODUCER_IDS_END_UNKNOWN);
+    let mut raise = || {
+        let present =
+            client.setting(Owner::AllBrokers, KEY)?.and_then(|text| text.trim().parse::<i64>().ok());
+        if present.is_some_and(|present| present >= wanted) {
+            return Ok(());
+        }
+        client.alter_settings(&[(Owner::AllBrokers, vec![(KEY.to_owned(), Some(wanted.to_string()))])])
+    };
+    raise().with_context(|| format!("raise {KEY} above the producer ids in the restored records"))
+}
+
+/// Folds the saved records of a registry's topic.
+pub fn history(schemas: Option<&SavedSchemas>) -> History {
+    let records = schemas.into_iter().flat_map(|schemas| &schemas.records).map(|(key, saved)| Logged {
+        offset: saved.offset,
+        timestamp_ms: saved.timestamp,
+        record: Record { key: key.clone(), value: saved.value.clone() },
+    });
+    History::new(records.collect())
+}
+
+/// Writes what the cluster's registry lacks of the lost one's.
+pub fn restore_schemas(
+    target: &mut Target<'_>,
+    source: &SourceRegistry,
+    warnings: &mut Warnings,
+) -> Result<()> {
+    if source.schemas.is_none() {
+        warnings.add(format!(
+            "the cluster had schemas, and the bucket has none: records that name one cannot be decoded until `chronik \
+             schema import` has brought it back. New schemas get ids above {IDS_SKIPPED}"
+        ));
+    }
+    let name = registry_topic(&mut target.client).unwrap_or_else(|| {
+        warnings.add(format!(
+            "the schemas are in the topic {}; records are decoded once the brokers have chronik.registry.listener",
+            source.topic.name
+        ));
+        source.topic.name.clone()
+    });
+    let mut present = SavedSchemas::default();
+    match target.client.topic(&name, false) {
+        Err(Error::MissingTopic { .. }) => create_topic(target, &name, source)?,
+        topic => read_to_end(&mut target.client, &topic?, &mut BTreeMap::new(), |record| {
+            present.push(record);
+            Ok(())
+        })?,
+    }
+    let due = history(Some(&present)).restore(&history(source.schemas.as_ref()), clock::now().0).map_err(|conflict| {
+        anyhow!(
+            "nothing is restored, because records would be decoded with the wrong schemas: {}. Restore into a cluster \
+             without schemas, or accept that with --skip-schemas",
+            conflict.message
+        )
+    })?;
+    if due.is_empty() {
+        return Ok(());
+    }
+    let mut sender = Sender::open(target.connect(), &name, SENDING)?;
+    let mut pending_bytes = 0;
+    for Logged { timestamp_ms, record, .. } in &due {
+        // A large schema fits only into a batch of its own.
+        if pending_bytes + record.bytes() > SENDING.batch_bytes_max {
+            sender.flush()?;
+            pending_bytes = 0;
+        }
+        pending_bytes += record.bytes();
+        let key = Some(record.key.as_bytes());
+        let value = record.value.as_deref().map(str::as_bytes);
+        sender.push(0, NewRecord { timestamp: Millis(*timestamp_ms), key, value, headers: &[] });
+    }
+    Ok(sender.flush()?)
+}
+
+/// Returns the topic of the cluster's own registry, if a broker says that it has one.
+fn registry_topic(client: &mut Client) -> Option<String> {
+    client.brokers().ok()?.into_iter().find_map(|broker| {
+        client.setting(Owner::Broker(broker), "chronik.registry.listener").ok()??;
+        client.setting(Owner::Broker(broker), "chronik.registry.topic").ok()?
+    })
+}
+
+fn create_topic(target: &mut Target<'_>, name: &str, source: &SourceRegistry) -> Result<()> {
+    let brokers = target.client.brokers()?.len();
+    let pinned = [("cleanup.policy", "compact"), ("unclean.leader.election.enable", "false")];
+    let mut settings = Vec::from(pinned.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    let limit = source.topic.settings.get_key_value("max.message.bytes");
+    settings.extend(limit.map(|(key, value)| (key.clone(), value.clone())));
+    let replication_factor = target.replication_factor(source.topic.replication_factor.or(Some(3)), brokers);
+    let topic = NewTopic { name: name.to_owned(), partitions: Some(1), replication_factor, settings };
+    target
+        .client
+        .create_topic(&topic, false)
+        .with_context(|| format!("create {name} for the schemas"))
+        .map(drop)
+}

@@ -1,0 +1,205 @@
+//! `chronik tier verify`: compares a bucket with the catalog of a running cluster. It changes nothing.
+//!
+//! The cluster goes on uploading and deleting meanwhile. So the catalog is read before and after the bucket: a segment
+//! is at fault only if it was finished both times, and an object is foreign only if it was named neither time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result, ensure};
+use chronik_admin::admin::tier::tiered;
+use chronik_admin::records::CatalogReader;
+use chronik_admin::text::{counted, size};
+use chronik_admin::{At, Client, Topic, by_topic};
+use chronik_runtime::store::Object;
+use chronik_tier::bucket::{Bucket, Error};
+use chronik_tier::{PartitionId, RemoteSegment, SegmentId, SegmentState};
+use chronik_types::{Offset, PartitionIndex};
+use futures_util::{StreamExt, stream};
+use serde::Serialize;
+
+use super::catalog::{check_store, holes};
+use super::rebuild;
+use super::source::{READS_MAX, Source, runtime};
+use crate::Printer;
+use crate::options::candidates::topics;
+use crate::options::connect::Connect;
+use crate::output::print::printable;
+
+/// The most foreign objects that the text names.
+const FOREIGN_NAMED_MAX: usize = 20;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Only this topic [default: all, and every other object under the prefix]
+    #[arg(add = topics())]
+    topic: Option<String>,
+    #[command(flatten)]
+    source: Source,
+    /// Download everything, and check every batch and index [default: check manifests and sizes]
+    #[arg(long)]
+    deep: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+#[derive(Default, Serialize)]
+struct Report {
+    segments: usize,
+    bytes: u64,
+    /// Offsets that are neither on the leader's disk nor in a segment.
+    holes: Vec<String>,
+    missing: Vec<String>,
+    damaged: Vec<String>,
+    /// The segments that the catalog lacks, and that may be the only copy of their records.
+    unlisted: Vec<String>,
+    /// The keys of the other objects that the catalog does not name.
+    foreign: Vec<String>,
+}
+
+/// Runs `chronik tier verify`.
+///
+/// # Errors
+/// The bucket or the cluster fails, or there is a hole or a missing or damaged object.
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let report = examine(arguments)?;
+    let faults = [
+        ("hole", &report.holes),
+        ("missing", &report.missing),
+        ("damaged", &report.damaged),
+        ("unlisted", &report.unlisted),
+    ];
+    if printer.is_json() {
+        printer.document(&report)?;
+    } else {
+        let foreign = report.foreign.iter().take(FOREIGN_NAMED_MAX).map(|key| ("foreign", key));
+        for (kind, text) in
+            faults.iter().flat_map(|(kind, all)| all.iter().map(move |text| (*kind, text))).chain(foreign)
+        {
+            printer.line(format!("{kind}: {}", printable(text)))?;
+        }
+        printer.line(format!(
+            "{}, {}: {}, {} missing, {} damaged; {}",
+            counted(report.segments, "segment"),
+            size(report.bytes),
+            counted(report.holes.len(), "hole"),
+            report.missing.len(),
+            report.damaged.len(),
+            counted(report.foreign.len(), "foreign object"),
+        ))?;
+    }
+    printer.flush()?;
+    ensure!(
+        report.unlisted.is_empty(),
+        "the catalog lacks {} that the bucket has, which may be the only copy of their records. Delete nothing, and run \
+         `chronik tier rebuild`",
+        counted(report.unlisted.len(), "segment")
+    );
+    ensure!(
+        faults.iter().all(|(_, all)| all.is_empty()),
+        "some records cannot be read from the store. Put the objects back from a backup or an earlier version, or delete \
+         the records up to their end with kafka-delete-records.sh"
+    );
+    Ok(())
+}
+
+fn examine(arguments: &Arguments) -> Result<Report> {
+    let (bucket, runtime, mut client) = (arguments.source.bucket()?, runtime()?, arguments.connect.client());
+    let topics = match &arguments.topic {
+        Some(name) => client.existing_topics(&[name])?,
+        None => client.retry(Client::all_topics)?,
+    };
+    let topics: Vec<Topic> = tiered(&mut client, &topics)?.into_iter().map(|one| one.topic).collect();
+    let partitions = by_topic(
+        topics.iter().flat_map(|topic| topic.partitions.iter().map(|one| (&*topic.name, one.index))),
+    );
+    let local_starts = client.every_offset(&partitions, At::LocalBeginning)?;
+    let mut catalog = CatalogReader::default();
+    let read_catalog = |catalog: &mut CatalogReader,
+                        client: &mut Client|
+     -> Result<BTreeMap<SegmentId, RemoteSegment>> {
+        catalog.catch_up(client)?;
+        let is_wanted =
+            |one: &RemoteSegment| arguments.topic.as_ref().is_none_or(|name| **name == *one.partition.topic);
+        Ok(catalog.all().filter(is_wanted).map(|segment| (segment.id, segment)).collect())
+    };
+    let before = read_catalog(&mut catalog, &mut client)?;
+    let listing = runtime.block_on(bucket.list(arguments.topic.as_deref())).context("list the bucket")?;
+    runtime.block_on(check_store(&bucket, &listing, &catalog, &topics))?;
+    let mut named: BTreeSet<SegmentId> = read_catalog(&mut catalog, &mut client)?.into_keys().collect();
+    named.extend(before.keys());
+    let objects: BTreeMap<SegmentId, &[Object]> =
+        listing.segments.iter().map(|one| (one.id, &one.objects[..])).collect();
+    // A restored segment that lies below its start has no objects.
+    let has_objects =
+        |one: &&RemoteSegment| one.origin.as_ref().is_none_or(|origin| origin.log_start < one.end);
+    let finished = before.values().filter(|one| one.state == SegmentState::CopyFinished).filter(has_objects);
+    let checks = stream::iter(finished).map(|segment| {
+        let (bucket, listed) = (&bucket, objects.get(&segment.id).copied().unwrap_or_default());
+        async move { (segment, check(bucket, segment, listed, arguments.deep).await) }
+    });
+    let checked: Vec<_> =
+        runtime.block_on(checks.buffered(if arguments.deep { 4 } else { READS_MAX }).collect());
+    let (after, mut report) = (read_catalog(&mut catalog, &mut client)?, Report::default());
+    for (segment, outcome) in checked {
+        if after.get(&segment.id).is_none_or(|now| now.state != SegmentState::CopyFinished) {
+            continue;
+        }
+        (report.segments, report.bytes) = (report.segments + 1, report.bytes + u64::from(segment.size_bytes));
+        let place = place(segment);
+        match outcome {
+            Ok(()) => {}
+            Err(Error::Missing(key)) => report.missing.push(format!("{place}: {key}")),
+            Err(Error::Damaged { key, reason }) => report.damaged.push(format!("{place}: {key}: {reason}")),
+            Err(error) => return Err(error).context(place),
+        }
+    }
+    let starts = client.every_offset(&partitions, At::Beginning)?;
+    for (topic, index) in
+        topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one.index)))
+    {
+        let key = (topic.name.clone(), index);
+        if let (Some(&Some(start)), Some(&Some(local_start))) = (starts.get(&key), local_starts.get(&key)) {
+            let index = PartitionIndex(index);
+            let partition = PartitionId { topic: topic.name.as_str().into(), topic_id: topic.id, index };
+            let segments = catalog.segments(topic.id, index);
+            report.holes.extend(holes(&partition, segments.iter(), Offset(start)..Offset(local_start)));
+        }
+    }
+    if !report.holes.is_empty() || !report.missing.is_empty() {
+        let plans = rebuild::plan(&bucket, &runtime, &mut client, arguments.topic.as_deref())?;
+        for segment in plans.iter().flat_map(|plan| &plan.changes.additions) {
+            report.unlisted.push(format!("{}: {}", place(segment), bucket.keys(segment)[0]));
+            named.insert(segment.id);
+        }
+    }
+    let strangers =
+        listing.segments.iter().filter(|one| !named.contains(&one.id)).flat_map(|one| &one.objects);
+    report.foreign = strangers.chain(&listing.foreign).map(|object| object.key.clone()).collect();
+    Ok(report)
+}
+
+fn place(segment: &RemoteSegment) -> String {
+    format!("{}, offsets {} to {}", segment.partition, segment.start, segment.end.plus(-1))
+}
+
+async fn check(
+    bucket: &Bucket,
+    segment: &RemoteSegment,
+    listed: &[Object],
+    is_deep: bool,
+) -> Result<(), Error> {
+    let open = bucket.open(segment).await?;
+    open.check_sizes(listed).await?;
+    if is_deep {
+        open.indexes().await?;
+        let mut batches = open.batches(0);
+        while batches.next().await?.is_some() {}
+        if batches.next_offset() > segment.end && segment.origin.is_none() {
+            return Err(Error::Damaged {
+                key: open.key().to_owned(),
+                reason: "it has offsets beyond its end".to_owned(),
+            });
+        }
+    }
+    Ok(())
+}

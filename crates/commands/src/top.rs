@@ -1,0 +1,210 @@
+//! `chronik top`: a periodically refreshed view of the cluster's nodes and the topics with the highest write rates.
+//!
+//! Rates are computed from end offsets, committed offsets and the leaders' log sizes, so the command works with any
+//! Kafka cluster. Internal topics are left out.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use chronik_admin::admin::group::{self, Totals};
+use chronik_admin::admin::sizes::sizes;
+use chronik_admin::text::{size, time};
+use chronik_admin::{Client, Topic};
+use chronik_types::NodeId;
+use rustix::termios::tcgetwinsize;
+use serde_json::json;
+
+use crate::Printer;
+use crate::options::connect::Connect;
+use crate::output::print;
+use crate::terminal::keyboard;
+
+/// The screen size to assume when there is no terminal.
+const LINES: usize = 40;
+const COLUMNS: usize = 200;
+/// Limits the load that polling puts on the cluster.
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// Consumers commit every five seconds by default, so what they read is averaged over at least this long.
+const READ_WINDOW: Duration = Duration::from_secs(10);
+/// Moves to the first line and clears the screen.
+const CLEAR: &str = "\x1b[H\x1b[2J";
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Time between two updates
+    #[arg(long, short, value_name = "DURATION", default_value = "2s", value_parser = time::duration)]
+    interval: Duration,
+    /// Stop after this many updates
+    #[arg(long, short = 'n', value_name = "N")]
+    count: Option<u64>,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+/// The cluster's topics, end offsets and sizes at one moment.
+struct Sample {
+    at: Instant,
+    topics: Vec<Topic>,
+    /// The sum of each topic's end offsets.
+    ends: BTreeMap<String, i64>,
+    bytes: BTreeMap<String, u64>,
+    /// Each group's position and lag, by topic.
+    groups: BTreeMap<String, Totals>,
+}
+
+/// A topic's rates between two samples.
+struct Row<'a> {
+    topic: &'a Topic,
+    records_per_second: f64,
+    bytes_per_second: f64,
+    bytes: Option<u64>,
+    /// How fast the committed offsets of all groups advance.
+    reads_per_second: f64,
+    /// The lag of the group that lags most; `None` if no group has offsets for the topic.
+    lag: Option<i64>,
+}
+
+/// Runs `chronik top` until `q` is pressed, it is interrupted, or it has shown `--count` updates.
+///
+/// # Errors
+/// The cluster is unreachable, or the interval is too short.
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    if arguments.interval < INTERVAL_MIN {
+        bail!("--interval must be at least {} ms", INTERVAL_MIN.as_millis());
+    }
+    let mut client = arguments.connect.client();
+    let is_watched = printer.is_terminal() && !printer.is_json();
+    let mut earlier = VecDeque::from([sample(&mut client)?]);
+    let mut left = arguments.count.unwrap_or(u64::MAX);
+    while left > 0 && !keyboard::wait_for_quit(arguments.interval) {
+        let now = sample(&mut client)?;
+        let rows = rows(&earlier[0], &earlier[earlier.len() - 1], &now);
+        if printer.is_json() {
+            printer.item(&rows.iter().map(json).collect::<Vec<_>>())?;
+        } else {
+            let (lines, columns) = window();
+            if is_watched {
+                printer.bytes(CLEAR.as_bytes())?;
+            }
+            for line in screen(&now, &rows).lines().take(lines.saturating_sub(1)) {
+                printer.line(line.chars().take(columns).collect::<String>())?;
+            }
+        }
+        printer.flush()?;
+        earlier.push_back(now);
+        while earlier.get(1).is_some_and(|second| second.at.elapsed() + arguments.interval >= READ_WINDOW) {
+            earlier.pop_front();
+        }
+        left -= 1;
+    }
+    Ok(())
+}
+
+fn sample(client: &mut Client) -> Result<Sample> {
+    let mut topics = client.retry(Client::all_topics)?;
+    topics.retain(|topic| !topic.is_internal);
+    let partitions = |topic: &Topic| topic.partitions.iter().map(|partition| partition.index).collect();
+    let wanted = topics.iter().map(|topic| (topic.name.clone(), partitions(topic))).collect();
+    let mut ends = BTreeMap::new();
+    for ((topic, _), end) in client.end_offsets(&wanted)? {
+        *ends.entry(topic).or_insert(0) += end;
+    }
+    let bytes = sizes(client, &topics);
+    let (at, deadline) = (Instant::now(), client.deadline());
+    // The topics are shown even while a coordinator is away.
+    let listed = group::list(client).unwrap_or_default();
+    let groups = group::totals(client, &listed, None, deadline)?;
+    Ok(Sample { at, topics, ends, bytes, groups })
+}
+
+/// Computes each topic's rates, sorted with the busiest first. Writes count from `before`, and reads from `oldest`.
+fn rows<'a>(oldest: &Sample, before: &Sample, now: &'a Sample) -> Vec<Row<'a>> {
+    let since = |then: &Sample| now.at.duration_since(then.at).as_secs_f64().max(0.001);
+    let seconds = since(before);
+    let mut read: BTreeMap<&str, (f64, Option<i64>)> = BTreeMap::new();
+    for (group, totals) in &now.groups {
+        for (topic, total) in totals {
+            let (records, lag) = read.entry(topic).or_default();
+            // A partition's first commit is a jump, not a rate.
+            let then = oldest.groups.get(group).and_then(|totals| totals.get(topic));
+            let then = then.filter(|then| then.partitions == total.partitions).unwrap_or(total);
+            *records += total.position.saturating_sub(then.position).max(0) as f64;
+            *lag = (*lag).max(total.known_lag());
+        }
+    }
+    // A new topic counts from zero. A topic that retention has shrunk gets a byte rate of zero, not a negative one.
+    let row = |topic: &'a Topic| {
+        let end = now.ends.get(&topic.name).copied().unwrap_or(0);
+        let records = end - before.ends.get(&topic.name).copied().unwrap_or(0);
+        let bytes = now.bytes.get(&topic.name).copied();
+        let more = bytes.unwrap_or(0).saturating_sub(before.bytes.get(&topic.name).copied().unwrap_or(0));
+        let (read, lag) = read.get(topic.name.as_str()).copied().unwrap_or_default();
+        Row {
+            topic,
+            reads_per_second: read / since(oldest),
+            lag,
+            records_per_second: records.max(0) as f64 / seconds,
+            bytes_per_second: more as f64 / seconds,
+            bytes,
+        }
+    };
+    let mut rows: Vec<Row<'_>> = now.topics.iter().map(row).collect();
+    rows.sort_by(|a, b| b.records_per_second.total_cmp(&a.records_per_second).then(b.bytes.cmp(&a.bytes)));
+    rows
+}
+
+fn screen(now: &Sample, rows: &[Row<'_>]) -> String {
+    let mut leads: BTreeMap<NodeId, usize> = BTreeMap::new();
+    let partitions = now.topics.iter().flat_map(|topic| &topic.partitions);
+    let leaderless = partitions.clone().filter(|partition| partition.leader.is_none()).count();
+    partitions
+        .filter_map(|partition| partition.leader)
+        .for_each(|leader| *leads.entry(leader).or_default() += 1);
+    let leads: Vec<String> = leads.iter().map(|(node, count)| format!("node {node} leads {count}")).collect();
+    let records: f64 = rows.iter().map(|row| row.records_per_second).sum();
+    let bytes: f64 = rows.iter().map(|row| row.bytes_per_second).sum();
+    let head = format!(
+        "{records:.0} records/s, {}/s written to {} topics\npartitions: {}; {leaderless} without a leader\n\n",
+        size(bytes as u64),
+        rows.len(),
+        leads.join(", ")
+    );
+    let row = |row: &Row<'_>| {
+        vec![
+            row.topic.name.clone(),
+            format!("{:.0}", row.records_per_second),
+            format!("{}/s", size(row.bytes_per_second as u64)),
+            format!("{:.0}", row.reads_per_second),
+            row.lag.map_or_else(|| "-".to_owned(), |lag| lag.to_string()),
+            row.bytes.map_or_else(|| "-".to_owned(), size),
+            row.topic.partitions.len().to_string(),
+            under_replicated(row.topic).to_string(),
+        ]
+    };
+    let headings =
+        ["TOPIC", "RECORDS/S", "WRITTEN", "READ/S", "MAX LAG", "SIZE", "PARTITIONS", "UNDER-REPLICATED"];
+    head + &print::table(&headings, rows.iter().map(row).collect())
+}
+
+fn under_replicated(topic: &Topic) -> usize {
+    topic.partitions.iter().filter(|partition| partition.isr.len() < partition.replicas.len()).count()
+}
+
+/// Returns the terminal's size as (lines, columns).
+fn window() -> (usize, usize) {
+    let size = tcgetwinsize(std::io::stdout()).ok().filter(|size| size.ws_row > 0 && size.ws_col > 0);
+    size.map_or((LINES, COLUMNS), |size| (size.ws_row.into(), size.ws_col.into()))
+}
+
+fn json(row: &Row<'_>) -> serde_json::Value {
+    json!({
+        "topic": row.topic.name,
+        "recordsPerSecond": row.records_per_second,
+        "bytesPerSecond": row.bytes_per_second,
+        "readsPerSecond": row.reads_per_second,
+        "maxLag": row.lag,
+        "bytes": row.bytes,
+        "underReplicated": under_replicated(row.topic),
+    })
+}

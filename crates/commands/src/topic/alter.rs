@@ -1,0 +1,60 @@
+//! `chronik topic alter`: adds partitions to a topic and changes its configs.
+
+use anyhow::{Result, bail};
+use chronik_admin::text::setting;
+use chronik_admin::{Changes, Owner};
+use serde_json::json;
+
+use crate::Printer;
+use crate::options::candidates::topics;
+use crate::options::connect::Connect;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Name of the topic
+    #[arg(add = topics())]
+    name: String,
+    /// New number of partitions; it can only grow, and keys will map to other partitions
+    #[arg(long, short, value_parser = clap::value_parser!(i32).range(1..))]
+    partitions: Option<i32>,
+    /// A setting and its value, such as retention.ms=86400000 (may be repeated)
+    #[arg(long, short, value_name = "KEY=VALUE", value_parser = setting)]
+    set: Vec<(String, String)>,
+    /// A setting to remove, so that the broker's default applies again (may be repeated)
+    #[arg(long, short, value_name = "KEY")]
+    unset: Vec<String>,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+/// Runs `chronik topic alter`.
+///
+/// # Errors
+/// There is no such topic, or the cluster refuses a change.
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let Arguments { name, partitions, set, unset, .. } = arguments;
+    if partitions.is_none() && set.is_empty() && unset.is_empty() {
+        bail!("nothing to change: give --partitions, --set or --unset");
+    }
+    let mut client = arguments.connect.client();
+    // Change the configs first: they can be reverted, while added partitions cannot.
+    let set = set.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
+    let changes: Changes = set.chain(unset.iter().map(|key| (key.clone(), None))).collect();
+    if !changes.is_empty() {
+        client.alter_settings(&[(Owner::Topic(name.clone()), changes.clone())])?;
+    }
+    if let Some(count) = partitions {
+        client.add_partitions(name, *count)?;
+    }
+    if printer.is_json() {
+        let keys: Vec<_> = changes.into_iter().map(|(key, _)| key).collect();
+        return printer.document(&json!({ "name": name, "partitions": partitions, "settings": keys }));
+    }
+    for (key, value) in &changes {
+        printer.line(match value {
+            Some(value) => format!("topic {name}: {key}={value}"),
+            None => format!("topic {name}: {key} was removed; the broker's value applies"),
+        })?;
+    }
+    partitions.map_or(Ok(()), |count| printer.line(format!("topic {name}: {count} partitions")))
+}

@@ -1,0 +1,84 @@
+//! `chronik topic create`: CreateTopics (19) for one or more names.
+
+use anyhow::Result;
+use chronik_admin::text::{counted, setting};
+use chronik_admin::{Client, Created, Error, NewTopic};
+use chronik_types::{ErrorCode, TopicId};
+use serde_json::json;
+
+use crate::Printer;
+use crate::options::connect::Connect;
+use crate::output::each::{Done, each};
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Names of the topics
+    #[arg(required = true)]
+    names: Vec<String>,
+    /// Partitions of each topic [default: the broker's num.partitions]
+    #[arg(long, short, value_parser = clap::value_parser!(i32).range(1..))]
+    partitions: Option<i32>,
+    /// Replicas of each partition [default: the broker's default.replication.factor]
+    #[arg(long, short, value_parser = clap::value_parser!(i16).range(1..))]
+    replication_factor: Option<i16>,
+    /// A setting of the topic, such as retention.ms=86400000 (may be repeated)
+    #[arg(long, short, value_name = "KEY=VALUE", value_parser = setting)]
+    config: Vec<(String, String)>,
+    /// Succeed if a topic already exists
+    #[arg(long)]
+    if_not_exists: bool,
+    /// Only validate the request; create nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let mut client = arguments.connect.client();
+    each(&arguments.names, printer, |name| {
+        let created = create(&mut client, arguments, name)?;
+        let text = text(name, created.as_ref(), arguments.dry_run);
+        Ok(Done { document: json(name, created.as_ref()), text })
+    })
+}
+
+/// Creates one topic. Returns `None` if it already exists and `--if-not-exists` was given.
+fn create(client: &mut Client, arguments: &Arguments, name: &str) -> Result<Option<Created>, Error> {
+    let topic = NewTopic {
+        name: name.to_owned(),
+        partitions: arguments.partitions,
+        replication_factor: arguments.replication_factor,
+        settings: arguments.config.clone(),
+    };
+    match client.create_topic(&topic, arguments.dry_run) {
+        Err(Error::Refused { code: ErrorCode::TopicAlreadyExists, .. }) if arguments.if_not_exists => {
+            Ok(None)
+        }
+        created => created.map(Some),
+    }
+}
+
+fn json(name: &str, created: Option<&Created>) -> serde_json::Value {
+    json!({
+        "name": name,
+        "id": created.map_or(TopicId::ZERO, |created| created.id).to_string(),
+        "existed": created.is_none(),
+        "partitions": created.map_or(-1, |created| created.partitions),
+        "replicationFactor": created.map_or(-1, |created| created.replication_factor),
+    })
+}
+
+fn text(name: &str, created: Option<&Created>, dry_run: bool) -> String {
+    match created {
+        None => format!("topic {name} already exists"),
+        Some(_) if dry_run => format!("topic {name} could be created"),
+        Some(Created { partitions, .. }) if *partitions < 0 => format!("created topic {name}"),
+        Some(Created { partitions, replication_factor, .. }) => {
+            format!(
+                "created topic {name}: {}, replication factor {replication_factor}",
+                counted(usize::try_from(*partitions).unwrap_or(0), "partition")
+            )
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! `chronik topic trim`: raises the log start offsets of a topic with DeleteRecords (21).
+
+use anyhow::{Result, bail};
+use chronik_admin::admin::group::Offsets;
+use chronik_admin::records::{From, Position, Span, positions};
+use chronik_admin::{Error, Isolation, Owner};
+use chronik_types::Offset;
+use serde_json::json;
+
+use crate::Printer;
+use crate::options::candidates::topics;
+use crate::options::connect::Connect;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The topic
+    #[arg(add = topics())]
+    topic: String,
+    /// The first record to keep: an offset, -N (keeps the last N), a time such as -7d or 2026-03-01T12:00 (UTC), or
+    /// end (keeps none)
+    #[arg(long, allow_hyphen_values = true, value_name = "PLACE")]
+    before: From,
+    /// Partitions to trim, separated by commas [default: all]
+    #[arg(long, short, value_delimiter = ',')]
+    partition: Vec<i32>,
+    /// Delete the records; without this, the change is only shown
+    #[arg(long)]
+    execute: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let mut client = arguments.connect.client();
+    let topic = client.topic(&arguments.topic, false)?;
+    let mut indexes: Vec<i32> = topic.partitions.iter().map(|partition| partition.index).collect();
+    if let Some(missing) = arguments.partition.iter().find(|index| !indexes.contains(index)) {
+        bail!(Error::MissingPartition { topic: topic.name, partition: *missing, count: indexes.len() });
+    }
+    indexes.retain(|index| arguments.partition.is_empty() || arguments.partition.contains(index));
+    let span = Span { from: From::Beginning, until: Some(arguments.before), committed: &Offsets::new() };
+    let mut doomed = positions(&mut client, &topic, &indexes, &span, Isolation::ReadUncommitted)?;
+    for range in &mut doomed {
+        if let From::Offset(offset) = arguments.before
+            && offset > range.end
+        {
+            bail!(
+                "{}-{} ends at offset {}; use --before end to delete all records",
+                topic.name,
+                range.partition,
+                range.end
+            );
+        }
+        range.end = range.end.max(range.next);
+    }
+    let policy = client.setting(Owner::Topic(topic.name.clone()), "cleanup.policy").unwrap_or_default();
+    if policy.is_some_and(|policy| !policy.contains("delete")) {
+        bail!("topic {} cannot be trimmed, because its cleanup.policy does not include delete", topic.name);
+    }
+    if arguments.execute {
+        let starts = doomed.iter().map(|range| (range.partition, Offset(range.end)));
+        client.delete_records(&topic, &starts.collect())?;
+    }
+    if printer.is_json() {
+        let one =
+            |range: &Position| json!({ "partition": range.partition, "from": range.next, "to": range.end });
+        let starts: Vec<_> = doomed.iter().map(one).collect();
+        return printer
+            .document(&json!({ "topic": topic.name, "executed": arguments.execute, "starts": starts }));
+    }
+    let row = |range: &Position| {
+        let cells = [range.partition.into(), range.next, range.end, range.end - range.next];
+        cells.iter().map(i64::to_string).collect()
+    };
+    printer
+        .table(&["PARTITION", "START", "NEW START", "OFFSETS DELETED"], doomed.iter().map(row).collect())?;
+    if arguments.execute { Ok(()) } else { printer.line("nothing was deleted; use --execute to do it") }
+}

@@ -1,0 +1,100 @@
+//! `chronik transaction abort`: aborts a whole transaction through its coordinator, or a hanging one by writing an
+//! abort marker to its partition.
+//!
+//! Such a marker bypasses the coordinator. If the transaction is still active and commits later, consumers see only
+//! part of it. This command refuses that without `--force`, provided that the user may describe the transactional id.
+//! Kafka's tool does not check.
+
+use anyhow::{Context, Result, bail};
+use chronik_admin::admin::transactions::{self, ONGOING};
+use chronik_admin::{Client, CoordinatorType, Error, OpenTransaction};
+use chronik_records::batch::EndTxnMarker;
+use chronik_types::Offset;
+use chronik_wire::messages::InitProducerIdRequest;
+use serde_json::json;
+
+use super::open::{self, Open};
+use crate::Printer;
+use crate::options::connect::Connect;
+use crate::options::partition_name::PartitionName;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The producer's transactional.id
+    #[arg(required_unless_present = "partition", conflicts_with_all = ["partition", "start_offset", "force"])]
+    id: Option<String>,
+    /// Instead of an id: the partition of a hanging transaction, such as orders-0
+    #[arg(long, value_name = "TOPIC-PARTITION", requires = "start_offset")]
+    partition: Option<PartitionName>,
+    /// The first offset of the hanging transaction, as `chronik transaction why` shows it
+    #[arg(long, value_name = "OFFSET")]
+    start_offset: Option<i64>,
+    /// Abort in that partition even if the transaction is still active; consumers may then see only part of it
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let mut client = arguments.connect.client();
+    let (document, line) = match (&arguments.id, &arguments.partition, arguments.start_offset) {
+        (Some(id), ..) => {
+            by_coordinator(&mut client, id)?;
+            (json!({ "aborted": id }), format!("aborted the transaction of {id}; its producer is fenced"))
+        }
+        (None, Some(partition), Some(offset)) => {
+            in_partition(&mut client, partition, offset, arguments.force)?;
+            let document = json!({ "aborted": partition.to_string(), "startOffset": offset });
+            (document, format!("aborted the transaction at offset {offset} of {partition}"))
+        }
+        _ => unreachable!("clap requires one of the two"),
+    };
+    if printer.is_json() { printer.document(&document) } else { printer.line(line) }
+}
+
+fn by_coordinator(client: &mut Client, id: &str) -> Result<()> {
+    let state = transactions::describe(client, id)?;
+    if &*state.transaction_state != ONGOING {
+        bail!("{id} has no open transaction: it is in state {}", &*state.transaction_state);
+    }
+    // InitProducerId for the same transactional id fences the current producer and aborts its open transaction.
+    Ok(client.retry(|client| {
+        let node = client.coordinator(CoordinatorType::TransactionalId, id)?;
+        let request = InitProducerIdRequest {
+            transactional_id: Some(id.into()),
+            transaction_timeout_ms: state.transaction_timeout_ms,
+            ..Default::default()
+        };
+        let answer = client.call_node(node, 2, |_| request)?;
+        Error::check(format!("abort the transaction of {id}"), answer.error_code, None)
+    })?)
+}
+
+fn in_partition(client: &mut Client, partition: &PartitionName, offset: i64, force: bool) -> Result<()> {
+    let topic = client.topic(&partition.topic, false)?;
+    let is_it = |open: &Open| {
+        (open.partition.index, open.producer.current_txn_start_offset) == (partition.index, Offset(offset))
+    };
+    let found = open::find(client, &[topic])?.into_iter().find(is_it);
+    let Open { leader, producer, coordinated, .. } = found.with_context(|| {
+        format!(
+            "no open transaction starts at offset {offset} of {partition}; see `chronik transaction why {}`",
+            partition.topic
+        )
+    })?;
+    if let Some(state) = coordinated {
+        let id = &*state.transactional_id;
+        let warning = format!(
+            "this transaction of {id} is alive: if it commits, consumers see it without its records in {partition}"
+        );
+        if !force {
+            bail!("{warning}. Abort all of it with `chronik transaction abort {id}`, or add --force");
+        }
+        eprintln!("warning: {}", crate::output::print::printable(&warning));
+    }
+    let marker = EndTxnMarker { commit: false, coordinator_epoch: producer.coordinator_epoch.max(0) };
+    let open =
+        OpenTransaction { topic: partition.topic.clone(), partition: partition.index, leader, producer };
+    Ok(client.write_marker(&open, marker)?)
+}

@@ -1,0 +1,82 @@
+//! `chronik transaction why`: shows the transactions that block `read_committed` consumers, and how to end each.
+
+use anyhow::{Result, bail};
+use chronik_admin::Error;
+use chronik_admin::text::time;
+use chronik_types::Millis;
+use serde_json::{Value, json};
+
+use super::ONGOING;
+use super::open::{self, Open};
+use crate::Printer;
+use crate::options::connect::Connect;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The topic whose consumers wait [default: all topics]
+    topic: Option<String>,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let mut client = arguments.connect.client();
+    let topics = match &arguments.topic {
+        Some(name) => match client.topic(name, false) {
+            Err(Error::MissingTopic { .. }) => {
+                bail!(
+                    "there is no topic {name}; for a transactional id, use `chronik transaction describe {name}`"
+                )
+            }
+            found => vec![found?],
+        },
+        None => client.retry(|client| client.metadata(None, false))?.topics,
+    };
+    let found = open::find(&mut client, &topics)?;
+    if printer.is_json() {
+        return printer.document(&found.iter().map(json).collect::<Vec<_>>());
+    }
+    if found.is_empty() {
+        return printer.line("no open transaction keeps consumers waiting");
+    }
+    found.iter().try_for_each(|open| printer.line(explain(open)))
+}
+
+fn explain(open: &Open) -> String {
+    let (partition, offset) = (&open.partition, open.producer.current_txn_start_offset);
+    let waits = format!("{partition}: consumers wait at offset {offset}");
+    let Some(state) = &open.coordinated else {
+        return format!(
+            "{waits} for a hanging transaction of producer {}\n  no transactional id that you may describe has it, so no timeout ends it\n  \
+             to end it: chronik transaction abort --partition {partition} --start-offset {offset}",
+            open.producer.producer_id.0
+        );
+    };
+    let id = crate::output::print::printable(&state.transactional_id);
+    if &*state.transaction_state != ONGOING {
+        return format!(
+            "{waits} for {id}\n  it is in state {}: its marker is being written\n  if that lasts: chronik cluster why {partition}",
+            &*state.transaction_state
+        );
+    }
+    let since = state.transaction_start_time_ms;
+    format!(
+        "{waits} for {id}\n  open since {}; times out at {}\n  to end it now: chronik transaction abort {id}",
+        time::format(Millis(since)),
+        time::format(Millis(since.saturating_add(state.transaction_timeout_ms.into())))
+    )
+}
+
+fn json(open: &Open) -> Value {
+    let state = open.coordinated.as_deref();
+    json!({
+        "topic": open.partition.topic,
+        "partition": open.partition.index,
+        "startOffset": open.producer.current_txn_start_offset.0,
+        "producerId": open.producer.producer_id.0,
+        "hanging": state.is_none(),
+        "transactionalId": state.map(|state| &*state.transactional_id),
+        "state": state.map(|state| &*state.transaction_state),
+        "openSince": state.and_then(super::open_since),
+    })
+}

@@ -1,0 +1,45 @@
+//! `chronik user delete`: deletes all credentials of the named users.
+
+use anyhow::{Result, bail};
+use chronik_admin::Error;
+use chronik_admin::admin::credentials;
+use chronik_types::ErrorCode;
+use serde_json::json;
+
+use crate::Printer;
+use crate::options::connect::Connect;
+use crate::output::each::{Done, each};
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Names of the users
+    #[arg(required = true)]
+    names: Vec<String>,
+    /// Succeed if a user does not exist
+    #[arg(long)]
+    if_exists: bool,
+    /// Delete even the user that this command logs in as
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let own = arguments.connect.options().security.and_then(|security| security.user());
+    if let Some(own) = own.filter(|own| !arguments.force && arguments.names.contains(own)) {
+        bail!("you are logged in as {own}, and could not log in again; add --force if that is what you want");
+    }
+    let mut client = arguments.connect.client();
+    each(&arguments.names, printer, |name| {
+        let was_there = credentials::delete(&mut client, name)?;
+        if !was_there && !arguments.if_exists {
+            let message = Some("see `chronik user list`");
+            return Err(Error::check(format!("user {name}"), ErrorCode::ResourceNotFound, message)
+                .expect_err("the code is an error's"));
+        }
+        let text =
+            if was_there { format!("deleted user {name}") } else { format!("there is no user {name}") };
+        Ok(Done { document: json!({ "name": name, "deleted": was_there }), text })
+    })
+}

@@ -1,0 +1,70 @@
+//! What the console needs of the node that it runs in. `chronik_server` provides it, so that the console does not
+//! depend on the broker.
+
+use std::io;
+use std::net::{IpAddr, TcpStream};
+use std::pin::Pin;
+use std::sync::Arc;
+
+use chronik_config::{BrokerConfig, Endpoint, NodeConfig};
+use chronik_registry::api::{Request, Response};
+use chronik_registry::framing::{Identifier, Part};
+use chronik_registry::{Error, State, Version};
+use chronik_runtime::metrics::Metrics;
+use chronik_schema::Schema;
+use chronik_security::Principal;
+use chronik_types::{NodeId, Offset};
+
+/// A future answer of the registry.
+pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + 'a>>;
+/// A version, and its parsed schema.
+pub type ParsedVersion = (Arc<Version>, Arc<Schema>);
+/// Chooses a version.
+pub type Find<'a> = &'a dyn Fn(&State) -> Option<&Arc<Version>>;
+
+/// The node that serves the console.
+pub trait LocalNode: Send + Sync {
+    fn id(&self) -> NodeId {
+        self.options().node_id
+    }
+
+    fn cluster_id(&self) -> &str;
+
+    /// Returns the settings that the node was started with.
+    fn options(&self) -> &NodeConfig;
+
+    /// Returns the dynamic settings in force.
+    fn config(&self) -> Arc<BrokerConfig>;
+
+    fn metrics(&self) -> &Metrics;
+
+    /// Returns why the node does not serve clients yet.
+    fn waits_for(&self) -> Option<String>;
+
+    /// Returns the end of the committed metadata that the node has applied.
+    fn metadata_end(&self) -> Offset;
+
+    /// Opens a connection that the node treats as coming from `address` to `listener`.
+    fn connect(&self, listener: &Endpoint, address: IpAddr) -> io::Result<TcpStream>;
+
+    /// Returns the schema registry, as such a client may see it.
+    fn registry(&self, listener: &Endpoint, address: IpAddr, principal: Principal) -> Box<dyn LocalRegistry>;
+}
+
+/// The node's schema registry, as one principal may see it.
+pub trait LocalRegistry {
+    /// Answers a request of the REST API; `None` if another registry leads and must get it.
+    fn ask(&self, request: Request) -> Pending<'_, Option<Response>>;
+
+    /// Returns the schemas: with `is_current`, all that were registered before this call.
+    fn schemas(&self, is_current: bool) -> Pending<'_, Box<dyn LocalSchemas>>;
+}
+
+/// The registry's schemas at one moment.
+pub trait LocalSchemas {
+    /// Returns the version that a record of `topic` names; `None` if it is unknown or may not be read.
+    fn of_record(&self, topic: &str, part: Part, identifier: Identifier) -> Option<ParsedVersion>;
+
+    /// Parses the version that `find` chooses.
+    fn pick(&self, find: Find<'_>) -> Result<Option<ParsedVersion>, Error>;
+}

@@ -1,0 +1,97 @@
+//! Shows a node to its console.
+
+use std::io;
+use std::net::{IpAddr, TcpStream};
+use std::sync::Arc;
+
+use axum::Router;
+use chronik_broker::{HttpClient, Node, RegistryAnswer, Schemas};
+use chronik_config::{BrokerConfig, Endpoint, NodeConfig};
+use chronik_console::Console;
+use chronik_console::node::{Find, LocalNode, LocalRegistry, LocalSchemas, ParsedVersion, Pending};
+use chronik_registry::api::{Request, Response};
+use chronik_registry::framing::{Identifier, Part};
+use chronik_runtime::metrics::Metrics;
+use chronik_security::Principal;
+use chronik_types::Offset;
+
+use crate::in_process::InProcessListener;
+
+/// Starts the console of a node and returns its routes. Must be called within the runtime that serves them.
+pub(crate) fn open(node: &Arc<Node>) -> Router {
+    let listener = InProcessListener::new(Arc::clone(node));
+    let console = Console::new(Box::new(ConsoleNode { node: Arc::clone(node), listener }));
+    node.tasks().spawn(Arc::clone(&console).sample());
+    console.pages()
+}
+
+struct ConsoleNode {
+    node: Arc<Node>,
+    listener: InProcessListener,
+}
+
+impl LocalNode for ConsoleNode {
+    fn cluster_id(&self) -> &str {
+        self.node.cluster_id()
+    }
+
+    fn options(&self) -> &NodeConfig {
+        self.node.options()
+    }
+
+    fn config(&self) -> Arc<BrokerConfig> {
+        self.node.config()
+    }
+
+    fn metrics(&self) -> &Metrics {
+        &self.node.metrics
+    }
+
+    fn waits_for(&self) -> Option<String> {
+        self.node.waits_for().filter(|_| !self.node.is_serving())
+    }
+
+    fn metadata_end(&self) -> Offset {
+        self.node.inspect().image.end
+    }
+
+    fn connect(&self, listener: &Endpoint, address: IpAddr) -> io::Result<TcpStream> {
+        self.listener.open(listener, address)
+    }
+
+    fn registry(&self, listener: &Endpoint, address: IpAddr, principal: Principal) -> Box<dyn LocalRegistry> {
+        let client = self.node.http_client(Arc::clone(&listener.listener), address, Arc::new(principal));
+        Box::new(ConsoleRegistry(client))
+    }
+}
+
+struct ConsoleRegistry(HttpClient);
+
+impl LocalRegistry for ConsoleRegistry {
+    fn ask(&self, request: Request) -> Pending<'_, Option<Response>> {
+        Box::pin(async move {
+            Ok(match self.0.ask_registry(Arc::new(request)).await? {
+                RegistryAnswer::Response(response) => Some(response),
+                RegistryAnswer::Forward(_) => None,
+            })
+        })
+    }
+
+    fn schemas(&self, is_current: bool) -> Pending<'_, Box<dyn LocalSchemas>> {
+        Box::pin(async move {
+            Ok(Box::new(ConsoleSchemas(self.0.schemas(is_current).await?)) as Box<dyn LocalSchemas>)
+        })
+    }
+}
+
+struct ConsoleSchemas(Schemas);
+
+impl LocalSchemas for ConsoleSchemas {
+    fn of_record(&self, topic: &str, part: Part, identifier: Identifier) -> Option<ParsedVersion> {
+        self.0.of_record((topic, part), identifier)
+    }
+
+    fn pick(&self, find: Find<'_>) -> Result<Option<ParsedVersion>, chronik_registry::Error> {
+        self.0.pick(find)
+    }
+}
