@@ -20,7 +20,7 @@ pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + 'a>>;
 /// A version, and its parsed schema.
 pub type ParsedVersion = (Arc<Version>, Arc<Schema>);
 /// Chooses a version.
-pub type Find<'a> = &'a dyn Fn(&State) -> Option<&Arc<Version>>;
+pub type Find<'a> = Box<dyn FnOnce(&State) -> Option<&Arc<Version>> + 'a>;
 
 /// The node that serves the console.
 pub trait LocalNode: Send + Sync {

@@ -49,7 +49,9 @@ impl Target {
     fn find_schemas(&mut self, visit: &Visit, client: &mut Client) -> Result<()> {
         let schemas = Registry::open(visit, client)?.schemas()?;
         let latest = |part: Part| {
-            schemas.pick(&|state| state.live(&state.unaliased(part.subject(&self.topic.name))).next_back())
+            schemas.pick(Box::new(|state| {
+                state.live(&state.unaliased(part.subject(&self.topic.name))).next_back()
+            }))
         };
         self.value_schema = latest(Part::Value)?;
         self.key_schema = latest(Part::Key)?;

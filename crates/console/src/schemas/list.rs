@@ -27,7 +27,7 @@ fn subjects(registry: &Registry) -> Result<Vec<Subject>> {
     let allowed = registry.get("/subjects")?;
     let names = allowed.as_array().unwrap_or_default().iter().filter_map(Json::as_str);
     let mut subjects = Vec::new();
-    schemas.pick(|state| {
+    schemas.pick(Box::new(|state| {
         subjects.extend(names.filter_map(|name| {
             Some(Subject {
                 latest: Arc::clone(state.live(name).next_back()?),
@@ -35,7 +35,7 @@ fn subjects(registry: &Registry) -> Result<Vec<Subject>> {
             })
         }));
         None
-    })?;
+    }))?;
     Ok(subjects)
 }
 
