@@ -4,25 +4,21 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use chronik_coordinator::engine::{Broker as Host, Coordinator, Shard};
+use chronik_host::cluster::Cluster;
+use chronik_host::coordinators::writes::Writes;
+use chronik_host::limits::unsent::Unread;
 use chronik_replica::backlog_reads::ReadPauses;
-use chronik_replica::partition::Partition;
 use chronik_runtime::wait::Wait;
 use chronik_security::Principal;
 use chronik_state::cluster::{Broker, ClusterState};
 use chronik_telemetry::Instances;
 use chronik_types::{BrokerEpoch, Name, NodeId};
 use chronik_wire::Listener;
-use foldhash::fast::FixedState;
-use indexmap::IndexSet;
 use parking_lot::Mutex;
-use smallvec::SmallVec;
 
-use crate::cluster::Cluster;
-use crate::login::Login;
-use crate::pace::Pace;
-use crate::refused_batches::RefusedBatches;
-use crate::unsent::Unread;
+use crate::auth::login::Login;
+use crate::limits::pace::Pace;
+use crate::limits::refused_batches::RefusedBatches;
 
 /// How the client is authenticated.
 #[derive(Clone, Debug)]
@@ -60,18 +56,14 @@ pub struct Peer {
 /// What a handler knows about the connection.
 pub(crate) struct Client {
     pub(crate) peer: Peer,
-    /// The connection's sequence number, higher for connections accepted later.
-    pub(crate) number: u64,
     /// The principal; anonymous until authentication succeeds.
     pub(crate) principal: ArcSwap<Principal>,
     /// The authentication state, on a SASL listener.
     pub(crate) login: Option<Login>,
-    /// Partitions that this connection has appended to and that may still need a sync.
-    pub(crate) dirty: Mutex<Dirty>,
+    /// What this connection has written and not synced.
+    pub(crate) writes: Writes,
     /// The idempotent batches that were refused and have not been sent again.
     pub(crate) refused_batches: Mutex<RefusedBatches>,
-    /// Coordinator shards that this connection's requests have changed since it last settled.
-    pub(crate) shards: Mutex<SmallVec<[Arc<dyn Changed>; 1]>>,
     /// A follower's parked fetch, which ends when the next request arrives.
     pub(crate) waiting: Mutex<Option<Arc<Wait>>>,
     /// The memory held by this client's unsent responses.
@@ -105,12 +97,10 @@ impl Client {
         };
         Client {
             peer,
-            number,
             principal: ArcSwap::new(principal),
             login,
-            dirty: Mutex::default(),
+            writes: Writes::new(number),
             refused_batches: Mutex::default(),
-            shards: Mutex::default(),
             waiting: Mutex::default(),
             unread,
             read_ahead: Mutex::default(),
@@ -119,6 +109,11 @@ impl Client {
             software: Mutex::default(),
             telemetry: Mutex::default(),
         }
+    }
+
+    /// Returns the connection's sequence number.
+    pub(crate) fn number(&self) -> u64 {
+        self.writes.connection
     }
 
     /// Returns the address that this client gets for a broker; `None` if the broker has none on the client's listener.
@@ -146,60 +141,5 @@ impl Client {
     /// Ends `wait` (with `REQUEST_TIMED_OUT`) when the next request arrives on this connection.
     pub(crate) fn waits_for_more(&self, wait: &Arc<Wait>) {
         *self.waiting.lock() = Some(Arc::clone(wait));
-    }
-
-    /// Makes [`crate::Connection::settle`] release the shard's responses once its writes are durable.
-    pub(crate) fn changed(&self, shard: Arc<dyn Changed>) {
-        let mut shards = self.shards.lock();
-        if !shards.iter().any(|known| std::ptr::addr_eq(Arc::as_ptr(known), Arc::as_ptr(&shard))) {
-            shards.push(shard);
-        }
-    }
-
-    /// Makes [`crate::Connection::settle`] sync the partition.
-    pub(crate) fn appended_to(&self, partition: &Arc<Partition>) {
-        self.dirty.lock().insert(partition);
-    }
-}
-
-/// A set of partitions, in the order of their insertion.
-#[derive(Default)]
-pub(crate) struct Dirty {
-    partitions: Vec<Arc<Partition>>,
-    /// The addresses of the partitions after the first [`Dirty::SCANNED`].
-    addresses: IndexSet<usize, FixedState>,
-}
-
-impl Dirty {
-    /// Comparing this many is cheaper than hashing.
-    const SCANNED: usize = 16;
-
-    fn insert(&mut self, partition: &Arc<Partition>) {
-        let mut first = self.partitions.iter().take(Self::SCANNED);
-        if !first.any(|known| Arc::ptr_eq(known, partition))
-            && (self.partitions.len() < Self::SCANNED || self.addresses.insert(Arc::as_ptr(partition).addr()))
-        {
-            self.partitions.push(Arc::clone(partition));
-        }
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.partitions.is_empty()
-    }
-
-    pub(crate) fn into_vec(self) -> Vec<Arc<Partition>> {
-        self.partitions
-    }
-}
-
-/// A shard of any coordinator that a connection's requests have changed.
-pub(crate) trait Changed: Send + Sync {
-    /// Called once the shard's writes are on this broker's disk.
-    fn after_sync(&self, host: &dyn Host);
-}
-
-impl<C: Coordinator> Changed for Shard<C> {
-    fn after_sync(&self, host: &dyn Host) {
-        self.after_sync(host);
     }
 }

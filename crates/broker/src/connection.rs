@@ -12,7 +12,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_replica::partition::sync_together;
+use chronik_host::limits::unsent::Unread;
 use chronik_runtime::env::Task;
 use chronik_runtime::heavy::Party;
 use chronik_runtime::requests::Requests;
@@ -25,17 +25,15 @@ use chronik_wire::{
 };
 
 use crate::api::{loggers, node_configs};
+use crate::auth::login::Login;
 use crate::client::{Client, Peer};
 use crate::context::RequestContext;
 use crate::context::heavy::party_of;
 use crate::context::quotas::Throttle;
-use crate::context::services::Services;
-use crate::cost;
+use crate::context::shared::Shared;
 use crate::forward;
-use crate::login::Login;
-use crate::order;
+use crate::limits::{cost, order};
 use crate::reply::{Reply, Started};
-use crate::unsent::Unread;
 
 /// The most requests in progress per connection.
 const REQUESTS_MAX: usize = 1024;
@@ -103,7 +101,7 @@ struct Arrived {
 
 /// The state of one connection. Dropping it abandons parked requests; records already appended stay and are synced.
 pub struct Connection {
-    services: Arc<Services>,
+    shared: Arc<Shared>,
     client: Arc<Client>,
     in_progress: VecDeque<InProgress>,
     /// How many requests at the front of `in_progress` have started.
@@ -126,12 +124,12 @@ pub struct Connection {
 
 impl Connection {
     /// Creates the state for a newly accepted connection.
-    pub(crate) fn new(services: Arc<Services>, peer: Peer, unread: Unread) -> Self {
-        let number = services.coordinators.producer_connections.next_number();
+    pub(crate) fn new(shared: Arc<Shared>, peer: Peer, unread: Unread) -> Self {
+        let number = shared.coordinators.producer_connections.next_number();
         let client = Arc::new(Client::new(peer, number, unread));
         let in_progress = VecDeque::new();
         Connection {
-            services,
+            shared,
             client,
             in_progress,
             begun: 0,
@@ -174,7 +172,7 @@ impl Connection {
         if size <= LOGIN_BYTES_MIN || self.is_authenticated() {
             return Ok(());
         }
-        let config = self.services.cluster.config();
+        let config = self.shared.cluster.config();
         let security = config.security.listener(&self.client.peer.listener_name);
         let max = security.map_or(LOGIN_BYTES_MIN, |security| security.sasl.message_bytes_max as usize);
         let max = max.min(SMALL_BYTES);
@@ -194,7 +192,7 @@ impl Connection {
             if self.room.as_ref().is_some_and(|room| room.poll(cx).is_pending()) {
                 return false;
             }
-            match self.services.in_flight.reserve(size) {
+            match self.shared.in_flight.reserve(size) {
                 Ok(()) => {
                     (self.arriving, self.room) = (size, None);
                     return true;
@@ -206,7 +204,7 @@ impl Connection {
 
     /// Whether a partially received request holds memory that other connections are waiting for.
     pub fn holds_contended_memory(&self) -> bool {
-        self.arriving > 0 && self.services.in_flight.has_waiters()
+        self.arriving > 0 && self.shared.in_flight.has_waiters()
     }
 
     /// Whether [`Connection::start`] may keep its thread busy for long with this frame.
@@ -225,18 +223,18 @@ impl Connection {
     pub fn start(&mut self, frame: Bytes, cx: &mut Context<'_>) -> Result<(), CloseReason> {
         let (bytes, is_expensive) = (frame.len(), cost::is_expensive(&frame));
         if self.arriving > 0 {
-            self.services.in_flight.release(std::mem::take(&mut self.arriving));
+            self.shared.in_flight.release(std::mem::take(&mut self.arriving));
         }
         // Keep the raw frame only if the request may be forwarded.
         let whole = forward::may_forward(&self.client, &frame).then(|| frame.clone());
         let (header, request) = self.read(frame)?;
         let arrived = Arrived { request, bytes, whole };
-        let since = self.services.cluster.env.elapsed();
+        let since = self.shared.cluster.env.elapsed();
         let throttle = Arc::default();
         if header.api == ApiKey::Produce && !std::mem::replace(&mut self.has_produced, true) {
             // Apply the client's existing throttle, so that reconnecting does not evade it.
             let debt =
-                RequestContext::new(&self.services, &self.client, &header, &throttle).inherited_throttle();
+                RequestContext::new(&self.shared, &self.client, &header, &throttle).inherited_throttle();
             self.throttle_for(debt, cx);
         }
         let may_begin = self.begun == self.in_progress.len() && self.may_begin(&header);
@@ -250,7 +248,7 @@ impl Connection {
             Stage::Waiting(Box::new(arrived))
         };
         self.bytes += bytes;
-        self.services.in_flight.take(bytes);
+        self.shared.in_flight.take(bytes);
         self.expensive += usize::from(is_expensive);
         self.in_progress.push_back(InProgress { header, stage, bytes, is_expensive, since, throttle, busy });
         self.end_parked_fetch();
@@ -271,13 +269,13 @@ impl Connection {
         }
         let (header, body) = RequestHeader::parse(frame)?;
         if let Some(login) = login {
-            login.check(header.api, self.services.cluster.env.elapsed()).map_err(CloseReason::Closed)?;
+            login.check(header.api, self.shared.cluster.env.elapsed()).map_err(CloseReason::Closed)?;
         }
-        let is_for_registry = header.api == ApiKey::Envelope && self.services.registry.is_some();
+        let is_for_registry = header.api == ApiKey::Envelope && self.shared.registry.is_some();
         if !header.api.info().listeners.contains(&self.client.peer.listener) && !is_for_registry {
             return Err(DecodeError::UnknownApi { key: header.api.key() }.into());
         }
-        if self.services.cluster.health.is_suspended() && self.client.peer.listener == Listener::Broker {
+        if self.shared.cluster.health.is_suspended() && self.client.peer.listener == Listener::Broker {
             // This broker's metadata is stale, so any response could keep the client from finding the new leaders.
             return Err(CloseReason::Suspended);
         }
@@ -305,7 +303,7 @@ impl Connection {
         cx: &mut Context<'_>,
     ) -> Started {
         self.is_unsettled = true;
-        let context = RequestContext::new(&self.services, &self.client, header, throttle);
+        let context = RequestContext::new(&self.shared, &self.client, header, throttle);
         if header.api == ApiKey::Produce {
             // Throttle now rather than with the response, or pipelined requests would escape it.
             context.charge_bytes(arrived.bytes);
@@ -363,11 +361,11 @@ impl Connection {
             || (self.is_authenticated()
                 && self.in_progress.len() < REQUESTS_MAX
                 && self.bytes < REQUEST_BYTES_MAX
-                && self.services.in_flight.has_room())
+                && self.shared.in_flight.has_room())
     }
 
     fn is_throttled(&self) -> bool {
-        self.throttled_until.as_ref().is_some_and(|(until, _)| self.services.cluster.env.elapsed() < *until)
+        self.throttled_until.as_ref().is_some_and(|(until, _)| self.shared.cluster.env.elapsed() < *until)
     }
 
     /// Whether no request is in progress.
@@ -384,7 +382,7 @@ impl Connection {
             self.throttled_until = None;
         }
         loop {
-            let now = self.services.cluster.env.elapsed();
+            let now = self.shared.cluster.env.elapsed();
             self.begin_next(cx);
             let Some(first) = self.in_progress.front_mut() else { return Poll::Ready(Ok(None)) };
             // Only a throttle keeps the first request from beginning.
@@ -404,9 +402,9 @@ impl Connection {
             self.begun -= 1;
             self.bytes -= done.bytes;
             self.expensive -= usize::from(done.is_expensive);
-            self.services.in_flight.release(done.bytes);
-            let requests = &self.services.metrics.requests;
-            let took = self.services.cluster.env.elapsed().saturating_sub(done.since);
+            self.shared.in_flight.release(done.bytes);
+            let requests = &self.shared.metrics.requests;
+            let took = self.shared.cluster.env.elapsed().saturating_sub(done.since);
             requests.answered(done.header.api, done.throttle.is_exempt(), took);
             let Stage::Begun(Started::Done(reply)) = done.stage else {
                 unreachable!("the first one has begun, and was waited for")
@@ -419,11 +417,11 @@ impl Connection {
                 reply => reply,
             };
             if !done.busy.is_zero() {
-                let context = RequestContext::new(&self.services, &self.client, &done.header, &done.throttle);
+                let context = RequestContext::new(&self.shared, &self.client, &done.header, &done.throttle);
                 context.charge_time(done.busy);
             }
             self.throttle_for(done.throttle.duration(), cx);
-            let requests = &self.services.metrics.requests;
+            let requests = &self.shared.metrics.requests;
             if let Some(answer) = respond(requests, &done.header, reply, done.throttle.ms())? {
                 return Poll::Ready(Ok(Some(answer)));
             }
@@ -432,10 +430,10 @@ impl Connection {
 
     /// Returns the time since `then`, or zero if there are no quotas to charge it to.
     fn busy_since(&self, then: Duration) -> Duration {
-        if self.services.cluster.image().state.quotas().len() == 0 {
+        if self.shared.cluster.image().state.quotas().len() == 0 {
             return Duration::ZERO;
         }
-        self.services.cluster.env.elapsed().saturating_sub(then)
+        self.shared.cluster.env.elapsed().saturating_sub(then)
     }
 
     /// Stops reading and starting requests for `time` (KIP-219).
@@ -443,9 +441,9 @@ impl Connection {
         if time.is_zero() {
             return;
         }
-        let until = self.services.cluster.env.elapsed() + time;
+        let until = self.shared.cluster.env.elapsed() + time;
         if self.throttled_until.as_ref().is_none_or(|(known, _)| *known < until) {
-            let mut over = self.services.cluster.env.sleep(time);
+            let mut over = self.shared.cluster.env.sleep(time);
             self.throttled_until = over.as_mut().poll(cx).is_pending().then_some((until, over));
         }
     }
@@ -460,31 +458,20 @@ impl Connection {
     /// are ready on return. Returns whether there was anything to sync.
     pub fn settle(&mut self) -> bool {
         self.is_unsettled = false;
-        if self.client.dirty.lock().is_empty() {
-            return false;
-        }
-        let dirty = std::mem::take(&mut *self.client.dirty.lock());
-        for partition in sync_together(dirty.into_vec(), &self.services.cluster.env) {
-            self.client.appended_to(&partition);
-        }
-        let shards = std::mem::take(&mut *self.client.shards.lock());
-        for shard in shards {
-            shard.after_sync(&*self.services.coordinators);
-        }
-        true
+        self.client.writes.settle(&self.shared.coordinators)
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.services.in_flight.release(self.bytes + self.arriving);
+        self.shared.in_flight.release(self.bytes + self.arriving);
         // Drop the parked requests first, so that a running sync does not leave the next sync to this connection.
         self.in_progress.clear();
-        self.services.shares.sessions.disconnected(self.client.number);
+        self.shared.shares.sessions.disconnected(self.client.number());
         self.settle();
         let broker = self.client.broker.lock().take();
         if let Some((id, epoch)) = broker {
-            self.services.cluster.quorum.detached(id, epoch);
+            self.shared.cluster.quorum.detached(id, epoch);
         }
     }
 }

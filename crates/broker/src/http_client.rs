@@ -10,9 +10,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_client::topic_client::{Fetched, Read};
 use chronik_config::{Lookup, NoOverrides, TopicConfig};
+use chronik_host::replicas::settings::with_layers;
 use chronik_registry::api::{Request, may_read};
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::{Code, Error, State, Version};
+use chronik_registry_service::{Registry, RegistryAnswer, Snapshot};
 use chronik_runtime::audit::{AuditEvent, Outcome};
 use chronik_runtime::heavy::{self, Meter, Owner, Party};
 use chronik_schema::Schema;
@@ -23,13 +25,11 @@ use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Name, NodeId, Offset, PartitionIndex};
 use chronik_wire::{ApiKey, Listener, RequestHeader, TopicKey};
 
+use crate::auth::login::{self, Credentials};
 use crate::client::{Client, Identification, Peer};
 use crate::context::quotas::Throttle;
-use crate::context::services::Services;
+use crate::context::shared::Shared;
 use crate::context::{HTTP, RequestContext};
-use crate::login::{self, Credentials};
-use crate::registry::{Registry, RegistryAnswer, Snapshot};
-use crate::replicas::settings::with_layers;
 
 /// The client id under which quotas apply.
 const CLIENT_ID: &str = "chronik-http";
@@ -39,7 +39,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// A client whose principal is known.
 #[derive(Clone)]
 pub struct HttpClient {
-    services: Arc<Services>,
+    shared: Arc<Shared>,
     client: Arc<Client>,
     header: RequestHeader,
     /// Shared by the steps of one request.
@@ -82,7 +82,7 @@ impl Schemas {
 
 impl HttpClient {
     pub(crate) fn new(
-        services: &Arc<Services>,
+        shared: &Arc<Shared>,
         listener: Arc<str>,
         address: IpAddr,
         principal: Arc<Principal>,
@@ -96,14 +96,14 @@ impl HttpClient {
             reached: None,
             identification,
         };
-        let client = Arc::new(Client::new(peer, 0, services.unsent.connection()));
+        let client = Arc::new(Client::new(peer, 0, shared.unsent.connection()));
         let header = RequestHeader {
             api: ApiKey::Metadata,
             version: 0,
             correlation_id: 0,
             client_id: CLIENT_ID.into(),
         };
-        HttpClient { services: Arc::clone(services), client, header, throttle: Arc::default() }
+        HttpClient { shared: Arc::clone(shared), client, header, throttle: Arc::default() }
     }
 
     /// Returns the same client with the budget of a new request.
@@ -122,7 +122,7 @@ impl HttpClient {
         let header = RequestHeader { api, ..self.header.clone() };
         RequestContext {
             is_http: true,
-            ..RequestContext::new(&self.services, &self.client, &header, &self.throttle)
+            ..RequestContext::new(&self.shared, &self.client, &header, &self.throttle)
         }
     }
 
@@ -130,14 +130,14 @@ impl HttpClient {
     async fn throttle(&self) {
         let time = self.throttle.take();
         if !time.is_zero() {
-            self.services.cluster.env.sleep(time).await;
+            self.shared.cluster.env.sleep(time).await;
         }
     }
 
     /// Checks credentials as the SASL mechanisms of the client's listener would. A failure is delayed.
     pub async fn log_in(&self, credentials: Credentials) -> Option<Identity> {
-        let (services, peer) = (Arc::clone(&self.services), &self.client.peer);
-        let (cluster, logins) = (&self.services.cluster, &self.services.logins);
+        let (shared, peer) = (Arc::clone(&self.shared), &self.client.peer);
+        let (cluster, logins) = (&self.shared.cluster, &self.shared.logins);
         let security = Arc::clone(cluster.config().security.listener(&peer.listener_name)?);
         let delay = Duration::from_millis(security.sasl.failure_delay_ms);
         let claimed: Name =
@@ -150,9 +150,9 @@ impl HttpClient {
         };
         let owner = Owner { party, address: Some(peer.address), client: claimed };
         let check = move |_: &Meter<'_>| {
-            let identity = login::check(&services.cluster, &services.logins, &security, &credentials)?;
+            let identity = login::check(&shared.cluster, &shared.logins, &security, &credentials)?;
             if let Credentials::Basic(user, password) = &credentials {
-                services.logins.passwords.insert(&*services.cluster.env, user, password);
+                shared.logins.passwords.insert(&*shared.cluster.env, user, password);
             }
             Some(identity)
         };
@@ -182,7 +182,7 @@ impl HttpClient {
     fn registry(&self) -> Result<&Arc<Registry>, Error> {
         let is_off =
             || Code::NoSuchPath.with("This node has no schema registry: set chronik.registry.listener.");
-        self.services.registry.as_ref().ok_or_else(is_off)
+        self.shared.registry.as_ref().ok_or_else(is_off)
     }
 
     /// Answers a request of the registry's API.
@@ -202,13 +202,13 @@ impl HttpClient {
 
     /// Returns the ids of the brokers that are not fenced.
     pub fn brokers(&self) -> Vec<NodeId> {
-        let image = self.services.cluster.image();
+        let image = self.shared.cluster.image();
         image.state.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).collect()
     }
 
     /// Returns the topics that the client may describe, without internal ones. This may take long.
     pub fn topics(&self) -> Vec<Name> {
-        let (context, image) = (self.context(ApiKey::Metadata), self.services.cluster.image());
+        let (context, image) = (self.context(ApiKey::Metadata), self.shared.cluster.image());
         let is_listed = |topic: &&Arc<Topic>| {
             !topic.is_internal() && context.may(Operation::Describe, ResourceType::Topic, &topic.name)
         };
@@ -220,13 +220,13 @@ impl HttpClient {
     /// # Errors
     /// `TOPIC_AUTHORIZATION_FAILED`, `UNKNOWN_TOPIC_OR_PARTITION`.
     pub fn topic(&self, name: &str, operation: Operation) -> Result<Topic, ErrorCode> {
-        let image = self.services.cluster.image();
+        let image = self.shared.cluster.image();
         self.context(ApiKey::Metadata).topic(&image.state, &TopicKey::Name(name.into()), operation).cloned()
     }
 
     /// Returns the size of the largest batch that a topic takes, as far as this node's configuration tells.
     pub fn batch_bytes_max(&self, topic: &Topic) -> usize {
-        let cluster = &self.services.cluster;
+        let cluster = &self.shared.cluster;
         let image = cluster.image();
         let overrides = image.state.config(&ConfigResource::topic(topic.name.clone()));
         let overrides: &dyn Lookup = overrides.map_or(&NoOverrides, |overrides| overrides);
@@ -254,12 +254,8 @@ impl HttpClient {
     ) -> Result<Offset, (ErrorCode, Option<Name>)> {
         let context = self.context(ApiKey::Produce);
         context.charge_bytes(batch.len());
-        let appended = self
-            .services
-            .cluster
-            .topic_client("http")
-            .append_explained(topic.id, index, batch, TIMEOUT)
-            .await;
+        let appended =
+            self.shared.cluster.topic_client("http").append_explained(topic.id, index, batch, TIMEOUT).await;
         self.throttle().await;
         appended
     }
@@ -276,7 +272,7 @@ impl HttpClient {
         bytes_max: usize,
         is_committed: bool,
     ) -> Result<Fetched, ErrorCode> {
-        let (context, client) = (self.context(ApiKey::Fetch), self.services.cluster.topic_client("http"));
+        let (context, client) = (self.context(ApiKey::Fetch), self.shared.cluster.topic_client("http"));
         let from = match from {
             Some(from) => from,
             None => client.log_start(topic.id, index, TIMEOUT).await?,

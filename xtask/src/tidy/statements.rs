@@ -1,6 +1,6 @@
-//! Bans ignored tests, unfinished code, and unbiased `select!` in `broker`.
+//! Bans ignored tests, unfinished code, and unbiased `select!` in a node.
 //!
-//! In the simulation, `broker` runs on a seeded executor. An unbiased `select!` picks a ready branch at random, so the
+//! In the simulation, a node runs on a seeded executor. An unbiased `select!` picks a ready branch at random, so the
 //! seed would no longer determine the run.
 
 use anyhow::Result;
@@ -15,6 +15,9 @@ const BANNED: &[(&str, &str)] = &[
     ("unimplemented!(", "write it, or return the error that says it is not there"),
 ];
 
+/// The crates that make up a node's shell.
+const SIMULATED: [&str; 5] = ["broker", "host", "registry-service", "shares", "tiering"];
+
 pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     for file in repo.files_ending(".rs") {
@@ -24,7 +27,7 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
                 findings.push(Finding::new(file, line_of(&code, at), format!("`{banned}`"), *remedy));
             }
         }
-        if file.starts_with("crates/broker/") {
+        if SIMULATED.iter().any(|name| file.starts_with(&format!("crates/{name}/"))) {
             for (at, _) in code.match_indices("select!").filter(|(at, _)| !is_biased(&code[*at..])) {
                 let remedy = "write `biased;` first, so that one seed decides everything";
                 findings.push(Finding::new(file, line_of(&code, at), "`select!` picks at random", remedy));

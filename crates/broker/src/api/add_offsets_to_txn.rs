@@ -6,13 +6,13 @@
 
 use chronik_coordinator::Producer;
 use chronik_coordinator::transaction::{Partitions, TransactionReply, TransactionRequest};
+use chronik_host::coordinators::topics::CoordinatorTopic;
+use chronik_host::coordinators::transactions::map_producer_fenced;
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
 use crate::context::RequestContext;
-use crate::coordinator_topic::CoordinatorTopic;
-use crate::coordinators::transactions::map_producer_fenced;
 
 super::serve!(AddOffsetsToTxnRequest => async handle);
 
@@ -37,7 +37,7 @@ async fn add(context: &RequestContext, request: &AddOffsetsToTxnRequest) -> Resu
     let id = request.transactional_id.clone();
     let partitions = vec![partition.ok_or(ErrorCode::CoordinatorNotAvailable)?];
     let asked = TransactionRequest::AddPartitions(Partitions { id: id.clone(), producer, partitions }, false);
-    match coordinators.ask_transaction(&context.client, &id, asked).await? {
+    match coordinators.ask_transaction(&context.client.writes, &id, asked).await? {
         TransactionReply::Partitions(codes) => match codes[..] {
             [ErrorCode::None] => Ok(()),
             [code, ..] => Err(code),

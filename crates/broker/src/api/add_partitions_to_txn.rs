@@ -8,6 +8,7 @@
 
 use chronik_coordinator::Producer;
 use chronik_coordinator::transaction::{Partitions, TransactionReply, TransactionRequest};
+use chronik_host::coordinators::transactions::map_producer_fenced;
 use chronik_state::cluster::is_internal_topic;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, TopicPartition};
@@ -19,7 +20,6 @@ use chronik_wire::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnRespon
 use futures_util::future::join_all;
 
 use crate::context::RequestContext;
-use crate::coordinators::transactions::map_producer_fenced;
 
 super::serve!(AddPartitionsToTxnRequest => async handle);
 
@@ -118,7 +118,7 @@ async fn ask(
     } else {
         TransactionRequest::Verify(asked)
     };
-    match context.coordinators().ask_transaction(&context.client, &id, request).await? {
+    match context.coordinators().ask_transaction(&context.client.writes, &id, request).await? {
         TransactionReply::Partitions(codes) => Ok(codes),
         other => unreachable!("a shard answers what it was asked, not {other:?}"),
     }

@@ -5,6 +5,7 @@
 
 use std::net::ToSocketAddrs;
 
+use chronik_host::controller::outcome;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_state::cluster::quota::IP;
@@ -15,7 +16,6 @@ use chronik_wire::messages::alter_client_quotas_request::{EntryData as Wanted, O
 use chronik_wire::messages::alter_client_quotas_response::{EntityData, EntryData};
 use chronik_wire::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
-use super::topics::outcome;
 use crate::context::RequestContext;
 
 super::serve!(AlterClientQuotasRequest => async handle);

@@ -3,12 +3,12 @@
 //! v2 is flexible. Keys missing from the request revert to their defaults. Otherwise it behaves like
 //! IncrementalAlterConfigs.
 
+use chronik_host::controller::outcome;
 use chronik_state::cluster::ReplaceConfigs;
 use chronik_wire::messages::alter_configs_response::AlterConfigsResourceResponse;
 use chronik_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
 use super::configs::{alter, authorize_dead_letters};
-use super::topics::outcome;
 use crate::context::RequestContext;
 
 super::serve!(AlterConfigsRequest => async handle);

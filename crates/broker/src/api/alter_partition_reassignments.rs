@@ -3,6 +3,7 @@
 //! v1 lets the client forbid changes of the replication factor (KIP-860); v0 always allows them. A null replica list
 //! cancels the reassignment in progress. The response is sent once the controller has committed the change.
 
+use chronik_host::controller::outcome;
 use chronik_state::cluster::{AlterPartitionReassignments, CommandError, Reassignment, ReassignmentResults};
 use chronik_state::records::Name;
 use chronik_types::acl::Operation;
@@ -12,7 +13,6 @@ use chronik_wire::messages::alter_partition_reassignments_response::{
 };
 use chronik_wire::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 
-use super::topics::outcome;
 use crate::context::RequestContext;
 
 super::serve!(AlterPartitionReassignmentsRequest => async handle);

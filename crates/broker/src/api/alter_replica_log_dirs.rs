@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::path::PathBuf;
 
+use chronik_host::replicas::{Replicas, moves};
 use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, TopicPartition};
 use chronik_wire::messages::alter_replica_log_dirs_response::{
@@ -20,7 +21,6 @@ use chronik_wire::messages::alter_replica_log_dirs_response::{
 use chronik_wire::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 
 use crate::context::RequestContext;
-use crate::replicas::{Replicas, moves};
 
 super::serve!(AlterReplicaLogDirsRequest => async handle);
 

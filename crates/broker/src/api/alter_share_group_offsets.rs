@@ -4,6 +4,7 @@
 //! and on each topic.
 
 use chronik_coordinator::group::GroupError;
+use chronik_host::coordinators::groups::check_share_groups_enabled;
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
@@ -14,7 +15,6 @@ use chronik_wire::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffse
 
 use super::groups::ask;
 use crate::context::RequestContext;
-use crate::coordinators::groups::check_share_groups_enabled;
 
 super::serve!(AlterShareGroupOffsetsRequest => async handle);
 

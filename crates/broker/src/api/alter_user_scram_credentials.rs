@@ -3,6 +3,7 @@
 //! Handled by the controller. The client sends the salted password, but only the stored key and server key derived from
 //! it are kept.
 
+use chronik_host::controller::outcome;
 use chronik_security::sasl::scram::{Credential, Hash};
 use chronik_state::cluster::{AlterScramCredentials, CommandError};
 use chronik_state::records::{Name, UserScramCredentialRecord};
@@ -11,7 +12,6 @@ use chronik_wire::messages::alter_user_scram_credentials_request::ScramCredentia
 use chronik_wire::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use chronik_wire::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 
-use super::topics::outcome;
 use crate::context::RequestContext;
 
 super::serve!(AlterUserScramCredentialsRequest => async handle);

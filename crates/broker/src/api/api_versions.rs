@@ -19,8 +19,8 @@ use chronik_wire::client::PeerVersions;
 use chronik_wire::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use chronik_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
+use crate::auth::login::Login;
 use crate::context::RequestContext;
-use crate::login::Login;
 use crate::reply::{Reply, Started};
 
 /// The most bytes of the name and version of its software that a connection keeps.

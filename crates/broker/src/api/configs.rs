@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_host::cluster::Cluster;
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_state::cluster::{
     Ask, CommandError, ConfigResource, ConfigResults, ResourceKind, check_topic_name,
@@ -10,7 +11,6 @@ use chronik_state::cluster::{
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
 
-use crate::cluster::Cluster;
 use crate::context::RequestContext;
 
 /// Parses a config resource from its type and name.

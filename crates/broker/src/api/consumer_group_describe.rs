@@ -3,6 +3,7 @@
 //! v1 adds each member's protocol type (KIP-1099). An unknown group or a classic group gets `GROUP_ID_NOT_FOUND`.
 
 use chronik_coordinator::group::{DescribeConsumerGroup, GroupError};
+use chronik_host::coordinators::groups;
 use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
 use chronik_wire::messages::consumer_group_describe_response::DescribedGroup;
@@ -12,7 +13,6 @@ use futures_util::future::join_all;
 use super::groups::{ask, authorize_described, operations};
 use super::repeats::drop_repeats;
 use crate::context::RequestContext;
-use crate::coordinators::groups;
 
 super::serve!(ConsumerGroupDescribeRequest => async handle);
 

@@ -4,13 +4,13 @@
 //! from `group.coordinator.rebalance.protocols`, the response is `UNSUPPORTED_VERSION`.
 
 use chronik_coordinator::group::{FromMember, GroupError, Visible};
+use chronik_host::coordinators::groups;
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 use super::groups::{ask, from_member};
 use crate::context::RequestContext;
-use crate::coordinators::groups;
 
 super::serve!(ConsumerGroupHeartbeatRequest => async handle);
 

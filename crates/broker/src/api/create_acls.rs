@@ -4,6 +4,7 @@
 //! entry separately, and the response is sent after the commit. Without an authorizer every entry gets
 //! `SECURITY_DISABLED`.
 
+use chronik_host::controller::outcome;
 use chronik_state::cluster::{CommandError, CreateAcls, Seed};
 use chronik_types::acl::Operation;
 use chronik_wire::messages::create_acls_request::AclCreation;
@@ -11,7 +12,6 @@ use chronik_wire::messages::create_acls_response::AclCreationResult;
 use chronik_wire::messages::{CreateAclsRequest, CreateAclsResponse};
 
 use super::acls::{Codes, check, entry};
-use super::topics::outcome;
 use crate::context::RequestContext;
 
 super::serve!(CreateAclsRequest => async handle);

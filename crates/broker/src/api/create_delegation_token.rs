@@ -11,8 +11,8 @@ use chronik_types::{ErrorCode, uuid_to_text};
 use chronik_wire::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 use uuid::Uuid;
 
+use crate::api::tokens;
 use crate::context::RequestContext;
-use crate::tokens;
 
 super::serve!(CreateDelegationTokenRequest => async handle);
 

@@ -3,6 +3,7 @@
 //! v2 is flexible, v3 adds quota errors. `count` is the new total. The response is sent once the controller has
 //! committed the change and, within a short time limit, every live broker knows of it.
 
+use chronik_host::controller::outcome;
 use chronik_state::cluster::{CommandError, CreatePartitions, MorePartitions, Seed};
 use chronik_state::records::Name;
 use chronik_types::acl::Operation;
@@ -10,7 +11,6 @@ use chronik_wire::messages::create_partitions_request::CreatePartitionsTopic;
 use chronik_wire::messages::create_partitions_response::CreatePartitionsTopicResult;
 use chronik_wire::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use super::topics::outcome;
 use crate::context::RequestContext;
 
 super::serve!(CreatePartitionsRequest => async handle);

@@ -3,6 +3,7 @@
 //! v1 adds prefixed patterns (KIP-290), v2 is flexible, v3 adds user resources. The response lists the deleted ACLs and
 //! is sent once the controller has committed the change. Without an authorizer every filter gets `SECURITY_DISABLED`.
 
+use chronik_host::controller::outcome;
 use chronik_state::acl::{Acl, AclFilter};
 use chronik_state::cluster::{CommandError, DeleteAcls};
 use chronik_types::acl::Operation;
@@ -11,7 +12,6 @@ use chronik_wire::messages::delete_acls_response::{DeleteAclsFilterResult, Delet
 use chronik_wire::messages::{DeleteAclsRequest, DeleteAclsResponse};
 
 use super::acls::{Codes, check, filter};
-use super::topics::outcome;
 use crate::context::RequestContext;
 
 super::serve!(DeleteAclsRequest => async handle);

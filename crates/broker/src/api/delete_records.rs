@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_host::replicas::Replicas;
 use chronik_replica::partition::{Partition, persist_starts};
 use chronik_runtime::blocking;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
@@ -19,7 +20,6 @@ use chronik_wire::messages::delete_records_response::{
 use chronik_wire::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 use crate::context::RequestContext;
-use crate::replicas::Replicas;
 
 super::serve!(DeleteRecordsRequest => async handle);
 

@@ -4,6 +4,7 @@
 //! topic.
 
 use chronik_coordinator::group::GroupError;
+use chronik_host::coordinators::groups::check_share_groups_enabled;
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
@@ -11,7 +12,6 @@ use chronik_wire::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOff
 
 use super::groups::ask;
 use crate::context::RequestContext;
-use crate::coordinators::groups::check_share_groups_enabled;
 
 super::serve!(DeleteShareGroupOffsetsRequest => async handle);
 

@@ -4,6 +4,7 @@
 //! (KIP-516). The response is sent once the active controller's node has applied the deletion; other brokers may
 //! lag. Each broker renames the topic's files, and deletes them in the background.
 
+use chronik_host::controller::outcome;
 use chronik_state::cluster::{CommandError, DeleteTopics, DeletedTopic, TopicRef};
 use chronik_state::records::Name;
 use chronik_types::acl::{Operation, ResourceType};
@@ -12,7 +13,6 @@ use chronik_wire::messages::delete_topics_request::DeleteTopicState;
 use chronik_wire::messages::delete_topics_response::DeletableTopicResult;
 use chronik_wire::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
-use super::topics::outcome;
 use crate::context::RequestContext;
 
 super::serve!(DeleteTopicsRequest => async handle);

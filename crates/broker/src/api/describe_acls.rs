@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_host::controller::outcome;
 use chronik_state::acl::Acl;
 use chronik_state::cluster::CommandError;
 use chronik_types::acl::Operation;
@@ -12,7 +13,6 @@ use chronik_wire::messages::describe_acls_response::{AclDescription, DescribeAcl
 use chronik_wire::messages::{DescribeAclsRequest, DescribeAclsResponse};
 
 use super::acls::{Codes, check, filter};
-use super::topics::outcome;
 use crate::context::RequestContext;
 
 super::serve!(DescribeAclsRequest => handle);

@@ -3,6 +3,7 @@
 //! v1 is flexible. Each filter component matches one entity type: by exact name, the default entity, or either. With
 //! `strict`, entities that have further types do not match.
 
+use chronik_host::controller::outcome;
 use chronik_state::cluster::quota::{CLIENT_ID, IP, USER};
 use chronik_state::cluster::{CommandError, QuotaEntity};
 use chronik_types::ErrorCode;
@@ -10,7 +11,6 @@ use chronik_wire::messages::describe_client_quotas_request::ComponentData;
 use chronik_wire::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
 use chronik_wire::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 
-use super::topics::outcome;
 use crate::context::RequestContext;
 
 /// The match types of a filter component (`DescribeClientQuotasRequest.MATCH_TYPE_*`).

@@ -5,6 +5,7 @@
 //! (`INVALID_REQUEST` in v0), an unknown type `UNSUPPORTED_ENDPOINT_TYPE`. Controllers only answer users who may alter
 //! the cluster.
 
+use chronik_host::cluster::Cluster;
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, NodeId};
@@ -13,7 +14,6 @@ use chronik_wire::messages::describe_cluster_response::DescribeClusterBroker;
 use chronik_wire::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
 use crate::client::Client;
-use crate::cluster::Cluster;
 use crate::context::RequestContext;
 
 const BROKERS: i8 = 1;

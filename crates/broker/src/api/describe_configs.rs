@@ -10,6 +10,8 @@ use chronik_config::{
     Described, Lookup, NoOverrides, describe_broker, describe_client_metrics, describe_cluster,
     describe_group, describe_topic,
 };
+use chronik_host::cluster::Cluster;
+use chronik_host::replicas::settings::with_layers;
 use chronik_state::cluster::{CommandError, ConfigResource, ResourceKind};
 use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, Name};
@@ -21,9 +23,7 @@ use chronik_wire::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
 use super::configs::{authorize, check_broker, log_levels, resource};
 use super::loggers;
-use crate::cluster::Cluster;
 use crate::context::RequestContext;
-use crate::replicas::settings::with_layers;
 
 /// What to return besides the values.
 #[derive(Clone, Copy)]

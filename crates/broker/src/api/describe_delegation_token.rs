@@ -16,8 +16,8 @@ use chronik_wire::messages::describe_delegation_token_response::{
 use chronik_wire::messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse};
 
 use super::create_delegation_token::WITH_REQUESTER;
+use crate::api::tokens;
 use crate::context::RequestContext;
-use crate::tokens;
 
 super::serve!(DescribeDelegationTokenRequest => handle);
 

@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_host::replicas::Replicas;
 use chronik_replica::dirs::Dir;
 use chronik_replica::partition::Partition;
 use chronik_tier::METADATA_TOPIC;
@@ -21,7 +22,6 @@ use chronik_wire::messages::describe_log_dirs_response::{
 use chronik_wire::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use crate::context::RequestContext;
-use crate::replicas::Replicas;
 
 super::serve!(DescribeLogDirsRequest => handle);
 
@@ -46,7 +46,7 @@ fn handle(context: &RequestContext, request: DescribeLogDirsRequest) -> Describe
         partition_index: name.partition,
         reason: why.explanation().into(),
     });
-    let tier = match &context.services.tiering {
+    let tier = match &context.shared.tiering {
         Some(tiering) => Some(tiering.describe(&partitions)),
         None => replicas.cluster.image().state.topic_named(METADATA_TOPIC).map(|_| TierState::default()),
     };

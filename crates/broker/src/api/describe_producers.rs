@@ -1,5 +1,6 @@
 //! DescribeProducers (61), version 0 (KIP-664): lists the producer state of partitions.
 
+use chronik_host::replicas::Replicas;
 use chronik_log::ProducerSummary;
 use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, Offset, PartitionIndex};
@@ -8,7 +9,6 @@ use chronik_wire::messages::{DescribeProducersRequest, DescribeProducersResponse
 
 use super::repeats::limit_repeats;
 use crate::context::RequestContext;
-use crate::replicas::Replicas;
 
 super::serve!(DescribeProducersRequest => handle);
 

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_coordinator::group::ListSharePartitions;
 use chronik_coordinator::share_state::Summarize;
+use chronik_host::coordinators::groups::check_share_groups_enabled;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, LeaderEpoch, Name, Offset, PartitionIndex, TopicId};
@@ -26,7 +27,6 @@ use futures_util::future::join_all;
 
 use super::groups::ask;
 use crate::context::RequestContext;
-use crate::coordinators::groups::check_share_groups_enabled;
 
 super::serve!(DescribeShareGroupOffsetsRequest => async handle);
 
@@ -107,14 +107,14 @@ async fn describe_as_leader(
                 topic: topic.topic_id,
                 partition: one.partition_index,
             };
-            if one.error_code == ErrorCode::None && context.services.shares.queue(&key).is_some() {
+            if one.error_code == ErrorCode::None && context.shared.shares.queue(&key).is_some() {
                 // A partition that is named twice is counted once.
                 led.entry(key).or_insert(one);
             }
         }
     }
     let counted = led.into_iter().map(|(key, one)| async move {
-        if let Some(counts) = context.services.shares.counts(&key).await {
+        if let Some(counts) = context.shared.shares.counts(&key).await {
             one.start_offset = counts.start;
             one.lag = (counts.waiting + counts.acquired + counts.archiving) as i64;
             one.in_flight = counts.acquired as i64;

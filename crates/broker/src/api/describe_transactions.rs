@@ -57,7 +57,7 @@ async fn find(context: &RequestContext, id: &Name) -> Result<Transaction, ErrorC
     }
     context.authorize(Operation::Describe, ResourceType::TransactionalId, id)?;
     let request = TransactionRequest::Describe(id.clone());
-    match context.coordinators().ask_transaction(&context.client, id, request).await? {
+    match context.coordinators().ask_transaction(&context.client.writes, id, request).await? {
         TransactionReply::Described(found) => found.ok_or(ErrorCode::TransactionalIdNotFound),
         other => unreachable!("a shard answers what it was asked, not {other:?}"),
     }

@@ -4,6 +4,7 @@
 //! has committed the change. A null list means all partitions, and the response then omits those that needed no
 //! election. An unknown election type gets INVALID_REQUEST, both at the top level and per partition.
 
+use chronik_host::controller::outcome;
 use chronik_state::cluster::{CommandError, ElectLeaders, Election, ElectionResults};
 use chronik_state::records::Name;
 use chronik_types::acl::Operation;
@@ -11,7 +12,6 @@ use chronik_types::{ErrorCode, PartitionIndex};
 use chronik_wire::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use chronik_wire::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
-use super::topics::outcome;
 use crate::context::RequestContext;
 
 type Partitions = Vec<(Name, Vec<PartitionIndex>)>;

@@ -3,21 +3,21 @@
 //! v2 adds `PRODUCER_FENCED`, v3 is flexible, v5 bumps the producer epoch at the end of every transaction (KIP-890).
 //! The response is sent once the decision is in the transaction log; the markers are written afterwards. Before v5, a
 //! request on a connection that its producer has since replaced closes that connection
-//! ([`crate::coordinators::producer_connections`]).
+//! ([`chronik_host::coordinators::producer_connections`]).
 
 use chronik_coordinator::Producer;
 use chronik_coordinator::transaction::{EndTransaction, TransactionRequest};
+use chronik_host::coordinators::transactions::map_producer_fenced;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::messages::{EndTxnRequest, EndTxnResponse};
 
 use crate::context::RequestContext;
-use crate::coordinators::transactions::map_producer_fenced;
 use crate::reply::{Reply, Started, parked};
 
 super::serve!(EndTxnRequest => start);
 
 fn start(context: &RequestContext, request: EndTxnRequest) -> Started {
-    let (id, own) = (&*request.transactional_id, context.client.number);
+    let (id, own) = (&*request.transactional_id, context.client.number());
     if context.header.version < 5
         && context.may(Operation::Write, ResourceType::TransactionalId, id)
         && context.coordinators().producer_connections.record(id, own, context.cluster().env.elapsed()) > own
@@ -45,7 +45,7 @@ async fn handle(context: RequestContext, request: EndTxnRequest) -> EndTxnRespon
     };
     let permitted = context.authorize(Operation::Write, ResourceType::TransactionalId, &id);
     let ended = match permitted {
-        Ok(()) => context.coordinators().ask_producer(&context.client, &id, asked).await,
+        Ok(()) => context.coordinators().ask_producer(&context.client.writes, &id, asked).await,
         Err(code) => Err(code),
     };
     match ended {

@@ -4,7 +4,7 @@
 //! header. A node that is not the active controller, or loses leadership before the commit, fails the whole envelope
 //! with NOT_CONTROLLER, and the broker retries with the new one. An API that cannot be forwarded gets INVALID_REQUEST.
 //!
-//! On a broker's listener an envelope holds a write to the schema registry (`registry/write.rs`).
+//! On a broker's listener an envelope holds a write to the schema registry (`registry-service/src/write.rs`).
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ async fn open(context: RequestContext, envelope: EnvelopeRequest) -> Result<Byte
         .map_err(|_| ErrorCode::PrincipalDeserializationFailure)?;
     let address = address(&envelope.client_host_address).ok_or(ErrorCode::InvalidRequest)?;
     if context.client.peer.listener == Listener::Broker {
-        let registry = context.services.registry.clone().ok_or(ErrorCode::InvalidRequest)?;
+        let registry = context.shared.registry.clone().ok_or(ErrorCode::InvalidRequest)?;
         let context = RequestContext { principal: Arc::new(principal), address, is_http: true, ..context };
         return registry.serve_forwarded(&context, &envelope.request_data).await;
     }
@@ -49,7 +49,7 @@ async fn open(context: RequestContext, envelope: EnvelopeRequest) -> Result<Byte
     }
     let principal = Arc::new(principal);
     let throttle: Arc<Throttle> = Arc::default();
-    let services = Arc::clone(&context.services);
+    let shared = Arc::clone(&context.shared);
     let context = RequestContext {
         header: header.clone(),
         principal,
@@ -65,7 +65,7 @@ async fn open(context: RequestContext, envelope: EnvelopeRequest) -> Result<Byte
     if throttle.ms() > 0 {
         response.set_throttle_time(header.version, throttle.ms());
     }
-    services.metrics.requests.count_errors(&response);
+    shared.metrics.requests.count_errors(&response);
     let frame = encode_response(&header, response).map_err(|error| {
         tracing::error!(api = header.api.name(), %error, "the response to a forwarded request cannot be encoded");
         ErrorCode::UnknownServerError

@@ -5,8 +5,8 @@ use chronik_state::cluster::AlterToken;
 use chronik_types::ErrorCode;
 use chronik_wire::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 
+use crate::api::tokens;
 use crate::context::RequestContext;
-use crate::tokens;
 
 super::serve!(ExpireDelegationTokenRequest => async handle);
 

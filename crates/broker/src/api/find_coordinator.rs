@@ -6,6 +6,8 @@
 //! and waits for that. Without a live leader, or without enough brokers to create the topic, the error is
 //! `COORDINATOR_NOT_AVAILABLE`. An unknown key type or a malformed key gets `INVALID_REQUEST`.
 
+use chronik_host::cluster::Cluster;
+use chronik_host::coordinators::topics::CoordinatorTopic;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, Name, NodeId};
@@ -13,9 +15,7 @@ use chronik_wire::messages::find_coordinator_response::Coordinator;
 use chronik_wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 
 use crate::client::Client;
-use crate::cluster::Cluster;
 use crate::context::RequestContext;
-use crate::coordinator_topic::CoordinatorTopic;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;

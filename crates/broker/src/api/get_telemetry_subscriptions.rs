@@ -24,7 +24,7 @@ fn handle(
         id = uuid::Builder::from_random_bytes(cluster.env.random().to_be_bytes()).into_uuid();
     }
     let mut instances = context.client.telemetry.lock();
-    let instance = context.services.telemetry.instance(&mut instances, &context.origin(id));
+    let instance = context.shared.telemetry.instance(&mut instances, &context.origin(id));
     if let Err(error_code) = instance.ask(cluster.env.elapsed()) {
         return GetTelemetrySubscriptionsResponse { error_code, ..Default::default() };
     }

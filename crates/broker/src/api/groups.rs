@@ -39,7 +39,7 @@ pub(super) fn ask<R: GroupCall>(
     let request = request.into();
     let group = request.group_id().expect("a request of one group");
     let permitted = context.authorize(operation, ResourceType::Group, group);
-    let asked = permitted.map(|()| context.coordinators().ask_group(&context.client, request));
+    let asked = permitted.map(|()| context.coordinators().ask_group(&context.client.writes, request));
     async move { R::reply(asked?.await?) }
 }
 

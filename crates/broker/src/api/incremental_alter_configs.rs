@@ -5,6 +5,7 @@
 //! Log levels are changed locally.
 
 use chronik_config::AlterOp;
+use chronik_host::controller::outcome;
 use chronik_state::cluster::{AlterConfigs, CommandError, ConfigChange};
 use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
@@ -14,7 +15,6 @@ use chronik_wire::messages::{IncrementalAlterConfigsRequest, IncrementalAlterCon
 
 use super::configs::{alter, authorize, authorize_dead_letters};
 use super::loggers::{self, is_logger};
-use super::topics::outcome;
 use crate::context::RequestContext;
 
 super::serve!(IncrementalAlterConfigsRequest => async handle);

@@ -51,5 +51,5 @@ async fn producer(context: &RequestContext, request: &InitProducerIdRequest) -> 
     let asked = |fresh| {
         TransactionRequest::InitProducerId(InitProducerId { id: of.clone(), timeout_ms, expected, fresh })
     };
-    context.coordinators().ask_producer(&context.client, of, asked).await
+    context.coordinators().ask_producer(&context.client.writes, of, asked).await
 }

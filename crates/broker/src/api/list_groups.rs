@@ -23,7 +23,7 @@ async fn handle(context: RequestContext, request: ListGroupsRequest) -> ListGrou
     if request.states_filter.len().max(request.types_filter.len()) > FILTERS_MAX {
         return refused(ErrorCode::InvalidRequest);
     }
-    let shards = context.coordinators().ask_every_shard(&context.client, &request.into());
+    let shards = context.coordinators().ask_every_shard(&context.client.writes, &request.into());
     let mut groups = Vec::new();
     for answered in join_all(shards).await {
         match answered.and_then(ListGroupsRequest::reply) {

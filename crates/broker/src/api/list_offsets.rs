@@ -20,6 +20,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::time::Duration;
 
+use chronik_host::replicas::Replicas;
+use chronik_host::replicas::special_offsets::{
+    DEBUGGING_REPLICA, EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST, LATEST_TIERED,
+    MAX_TIMESTAMP,
+};
 use chronik_log::{Located, TimestampQuery};
 use chronik_replica::partition::Partition;
 use chronik_tier::Lineage;
@@ -32,11 +37,6 @@ use chronik_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use futures_util::{StreamExt, stream};
 
 use crate::context::RequestContext;
-use crate::replicas::Replicas;
-use crate::special_offsets::{
-    DEBUGGING_REPLICA, EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST, LATEST_TIERED,
-    MAX_TIMESTAMP,
-};
 
 /// The most searches of a request that wait for the object store at a time.
 const REMOTE_SEARCHES_MAX: usize = 16;
@@ -203,7 +203,7 @@ async fn locate(
             .search_by_time(
                 (&partition, epoch),
                 query,
-                &Client::Connection(context.client.number),
+                &Client::Connection(context.client.number()),
                 &context.owner(),
             )
             .await?

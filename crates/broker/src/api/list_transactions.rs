@@ -36,7 +36,9 @@ async fn handle(context: RequestContext, request: ListTransactionsRequest) -> Li
     };
     let mut states = Vec::new();
     for listed in join_all(
-        context.coordinators().ask_every_transaction_shard(&context.client, &TransactionRequest::List(asked)),
+        context
+            .coordinators()
+            .ask_every_transaction_shard(&context.client.writes, &TransactionRequest::List(asked)),
     )
     .await
     {

@@ -4,6 +4,7 @@
 //! `root` applies to modules without their own level.
 
 use chronik_config::AlterOp;
+use chronik_host::cluster::Cluster;
 use chronik_state::cluster::{CommandError, ResourceKind};
 use chronik_types::ErrorCode;
 use chronik_wire::Request;
@@ -11,7 +12,6 @@ use chronik_wire::messages::describe_configs_response::DescribeConfigsResourceRe
 use chronik_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 
 use super::configs::check_broker;
-use crate::cluster::Cluster;
 
 const ROOT: &str = "root";
 /// `LogLevelConfig.VALID_LOG_LEVELS`.

@@ -22,6 +22,9 @@ use std::time::Duration;
 
 use chronik_client::suspects::Address;
 use chronik_config::TopicCreation;
+use chronik_host::cluster::Cluster;
+use chronik_host::coordinators::topics::CoordinatorTopic;
+use chronik_host::replicas::recently_fenced::serves_at;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_state::cluster::{Broker, ClusterState, Partition, Topic, check_topic_name, is_internal_topic};
@@ -38,11 +41,8 @@ use chronik_wire::metadata::EncodedTopics;
 use futures_util::future::select;
 
 use super::topics::listed;
-use crate::cluster::Cluster;
 use crate::context::RequestContext;
-use crate::coordinator_topic::CoordinatorTopic;
 use crate::forward;
-use crate::recently_fenced::serves_at;
 use crate::reply::Reply;
 
 /// How long a Metadata request waits for automatic topic creation.
@@ -78,7 +78,7 @@ async fn handle(context: RequestContext, request: MetadataRequest) -> Reply {
     };
     // Nearly every broker leads some of many partitions, so those are not searched for their leaders.
     let few = (!all && !is_large).then_some(&wanted[..]);
-    context.services.liveness_probes.confirm(leaders(&context.image().state, few)).await;
+    context.shared.liveness_probes.confirm(leaders(&context.image().state, few)).await;
     let image = confirmed_image(cluster, few).await;
     let with_operations = request.include_topic_authorized_operations && version >= 8;
     let wanted = (!all).then_some(wanted);
@@ -94,7 +94,7 @@ async fn handle(context: RequestContext, request: MetadataRequest) -> Reply {
     let brokers = |is_listed: &dyn Fn(&Broker) -> bool| brokers(&context, &image.state, is_listed);
     let now = cluster.env.elapsed();
     let active = brokers(&Broker::is_active);
-    let brokers = brokers(&|broker| context.services.recently_fenced.is_listed(broker, now));
+    let brokers = brokers(&|broker| context.replicas().recently_fenced.is_listed(broker, now));
     let controller = active.first().map_or(NodeId(-1), |broker| broker.node_id);
     let mut response = MetadataResponse { brokers, ..Default::default() };
     if version >= 1 {

@@ -7,22 +7,17 @@
 mod acls;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
-mod allocate_producer_ids;
 mod alter_client_quotas;
 mod alter_configs;
-mod alter_partition;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
 mod api_versions;
-mod assign_replicas_to_dirs;
-mod broker_heartbeat;
-mod broker_registration;
 mod configs;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
-mod controller_registration;
+mod controller;
 mod create_acls;
 mod create_delegation_token;
 mod create_partitions;
@@ -41,7 +36,6 @@ mod describe_delegation_token;
 mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
-mod describe_quorum;
 mod describe_share_group_offsets;
 mod describe_topic_partitions;
 mod describe_transactions;
@@ -91,7 +85,7 @@ mod streams_group_describe;
 mod streams_group_heartbeat;
 mod streams_group_topology_description_update;
 mod sync_group;
-mod tiering_off;
+mod tokens;
 mod topics;
 mod txn_offset_commit;
 mod unregister_broker;
@@ -100,8 +94,7 @@ mod update_features;
 mod write_share_group_state;
 mod write_txn_markers;
 
-/// Declares the handler of an API: `serve!(Request => handle)`, with `async` before a handler that may wait, or
-/// `decided` for a broker's request to the controller.
+/// Declares the handler of an API: `serve!(Request => handle)`, with `async` before a handler that may wait.
 macro_rules! serve {
     ($request:ty => async $handle:path) => {
         impl chronik_wire::Serve<$request> for crate::context::RequestContext {
@@ -109,18 +102,6 @@ macro_rules! serve {
 
             fn serve(self, request: $request) -> crate::reply::Started {
                 crate::reply::parked($handle(self, request))
-            }
-        }
-    };
-    ($request:ty => decided) => {
-        impl chronik_wire::Serve<$request> for crate::context::RequestContext {
-            type Outcome = crate::reply::Started;
-
-            fn serve(self, request: $request) -> crate::reply::Started {
-                crate::reply::parked(crate::cluster::ControllerRequest::decide(
-                    request,
-                    std::sync::Arc::clone(self.cluster()),
-                ))
             }
         }
     };

@@ -4,7 +4,7 @@
 //! A resource that fails validation gets its error here; the rest of the request goes on to the controller. A
 //! cluster-wide change is validated by the node that receives it. A change to another broker's listeners, TLS or SASL
 //! is rejected as long as it could be sent to that broker instead. Switching a topic's
-//! tiering off is checked here too ([`super::tiering_off`]).
+//! tiering off is checked here too ([`chronik_tiering::switch_off`]).
 //!
 //! A broker reports its cordons to the controller by heartbeat, and answers a change of them only after that.
 
@@ -16,6 +16,10 @@ use chronik_config::{
     AlterOp, Altered, ConfigError, Finding, Layers, Occasion, Resource, Scope, Severity, alter, check_change,
     check_supported, find,
 };
+use chronik_host::cluster::Cluster;
+use chronik_host::controller::outcome;
+use chronik_host::replicas::Replicas;
+use chronik_host::replicas::settings::with_layers;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_state::cluster::{CommandError, ConfigResource, ResourceKind};
@@ -28,12 +32,8 @@ use chronik_wire::messages::{
 };
 use chronik_wire::{Listener, Request, Response};
 
-use super::topics::outcome;
-use crate::cluster::Cluster;
 use crate::context::RequestContext;
 use crate::forward;
-use crate::replicas::Replicas;
-use crate::replicas::settings::with_layers;
 use crate::reply::{Reply, Started, parked};
 
 type Overrides = BTreeMap<String, String>;
@@ -194,7 +194,7 @@ async fn validate_all(context: &RequestContext, changes: Vec<Change>) -> Vec<Res
     let ending: BTreeMap<Name, usize> = ending.map(|(at, change)| (change.name.clone(), at)).collect();
     let mut verdicts = validate_nodes(context, changes).await;
     for (topic, at) in ending {
-        verdicts[at] = super::tiering_off::check(context, &topic).await;
+        verdicts[at] = chronik_tiering::switch_off::check(context.replicas(), &topic).await;
     }
     verdicts
 }

@@ -4,6 +4,7 @@
 //! or (-1, -1) if unknown (KIP-101, KIP-279). The current leader epoch fences clients with stale metadata (KIP-320).
 //! Allowed for brokers and for users who may describe the topic.
 
+use chronik_host::replicas::Replicas;
 use chronik_log::EpochEnd;
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_types::acl::{Operation, ResourceType};
@@ -12,7 +13,6 @@ use chronik_wire::messages::offset_for_leader_epoch_response::{EpochEndOffset, O
 use chronik_wire::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
 use crate::context::RequestContext;
-use crate::replicas::Replicas;
 
 super::serve!(OffsetForLeaderEpochRequest => handle);
 

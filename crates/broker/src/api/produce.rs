@@ -20,9 +20,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_coordinator::Producer;
+use chronik_host::coordinators::membership;
 use chronik_records::batch::{
     BatchError, Codec, Header, ValidateOptions, Validated, validate, validate_if_quick,
 };
+use chronik_registry_service::validate::{self, Produced};
 use chronik_replica::partition::{AppendOptions, AppendOutcome, Partition, Refusal, Verified};
 use chronik_runtime::heavy::Meter;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
@@ -41,9 +43,7 @@ use smallvec::SmallVec;
 
 use super::topics::{endpoints, find, name_and_id};
 use crate::context::RequestContext;
-use crate::coordinators::membership;
-use crate::refused_batches::Sequence;
-use crate::registry::validate::{self, Produced};
+use crate::limits::refused_batches::Sequence;
 use crate::reply::{Reply, Started};
 
 /// The most compressed batches per request that are validated on the connection's thread. Even a tiny one can
@@ -122,14 +122,11 @@ fn check_schemas(
     for (topic, of) in checked.iter_mut().enumerate() {
         for (partition, (.., stage)) in of.partitions.iter_mut().enumerate() {
             let Stage::Valid(log, batch, _) = stage else { continue };
-            let Some(validation) = log.settings().topic.validation else { continue };
-            let takes_letters = log.settings().topic.dead_letter_enabled;
-            let produced =
-                Produced { topic: log.name.topic.clone(), validation, takes_letters, batch: batch.clone() };
-            match &context.services.registry {
+            let Some(produced) = Produced::of(log, batch) else { continue };
+            match &context.shared.registry {
                 Some(registry) if registry.passes_quickly(&produced, &mut budget) => {}
                 Some(registry) => slow.push((topic, partition, Arc::clone(registry), produced)),
-                None if validation.rejects => *stage = Stage::Refused(Failure::Policy(NO_REGISTRY)),
+                None if produced.validation.rejects => *stage = Stage::Refused(Failure::Policy(NO_REGISTRY)),
                 None => {}
             }
         }
@@ -519,7 +516,7 @@ impl Append<'_> {
                 (answer, committed)
             }
             Err(failure) => {
-                self.context.services.metrics.batches_refused.inc();
+                self.context.shared.metrics.batches_refused.inc();
                 (Self::refused(answer, failure), None)
             }
         }
@@ -538,7 +535,7 @@ impl Append<'_> {
             .append(&mut batch, AppendOptions { verified, ..AppendOptions::of_client(self.all) }, self.now)
             .map_err(Failure::Refused)?;
         if placed.wants_sync {
-            self.context.client.appended_to(&partition);
+            self.context.client.writes.appended_to(&partition);
         }
         Ok(placed)
     }

@@ -4,8 +4,8 @@ use chronik_state::cluster::AlterToken;
 use chronik_types::ErrorCode;
 use chronik_wire::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
+use crate::api::tokens;
 use crate::context::RequestContext;
-use crate::tokens;
 
 super::serve!(RenewDelegationTokenRequest => async handle);
 

@@ -12,8 +12,8 @@ use chronik_security::Principal;
 use chronik_types::ErrorCode;
 use chronik_wire::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
+use crate::auth::login::Outcome;
 use crate::context::RequestContext;
-use crate::login::Outcome;
 use crate::reply::Reply;
 
 super::serve!(SaslAuthenticateRequest => async handle);
@@ -31,12 +31,12 @@ async fn handle(context: RequestContext, request: SaslAuthenticateRequest) -> Re
         let message = "SaslAuthenticate request received on a listener without SASL";
         return refused(ErrorCode::IllegalSaslState, message.to_owned()).into();
     };
-    let provider_keys = &context.services.logins.provider_keys;
+    let provider_keys = &context.shared.logins.provider_keys;
     if login.expects_token() && !provider_keys.wait(context.cluster(), &security.sasl.bearer).await {
         // Clients give up after a refused token, but try again after a closed connection.
         return Reply::Close("the identity provider's keys have not been read yet".to_owned());
     }
-    let logins = &context.services.logins;
+    let logins = &context.shared.logins;
     let acceptor = if login.expects_ticket() {
         let listener = (&*client.peer.listener_name, &security.sasl);
         logins.keytabs.acceptor(context.cluster(), listener, &request.auth_bytes).await
@@ -79,7 +79,7 @@ async fn handle(context: RequestContext, request: SaslAuthenticateRequest) -> Re
 
 /// Records a failed login, and delays its answer.
 async fn fail(context: &RequestContext, security: &ListenerSecurity, because: &str) {
-    if let Some(left_out) = context.services.logins.failed.take(context.cluster().env.elapsed()) {
+    if let Some(left_out) = context.shared.logins.failed.take(context.cluster().env.elapsed()) {
         audit(context, None, Event::NotLoggedIn { because, left_out });
     }
     context.cluster().env.sleep(Duration::from_millis(security.sasl.failure_delay_ms)).await;

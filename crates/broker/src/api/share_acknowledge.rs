@@ -7,6 +7,8 @@
 use std::collections::BTreeSet;
 
 use chronik_replica::share::Refusal;
+use chronik_shares::session::FINAL_EPOCH;
+use chronik_shares::{PartitionId, refusal, rules};
 use chronik_types::ErrorCode;
 use chronik_wire::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
@@ -17,8 +19,6 @@ use super::shares::{acknowledge, admit, leader, lock_timeout_ms, outcome};
 use super::topics::endpoints;
 use crate::context::RequestContext;
 use crate::reply::{Started, parked};
-use crate::shares::session::FINAL_EPOCH;
-use crate::shares::{PartitionId, refusal, rules};
 
 super::serve!(ShareAcknowledgeRequest => start);
 
@@ -31,7 +31,7 @@ fn start(context: &RequestContext, request: ShareAcknowledgeRequest) -> Started 
 
 fn begin(context: &RequestContext, request: &ShareAcknowledgeRequest) -> Result<Started, Refusal> {
     let sender = admit(context, request.group_id.as_ref(), request.member_id.as_ref())?;
-    let sessions = &context.services.shares.sessions;
+    let sessions = &context.shared.shares.sessions;
     let session = sessions.resume(&sender, request.share_session_epoch).map_err(refusal)?;
     let rules = rules(context.cluster(), &session.group);
     let batches = request.topics.iter().flat_map(|topic| {

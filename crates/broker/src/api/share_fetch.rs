@@ -16,6 +16,9 @@ use std::time::Duration;
 
 use chronik_replica::share::{Delivery, Demand, Refusal, Rules};
 use chronik_runtime::wait::WaitOrDeadline;
+use chronik_shares::queue::Queue;
+use chronik_shares::session::{FINAL_EPOCH, INITIAL_EPOCH, Session};
+use chronik_shares::{PartitionId, refusal, rules};
 use chronik_tier::reader::Client;
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
@@ -28,9 +31,6 @@ use super::shares::{Acknowledged, acknowledge, admit, authorize, invalid, leader
 use super::topics::endpoints;
 use crate::context::RequestContext;
 use crate::reply::{Started, parked};
-use crate::shares::queue::Queue;
-use crate::shares::session::{FINAL_EPOCH, INITIAL_EPOCH, Session};
-use crate::shares::{PartitionId, refusal, rules};
 
 const BATCH_OPTIMIZED: i8 = 0;
 const RECORD_LIMIT: i8 = 1;
@@ -90,14 +90,17 @@ fn begin(
     if !matches!(request.share_acquire_mode, BATCH_OPTIMIZED | RECORD_LIMIT) {
         return Err(invalid("The acquire mode is unknown."));
     }
-    let (sessions, config) = (&context.services.shares.sessions, context.cluster().config.load());
+    let (sessions, config) = (&context.shared.shares.sessions, context.cluster().config.load());
     let session = match request.share_session_epoch {
         INITIAL_EPOCH if batches.clone().next().is_some() => {
             return Err(invalid("A request that opens a share session cannot acknowledge records."));
         }
-        INITIAL_EPOCH => {
-            sessions.open(sender, context.client.number, &context.principal.name, config.shares.sessions_max)
-        }
+        INITIAL_EPOCH => sessions.open(
+            sender,
+            context.client.number(),
+            &context.principal.name,
+            config.shares.sessions_max,
+        ),
         epoch => sessions.resume(&sender, epoch),
     };
     let session = session.map_err(refusal)?;
@@ -194,7 +197,7 @@ impl Fetch {
             }
             code => refusal(code),
         })?;
-        self.session.queue(&self.context.services.shares, id)
+        self.session.queue(&self.context.shared.shares, id)
     }
 
     /// Whether the ready partitions have `min_bytes` together, or one has an error. If not, others get their records.
@@ -232,7 +235,7 @@ impl Fetch {
         for id in session.inbox.pass() {
             let fetched = match self.queue(id) {
                 Ok(Some(queue)) => {
-                    let fetched = queue.fetch((&context.services.shares, &session), &left, self.rules).await;
+                    let fetched = queue.fetch((&context.shared.shares, &session), &left, self.rules).await;
                     fetched.map(|delivery| self.deliver(id, &queue, delivery, &mut left))
                 }
                 other => other.map(drop),
@@ -255,7 +258,7 @@ impl Fetch {
         let records = self.context.client.unread.hold(delivery.batches.concat());
         left.records_max = left.records_max.saturating_sub(delivery.records);
         (left.bytes_max, left.at_least_one) = (left.bytes_max.saturating_sub(records.len()), false);
-        let metrics = &self.context.services.metrics;
+        let metrics = &self.context.shared.metrics;
         for counter in [&metrics.bytes_out, &metrics.bytes_consumed, &queue.source.traffic.bytes_consumed] {
             counter.inc_by(records.len() as u64);
         }

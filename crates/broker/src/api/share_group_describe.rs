@@ -3,6 +3,7 @@
 //! An unknown group or a group of another kind gets `GROUP_ID_NOT_FOUND`.
 
 use chronik_coordinator::group::{DescribeShareGroup, GroupError};
+use chronik_host::coordinators::groups::check_share_groups_enabled;
 use chronik_types::acl::Operation;
 use chronik_wire::messages::share_group_describe_response::DescribedGroup;
 use chronik_wire::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
@@ -11,7 +12,6 @@ use futures_util::future::join_all;
 use super::groups::{ask, authorize_described, operations};
 use super::repeats::drop_repeats;
 use crate::context::RequestContext;
-use crate::coordinators::groups::check_share_groups_enabled;
 
 super::serve!(ShareGroupDescribeRequest => async handle);
 

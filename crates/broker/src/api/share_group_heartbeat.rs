@@ -4,13 +4,13 @@
 //! characters.
 
 use chronik_coordinator::group::GroupError;
+use chronik_host::coordinators::groups::check_share_groups_enabled;
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
 use super::groups::{ask, from_member};
 use crate::context::RequestContext;
-use crate::coordinators::groups::check_share_groups_enabled;
 
 /// The length of a UUID as text.
 const MEMBER_ID_MAX: usize = 36;

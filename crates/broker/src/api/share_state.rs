@@ -29,7 +29,7 @@ pub(super) async fn ask<C: StateCall>(
             Box::pin(
                 context
                     .coordinators()
-                    .ask_share_shard(&context.client, StateRequest { key, call: call.into() }),
+                    .ask_share_shard(&context.client.writes, StateRequest { key, call: call.into() }),
             )
         });
         (partition, asked)

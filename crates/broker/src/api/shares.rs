@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use chronik_host::coordinators::groups::check_share_groups_enabled;
 use chronik_replica::share::{Acknowledgements, Refusal, Rules};
+use chronik_shares::session::Session;
+use chronik_shares::write::Pending;
+use chronik_shares::{PartitionId, refusal};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset};
 use chronik_wire::TopicKey;
 
 use crate::context::RequestContext;
-use crate::coordinators::groups::check_share_groups_enabled;
-use crate::shares::session::Session;
-use crate::shares::write::Pending;
-use crate::shares::{PartitionId, refusal};
 
 /// The longest member id, in characters: that of a UUID with hyphens.
 const MEMBER_ID_CHARS_MAX: usize = 36;
@@ -90,8 +90,8 @@ pub(super) fn acknowledge<'a>(
     let apply = |id: PartitionId, parsed: Result<Acknowledgements, Refusal>| {
         authorize(context, id).map_err(refusal)?;
         let parsed = parsed?;
-        if let Some(queue) = context.services.shares.queue(&session.key(id)) {
-            return queue.acknowledge((&context.client, session), &parsed, rules);
+        if let Some(queue) = context.shared.shares.queue(&session.key(id)) {
+            return queue.acknowledge((&context.client.writes, session), &parsed, rules);
         }
         let partition = context.replicas().partitions.get(id.0, id.1);
         let leads = partition.is_some_and(|partition| partition.check_leads(LeaderEpoch::NONE).is_ok());

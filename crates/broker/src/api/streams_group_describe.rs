@@ -4,6 +4,7 @@
 //! gets `GROUP_ID_NOT_FOUND`.
 
 use chronik_coordinator::group::{DescribeStreamsGroup, GroupError};
+use chronik_host::coordinators::groups;
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::messages::streams_group_describe_response::DescribedGroup;
@@ -13,7 +14,6 @@ use futures_util::future::join_all;
 use super::groups::{ask, operations};
 use super::repeats::drop_repeats;
 use crate::context::RequestContext;
-use crate::coordinators::groups;
 
 super::serve!(StreamsGroupDescribeRequest => async handle);
 

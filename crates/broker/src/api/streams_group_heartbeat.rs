@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_coordinator::group::{GroupError, StreamsHeartbeatReply, StreamsStatus, summarize};
+use chronik_host::coordinators::groups;
 use chronik_state::cluster::{META_TOPIC, PARTITIONS_MAX, check_topic_name, is_internal_topic};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Name};
@@ -22,7 +23,6 @@ use chronik_wire::messages::{
 
 use super::groups::{ask, from_member};
 use crate::context::RequestContext;
-use crate::coordinators::groups;
 use crate::forward;
 
 /// How long a heartbeat waits for the controller. It is well below any session timeout.

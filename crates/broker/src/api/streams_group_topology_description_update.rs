@@ -3,6 +3,7 @@
 //! A member sends it when a heartbeat's response asks for it. Unlike in Kafka, no plugin is needed.
 
 use chronik_coordinator::group::GroupError;
+use chronik_host::coordinators::groups;
 use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
 use chronik_wire::messages::{
@@ -12,7 +13,6 @@ use chronik_wire::messages::{
 
 use super::groups::ask;
 use crate::context::RequestContext;
-use crate::coordinators::groups;
 
 super::serve!(Request => async handle);
 

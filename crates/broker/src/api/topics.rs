@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_state::cluster::{ClusterState, CommandError, META_TOPIC, Topic};
+use chronik_state::cluster::{ClusterState, META_TOPIC, Topic};
 use chronik_types::{ErrorCode, Name, NodeId, TopicId};
 use chronik_wire::TopicKey;
 use chronik_wire::fetch::NodeEndpoint;
@@ -45,12 +45,4 @@ pub(super) fn endpoints(
         let (host, port) = context.client.address_of(context.cluster(), &image.state, broker)?;
         Some(NodeEndpoint { node_id, host, port: port.into(), rack: broker.rack.clone() })
     })
-}
-
-/// Returns a result's wire error code and message.
-pub(super) fn outcome<T>(result: &Result<T, CommandError>) -> (ErrorCode, Option<Name>) {
-    match result {
-        Ok(_) => (ErrorCode::None, None),
-        Err(refused) => (refused.code, refused.message.as_deref().map(Name::from)),
-    }
 }

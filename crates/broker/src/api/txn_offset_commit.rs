@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use chronik_coordinator::Producer;
 use chronik_coordinator::group::{GroupCall, OffsetCommit};
+use chronik_host::coordinators::topics::CoordinatorTopic;
+use chronik_host::coordinators::{Coordinators, membership};
 use chronik_replica::partition::Verification;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Name};
@@ -19,8 +21,6 @@ use chronik_wire::messages::{OffsetCommitRequest, TxnOffsetCommitRequest, TxnOff
 
 use super::offset_commit::{complete, resolve};
 use crate::context::RequestContext;
-use crate::coordinator_topic::CoordinatorTopic;
-use crate::coordinators::{Coordinators, membership};
 
 super::serve!(TxnOffsetCommitRequest => async handle);
 
@@ -84,7 +84,7 @@ async fn commit(
         *context.coordinators().last_txn_offset_commit.lock() = Some(context.cluster().env.elapsed());
     }
     let commit = OffsetCommit { body, version, producer: Some(producer), verification };
-    OffsetCommit::reply(context.coordinators().ask_group(&context.client, commit.into()).await?)
+    OffsetCommit::reply(context.coordinators().ask_group(&context.client.writes, commit.into()).await?)
 }
 
 /// Has the transaction coordinator add or verify the group's offsets partition, unless the transaction has already

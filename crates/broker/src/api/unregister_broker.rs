@@ -2,10 +2,10 @@
 //!
 //! The response is sent once the controller has committed the change. An unknown broker gets BROKER_ID_NOT_REGISTERED.
 
+use chronik_host::controller::outcome;
 use chronik_state::cluster::{CommandError, UnregisterBroker};
 use chronik_wire::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
-use super::topics::outcome;
 use crate::context::RequestContext;
 
 super::serve!(UnregisterBrokerRequest => async handle);

@@ -3,10 +3,10 @@
 //! The response is sent once the change is committed. An unknown controller gets CONTROLLER_ID_NOT_REGISTERED, and the
 //! active one INVALID_REQUEST.
 
+use chronik_host::controller::outcome;
 use chronik_state::cluster::{CommandError, UnregisterController};
 use chronik_wire::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 
-use super::topics::outcome;
 use crate::context::RequestContext;
 
 super::serve!(UnregisterControllerRequest => async handle);

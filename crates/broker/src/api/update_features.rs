@@ -4,14 +4,14 @@
 //! none. Version 0's `allow_downgrade` means a safe downgrade. `kraft.version` belongs to raft (KIP-853), which raises
 //! it once the controller has validated the whole request.
 
+use chronik_host::cluster::Cluster;
+use chronik_host::controller::outcome;
 use chronik_state::cluster::{CommandError, FeatureUpdate, FeatureUpgrade, KRAFT_VERSION, UpdateFeatures};
 use chronik_types::ErrorCode;
 use chronik_wire::messages::update_features_request::FeatureUpdateKey;
 use chronik_wire::messages::update_features_response::UpdatableFeatureResult;
 use chronik_wire::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use super::topics::outcome;
-use crate::cluster::Cluster;
 use crate::context::RequestContext;
 
 super::serve!(UpdateFeaturesRequest => async handle);

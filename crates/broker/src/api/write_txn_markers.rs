@@ -5,6 +5,7 @@
 //! the transaction it ends. The response waits until each partition's marker is committed.
 
 use chronik_coordinator::{Producer, TransactionResult};
+use chronik_host::coordinators::markers;
 use chronik_records::batch::EndTxnMarker;
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_types::acl::{Operation, ResourceType};
@@ -17,7 +18,6 @@ use chronik_wire::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use futures_util::future::join_all;
 
 use crate::context::RequestContext;
-use crate::coordinators::markers;
 
 super::serve!(WriteTxnMarkersRequest => async handle);
 

@@ -98,7 +98,7 @@ impl RequestContext {
             self.audit_change(operation, wanted);
             return Ok(());
         }
-        if let Some(left_out) = self.services.refusals.take(self.cluster().env.elapsed()) {
+        if let Some(left_out) = self.shared.refusals.take(self.cluster().env.elapsed()) {
             tracing::info!(
                 principal = %self.principal, address = %self.address, %operation, %resource, name,
                 api = self.api_name(), because = %verdict.because, left_out,

@@ -1,4 +1,4 @@
-//! The context of a request: the node's [`Services`], the client, its listener, and the request's header.
+//! The context of a request: the node's [`Shared`], the client, its listener, and the request's header.
 //!
 //! A forwarded request carries the client's principal and address in its envelope, so the controller authorizes the
 //! client and not the forwarding broker (KIP-590).
@@ -7,12 +7,15 @@ pub(crate) mod authorize;
 pub(crate) mod heavy;
 pub(crate) mod quotas;
 mod registry;
-pub(crate) mod services;
+pub(crate) mod shared;
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_host::cluster::Cluster;
+use chronik_host::coordinators::Coordinators;
+use chronik_host::replicas::Replicas;
 use chronik_security::Principal;
 use chronik_state::image::MetadataImage;
 use chronik_telemetry::Origin;
@@ -21,12 +24,9 @@ use chronik_wire::{Request, RequestHeader, Response};
 use uuid::Uuid;
 
 use crate::client::Client;
-use crate::cluster::Cluster;
-use crate::coordinators::Coordinators;
-use crate::replicas::Replicas;
 use crate::reply::Started;
 use quotas::Throttle;
-use services::Services;
+use shared::Shared;
 
 /// The name of the HTTP API in the log and the audit log.
 pub(crate) const HTTP: &str = "HTTP";
@@ -34,7 +34,7 @@ pub(crate) const HTTP: &str = "HTTP";
 /// Everything that a handler needs besides the request body.
 #[derive(Clone)]
 pub(crate) struct RequestContext {
-    pub(crate) services: Arc<Services>,
+    pub(crate) shared: Arc<Shared>,
     /// The connection that the request arrived on: the client's own, or the forwarding broker's.
     pub(crate) client: Arc<Client>,
     pub(crate) header: RequestHeader,
@@ -51,13 +51,13 @@ pub(crate) struct RequestContext {
 impl RequestContext {
     /// Creates the context for a request that was not forwarded.
     pub(crate) fn new(
-        services: &Arc<Services>,
+        shared: &Arc<Shared>,
         client: &Arc<Client>,
         header: &RequestHeader,
         throttle: &Arc<Throttle>,
     ) -> RequestContext {
         RequestContext {
-            services: Arc::clone(services),
+            shared: Arc::clone(shared),
             client: Arc::clone(client),
             header: header.clone(),
             principal: client.principal.load_full(),
@@ -74,22 +74,22 @@ impl RequestContext {
 
     /// Returns this node's view of the cluster.
     pub(crate) fn cluster(&self) -> &Arc<Cluster> {
-        &self.services.cluster
+        &self.shared.cluster
     }
 
     /// Returns the current metadata image.
     pub(crate) fn image(&self) -> Arc<MetadataImage> {
-        self.services.cluster.image()
+        self.shared.cluster.image()
     }
 
     /// Returns this broker's partition replicas.
     pub(crate) fn replicas(&self) -> &Arc<Replicas> {
-        &self.services.replicas
+        &self.shared.replicas
     }
 
     /// Returns this broker's group and transaction coordinators.
     pub(crate) fn coordinators(&self) -> &Arc<Coordinators> {
-        &self.services.coordinators
+        &self.shared.coordinators
     }
 
     /// Checks the API's cluster permission, if it has one, then dispatches the request to its handler.

@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use chronik_config::QuotaWindows;
+use chronik_host::limits::rate::{Limit, Rate, Tokens};
 use chronik_state::cluster::CommandError;
 use chronik_state::cluster::quota::{QuotaKey, QuotaScope};
 use chronik_types::ErrorCode;
@@ -24,8 +25,7 @@ use chronik_wire::api::Quota;
 use parking_lot::Mutex;
 
 use super::RequestContext;
-use super::services::Services;
-use crate::rate::{Limit, Rate, Tokens};
+use super::shared::Shared;
 
 /// The throttle time that a request has incurred, usually zero, and what it has spent of its budget.
 #[derive(Debug, Default)]
@@ -113,7 +113,7 @@ impl QuotaUsage {
     }
 }
 
-impl Services {
+impl Shared {
     /// Counts a new connection against `connection_creation_rate` (KIP-612). If the address is over its quota, returns
     /// how long to hold the connection before closing it.
     pub(crate) fn connection_from(&self, address: IpAddr) -> Option<Duration> {
@@ -153,7 +153,7 @@ impl RequestContext {
         }
         let (limit, scope) = image.state.client_quota(key, &self.principal.name, &self.header.client_id)?;
         let windows = self.cluster().config.load().client_quota;
-        let rate = self.services.quota_usage.rate((key, scope), windows, self.cluster().env.elapsed());
+        let rate = self.shared.quota_usage.rate((key, scope), windows, self.cluster().env.elapsed());
         let at_least = windows.length * windows.count.saturating_sub(1).max(1);
         Some((rate, Limit { rate: limit, windows, at_least }))
     }
@@ -220,7 +220,7 @@ impl RequestContext {
         };
         let windows = self.cluster().config.load().mutation_quota;
         let now = self.cluster().env.elapsed();
-        let mut known = self.services.quota_usage.tokens.lock();
+        let mut known = self.shared.quota_usage.tokens.lock();
         known.forget(|tokens| tokens.are_full(windows, now));
         let tokens = known.all.entry(sharers).or_insert_with(|| Tokens::full(rate, windows, now));
         tokens.refill(rate, windows, now);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_registry::api::{Access, Right};
+use chronik_registry_service::{Compute, Requester};
 use chronik_runtime::heavy::{Meter, Party};
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_types::acl::{Operation, ResourceType};
@@ -12,7 +13,6 @@ use chronik_wire::messages::EnvelopeRequest;
 use chronik_wire::{ApiKey, RequestHeader};
 
 use super::RequestContext;
-use crate::registry::{Compute, Requester};
 
 fn action(right: Right, topic: Option<&str>) -> (Operation, ResourceType, &str) {
     let operation = match right {

@@ -23,7 +23,7 @@ pub struct Inspection {
 impl Node {
     /// Returns a snapshot of the node's state.
     pub fn inspect(&self) -> Inspection {
-        Inspection { quorum: self.services.cluster.quorum.inspect(), image: self.services.cluster.image() }
+        Inspection { quorum: self.shared.cluster.quorum.inspect(), image: self.shared.cluster.image() }
     }
 
     /// Returns the metadata log's batches, committed or not, from the one containing `from` or from the log start.
@@ -31,20 +31,20 @@ impl Node {
     /// # Errors
     /// The log cannot be read.
     pub fn metadata_batches(&self, from: Offset) -> Result<Vec<MetadataBatch>, LogError> {
-        self.services.cluster.quorum.batches(from)
+        self.shared.cluster.quorum.batches(from)
     }
 }
 
 impl Node {
     /// Returns the partition replicas on this node, sorted by name.
     pub fn replicas(&self) -> Vec<ReplicaView> {
-        self.services.replicas.partitions.all().iter().filter_map(|partition| partition.view()).collect()
+        self.shared.replicas.partitions.all().iter().filter_map(|partition| partition.view()).collect()
     }
 
     /// Returns how often this node's partitions have been locked.
     #[cfg(debug_assertions)]
     pub fn partition_lock_count(&self) -> u64 {
-        self.services.replicas.partitions.lock_count()
+        self.shared.replicas.partitions.lock_count()
     }
 
     /// Reads about `max_bytes` of a replica's batches from the one containing `from`. Empty at the log end.
@@ -59,7 +59,7 @@ impl Node {
         max_bytes: usize,
     ) -> std::io::Result<Bytes> {
         let gone = || std::io::Error::from(std::io::ErrorKind::NotFound);
-        let partition = self.services.replicas.partitions.get(topic_id, index).ok_or_else(gone)?;
+        let partition = self.shared.replicas.partitions.get(topic_id, index).ok_or_else(gone)?;
         let slice = partition.with_log(|log, _| log.read(from, max_bytes, log.end_offset(), true));
         slice.ok_or_else(gone)?.map_err(std::io::Error::other)?.load()
     }

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use chronik_config::{Lookup, NoOverrides, TopicConfig};
+use chronik_host::lifecycle::readiness::Stage;
+use chronik_host::replicas::settings::with_layers;
 use chronik_state::cluster::ConfigResource;
 use chronik_state::stop::{Obstacles, Voter};
 use chronik_types::NodeId;
 use chronik_wire::messages::describe_quorum_response::ReplicaState;
 
 use super::Node;
-use crate::readiness::Stage;
-use crate::replicas::settings::with_layers;
 
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -20,7 +20,7 @@ impl Node {
     /// Partitions without a leader do not count, so a whole cluster can start at once. A node that has joined stays in
     /// sync when the quorum loses its leader.
     pub fn lags_behind(&self) -> Option<String> {
-        let cluster = &self.services.cluster;
+        let cluster = &self.shared.cluster;
         if !self.is_serving() && cluster.options.is_broker || self.is_leaving() || !cluster.has_caught_up() {
             return self.waits_for().or_else(|| Some("the cluster's metadata is being read".to_owned()));
         }
@@ -33,7 +33,7 @@ impl Node {
 
     /// Returns the node's stage as the number of Kafka's `BrokerState`.
     pub fn broker_state(&self) -> u8 {
-        match self.lifecycle.readiness.stage() {
+        match self.host.stage() {
             Stage::Registering(_) | Stage::CatchingUp => 1,
             Stage::Opening => 2,
             Stage::Serving => 3,
@@ -43,7 +43,7 @@ impl Node {
 
     /// Asks the active controller for the voters. Returns none if it does not answer.
     pub async fn voters(&self) -> Vec<Voter> {
-        let cluster = &self.services.cluster;
+        let cluster = &self.shared.cluster;
         let quorum = cluster.describe_quorum(QUORUM_TIMEOUT).await.unwrap_or_default();
         let image = cluster.image();
         let voter = |voter: &ReplicaState| Voter {
@@ -56,7 +56,7 @@ impl Node {
 
     /// Returns what speaks against stopping this node now. Takes time in proportion to its replicas.
     pub fn obstacles_to_stop(&self, voters: &[Voter]) -> Obstacles {
-        let (cluster, mut obstacles) = (&self.services.cluster, Obstacles::new(self.id()));
+        let (cluster, mut obstacles) = (&self.shared.cluster, Obstacles::new(self.id()));
         obstacles.check_quorum(voters);
         let image = cluster.image();
         with_layers(&image, self.id(), &cluster.file, |layers| {

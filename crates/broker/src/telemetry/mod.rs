@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use chronik_host::cluster::Cluster;
 use chronik_records::batch::{Codec, decompress_body};
 use chronik_runtime::env::Urgency;
 use chronik_runtime::metrics::Metrics;
@@ -18,7 +19,6 @@ use chronik_telemetry::{Instance, Instances, Origin, Page, Selection};
 use chronik_wire::messages::PushTelemetryRequest;
 use parking_lot::Mutex;
 
-use crate::cluster::Cluster;
 use export::Exporter;
 use subscriptions::Subscriptions;
 

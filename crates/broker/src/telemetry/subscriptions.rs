@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_config::Subscription;
+use chronik_host::cluster::Cluster;
 use chronik_state::cluster::ResourceKind;
 use chronik_types::{Name, Offset};
 use imbl::OrdMap;
 use parking_lot::Mutex;
-
-use crate::cluster::Cluster;
 
 /// The compiled subscriptions, and the end of the image that they were last compared with.
 #[derive(Default)]

@@ -62,7 +62,7 @@ impl Levels {
                 root.and_then(|(_, level)| self.changed.insert(part.to_owned(), level.to_lowercase()))
             }
         };
-        if let Ok(filter) = EnvFilter::try_new(self.directives()) {
+        if let Ok(filter) = EnvFilter::try_new(super::with_broker_parts(&self.directives())) {
             (self.reload)(filter);
         }
     }

@@ -28,11 +28,18 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Module names that filters may use, each with its log target. `chronik` alone needs no alias: a filter matches
 /// targets by prefix.
-const TARGET_ALIASES: [(&str, &str); 3] = [
+const TARGET_ALIASES: [(&str, &str); 6] = [
+    ("chronik_broker::registry", "chronik_registry_service"),
+    ("chronik_broker::shares", "chronik_shares"),
+    ("chronik_broker::tiering", "chronik_tiering"),
     ("chronik::server", "chronik_server"),
     ("chronik::config", "chronik_server::config"),
     ("chronik::own_token", "chronik_net::own_token"),
 ];
+
+/// The crates that the logger `chronik_broker` covers besides its own.
+const BROKER_PARTS: [&str; 4] =
+    ["chronik_host", "chronik_registry_service", "chronik_shares", "chronik_tiering"];
 
 /// Comes before every filter. The library logs each retry at the info level, and the node logs the request that failed.
 const QUIET: &str = "object_store::client::retry=off";
@@ -70,7 +77,8 @@ pub enum Format {
 pub fn begin(filter: &str, to: impl Write + Send + 'static, format: Format) -> Result<Log> {
     check(filter)?;
     let directives = format!("{QUIET},{}", with_current_targets(filter));
-    let parsed = EnvFilter::try_new(&directives).with_context(|| format!("--log {filter}"))?;
+    let parsed =
+        EnvFilter::try_new(with_broker_parts(&directives)).with_context(|| format!("--log {filter}"))?;
     let writer = thread::Builder::new().name("chronik-log".to_owned());
     writer.spawn(move || LINES.write_to(to, format)).context("start the thread that writes the log")?;
     let lines = fmt::layer().with_writer(|| &LINES);
@@ -88,6 +96,18 @@ pub fn begin(filter: &str, to: impl Write + Send + 'static, format: Format) -> R
 /// Replaces the aliases in a filter by the log targets that they stand for.
 fn with_current_targets(filter: &str) -> String {
     TARGET_ALIASES.iter().fold(filter.to_owned(), |filter, (alias, target)| filter.replace(alias, target))
+}
+
+/// Repeats each directive for `chronik_broker`, or for a module of it, for the crates that it covers.
+fn with_broker_parts(filter: &str) -> String {
+    let mut directives = Vec::new();
+    for directive in filter.split(',') {
+        directives.push(directive.to_owned());
+        if let Some(rest) = directive.trim().strip_prefix("chronik_broker") {
+            directives.extend(BROKER_PARTS.map(|part| format!("{part}{rest}")));
+        }
+    }
+    directives.join(",")
 }
 
 /// Checks that every bare word in the filter is a level. `EnvFilter` would take any other word for a module name, and
@@ -277,6 +297,14 @@ mod tests {
     fn an_alias_selects_its_target() {
         let filter = with_current_targets("warn,chronik=info,chronik::server::link=debug");
         assert_eq!(filter, "warn,chronik=info,chronik_server::link=debug");
+    }
+
+    #[test]
+    fn the_brokers_level_covers_its_host_and_services() {
+        let filter = with_broker_parts("warn,chronik_broker=debug,chronik_broker::replicas=trace");
+        assert!(
+            filter.contains(",chronik_tiering=debug,") && filter.contains(",chronik_host::replicas=trace,")
+        );
     }
 
     #[test]

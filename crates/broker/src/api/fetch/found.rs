@@ -3,14 +3,13 @@
 
 use std::sync::Arc;
 
+use chronik_host::limits::unsent::Unread;
 use chronik_log::{AbortedTxn, LENT_BYTES_MIN, ReadSlice};
 use chronik_records::batch::{Entries, Header};
 use chronik_replica::partition::Partition;
 use chronik_tier::reader::Batches;
 use chronik_types::{ErrorCode, LeaderEpoch, Offset};
 use chronik_wire::fetch::{AbortedTransaction, Records};
-
-use crate::unsent::Unread;
 
 /// The located records of one partition, read only when the response is built.
 pub(super) struct Found {

@@ -10,7 +10,7 @@
 //! A response in a fetch session is also bounded in partitions. The others follow in the next ones, without a wait.
 //!
 //! Since version 11 a consumer may fetch from followers; with a rack-aware `replica.selector.class` the leader directs
-//! it to the nearest replica. A consumer that reads a backlog in bursts is paced ([`crate::pace`]).
+//! it to the nearest replica. A consumer that reads a backlog in bursts is paced ([`crate::limits::pace`]).
 //!
 //! Records that are only in the object store are served once they are in memory, and count as not available until
 //! then. If they cannot be read, the error waits like the records, so that clients do not retry in a tight loop. A
@@ -28,6 +28,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use chronik_host::replicas::{Replicas, replication};
 use chronik_replica::fetch_sessions::{FetchContext, Follower, PartitionKey, SessionRequest, SessionTopic};
 use chronik_replica::partition::{Consumer, FollowerFetch, ReaderKind};
 use chronik_replica::watch::{LastFetch, PartitionFetch};
@@ -41,8 +42,6 @@ use smallvec::SmallVec;
 
 use crate::client::Client;
 use crate::context::RequestContext;
-use crate::replicas::Replicas;
-use crate::replicas::replication;
 use crate::reply::{Reply, Started, parked};
 use pass::Pass;
 

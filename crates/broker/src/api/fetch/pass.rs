@@ -3,6 +3,9 @@
 use std::borrow::Borrow;
 use std::sync::Arc;
 
+use chronik_host::limits::INLINE_READ_BYTES_MAX;
+use chronik_host::limits::unsent::Unread;
+use chronik_host::replicas::{Replicas, replication};
 use chronik_log::ReadSlice;
 use chronik_replica::fetch_sessions::{
     FetchContext, PartitionKey, ReportedState, Session, SessionTopic, Turn,
@@ -23,9 +26,6 @@ use super::read_ahead::read_ahead;
 use super::{Limits, response, topic_key};
 use crate::api::topics::endpoints;
 use crate::client::Client;
-use crate::cost::INLINE_READ_BYTES_MAX;
-use crate::replicas::{Replicas, replication};
-use crate::unsent::Unread;
 
 /// The most partitions with records in a response of a fetch session. Each costs a read here and an append on a
 /// follower, and every partition of the session waits for that.
@@ -108,7 +108,7 @@ impl Pass {
             && pass.downloaded.is_empty()
             && !(pass.is_full || pass.is_cut_short)
         {
-            readers.starve(&reader::Client::Connection(limits.requester.client.number), pass.awaits_remote);
+            readers.starve(&reader::Client::Connection(limits.requester.client.number()), pass.awaits_remote);
         }
         pass
     }
@@ -202,7 +202,7 @@ impl Pass {
         answer.aborted_transactions = read_committed.then(Vec::new);
         if readable.is_remote {
             let request = Request {
-                client: &reader::Client::Connection(limits.requester.client.number),
+                client: &reader::Client::Connection(limits.requester.client.number()),
                 offset: wanted.fetch_offset,
                 upper: if read_committed { answer.last_stable_offset } else { answer.high_watermark },
                 min_bytes: limits.min_bytes.saturating_sub(self.bytes),
@@ -368,7 +368,7 @@ impl Pass {
                 requester.replicas().sessions.close(context.session_id);
                 return response(ErrorCode::None, 0);
             }
-            requester.services.metrics.bytes_consumed.inc_by(self.bytes as u64);
+            requester.shared.metrics.bytes_consumed.inc_by(self.bytes as u64);
             let mut pace = requester.client.pace.lock();
             if self.is_full {
                 pace.sent_backlog(requester.cluster().env.elapsed(), self.bytes, self.records);
@@ -376,7 +376,7 @@ impl Pass {
                 pace.caught_up();
             }
         }
-        requester.services.metrics.bytes_out.inc_by(self.bytes as u64);
+        requester.shared.metrics.bytes_out.inc_by(self.bytes as u64);
         if self.throttled_bytes > 0 {
             replication::count_served(requester.replicas(), self.throttled_bytes);
         }

@@ -7,6 +7,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_host::cluster::Cluster;
+use chronik_host::replicas::Replicas;
 use chronik_log::ReadAhead;
 use chronik_replica::data_dir::DataDir;
 use chronik_runtime::env::Urgency;
@@ -15,8 +17,6 @@ use chronik_types::ErrorCode;
 
 use super::found::Found;
 use crate::client::{Client, ReadAheadProgress};
-use crate::cluster::Cluster;
-use crate::replicas::Replicas;
 
 /// Starts reading what the client will ask for next, if it reads from the disk. A client has one such job at a time;
 /// returns the wait for its end.

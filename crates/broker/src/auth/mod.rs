@@ -1,0 +1,6 @@
+//! Authentication: the SASL login of a connection, and the keys and passwords that it is checked with.
+
+mod keytabs;
+mod known_passwords;
+pub(crate) mod login;
+mod provider_keys;

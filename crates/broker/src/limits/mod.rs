@@ -1,0 +1,7 @@
+//! What bounds a client's requests: their memory, their cost, their order and their pace.
+
+pub(crate) mod cost;
+pub(crate) mod in_flight;
+pub(crate) mod order;
+pub(crate) mod pace;
+pub(crate) mod refused_batches;

@@ -1,0 +1,39 @@
+//! The list of services. They start in its order and stop in reverse, and their metrics and health are read from it.
+//!
+//! A new service is a crate on top of `host` that implements [`Service`], and a row here.
+
+use std::sync::Arc;
+
+use chronik_host::{Host, Service};
+use chronik_registry_service::Registry;
+use chronik_shares::Shares;
+use chronik_tiering::Tiering;
+
+/// The services of a node, and by name those that requests call.
+pub(super) struct Services {
+    pub(super) all: Vec<Arc<dyn Service>>,
+    pub(super) shares: Arc<Shares>,
+    pub(super) registry: Option<Arc<Registry>>,
+    pub(super) tiering: Option<Arc<Tiering>>,
+}
+
+impl Services {
+    pub(super) fn new(host: &Host) -> Services {
+        let tiering = Tiering::new(&host.coordinators);
+        let registry = Registry::new(&host.coordinators);
+        let shares = Shares::new(&host.coordinators, registry.clone().map(|registry| registry as _));
+        let rows = [
+            row(Some(&host.replicas)),
+            row(Some(&host.coordinators)),
+            row(Some(&shares)),
+            row(tiering.as_ref()),
+            row(registry.as_ref()),
+        ];
+        Services { all: rows.into_iter().flatten().collect(), shares, registry, tiering }
+    }
+}
+
+/// A service that the configuration leaves out is `None`.
+fn row(service: Option<&Arc<impl Service + 'static>>) -> Option<Arc<dyn Service>> {
+    Some(Arc::clone(service?) as _)
+}

@@ -1,0 +1,48 @@
+//! Tracks the latest connection of each transactional producer on the older protocol.
+//!
+//! In that protocol EndTxn does not identify its transaction. A producer that gets no response reconnects and retries,
+//! while TCP may still deliver the first request, which would then end a later transaction. Such a request is
+//! recognized by arriving on an older connection than the producer has used since.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use chronik_types::Name;
+use parking_lot::Mutex;
+
+/// The minimum time an idle producer is remembered. TCP has stopped retransmitting by then.
+const REMEMBERED: Duration = Duration::from_mins(30);
+
+/// The latest connection number of each transactional id.
+#[derive(Default)]
+pub struct ProducerConnections {
+    accepted: AtomicU64,
+    latest: Mutex<Latest>,
+}
+
+#[derive(Default)]
+struct Latest {
+    /// By transactional id: the connection's number, and when the id was last used.
+    by_id: BTreeMap<Name, (u64, Duration)>,
+    next_expiry: Duration,
+}
+
+impl ProducerConnections {
+    /// Returns the sequence number for a new connection.
+    pub fn next_number(&self) -> u64 {
+        self.accepted.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Records an authorized request for `id` on `connection`. Returns the latest connection that the id has used.
+    pub fn record(&self, id: &str, connection: u64, now: Duration) -> u64 {
+        let mut latest = self.latest.lock();
+        if now >= latest.next_expiry {
+            latest.next_expiry = now + REMEMBERED;
+            latest.by_id.retain(|_, (_, used)| now < *used + REMEMBERED);
+        }
+        let entry = latest.by_id.entry(id.into()).or_default();
+        *entry = (connection.max(entry.0), now);
+        entry.0
+    }
+}

@@ -1,0 +1,63 @@
+//! The table of coordinators. Boot, reconcile, start and stop work from it and name no coordinator.
+//!
+//! To add a coordinator, implement [`Hosted`] for it and add a row to [`COORDINATORS`].
+
+use std::sync::Arc;
+
+use chronik_coordinator::engine::{self, Engine};
+use chronik_coordinator::group::Groups;
+use chronik_coordinator::share_state::ShareStates;
+use chronik_coordinator::transaction::TransactionShard;
+use chronik_runtime::tasks::Tasks;
+use futures_util::future::BoxFuture;
+
+use super::{Coordinators, Hosted};
+use crate::coordinators::topics::CoordinatorTopic;
+use crate::service::Service;
+
+const COORDINATORS: &[Row] = &[row::<Groups>(), row::<TransactionShard>(), row::<ShareStates>()];
+
+struct Row {
+    topic: CoordinatorTopic,
+    add: fn(&mut Engine, &'static str),
+    start: fn(&Arc<Coordinators>),
+}
+
+const fn row<C: Hosted>() -> Row {
+    Row { topic: C::TOPIC, add: Engine::add::<C>, start: engine::start::<C, Coordinators> }
+}
+
+/// Creates the engine with all coordinators. They do not run before [`Service::start`].
+pub(crate) fn engine(owner: &Arc<Tasks>) -> Engine {
+    let mut engine = Engine::new(owner);
+    for row in COORDINATORS {
+        (row.add)(&mut engine, row.topic.name);
+    }
+    engine
+}
+
+impl Service for Coordinators {
+    fn start(self: Arc<Self>) {
+        for row in COORDINATORS {
+            (row.start)(&self);
+        }
+    }
+
+    fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.engine.stop())
+    }
+
+    fn metrics(&self) -> String {
+        self.measure_share_state();
+        self.replicas.metrics.set_group_counts(self.count_groups());
+        self.replicas.metrics.streams_rebalances.inc_by(self.take_streams_rebalances());
+        String::new()
+    }
+}
+
+impl CoordinatorTopic {
+    /// The coordinator topic with this name, if there is one.
+    pub fn named(name: &str) -> Option<CoordinatorTopic> {
+        COORDINATORS.iter().map(|row| row.topic).find(|topic| topic.name == name)
+    }
+}

@@ -1,0 +1,90 @@
+//! Routes transaction requests to this broker's transaction coordinator shards.
+//!
+//! The transaction logic itself is in [`chronik_coordinator::transaction`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_coordinator::Producer;
+use chronik_coordinator::engine::Shard;
+use chronik_coordinator::transaction::{Markers, TransactionReply, TransactionRequest, TransactionShard};
+use chronik_types::{ErrorCode, ProducerId};
+
+use super::{Coordinators, Hosted, markers};
+use crate::coordinators::topics::CoordinatorTopic;
+use crate::coordinators::writes::Writes;
+
+/// How long to wait for a transaction log write to commit (the default of a broker's `request.timeout.ms`).
+const COMMIT_MAX: Duration = Duration::from_secs(30);
+
+impl Hosted for TransactionShard {
+    const TOPIC: CoordinatorTopic = CoordinatorTopic::TRANSACTIONS;
+
+    fn act(coordinators: &Arc<Coordinators>, shard: &Arc<Shard<TransactionShard>>, markers: Markers) {
+        let (coordinators, of) = (Arc::clone(coordinators), Arc::clone(shard));
+        shard.tasks().spawn(async move { markers::send_markers(&coordinators, &of, markers).await });
+    }
+}
+
+impl Coordinators {
+    /// Submits a request to the local shard of a transactional id. That happens on the first poll, which keeps requests
+    /// in order.
+    ///
+    /// Errors: `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`, `COORDINATOR_NOT_AVAILABLE`.
+    pub async fn ask_transaction(
+        &self,
+        writes: &Writes,
+        id: &str,
+        request: TransactionRequest,
+    ) -> Result<TransactionReply, ErrorCode> {
+        let shard = self.shard_of::<TransactionShard>(id)?;
+        if let TransactionRequest::AddPartitions(_, false) = request {
+            self.producer_connections.record(id, writes.connection, self.cluster.env.elapsed());
+        }
+        self.ask_shard(writes, &shard, request, Some(COMMIT_MAX))?.get().await
+    }
+
+    /// Submits the request to every transaction shard on this broker.
+    pub fn ask_every_transaction_shard(
+        &self,
+        writes: &Writes,
+        request: &TransactionRequest,
+    ) -> Vec<impl Future<Output = Result<TransactionReply, ErrorCode>> + Send + use<>> {
+        let ask = |shard: Arc<Shard<TransactionShard>>| {
+            let asked = self.ask_shard(writes, &shard, request.clone(), Some(COMMIT_MAX));
+            async move { asked?.get().await }
+        };
+        self.engine.shards().all().into_iter().map(ask).collect()
+    }
+
+    /// Submits a request that returns a producer id and epoch. If the shard needs a new producer id, allocates one and
+    /// resubmits.
+    ///
+    /// Errors: those of [`Coordinators::ask_transaction`], and the coordinator's own error for the request.
+    pub async fn ask_producer(
+        self: &Arc<Coordinators>,
+        writes: &Writes,
+        id: &str,
+        request: impl Fn(Option<ProducerId>) -> TransactionRequest,
+    ) -> Result<Producer, ErrorCode> {
+        if id.is_empty() {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        let mut fresh = None;
+        loop {
+            match self.ask_transaction(writes, id, request(fresh)).await? {
+                TransactionReply::Producer(outcome) => return outcome,
+                TransactionReply::NeedsProducerId => fresh = Some(self.next_producer_id().await?),
+                other => unreachable!("a shard answers what it was asked, not {other:?}"),
+            }
+        }
+    }
+}
+
+/// Maps `PRODUCER_FENCED` to `INVALID_PRODUCER_EPOCH` for request versions before 2.
+pub fn map_producer_fenced(version: i16, code: ErrorCode) -> ErrorCode {
+    match code {
+        ErrorCode::ProducerFenced if version < 2 => ErrorCode::InvalidProducerEpoch,
+        code => code,
+    }
+}

@@ -1,0 +1,22 @@
+//! What requests and services stand on: the image, this node's partitions and their replication, the shells of the
+//! coordinators, failure detection, and the node's membership in its cluster.
+//!
+//! [`Host`] holds the parts, and a [`Service`] works on top of them. All access to the outside goes through `Env`:
+//! nothing here reads a clock, spawns a thread or depends on tokio.
+
+mod boot;
+pub mod cluster;
+pub mod controller;
+pub mod coordinators;
+pub mod failure_detector;
+mod host;
+pub mod lifecycle;
+pub mod limits;
+pub mod replicas;
+mod service;
+pub mod start_error;
+pub mod storage;
+
+pub use boot::{NodeOptions, in_force};
+pub use host::Host;
+pub use service::{SchemaValidator, Service};

@@ -1,0 +1,233 @@
+//! Handles a follower whose log has diverged from its leader's: truncates it there, or restarts it at the leader's log
+//! start offset. A truncation saves the removed batches if the disk has room
+//! ([`chronik_replica::partition::PendingTruncation`]).
+//!
+//! Saving them may take long, so truncations run concurrently with fetching; only their own partitions are paused. Each
+//! fetcher runs one group of them at a time, which shares its syncs ([`chronik_replica::truncation`]).
+
+use std::collections::{BTreeSet, VecDeque};
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use chronik_client::peers::{CallError, Channel};
+use chronik_log::{AppendError, EpochEnd, LogError};
+use chronik_records::batch::Verified;
+use chronik_replica::partition::{Partition, PendingTruncation, persist_starts};
+use chronik_replica::truncation::truncate_together;
+use chronik_runtime::blocking;
+use chronik_types::{ErrorCode, LeaderEpoch, Offset};
+use chronik_wire::messages::ListOffsetsRequest;
+use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+
+use super::Key;
+use super::fetcher::Fetcher;
+use crate::replicas::special_offsets::{EARLIEST, LATEST};
+
+/// The most logs that are truncated together. None of them is fetched until all are done.
+const TOGETHER_MAX: usize = 4096;
+
+/// A fetcher's queued and running truncations, in FIFO order.
+#[derive(Default)]
+pub(super) struct Truncations {
+    waiting: VecDeque<(Key, PendingTruncation)>,
+    running: Option<Pin<Box<dyn Future<Output = TruncationOutcome> + Send>>>,
+}
+
+/// Finished truncations: for each the partition, the leader epoch, and the result.
+pub(super) type TruncationOutcome = Vec<((Key, LeaderEpoch), Result<(), LogError>)>;
+
+impl Truncations {
+    /// Whether no truncation is queued or running.
+    pub(super) fn are_made(&self) -> bool {
+        self.waiting.is_empty() && self.running.is_none()
+    }
+
+    /// Polls the running truncations.
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<TruncationOutcome> {
+        let Some(making) = &mut self.running else { return Poll::Pending };
+        let outcome = std::task::ready!(making.as_mut().poll(cx));
+        self.running = None;
+        Poll::Ready(outcome)
+    }
+}
+
+impl Fetcher {
+    /// Queues the truncation for a diverging epoch in the leader's response.
+    pub(super) fn truncation_offset(&mut self, key: Key, end: EpochEnd) {
+        let Some(one) = self.followed.get(&key) else { return };
+        let (partition, epoch) = (Arc::clone(&one.partition), one.epoch);
+        if let Some(to) = partition.truncation_offset(epoch, end) {
+            let reason = "the leader's log differs from here on";
+            self.cut(key, PendingTruncation { epoch, leader: self.leader(), to, reason });
+        }
+    }
+
+    fn cut(&mut self, key: Key, truncation: PendingTruncation) {
+        self.pause_for_rewrite(key);
+        self.truncations.waiting.push_back((key, truncation));
+        self.start_truncation();
+    }
+
+    /// Starts the queued truncations together, unless some are running.
+    fn start_truncation(&mut self) {
+        if self.truncations.running.is_some() {
+            return;
+        }
+        let (mut keys, mut logs, mut named) = (Vec::new(), Vec::new(), BTreeSet::new());
+        while logs.len() < TOGETHER_MAX
+            && let Some((key, truncation)) = self.truncations.waiting.pop_front()
+        {
+            // Skip it if the epoch has changed, since the new leader's log may differ.
+            let one = self.followed.get(&key).filter(|one| one.epoch == truncation.epoch);
+            if let Some(one) = one.filter(|_| named.insert(key)) {
+                keys.push((key, truncation.epoch));
+                logs.push((Arc::clone(&one.partition), truncation));
+            }
+        }
+        if logs.is_empty() {
+            return;
+        }
+        let (replicas, here) = (Arc::clone(&self.replicas), Arc::clone(&self.replicas));
+        let truncate = move || truncate_together(&here.checkpoints, &logs, here.cluster.env.now());
+        self.truncations.running = Some(Box::pin(async move {
+            let results = blocking::run(&*replicas.cluster.env, truncate).await;
+            keys.into_iter().zip(results).collect()
+        }));
+    }
+
+    /// Handles finished truncations and resumes fetching their partitions.
+    pub(super) fn on_truncated(&mut self, outcome: TruncationOutcome) {
+        // Any other queued truncation of these partitions was computed from the old log.
+        let truncated: BTreeSet<Key> = outcome.iter().map(|((key, _), _)| *key).collect();
+        self.truncations.waiting.retain(|(key, _)| !truncated.contains(key));
+        self.start_truncation();
+        for ((key, epoch), result) in outcome {
+            if self.followed.get(&key).is_none_or(|one| one.epoch != epoch) {
+                continue;
+            }
+            match result {
+                Ok(()) => self.pause_until(key, self.replicas.cluster.env.elapsed()),
+                Err(error) => self.failed(key, &error),
+            }
+        }
+    }
+
+    fn failed(&mut self, key: Key, error: &dyn std::error::Error) {
+        tracing::debug!(%error, "a follower's log could not be truncated");
+        self.back_off(key, ErrorCode::KafkaStorageError);
+    }
+
+    /// Handles OFFSET_OUT_OF_RANGE: truncates to the leader's log end, or restarts at its log start
+    /// (`AbstractFetcherThread.fetchOffsetAndTruncate`).
+    pub(super) async fn handle_out_of_range(&mut self, key: Key) {
+        let Some(one) = self.followed.get(&key) else { return };
+        let (partition, epoch) = (Arc::clone(&one.partition), one.epoch);
+        let Some(position) = partition.position(epoch) else { return };
+        let latest = match ask_offset(self.channel(), self.offset_lookup(&partition, epoch, LATEST)).await {
+            Ok(latest) => latest,
+            Err(code) => return self.back_off(key, code),
+        };
+        if latest < position.end {
+            let reason = "the leader's log ends here";
+            return self.cut(key, PendingTruncation { epoch, leader: self.leader(), to: latest, reason });
+        }
+        let earliest = match ask_offset(self.channel(), self.offset_lookup(&partition, epoch, EARLIEST)).await
+        {
+            Ok(earliest) => earliest,
+            Err(code) => return self.back_off(key, code),
+        };
+        if earliest <= position.end {
+            // The offset is in range by now, so just retry.
+            return self.back_off(key, ErrorCode::OffsetOutOfRange);
+        }
+        tracing::info!(
+            partition = %partition.name, end = %position.end, start = %earliest, leader = %self.leader(),
+            "the leader's log starts after the end of this one: starting over there"
+        );
+        self.start_over(key, earliest, None).await;
+    }
+
+    /// Empties the partition's log, which continues at `start` (see [`Partition::start_over`]).
+    pub(super) async fn start_over(&mut self, key: Key, start: Offset, first_batches: Option<Verified>) {
+        let Some(one) = self.followed.get(&key) else { return };
+        let (replicas, partition, epoch) =
+            (Arc::clone(&self.replicas), Arc::clone(&one.partition), one.epoch);
+        let work = move || {
+            let base = first_batches.as_ref().map_or(start, Verified::first_offset);
+            let start_over = || {
+                if partition.with_log(|log, _| log.end_offset() > base) == Some(true) {
+                    partition.prepare_start_over(epoch, base)?;
+                    let at = partition.dir_index(&replicas.dirs);
+                    replicas.checkpoints.lower_recovery_points(at, std::iter::once(&partition))?;
+                }
+                let was_cleaned = partition.checkpoint().is_some_and(|entry| entry.cleaned_to.is_some());
+                partition.start_over(epoch, start, first_batches.as_ref(), replicas.cluster.env.now())?;
+                // The new segment's name records the start, unless that is inside the first batch.
+                if start > base {
+                    persist_starts(std::slice::from_ref(&partition));
+                }
+                if was_cleaned || start > base {
+                    replicas.checkpoints.write();
+                }
+                Ok(())
+            };
+            start_over().inspect_err(|error| {
+                partition.cancel_truncation(epoch);
+                if let AppendError::Log(fault) = error {
+                    partition.dir().failed(fault);
+                }
+            })
+        };
+        if let Err(error) = blocking::run(&*self.replicas.cluster.env, work).await {
+            self.failed(key, &error);
+        }
+    }
+
+    pub(super) fn offset_lookup(
+        &self,
+        partition: &Partition,
+        epoch: LeaderEpoch,
+        timestamp: i64,
+    ) -> OffsetLookup {
+        let wanted = ListOffsetsPartition {
+            partition_index: partition.name.partition,
+            current_leader_epoch: epoch,
+            timestamp,
+        };
+        let name = partition.name.topic.to_string().into();
+        let topic = ListOffsetsTopic { name, partitions: vec![wanted] };
+        let request = ListOffsetsRequest {
+            replica_id: self.replicas.cluster.node_id(),
+            topics: vec![topic],
+            ..Default::default()
+        };
+        OffsetLookup { request, timeout: Duration::from_millis(self.config().timeout_ms) }
+    }
+}
+
+/// A ListOffsets request for the leader's log start, local start or end, with its timeout.
+pub(super) struct OffsetLookup {
+    request: ListOffsetsRequest,
+    timeout: Duration,
+}
+
+pub(super) async fn ask_offset(
+    channel: Result<Arc<Channel>, CallError>,
+    offset_lookup: OffsetLookup,
+) -> Result<Offset, ErrorCode> {
+    let channel = channel.map_err(|_| ErrorCode::NetworkException)?;
+    let OffsetLookup { request, timeout } = offset_lookup;
+    let answer = channel.ask(timeout, move |_| request).await.map_err(|error| {
+        tracing::debug!(%error, "the ListOffsets request to the leader failed");
+        ErrorCode::NetworkException
+    })?;
+    let found = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
+    let found = found.ok_or(ErrorCode::UnknownServerError)?;
+    match found.error_code {
+        ErrorCode::None => Ok(found.offset),
+        code => Err(code),
+    }
+}

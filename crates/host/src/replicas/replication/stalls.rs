@@ -1,0 +1,144 @@
+//! Finds followers that have not fetched for seconds, whatever the cause, for the log, `/healthz` and the metrics.
+//!
+//! A fetcher records what it is waiting for, and another task looks at that. So a fetcher that hangs is reported too. A
+//! throttled replica is not stalled.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_types::{ErrorCode, NodeId, TopicPartition};
+
+use super::{ByKey, Inbox, Key};
+use crate::replicas::Replicas;
+
+/// A follower is stalled once it has not fetched for this long, beyond `replica.fetch.wait.max.ms`.
+const STALLED_AFTER: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Why a partition is not fetched.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(super) enum Pause {
+    #[error("its last fetch ended with {0}")]
+    Error(ErrorCode),
+    #[error("its log is not synced yet, or its directory is full or has failed")]
+    NotReady,
+    #[error("its log is being truncated, or continued behind the remote segments")]
+    Rewriting,
+}
+
+/// What a fetcher is waiting for. All times are elapsed times.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The number of partitions that the fetcher replicates.
+    pub(super) followed: usize,
+    /// Since when no response has been processed, although one was asked for.
+    pub(super) unanswered_since: Option<Duration>,
+    /// Why the last request failed, if it did.
+    pub(super) error: Option<String>,
+    paused: ByKey<Paused>,
+    /// Whether the log has the present stall.
+    is_logged: bool,
+}
+
+/// A partition that has not been fetched since it was first paused.
+struct Paused {
+    name: TopicPartition,
+    since: Duration,
+    why: Pause,
+}
+
+/// The replicas of one fetcher that have stopped fetching.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stall {
+    /// The broker that they follow.
+    pub leader: NodeId,
+    /// How many they are.
+    pub replicas: usize,
+    /// One of them, unless the cause is the same for all that follow this leader.
+    example: Option<TopicPartition>,
+    reason: String,
+}
+
+impl Progress {
+    pub(super) fn pause(&mut self, key: Key, name: &TopicPartition, why: Pause, now: Duration) {
+        self.paused.entry(key).or_insert_with(|| Paused { name: name.clone(), since: now, why }).why = why;
+    }
+
+    pub(super) fn resume(&mut self, key: Key) {
+        self.paused.swap_remove(&key);
+        if self.paused.is_empty() {
+            self.paused = ByKey::default();
+        }
+    }
+
+    /// Returns the replicas that have been waiting since before `limit`.
+    fn stall(&self, leader: NodeId, limit: Duration) -> Option<Stall> {
+        if self.followed > 0 && self.unanswered_since.is_some_and(|since| since < limit) {
+            let reason =
+                self.error.as_deref().unwrap_or("the leader has not answered, or the disk is not syncing");
+            return Some(Stall { leader, replicas: self.followed, example: None, reason: reason.to_owned() });
+        }
+        let mut stalled = self.paused.values().filter(|paused| paused.since < limit);
+        let first = stalled.next()?;
+        let example = Some(first.name.clone());
+        Some(Stall { leader, replicas: 1 + stalled.count(), example, reason: first.why.to_string() })
+    }
+}
+
+fn stall_of(replicas: &Replicas, inbox: &Inbox) -> Option<Stall> {
+    let wait = Duration::from_millis(replicas.cluster.config.load().replication.wait_ms);
+    let limit = replicas.cluster.env.elapsed().checked_sub(STALLED_AFTER + wait)?;
+    inbox.progress.lock().stall(inbox.leader, limit)
+}
+
+/// Returns the stalls of all fetchers.
+pub fn all(replicas: &Replicas) -> Vec<Stall> {
+    replicas.replication.inboxes().iter().filter_map(|inbox| stall_of(replicas, inbox)).collect()
+}
+
+/// Logs when a stall begins and when it ends, for as long as the node runs.
+pub(super) async fn watch(replicas: Arc<Replicas>) {
+    loop {
+        replicas.cluster.env.sleep(CHECK_INTERVAL).await;
+        for inbox in replicas.replication.inboxes() {
+            let stall = stall_of(&replicas, &inbox);
+            let was_stalled = std::mem::replace(&mut inbox.progress.lock().is_logged, stall.is_some());
+            match stall {
+                Some(Stall { leader, replicas, example, reason }) if !was_stalled => tracing::warn!(
+                    %leader, replicas, partition = example.map(tracing::field::display), reason,
+                    "replicas have not fetched from their leader for several seconds, and will leave the in-sync replicas"
+                ),
+                None if was_stalled => {
+                    tracing::info!(leader = %inbox.leader, "replicas fetch from their leader again");
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_types::{PartitionIndex, TopicId};
+
+    use super::*;
+
+    #[test]
+    fn a_stall_counts_from_the_first_pause_until_a_fetch_succeeds() {
+        let seconds = Duration::from_secs;
+        let key = (TopicId::METADATA, PartitionIndex(0));
+        let name = TopicPartition::new("t", 0);
+        let mut progress = Progress { followed: 3, ..Progress::default() };
+        let stalled = |progress: &Progress, limit| {
+            progress.stall(NodeId(2), seconds(limit)).map(|stall| stall.replicas)
+        };
+        progress.pause(key, &name, Pause::NotReady, seconds(10));
+        progress.pause(key, &name, Pause::Error(ErrorCode::UnknownTopicId), seconds(20));
+        assert_eq!(stalled(&progress, 10), None);
+        assert_eq!(stalled(&progress, 11), Some(1));
+        progress.resume(key);
+        assert_eq!(stalled(&progress, 30), None);
+        progress.unanswered_since = Some(seconds(20));
+        assert_eq!(stalled(&progress, 30), Some(3));
+    }
+}

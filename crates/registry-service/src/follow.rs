@@ -1,0 +1,255 @@
+//! Reads the committed records of `_schemas` from its leader, wherever that is, and publishes their fold.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_client::topic_client::{Fetched, Read};
+use chronik_registry::{Code, Decoded, Error};
+use chronik_runtime::blocking;
+use chronik_runtime::env::Urgency;
+use chronik_runtime::heavy::{self, Owner};
+use chronik_runtime::wait::WaitOrDeadline;
+use chronik_types::{ErrorCode, Offset, TopicId};
+use futures_util::future::{join, select};
+
+use super::{PARTITION, Registry, Snapshot, TIMEOUT};
+
+const FETCH_BYTES_MAX: i32 = 1 << 20;
+/// How long the leader holds a fetch while there are no new records.
+const FETCH_WAIT: Duration = Duration::from_secs(5);
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// The records of one fetch.
+struct Chunk {
+    records: Vec<(Offset, Decoded)>,
+    next: Offset,
+    /// Whether they reach the high watermark.
+    is_last: bool,
+    /// Whether the state must be built anew from `next` on.
+    restarts: bool,
+    /// The records at `next`, if they were fetched while these were parsed.
+    following: Option<Fetched>,
+}
+
+impl Registry {
+    /// Follows the topic, whenever it exists.
+    pub(super) async fn run(self: Arc<Self>) {
+        loop {
+            let topic = self.topic_id();
+            select(pin!(self.replaced(topic)), pin!(self.follow(topic))).await;
+            if topic.is_some() {
+                tracing::error!(topic = %self.config.topic, "the registry's topic was deleted: its schemas are gone");
+            }
+        }
+    }
+
+    pub(super) fn topic_id(&self) -> Option<TopicId> {
+        self.cluster.image().state.topic_id(&self.config.topic)
+    }
+
+    async fn replaced(&self, known: Option<TopicId>) {
+        loop {
+            let changed = self.cluster.quorum.image_changed();
+            if self.topic_id() != known {
+                return;
+            }
+            changed.over().await;
+        }
+    }
+
+    fn publish(&self, snapshot: &Snapshot) {
+        self.snapshot.store(Some(Arc::new(snapshot.clone())));
+        self.advanced.notify();
+    }
+
+    async fn follow(self: &Arc<Self>, topic: Option<TopicId>) {
+        let (env, mut own) = (&self.cluster.env, Snapshot { topic, ..Snapshot::default() });
+        let Some(topic) = topic else {
+            self.publish(&own);
+            return std::future::pending().await;
+        };
+        let (began, mut is_loaded) = (env.elapsed(), false);
+        let mut chunk = self.read(topic, own.next, false, None).await;
+        loop {
+            if chunk.restarts {
+                (own, is_loaded) = (Snapshot { topic: Some(topic), ..Snapshot::default() }, false);
+            }
+            let was_loaded = is_loaded;
+            is_loaded |= chunk.is_last;
+            // The next records are fetched and parsed while these are applied.
+            let read = self.read(topic, chunk.next, is_loaded, chunk.following.take());
+            let apply = async {
+                let this = Arc::clone(self);
+                let fold = move || this.fold(own, chunk);
+                let own = if was_loaded {
+                    self.compute(fold).await
+                } else {
+                    blocking::run_as(&**env, Urgency::Maintenance, fold).await
+                };
+                if is_loaded && !was_loaded {
+                    let (subjects, versions) = own.state.counts();
+                    let millis = env.elapsed().saturating_sub(began).as_millis() as u64;
+                    tracing::info!(subjects, versions, millis, "the registry is loaded");
+                }
+                if is_loaded {
+                    self.publish(&own);
+                }
+                own
+            };
+            (own, chunk) = join(apply, read).await;
+        }
+    }
+
+    /// Fetches and parses the records at `from`, and retries until that succeeds. With `waits`, until there are some.
+    async fn read(
+        self: &Arc<Self>,
+        topic: TopicId,
+        from: Offset,
+        waits: bool,
+        mut prefetched: Option<Fetched>,
+    ) -> Chunk {
+        let (env, wait) = (&self.cluster.env, if waits { FETCH_WAIT } else { Duration::ZERO });
+        loop {
+            let read = |from| Read { from, bytes_max: FETCH_BYTES_MAX, wait, is_committed: false };
+            let fetched = match prefetched.take() {
+                Some(fetched) => Ok(fetched),
+                None => self.client.read(topic, PARTITION, read(from), FETCH_WAIT + TIMEOUT).await,
+            };
+            let failure = match fetched {
+                Ok(fetched) if waits && fetched.next == from => continue,
+                Ok(fetched) => {
+                    let this = Arc::clone(self);
+                    let next = (!waits && fetched.next < fetched.high_watermark).then_some(fetched.next);
+                    let decode = self.compute(move || this.decode(&fetched));
+                    // If this fails, the next call fetches again and handles the error.
+                    let prefetch =
+                        async { self.client.read(topic, PARTITION, read(next?), TIMEOUT).await.ok() };
+                    let (chunk, following) = join(decode, prefetch).await;
+                    return Chunk { following, ..chunk };
+                }
+                // The log no longer starts at 0, or an unclean election has cut it.
+                Err(ErrorCode::OffsetOutOfRange) => {
+                    match self.client.log_start(topic, PARTITION, TIMEOUT).await {
+                        Ok(next) => {
+                            return Chunk {
+                                records: Vec::new(),
+                                next,
+                                is_last: false,
+                                restarts: true,
+                                following: None,
+                            };
+                        }
+                        Err(code) => code,
+                    }
+                }
+                Err(code) => code,
+            };
+            if let Some(left_out) = self.lines.take(env.elapsed()) {
+                tracing::warn!(topic = %self.config.topic, code = %failure, left_out, "the registry cannot read its topic");
+            }
+            env.sleep(RETRY_AFTER).await;
+        }
+    }
+
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        heavy::run(&self.cluster.env, &Owner::node("registry"), Duration::MAX, |_| work()).await
+    }
+
+    fn decode(&self, fetched: &Fetched) -> Chunk {
+        let mut records = Vec::new();
+        for batch in fetched.batches() {
+            let read = batch.for_each_record(|record| {
+                let (offset, key) = (record.offset, record.key.unwrap_or_default());
+                match Decoded::new(offset.0, record.timestamp.0, key, record.value) {
+                    Ok(decoded) => records.push((offset, decoded)),
+                    Err(error) => self.log_ignored(offset, &error.message),
+                }
+            });
+            read.unwrap_or_else(|error| self.log_ignored(fetched.from, &error));
+        }
+        Chunk {
+            records,
+            next: fetched.next,
+            is_last: fetched.next >= fetched.high_watermark,
+            restarts: false,
+            following: None,
+        }
+    }
+
+    fn fold(&self, mut snapshot: Snapshot, chunk: Chunk) -> Snapshot {
+        for (offset, record) in chunk.records {
+            snapshot.state.apply(record).unwrap_or_else(|error| self.log_ignored(offset, &error.message));
+        }
+        Snapshot { next: chunk.next, ..snapshot }
+    }
+
+    fn log_ignored(&self, offset: Offset, reason: &dyn std::fmt::Display) {
+        if let Some(left_out) = self.lines.take(self.cluster.env.elapsed()) {
+            tracing::warn!(topic = %self.config.topic, %offset, %reason, left_out, "the registry ignores a record");
+        }
+    }
+
+    /// Returns the current snapshot, if the topic has been read once.
+    pub(crate) fn snapshot(&self) -> Option<Arc<Snapshot>> {
+        self.snapshot.load_full()
+    }
+
+    async fn until(&self, is_wanted: impl Fn(&Snapshot) -> bool) -> Result<Arc<Snapshot>, Error> {
+        let wanted = || self.snapshot().filter(|snapshot| is_wanted(snapshot));
+        if let Some(snapshot) = wanted() {
+            return Ok(snapshot);
+        }
+        let mut deadline = self.cluster.env.sleep(TIMEOUT);
+        loop {
+            let advanced = self.advanced.next();
+            if let Some(snapshot) = wanted() {
+                return Ok(snapshot);
+            }
+            if (WaitOrDeadline { wait: &advanced, deadline: &mut deadline }).await != ErrorCode::None {
+                return Err(self.timed_out("reading"));
+            }
+        }
+    }
+
+    /// Waits until the topic has been read once.
+    pub async fn loaded(&self) -> Result<Arc<Snapshot>, Error> {
+        self.until(|_| true).await
+    }
+
+    /// Waits until the records before `end` are applied.
+    pub(super) async fn reached(&self, topic: TopicId, end: Offset) -> Result<Arc<Snapshot>, Error> {
+        self.until(|snapshot| snapshot.topic == Some(topic) && snapshot.next >= end).await
+    }
+
+    /// Returns a snapshot with every write that was acknowledged before this call, by any node.
+    pub async fn catch_up(&self) -> Result<Arc<Snapshot>, Error> {
+        let name = &self.config.topic;
+        let unknown = |code: ErrorCode| {
+            Code::NoLeader
+                .with(format!("The end of the topic {name} is unknown at the moment ({code}). Try again."))
+        };
+        let topic = match self.topic_id() {
+            Some(topic) => Some(topic),
+            None => self.cluster.current_image().await.map_err(unknown)?.state.topic_id(name),
+        };
+        let Some(topic) = topic else { return self.loaded().await };
+        // A broker that was paused may have lost the partition, and would answer with its own old end.
+        let leads = || {
+            let image = self.cluster.image();
+            let partition = image.state.topic(topic).and_then(|topic| topic.partition(PARTITION));
+            partition.is_some_and(|partition| {
+                partition.leader == self.cluster.node_id() && partition.replicas.len() > 1
+            })
+        };
+        let deadline = self.cluster.env.elapsed() + TIMEOUT;
+        while self.cluster.may_be_fenced() && leads() {
+            if self.cluster.env.elapsed() >= deadline {
+                return Err(unknown(ErrorCode::NotLeaderOrFollower));
+            }
+            self.cluster.env.sleep(RETRY_AFTER / 20).await;
+        }
+        let end = self.client.high_watermark(topic, PARTITION, TIMEOUT).await.map_err(unknown)?;
+        self.reached(topic, end).await
+    }
+}

@@ -1,0 +1,57 @@
+//! Keeps the default compatibility level of the registry that is being taken over.
+//!
+//! That level is in the other registry's own file, so it would end with it. Every broker asks the other leader, and
+//! appends the answer to the topic. This is the only record that is written while another registry leads: it is the
+//! config of a subject that nobody uses, so no decision of that leader depends on it.
+
+use chronik_registry::api::Response;
+use chronik_registry::model::Level;
+use chronik_registry::{Code, Error, Record};
+use chronik_schema::Json;
+
+use super::write::batch_of;
+use super::{PARTITION, Registry, TIMEOUT};
+
+impl Registry {
+    /// Asks the other registry's leader with `get`, which takes a URL. Returns whether there is such a leader.
+    pub async fn keep_foreign_level<F>(&self, get: impl FnOnce(String) -> F) -> Result<bool, Error>
+    where
+        F: Future<Output = Result<Response, Error>>,
+    {
+        let Some(leader) = self.foreign_leader().await? else { return Ok(false) };
+        self.check_named(&leader)?;
+        let Some(target) = self.catch_up().await?.state.default_level_target() else { return Ok(true) };
+        let level = level_in(&get(leader + target).await?)?;
+        let snapshot = self.catch_up().await?;
+        let Some(topic) = snapshot.topic else { return Ok(false) };
+        // A config that was set meanwhile may have been the answer.
+        if snapshot.state.default_level_target() != Some(target) {
+            return Ok(false);
+        }
+        if let Some(own) = self.settings().level.filter(|own| *own != level) {
+            let (own, other) = (own.name(), level.name());
+            tracing::warn!(
+                own,
+                other,
+                "chronik.registry.compatibility.level differs from the default level of the registry that leads"
+            );
+        }
+        if level == snapshot.state.kept_level().unwrap_or_default() {
+            return Ok(true);
+        }
+        let batch = batch_of(&[Record::kept_level(level)], self.cluster.env.now()).build();
+        let offset = self.client.append(topic, PARTITION, batch, TIMEOUT).await;
+        let offset =
+            offset.map_err(|code| Code::Store.with(format!("The level cannot be stored: {code}.")))?;
+        tracing::info!(level = level.name(), "the default compatibility level of the other registry is kept");
+        self.reached(topic, offset.next()).await.map(|_| true)
+    }
+}
+
+fn level_in(response: &Response) -> Result<Level, Error> {
+    let answer = Json::parse(&response.body).unwrap_or_default();
+    let name = answer.get("compatibilityLevel").and_then(Json::as_str);
+    Level::parse(name.ok_or_else(|| {
+        Code::Forwarding.with(format!("Its answer has the status {}, and no level.", response.status))
+    })?)
+}

@@ -1,0 +1,125 @@
+//! The partitions of a share session that may have records, so that a fetch visits only those.
+//!
+//! Each partition of a session is either ready here, or its share partition has the session in its line of
+//! [`super::waiters`] and will make it ready. A parked fetch holds nothing but its place in those lines.
+
+use std::collections::BTreeSet;
+use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
+
+use chronik_runtime::wait::Wait;
+use chronik_types::ErrorCode;
+use parking_lot::Mutex;
+
+use super::PartitionId;
+
+#[derive(Default)]
+pub struct Inbox(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    ready: BTreeSet<PartitionId>,
+    /// The partition that was visited last. Visits go round, so that a busy partition starves no other.
+    visited: Option<PartitionId>,
+    /// The partition that has woken the fetch. It is visited first, because it wakes nobody else meanwhile.
+    woken_by: Option<PartitionId>,
+    /// Whether a partition has become ready since the last pass began.
+    has_news: bool,
+    parked: Option<Arc<Wait>>,
+}
+
+impl Inbox {
+    /// Makes a partition ready. Returns whether that has woken a fetch.
+    pub(super) fn notify(&self, partition: PartitionId) -> bool {
+        let mut state = self.0.lock();
+        state.ready.insert(partition);
+        state.has_news = true;
+        // A fetch that has timed out has dropped its wait.
+        let Some(wait) = state.parked.take().filter(|wait| Arc::strong_count(wait) > 1) else { return false };
+        state.woken_by = Some(partition);
+        wait.complete(ErrorCode::None);
+        true
+    }
+
+    pub(super) fn remove(&self, partition: PartitionId) {
+        self.0.lock().ready.remove(&partition);
+    }
+
+    /// Ends the wait of a parked fetch.
+    pub(super) fn interrupt(&self) {
+        let mut state = self.0.lock();
+        state.has_news = true;
+        if let Some(wait) = state.parked.take() {
+            wait.complete(ErrorCode::None);
+        }
+    }
+
+    /// Begins a pass, which yields each ready partition at most once. The next pass goes on where this one was left.
+    pub fn pass(&self) -> impl Iterator<Item = PartitionId> + Send {
+        self.0.lock().has_news = false;
+        let (mut first, mut has_wrapped) = (None, false);
+        std::iter::from_fn(move || {
+            let mut state = self.0.lock();
+            let woken_by = state.woken_by.take().filter(|id| first.is_none() && state.ready.contains(id));
+            let after = || state.ready.range((state.visited.map_or(Unbounded, Excluded), Unbounded)).next();
+            let next = match woken_by.or_else(|| after().copied()) {
+                Some(next) => next,
+                None if has_wrapped => return None,
+                None => {
+                    has_wrapped = first.is_some();
+                    *state.ready.first()?
+                }
+            };
+            if has_wrapped && Some(next) >= first {
+                return None;
+            }
+            first.get_or_insert(next);
+            state.visited = Some(next);
+            Some(next)
+        })
+    }
+
+    /// Begins a pass that only looks, and so does not change whose turn it is.
+    pub fn ready(&self) -> Vec<PartitionId> {
+        let mut state = self.0.lock();
+        state.has_news = false;
+        state.ready.iter().copied().collect()
+    }
+
+    /// Returns a wait that ends when a partition has become ready since the last pass began.
+    pub fn park(&self) -> Arc<Wait> {
+        let (wait, mut state) = (Wait::new(), self.0.lock());
+        if state.has_news {
+            wait.complete(ErrorCode::None);
+        } else {
+            state.parked = Some(Arc::clone(&wait));
+        }
+        wait
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_types::{PartitionIndex, TopicId};
+
+    use super::*;
+
+    fn id(index: i32) -> PartitionId {
+        (TopicId::METADATA, PartitionIndex(index))
+    }
+
+    #[test]
+    fn passes_go_round_and_begin_with_the_partition_that_woke_the_fetch() {
+        let inbox = Inbox::default();
+        let pass = |count| inbox.pass().take(count).map(|(_, index)| index.0).collect::<Vec<_>>();
+        assert!((0..4).all(|index| !inbox.notify(id(index))));
+        assert_eq!(inbox.park().outcome(), Some(ErrorCode::None));
+        assert_eq!((pass(2), pass(9)), (vec![0, 1], vec![2, 3, 0, 1]));
+        let wait = inbox.park();
+        inbox.remove(id(3));
+        assert!(wait.outcome().is_none() && inbox.notify(id(1)));
+        assert_eq!(pass(9), [1, 2, 0]);
+        drop(inbox.park());
+        assert!(!inbox.notify(id(0)), "a fetch that has ended takes no turn");
+    }
+}

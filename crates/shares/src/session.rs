@@ -1,0 +1,302 @@
+//! Share sessions (KIP-932): the partitions that a member fetches from this broker, and the epoch of its next request.
+//!
+//! A member has one session. It ends with the final epoch or with the connection that opened it, and the member's
+//! records are then released. A session that the member replaces releases nothing.
+//!
+//! One principal may use all sessions while nobody else needs any. Once they are used up, a principal that has fewer
+//! takes them from the one that has the most. The same holds for the partitions in all sessions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use chronik_replica::share::Refusal;
+use chronik_types::share::SharePartitionKey;
+use chronik_types::{ErrorCode, Name};
+use parking_lot::{Mutex, MutexGuard};
+
+use super::inbox::Inbox;
+use super::queue::Queue;
+use super::{PartitionId, Shares};
+
+/// The epoch of a request that opens a session.
+pub const INITIAL_EPOCH: i32 = 0;
+/// The epoch of a request that closes its session.
+pub const FINAL_EPOCH: i32 = -1;
+
+/// The most sessions of one connection. A client needs one, a proxy a few.
+const CONNECTION_SESSIONS_MAX: usize = 64;
+/// The most partitions in all sessions together.
+const PARTITIONS_MAX: usize = 1_000_000;
+/// The most partitions in a session that did not exist, or that the client might not read, when it added them. A client
+/// may know of a new topic before this broker does, and names each partition only once.
+const UNKNOWN_MAX: usize = 1000;
+
+#[derive(Default)]
+pub struct Sessions {
+    registry: Mutex<Registry>,
+    /// The number of partitions in all sessions.
+    partitions: AtomicUsize,
+}
+
+#[derive(Default)]
+struct Registry {
+    by_member: BTreeMap<(Name, Name), Arc<Session>>,
+    /// By the number of the connection, and then the session's own.
+    by_connection: BTreeMap<(u64, u64), Arc<Session>>,
+    opened: u64,
+}
+
+pub struct Session {
+    pub(super) number: u64,
+    connection: u64,
+    principal: Name,
+    /// The number of its partitions.
+    size: AtomicUsize,
+    pub group: Name,
+    pub member: Name,
+    pub inbox: Arc<Inbox>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The epoch of the next request.
+    epoch: i32,
+    is_closed: bool,
+    partitions: BTreeMap<PartitionId, Entry>,
+    unknown: usize,
+}
+
+struct Entry {
+    /// The share partition, from the first visit until it closes.
+    queue: Option<Arc<Queue>>,
+    was_known: bool,
+}
+
+impl Registry {
+    fn of_connection(&self, connection: u64) -> impl Iterator<Item = &Arc<Session>> {
+        self.by_connection.range((connection, 0)..=(connection, u64::MAX)).map(|(_, session)| session)
+    }
+
+    /// Returns the session to close so that `needy` gets room: the largest, and then the newest, of the principal that
+    /// has the most by `weight`. `None` if that would leave it with less than `needy`.
+    fn victim(&self, needy: &str, weight: impl Fn(&Session) -> usize) -> Option<Arc<Session>> {
+        let mut totals: BTreeMap<&str, usize> = BTreeMap::new();
+        for session in self.by_member.values() {
+            *totals.entry(&session.principal).or_default() += weight(session);
+        }
+        let own = totals.get(needy).copied().unwrap_or(0);
+        let (richest, total) = totals.into_iter().max_by_key(|(_, total)| *total)?;
+        let sessions = self.by_member.values().filter(|session| *session.principal == *richest);
+        sessions.max_by_key(|session| (weight(session), session.number)).filter(|_| total > own + 1).cloned()
+    }
+}
+
+impl Sessions {
+    /// Opens a session in place of the member's present one.
+    ///
+    /// Errors: `SHARE_SESSION_LIMIT_REACHED`.
+    pub fn open(
+        &self,
+        (group, member): (Name, Name),
+        connection: u64,
+        principal: &Name,
+        sessions_max: usize,
+    ) -> Result<Arc<Session>, ErrorCode> {
+        let key = (group.clone(), member.clone());
+        let former = self.registry.lock().by_member.get(&key).cloned();
+        if let Some(former) = former {
+            self.end(&former, false);
+        }
+        let mut registry = self.registry.lock();
+        let is_connection_full = registry.of_connection(connection).count() >= CONNECTION_SESSIONS_MAX;
+        if !is_connection_full
+            && registry.by_member.len() >= sessions_max
+            && let Some(victim) = registry.victim(principal, |_| 1)
+        {
+            MutexGuard::unlocked(&mut registry, || self.close(&victim));
+        }
+        if registry.by_member.len() >= sessions_max
+            || is_connection_full
+            // Another connection has opened one for the member meanwhile.
+            || registry.by_member.contains_key(&key)
+        {
+            return Err(ErrorCode::ShareSessionLimitReached);
+        }
+        registry.opened += 1;
+        let (number, state) = (registry.opened, Mutex::new(State { epoch: 1, ..State::default() }));
+        let session = Arc::new(Session {
+            number,
+            connection,
+            principal: principal.clone(),
+            size: AtomicUsize::new(0),
+            group,
+            member,
+            inbox: Arc::default(),
+            state,
+        });
+        registry.by_member.insert(key, Arc::clone(&session));
+        registry.by_connection.insert((connection, number), Arc::clone(&session));
+        Ok(session)
+    }
+
+    /// Returns the member's session for a request with `epoch`, and raises its epoch.
+    ///
+    /// Errors: `SHARE_SESSION_NOT_FOUND`, `INVALID_SHARE_SESSION_EPOCH`.
+    pub fn resume(&self, key: &(Name, Name), epoch: i32) -> Result<Arc<Session>, ErrorCode> {
+        if epoch == INITIAL_EPOCH {
+            return Err(ErrorCode::InvalidShareSessionEpoch);
+        }
+        let session = self.registry.lock().by_member.get(key).cloned();
+        let session = session.ok_or(ErrorCode::ShareSessionNotFound)?;
+        if epoch != FINAL_EPOCH {
+            let mut state = session.state.lock();
+            if state.epoch != epoch {
+                return Err(ErrorCode::InvalidShareSessionEpoch);
+            }
+            state.epoch = epoch.checked_add(1).unwrap_or(1);
+        }
+        Ok(session)
+    }
+
+    /// Adds partitions to a session, then removes the `forgotten` ones. The member keeps the records that it holds.
+    /// Returns the partitions that are new.
+    ///
+    /// Errors: `SHARE_SESSION_LIMIT_REACHED`; the session is closed.
+    pub fn update(
+        &self,
+        session: &Session,
+        (named, is_known): (impl Iterator<Item = PartitionId>, impl Fn(PartitionId) -> bool),
+        forgotten: impl Iterator<Item = PartitionId>,
+    ) -> Result<Vec<PartitionId>, ErrorCode> {
+        let (mut state, mut added) = (session.state.lock(), Vec::new());
+        for id in named {
+            if state.is_closed || state.partitions.contains_key(&id) {
+                continue;
+            }
+            let was_known = is_known(id);
+            state.partitions.insert(id, Entry { queue: None, was_known });
+            state.unknown += usize::from(!was_known);
+            session.size.store(state.partitions.len(), Ordering::Relaxed);
+            let is_full = self.partitions.fetch_add(1, Ordering::Relaxed) >= PARTITIONS_MAX;
+            if state.unknown > UNKNOWN_MAX
+                || is_full && !MutexGuard::unlocked(&mut state, || self.make_room(session))
+            {
+                drop(state);
+                self.close(session);
+                return Err(ErrorCode::ShareSessionLimitReached);
+            }
+            session.inbox.notify(id);
+            added.push(id);
+        }
+        for id in forgotten {
+            let Some(entry) = state.partitions.remove(&id) else { continue };
+            state.unknown -= usize::from(!entry.was_known);
+            self.partitions.fetch_sub(1, Ordering::Relaxed);
+            if let Some(queue) = entry.queue {
+                queue.unsubscribe(session, false);
+            }
+            session.inbox.remove(id);
+        }
+        session.size.store(state.partitions.len(), Ordering::Relaxed);
+        added.retain(|id| state.partitions.contains_key(id));
+        Ok(added)
+    }
+
+    /// Closes a session of a principal that has more partitions than that of `needy`. Returns whether there is one.
+    fn make_room(&self, needy: &Session) -> bool {
+        let victim =
+            self.registry.lock().victim(&needy.principal, |session| session.size.load(Ordering::Relaxed));
+        victim.inspect(|victim| self.close(victim)).is_some()
+    }
+
+    /// Closes a session and releases the member's records.
+    pub fn close(&self, session: &Session) {
+        self.end(session, true);
+    }
+
+    /// Closes the sessions that a connection has opened.
+    pub fn disconnected(&self, connection: u64) {
+        let sessions: Vec<Arc<Session>> = self.registry.lock().of_connection(connection).cloned().collect();
+        for session in sessions {
+            self.close(&session);
+        }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.registry.lock().by_member.len()
+    }
+
+    /// The session stays registered until its records are released, so that those of its successor are not.
+    fn end(&self, session: &Session, releases: bool) {
+        let mut state = session.state.lock();
+        if std::mem::replace(&mut state.is_closed, true) {
+            return;
+        }
+        self.partitions.fetch_sub(state.partitions.len(), Ordering::Relaxed);
+        for queue in std::mem::take(&mut state.partitions).into_values().filter_map(|entry| entry.queue) {
+            queue.unsubscribe(session, releases);
+        }
+        let mut registry = self.registry.lock();
+        registry.by_member.remove(&(session.group.clone(), session.member.clone()));
+        registry.by_connection.remove(&(session.connection, session.number));
+        session.inbox.interrupt();
+    }
+}
+
+impl Session {
+    /// Whether a fetch has nothing to wait for: the session has no partitions, or has ended.
+    pub fn is_empty(&self) -> bool {
+        self.state.lock().partitions.is_empty()
+    }
+
+    /// Whether the partition existed when it was added.
+    pub fn has_known(&self, id: PartitionId) -> bool {
+        self.state.lock().partitions.get(&id).is_some_and(|entry| entry.was_known)
+    }
+
+    pub fn key(&self, (topic, partition): PartitionId) -> SharePartitionKey {
+        SharePartitionKey { group: self.group.clone(), topic, partition }
+    }
+
+    /// Returns the share partition of one of the session's partitions, and subscribes to it at the first visit. `None`
+    /// if the session no longer has the partition.
+    ///
+    /// Errors: why the share partition has closed, once; why it cannot be opened.
+    pub fn queue(&self, shares: &Arc<Shares>, id: PartitionId) -> Result<Option<Arc<Queue>>, Refusal> {
+        let mut state = self.state.lock();
+        let Some(entry) = state.partitions.get_mut(&id) else {
+            self.inbox.remove(id);
+            return Ok(None);
+        };
+        if let Some(closed) = entry.queue.take_if(|queue| queue.is_closed())
+            && let Some(refusal) = closed.refusal()
+        {
+            return Err(refusal);
+        }
+        if entry.queue.is_none() {
+            entry.queue.insert(shares.open(self.key(id))?).subscribe(self);
+        }
+        Ok(entry.queue.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_principal_that_has_all_sessions_shares_them_with_the_next() {
+        let sessions = Sessions::default();
+        let mut number = 0;
+        let mut open = |principal: &str| {
+            number += 1;
+            sessions.open(("g".into(), number.to_string().into()), number, &principal.into(), 10).is_ok()
+        };
+        assert_eq!((0..20).filter(|_| open("mallory")).count(), 10);
+        assert_eq!((0..20).filter(|_| open("alice")).count(), 5);
+        assert!(!open("mallory"));
+        assert_eq!(sessions.count(), 10);
+    }
+}

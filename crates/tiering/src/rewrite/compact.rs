@@ -1,0 +1,232 @@
+//! Compacts the remote part of a log, below the local start of every replica, oldest segments first.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use chronik_client::peers::Purpose;
+use chronik_config::TopicConfig;
+use chronik_host::replicas::special_offsets::{DEBUGGING_REPLICA, EARLIEST_LOCAL};
+use chronik_log::{OffsetMap, RemoteCleaning, Staging};
+use chronik_tier::{Lineage, SegmentId, SegmentState, Segments, Span, rewrite};
+use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset};
+use chronik_wire::messages::ListOffsetsRequest;
+use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+
+use super::stream::Blocking;
+use crate::turn::Turn;
+use crate::{Failure, Tiering};
+
+const ASK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A running pass. Each has an offset map, so there are at most `log.cleaner.threads` of them.
+struct Place<'a>(&'a AtomicU32);
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
+impl Tiering {
+    fn begin_compaction(&self, most: u32) -> Option<Place<'_>> {
+        let (before, place) = (self.compactions.fetch_add(1, Ordering::AcqRel), Place(&self.compactions));
+        (before < most).then_some(place)
+    }
+}
+
+impl Turn {
+    /// Makes a pass if enough is dirty. `spans` are the whole remote part, none of which has replaced other segments.
+    pub(super) async fn compact(&mut self, lineage: &Lineage, spans: &[Span]) -> Result<(), Failure> {
+        let (settings, cleaner) =
+            (self.partition.settings(), self.tiering.cluster.config.load().cleaner.clone());
+        let own = self
+            .with_log(|log, high_watermark| {
+                Ok(log.local_start_offset().min(log.last_stable_offset(high_watermark)))
+            })
+            .await?;
+        let is_uploading =
+            self.segments(|all| all.unfinished().any(|one| one.state == SegmentState::CopyStarted))?;
+        if !cleaner.enable || is_uploading || self.cleanable(&settings.topic, lineage, spans, own).is_none() {
+            return Ok(());
+        }
+        if !self.may_rewrite {
+            self.wish.rewrites = true;
+            return Ok(());
+        }
+        let tiering = Arc::clone(&self.tiering);
+        let lowest = self.lowest_local_start().await.map(|lowest| lowest.min(own));
+        let found = lowest.and_then(|limit| self.cleanable(&settings.topic, lineage, spans, limit));
+        let Some(((first_dirty, cleanable), _place)) =
+            found.and_then(|found| Some((found, tiering.begin_compaction(cleaner.threads)?)))
+        else {
+            self.wake_after(Duration::from_millis(cleaner.backoff_ms));
+            return Ok(());
+        };
+        let bytes = cleaner.dedupe_buffer_bytes / u64::from(cleaner.threads.max(1));
+        let map = OffsetMap::new(usize::try_from(bytes).unwrap_or(usize::MAX), cleaner.load_factor);
+        let (now, dirty) =
+            (tiering.cluster.clocks.now(tiering.env()), first_dirty..cleanable[cleanable.len() - 1].end);
+        let delay_ms = i64::try_from(tiering.setting(|tier| tier.replace_delay_ms)).unwrap_or(i64::MAX);
+        let (cleaning, local_start) = self
+            .with_log(move |log, _| {
+                Ok((log.begin_remote_cleaning(dirty, map, now, delay_ms), log.local_start_offset()))
+            })
+            .await?;
+        // The aborted transactions of offsets that are neither local nor among the spans would be missed.
+        if spans.windows(2).any(|pair| pair[0].end != pair[1].start && pair[0].end < local_start)
+            || spans.last().is_none_or(|last| last.end < local_start)
+        {
+            return Err(Failure::Stale);
+        }
+        let mut cleaning = Blocking::new(&tiering.cluster.env, cleaning);
+        self.map(&mut cleaning, spans, cleanable, first_dirty).await?;
+        self.copy(cleaning, lineage, cleanable).await
+    }
+
+    /// Returns the first dirty offset and the spans that a pass below `limit` would take, if one is due.
+    fn cleanable<'a>(
+        &mut self,
+        topic: &TopicConfig,
+        lineage: &Lineage,
+        spans: &'a [Span],
+        limit: Offset,
+    ) -> Option<(Offset, &'a [Span])> {
+        let now = self.tiering.cluster.clocks.now(self.tiering.env());
+        let after =
+            |span: &Span, lag_ms: u64| Millis(span.segment.max_timestamp.0.saturating_add_unsigned(lag_ms));
+        let mut next = lineage.start;
+        let follows =
+            |span: &&Span| span.start <= std::mem::replace(&mut next, span.end) && span.end <= limit;
+        let spans = &spans[..spans.iter().take_while(follows).count()];
+        let is_young =
+            |span: &Span| topic.min_compaction_lag_ms > 0 && after(span, topic.min_compaction_lag_ms) > now;
+        let young = spans.iter().position(is_young);
+        self.wake_at(young.map(|at| after(&spans[at], topic.min_compaction_lag_ms)));
+        let spans = &spans[..young.unwrap_or(spans.len())];
+        let spans = &spans[..rewrite::groups(spans, group_bytes(topic)).last()?.end];
+        let (clean_end, clean_ids) = &self.memory.clean;
+        let clean = spans
+            .iter()
+            .take_while(|span| span.end <= *clean_end && clean_ids.binary_search(&span.segment.id).is_ok());
+        let dirty = &spans[clean.count()..];
+        let first = dirty.first()?;
+        let ratio = rewrite::size_bytes(dirty) as f64 / rewrite::size_bytes(spans).max(1) as f64;
+        let overdue = after(first, topic.max_compaction_lag_ms);
+        if ratio <= topic.min_cleanable_dirty_ratio && overdue > now {
+            self.wake_at(Some(overdue));
+            return None;
+        }
+        // A pass whose map was full has ended within a segment.
+        let is_begun = first.start < *clean_end && clean_ids.binary_search(&first.segment.id).is_ok();
+        Some((if is_begun { *clean_end } else { first.start }, spans))
+    }
+
+    /// Asks the other replicas for their local starts. Returns `None` if one does not answer.
+    async fn lowest_local_start(&self) -> Option<Offset> {
+        let (cluster, mut lowest) = (&self.tiering.cluster, Offset(i64::MAX));
+        let replicas =
+            cluster.image().state.topic(self.id.topic_id)?.partition(self.id.index)?.replicas.clone();
+        for &replica in replicas.iter().filter(|replica| **replica != cluster.node_id()) {
+            let wanted = ListOffsetsPartition {
+                partition_index: self.id.index,
+                current_leader_epoch: self.leads.unwrap_or(LeaderEpoch::NONE),
+                timestamp: EARLIEST_LOCAL,
+            };
+            let topics = vec![ListOffsetsTopic { name: (&*self.id.topic).into(), partitions: vec![wanted] }];
+            let request = ListOffsetsRequest { replica_id: DEBUGGING_REPLICA, topics, ..Default::default() };
+            let channel = cluster.channel_to(replica, Purpose::TopicRequests("compaction"))?;
+            let response = channel.ask(ASK_TIMEOUT, move |_| request).await.ok()?;
+            let answer = response.topics.first()?.partitions.first()?;
+            lowest = lowest.min((answer.error_code == ErrorCode::None).then_some(answer.offset)?);
+        }
+        Some(lowest)
+    }
+
+    /// Collects the aborted transactions from `spans`, and maps the keys of `cleanable` from `first_dirty` on.
+    async fn map(
+        &self,
+        cleaning: &mut Blocking<RemoteCleaning>,
+        spans: &[Span],
+        cleanable: &[Span],
+        first_dirty: Offset,
+    ) -> Result<(), Failure> {
+        for span in spans.iter().filter(|span| !span.segment.has_no_aborted) {
+            let source = self.open(span).await?;
+            let (index, input) = (source.aborted().await?, source.input);
+            if !cleaning.with(move |cleaning| cleaning.add_aborted(&input, &index)).await? {
+                break;
+            }
+        }
+        for span in cleanable.iter().filter(|span| span.end > first_dirty) {
+            let source = self.open(span).await?;
+            source
+                .stream(cleaning, |cleaning, feed, bytes| {
+                    cleaning.map(feed, bytes).map(|()| !cleaning.is_full())
+                })
+                .await?;
+            if cleaning.with(|cleaning| cleaning.is_full()).await {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the groups of `spans` that the map changes. Local segments are uploaded in between.
+    async fn copy(
+        &mut self,
+        mut cleaning: Blocking<RemoteCleaning>,
+        lineage: &Lineage,
+        spans: &[Span],
+    ) -> Result<(), Failure> {
+        let (clean_end, mut clean) = (cleaning.with(RemoteCleaning::begin_copying).await, BTreeSet::new());
+        for group in rewrite::groups(spans, group_bytes(&self.partition.settings().topic)) {
+            let group = &spans[group];
+            if group[0].start >= clean_end {
+                break;
+            }
+            let (staging, size_bytes) = (self.begin_staging(group).await?, rewrite::size_bytes(group));
+            let (mut both, mut last) = (Blocking::join(cleaning, staging), None);
+            both.with(move |(cleaning, _)| cleaning.begin_group(size_bytes)).await;
+            for span in group {
+                let source = self.open(span).await?;
+                let copy =
+                    |(cleaning, staging): &mut (RemoteCleaning, Staging), feed: &mut _, bytes: &[u8]| {
+                        cleaning.copy(feed, bytes, staging).map(|()| true)
+                    };
+                source.stream(&mut both, copy).await?;
+                last = Some(source.open);
+            }
+            let staging;
+            (cleaning, staging) = both.split();
+            let inputs: BTreeSet<SegmentId> = group.iter().map(|span| span.segment.id).collect();
+            let (partition, end) = (Arc::clone(&self.partition), group[group.len() - 1].end);
+            let is_alone = |segments: &Segments, own: SegmentId| {
+                let mut earlier = segments.spans(lineage, lineage.start).take_while(|span| span.start < end);
+                let mut begun =
+                    segments.unfinished().filter(|other| other.state == SegmentState::CopyStarted);
+                earlier.all(|span| clean.contains(&span.segment.id) || inputs.contains(&span.segment.id))
+                    && begun.all(|other| other.id == own || other.start >= end)
+            };
+            let topic = &partition.settings().topic;
+            if !topic.cleanup_compact || topic.remote_copy_disabled {
+                return Err(Failure::Stale);
+            }
+            match self.replace(group, staging, &last.expect("a group has spans"), is_alone).await? {
+                Some(id) => clean.extend([id]),
+                None => clean.extend(inputs),
+            }
+            self.upload_next().await?;
+        }
+        self.memory.clean = (clean_end, clean.into_iter().collect());
+        self.tiering.replicas.metrics.cleanings.inc();
+        self.wish.goes_on = true;
+        Ok(())
+    }
+}
+
+/// The most bytes of input for one compacted segment.
+fn group_bytes(topic: &TopicConfig) -> u64 {
+    topic.segment_bytes.into()
+}

@@ -1,0 +1,177 @@
+//! Refuses to switch a topic's tiering off while that would delete records which its local retention keeps on disk.
+//!
+//! Without the store, a log starts where its replica's files do, and followers take that start from whoever leads. So
+//! the highest local start wins in the end. A new replica has skipped all that was uploaded, however young, and would
+//! take those records from the others. The controller knows no files, so the broker that gets the request asks every
+//! replica first.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_client::peers::Purpose;
+use chronik_config::TopicConfig;
+use chronik_host::cluster::Cluster;
+use chronik_host::replicas::Replicas;
+use chronik_host::replicas::settings::with_layers;
+use chronik_host::replicas::special_offsets::{DEBUGGING_REPLICA, EARLIEST_LOCAL};
+use chronik_state::cluster::{CommandError, ConfigResource, Topic, has_tier_feature};
+use chronik_state::image::MetadataImage;
+use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset, PartitionIndex};
+use chronik_wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use chronik_wire::messages::{DescribeLogDirsRequest, ListOffsetsRequest};
+use futures_util::future::BoxFuture;
+
+const PURPOSE: Purpose = Purpose::TopicRequests("tiering-off");
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Some partitions of the topic for each broker.
+type ByBroker = BTreeMap<NodeId, Vec<PartitionIndex>>;
+
+/// Where the files of a replica begin.
+#[derive(Clone, Copy)]
+struct LocalStart {
+    offset: Offset,
+    broker: NodeId,
+}
+
+/// Checks that a topic's tiering can be switched off. Any topic that is not tiered passes.
+///
+/// Errors: `POLICY_VIOLATION` if a replica lacks records, or cannot tell whether it does.
+pub fn check<'a>(replicas: &'a Replicas, name: &'a Name) -> BoxFuture<'a, Result<(), CommandError>> {
+    Box::pin(survey(replicas, name))
+}
+
+async fn survey(replicas: &Replicas, name: &Name) -> Result<(), CommandError> {
+    let cluster = &replicas.cluster;
+    let image = if cluster.options.is_broker { cluster.current_image().await.ok() } else { None };
+    let image = image.unwrap_or_else(|| cluster.image());
+    let overrides = image.state.config(&ConfigResource::topic(name.clone()));
+    let Some((topic, overrides)) = image.state.topic_named(name).zip(overrides) else { return Ok(()) };
+    let config = with_layers(&image, cluster.node_id(), &cluster.file, |layers| {
+        TopicConfig::resolve(overrides, layers)
+    });
+    if !config.remote_storage {
+        return Ok(());
+    }
+    let compared =
+        async { Survey { cluster, name, config }.compare(replicas_to_ask(replicas, &image, topic)?).await };
+    compared.await.map_err(|reason| {
+        let message = format!(
+            "Tiering of {name} stays on, because records that are on a disk could be lost: {reason}. `chronik tier \
+             recall {name} --disable` switches it off and keeps all records. To give up the uploaded ones, first lower \
+             local.retention.ms."
+        );
+        CommandError::new(ErrorCode::PolicyViolation, message)
+    })
+}
+
+/// Returns the replicas of the partitions in which one may have skipped records.
+fn replicas_to_ask(replicas: &Replicas, image: &MetadataImage, topic: &Topic) -> Result<ByBroker, String> {
+    let mut asked = ByBroker::new();
+    for (&index, partition) in topic.partitions.iter().filter(|(_, partition)| partition.replicas.len() > 1) {
+        if replicas.remote.as_ref().and_then(|remote| remote.with(topic.id, index, |all| all.count()))
+            == Some(0)
+        {
+            continue;
+        }
+        if !replicas.cluster.options.is_broker {
+            return Err("only a broker can ask the replicas, so send the request to one".to_owned());
+        }
+        for &broker in &partition.replicas {
+            if partition.isr.contains(&broker) {
+                asked.entry(broker).or_default().push(index);
+            } else if image.state.broker(broker).is_some_and(|broker| has_tier_feature(&broker.features)) {
+                // The replicas of a broker without a store are offline until tiering is off, and have skipped nothing.
+                return Err(format!("the replica of partition {index} on broker {broker} is not in sync"));
+            }
+        }
+    }
+    Ok(asked)
+}
+
+struct Survey<'a> {
+    cluster: &'a Cluster,
+    name: &'a Name,
+    config: TopicConfig,
+}
+
+impl Survey<'_> {
+    /// Returns an error if a replica lacks a record that another has, and that local retention would have kept.
+    async fn compare(&self, replicas: ByBroker) -> Result<(), String> {
+        let mut starts = BTreeMap::<PartitionIndex, Vec<LocalStart>>::new();
+        for (broker, partitions) in replicas {
+            for (index, offset) in self.offsets(broker, &partitions, EARLIEST_LOCAL).await? {
+                starts.entry(index).or_default().push(LocalStart { offset, broker });
+            }
+        }
+        for (index, mut starts) in starts {
+            starts.sort_by_key(|start| start.offset);
+            let lowest = starts[0];
+            if starts.iter().all(|start| start.offset == lowest.offset) {
+                continue;
+            }
+            let Some(kept) = self.first_kept(index, lowest).await? else { continue };
+            for start in starts.iter().filter(|start| start.offset > kept) {
+                if !self.is_full(start.broker, index).await? {
+                    return Err(format!(
+                        "broker {} has partition {index} on disk from offset {kept}, and broker {} only from {}",
+                        lowest.broker, start.broker, start.offset
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the first offset on a replica's disk that is within `local.retention.ms`, if there is one.
+    async fn first_kept(&self, index: PartitionIndex, start: LocalStart) -> Result<Option<Offset>, String> {
+        let Some(retention_ms) = self.config.local_retention_ms else { return Ok(Some(start.offset)) };
+        let since = self.cluster.env.now().0.saturating_sub_unsigned(retention_ms).max(0);
+        let found = self.offsets(start.broker, &[index], since).await?;
+        Ok(found
+            .get(&index)
+            .filter(|offset| **offset != Offset::NONE)
+            .map(|offset| start.offset.max(*offset)))
+    }
+
+    /// Whether a replica has all that `local.retention.bytes` lets it keep.
+    async fn is_full(&self, broker: NodeId, index: PartitionIndex) -> Result<bool, String> {
+        let Some(retention_bytes) = self.config.local_retention_bytes else { return Ok(false) };
+        let topics = Some(vec![DescribableLogDirTopic { topic: self.name.clone(), partitions: vec![index] }]);
+        let channel = self.cluster.channel_to(broker, PURPOSE).ok_or_else(|| silent(broker))?;
+        let response = channel.ask(TIMEOUT, move |_| DescribeLogDirsRequest { topics }).await;
+        let response = response.map_err(|_| silent(broker))?;
+        let mut found =
+            response.results.iter().flat_map(|dir| &dir.topics).flat_map(|topic| &topic.partitions);
+        Ok(found.any(|log| !log.is_future_key && log.partition_size >= retention_bytes.cast_signed()))
+    }
+
+    /// Asks a broker's own replicas, whether or not they lead.
+    async fn offsets(
+        &self,
+        broker: NodeId,
+        partitions: &[PartitionIndex],
+        timestamp: i64,
+    ) -> Result<BTreeMap<PartitionIndex, Offset>, String> {
+        let wanted = partitions.iter().map(|&partition_index| ListOffsetsPartition {
+            partition_index,
+            current_leader_epoch: LeaderEpoch::NONE,
+            timestamp,
+        });
+        let topics = vec![ListOffsetsTopic { name: self.name.clone(), partitions: wanted.collect() }];
+        let request = ListOffsetsRequest { replica_id: DEBUGGING_REPLICA, topics, ..Default::default() };
+        let channel = self.cluster.channel_to(broker, PURPOSE).ok_or_else(|| silent(broker))?;
+        let response = channel.ask(TIMEOUT, move |_| request).await.map_err(|_| silent(broker))?;
+        let answers = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let offsets = answers.map(|answer| match answer.error_code {
+            ErrorCode::None => Ok((answer.partition_index, answer.offset)),
+            code => Err(format!("broker {broker} answers {code} for partition {}", answer.partition_index)),
+        });
+        offsets.collect()
+    }
+}
+
+fn silent(broker: NodeId) -> String {
+    format!("broker {broker} does not answer")
+}
