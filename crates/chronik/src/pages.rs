@@ -4,7 +4,7 @@
 
 use std::fmt::Write;
 
-use chronik_coordinator::{group, share_state, transaction};
+use chronik_internal_records::{group, share_state, transaction};
 use chronik_state::cluster::{METADATA_VERSION, MetadataVersion, SUPPORTED_FEATURES};
 use chronik_state::records::RECORD_TYPES;
 use chronik_types::ErrorCode;
@@ -95,7 +95,7 @@ fn the_page_of_levels_records_and_errors_is_fresh() {
         .iter()
         .map(|(key, name, newest)| format!("`__cluster_metadata` | {key} | {name} | {newest}"));
     let coordinators = [
-        ("__consumer_offsets", group::records::RECORD_TYPES),
+        ("__consumer_offsets", group::RECORD_TYPES),
         ("__transaction_state", transaction::RECORD_TYPES),
         ("__share_group_state", share_state::RECORD_TYPES),
     ];

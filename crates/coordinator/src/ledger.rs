@@ -13,7 +13,7 @@ use chronik_records::batch::EndTxnMarker;
 use chronik_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 use crate::machine::{Entry, Machine, State, Undo};
-use crate::record::Encoded;
+use crate::Encoded;
 
 /// A transactional producer's id and epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,13 +9,12 @@ pub mod group;
 mod ledger;
 mod machine;
 mod re2;
-mod record;
 pub mod share_state;
 pub mod transaction;
 mod view;
 
+pub use chronik_internal_records::Encoded;
 pub use ledger::{Append, BatchKind, Ledger, Log, Producer, TransactionResult};
 pub use machine::{Machine, Replayed, State};
 pub use re2::{Pattern, PatternError};
-pub use record::Encoded;
 pub use view::{EventContext, TopicView, View};

@@ -12,7 +12,7 @@ use chronik_types::codec::DecodeError;
 use chronik_types::{ProducerEpoch, ProducerId};
 
 use crate::ledger::Producer;
-use crate::record::Encoded;
+use crate::Encoded;
 
 /// The state that a partition's records build.
 pub trait State: Default + Send + 'static {

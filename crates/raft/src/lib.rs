@@ -25,7 +25,6 @@
 //! instead of the fetch timeout; and the retry backoff for an unresponsive peer doubles.
 
 mod action;
-mod control;
 mod describe;
 mod epoch;
 mod event;
@@ -54,10 +53,9 @@ mod scripts;
 mod serve;
 mod transition;
 mod vote;
-mod voters;
 
 pub use action::{Action, AppendBatch, ResignReason};
-pub use control::{ControlRecord, ControlRecordError, LeaderChange, SnapshotFooter, SnapshotHeader};
+pub use chronik_internal_records::quorum::*;
 pub use describe::{QuorumDescription, ReplicaDescription};
 pub use event::{Boot, Event, RequestId, Token};
 pub use inspect::Inspection;
@@ -68,4 +66,4 @@ pub use options::RaftOptions;
 pub use planted::PlantedFault;
 pub use quorum_state::{QuorumState, QuorumStateError};
 pub use raft::{NotLeader, Proposal, Proposed, Raft, Role, SnapshotContext};
-pub use voters::{Address, DirectoryId, Endpoint, Endpoints, KRaftVersionRange, ReplicaKey, Voter, VoterSet};
+pub use peers::Address;

@@ -3,11 +3,28 @@
 //!
 //! A role change forgets all requests, and responses to them are ignored.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use chronik_types::{LeaderEpoch, NodeId, Offset};
 
 use crate::{RequestId, SnapshotId};
+
+/// Where a request goes: a node, or a bootstrap server whose node is not known.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Address {
+    /// The node's id; for the n-th `controller.quorum.bootstrap.servers` entry -2 - n, as in Kafka.
+    pub id: NodeId,
+    /// Host name or address.
+    pub host: Arc<str>,
+    /// TCP port.
+    pub port: u16,
+}
+
+impl fmt::Debug for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@{}:{}", self.id, self.host, self.port)
+    }
+}
 
 /// The kind of an in-flight request, with the context needed to handle its response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -11,15 +11,15 @@ mod lineage;
 mod metrics;
 pub mod planner;
 pub mod reader;
-mod records;
 mod remote;
 pub mod restore;
 pub mod rewrite;
-mod segment;
+
+use chronik_internal_records::tier as records;
 
 pub use catalog::{Catalog, Position, Segments, Snapshot, Span};
 pub use lineage::Lineage;
 pub use metrics::{TierMetrics, TopicMetrics};
 pub use records::{METADATA_TOPIC, Record, STORE_PARTITION, Update, metadata_partition};
 pub use remote::{Followed, Remote};
-pub use segment::{Origin, PartitionId, RemoteSegment, SegmentId, SegmentState};
+pub use records::{Origin, PartitionId, RemoteSegment, SegmentId, SegmentState};

@@ -11,7 +11,7 @@ use std::ops::Range;
 use chronik_log::Log;
 use chronik_types::{LeaderEpoch, Offset};
 
-use crate::segment::RemoteSegment;
+use crate::records::RemoteSegment;
 
 /// The offsets of a log, remote ones included, and their leader epochs.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use chronik_types::{Millis, Offset};
 
 use crate::catalog::Segments;
 use crate::lineage::Lineage;
-use crate::segment::RemoteSegment;
+use crate::records::RemoteSegment;
 
 /// A limit by age and one by size; `None` is no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

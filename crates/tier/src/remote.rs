@@ -17,8 +17,7 @@ use crate::bucket::{Bucket, StoreId};
 use crate::catalog::{Catalog, Segments};
 use crate::lineage::Lineage;
 use crate::metrics::TierMetrics;
-use crate::records::{STORE_PARTITION, metadata_partition};
-use crate::segment::RemoteSegment;
+use crate::records::{RemoteSegment, STORE_PARTITION, metadata_partition};
 
 /// A broker's view of the object store.
 pub struct Remote {

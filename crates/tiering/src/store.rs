@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use chronik_host::replicas::replication::Key;
 use chronik_tier::Record;
-use chronik_tier::bucket::StoreId;
+use chronik_tier::bucket::{StoreId, identity_object};
 use uuid::Uuid;
 
 use super::turn::Turn;
@@ -138,7 +138,7 @@ impl Tiering {
             return Ok(());
         }
         bucket.counters().failures.inc();
-        Err(Failure::WrongStore(format!("the object {}{}", bucket.prefix(), id.object_name())))
+        Err(Failure::WrongStore(format!("the object {}{}", bucket.prefix(), identity_object(id))))
     }
 
     async fn probe(&self) -> Result<(), Failure> {
@@ -174,7 +174,7 @@ impl Tiering {
         self.write(&[Record::Store(proposal)]).await?;
         let named = self.remote.named_store().ok_or(Failure::Stale)?;
         if named != proposal {
-            bucket.delete_object(&proposal.object_name()).await?;
+            bucket.delete_object(&identity_object(proposal)).await?;
         }
         Ok(named)
     }

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
-use chronik_raft::ControlRecord;
+use chronik_internal_records::quorum::ControlRecord;
 use chronik_records::batch::{Batch, Header, Records, decompress};
 use chronik_state::records::Change;
 use chronik_state::why::Place;

@@ -1,16 +1,13 @@
 //! Decodes the records of the coordinators' topics for reading.
 //!
 //! Keys, and the values that operators look for, become JSON: committed offsets, classic groups and transactions. The
-//! other values are printed as the coordinator's own structures.
+//! other values are printed as they are stored.
 
 use bytes::Bytes;
-use chronik_coordinator::State;
-use chronik_coordinator::group::records::{Change, GroupKey, GroupValue, OffsetValue, RECORD_TYPES};
-use chronik_coordinator::share_state::ShareState;
-use chronik_coordinator::transaction::{Transaction, TransactionState};
+use chronik_internal_records::group::{Change, GroupValue, OffsetValue, RECORD_TYPES};
+use chronik_internal_records::{share_state, transaction};
 use chronik_schema::Json;
 use chronik_types::Millis;
-use chronik_types::codec::{Reader, Schema};
 
 use crate::text::time;
 
@@ -40,10 +37,7 @@ fn of_group(key: &Bytes, value: Option<&Bytes>) -> Option<(Json, String)> {
     let change = Change::decode(key, value).ok()??;
     let number = i16::from_be_bytes(*key.first_chunk()?);
     let (_, kind, _) = RECORD_TYPES.iter().find(|(known, ..)| *known == number)?;
-    // Every key begins with the group's id.
-    let mut rest = Reader::of_record(key.slice(2..));
-    let group = GroupKey::read_at(&mut rest, 0).ok()?.group;
-    let mut fields: Vec<(&str, Json)> = vec![("group", (&*group).into())];
+    let mut fields: Vec<(&str, Json)> = vec![("group", (&**change.group()).into())];
     if let Change::Offset(key, _) = &change {
         fields.extend([("topic", (&*key.topic).into()), ("partition", key.partition.0.into())]);
     }
@@ -84,30 +78,26 @@ fn classic_group(value: &GroupValue) -> Json {
 }
 
 fn of_transaction(key: &Bytes, value: Option<&Bytes>) -> Option<(Json, String)> {
-    let change = TransactionState::decode(key, value).ok()??;
-    let value = change.transaction.as_ref().map(transaction).unwrap_or_default();
-    Some((Json::object([("transactionalId", (&*change.id).into())]), value.to_string()))
-}
-
-fn transaction(transaction: &Transaction) -> Json {
-    Json::object([
-        ("state", format!("{:?}", transaction.status).into()),
-        ("producerId", transaction.producer.id.0.into()),
-        ("producerEpoch", i32::from(transaction.producer.epoch.0).into()),
-        ("timeoutMs", transaction.timeout_ms.into()),
-        ("partitions", Json::array(transaction.partitions.iter().map(ToString::to_string))),
-        ("started", time::format(transaction.started).into()),
-        ("updated", time::format(transaction.updated).into()),
-    ])
+    let record = transaction::Record::decode(key, value).ok()??;
+    let key = Json::object([("transactionalId", (&*record.id).into())]);
+    let Some(value) = record.value else { return Some((key, String::new())) };
+    let value = Json::object([
+        ("state", value.status().ok()?.name().into()),
+        ("producerId", value.producer_id.0.into()),
+        ("producerEpoch", i32::from(value.producer_epoch.0).into()),
+        ("timeoutMs", value.timeout_ms.into()),
+        ("partitions", Json::array(value.topic_partitions().iter().map(ToString::to_string))),
+        ("started", time::format(value.started).into()),
+        ("updated", time::format(value.updated).into()),
+    ]);
+    Some((key, value.to_string()))
 }
 
 fn of_share_partition(key: &Bytes, value: Option<&Bytes>) -> Option<(Json, String)> {
-    type Change = <ShareState as State>::Change;
-    let (key, kind, value) = match ShareState::decode(key, value).ok()?? {
-        Change::Snapshot(key, snapshot) => {
-            (key, "ShareSnapshot", format!("{:#?}", snapshot.unwrap_or_default()))
-        }
-        Change::Update(key, update) => (key, "ShareUpdate", format!("{update:#?}")),
+    use share_state::Record::{Snapshot, Update};
+    let (key, kind, value) = match share_state::Record::decode(key, value).ok()?? {
+        Snapshot(key, snapshot) => (key, "ShareSnapshot", format!("{:#?}", snapshot.unwrap_or_default())),
+        Update(key, update) => (key, "ShareUpdate", format!("{update:#?}")),
     };
     let key = Json::object([
         ("group", (&*key.group).into()),

@@ -1,7 +1,7 @@
 //! Decodes the records of `__cluster_metadata`, and the control records of any log, for a dump.
 
 use bytes::Bytes;
-use chronik_raft::ControlRecord;
+use chronik_internal_records::quorum::ControlRecord;
 use chronik_records::batch::{EndTxnMarker, Record};
 use chronik_state::records::Change;
 use serde_json::{Map, Value};

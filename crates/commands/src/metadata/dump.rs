@@ -3,7 +3,7 @@
 use anyhow::Result;
 use chronik_admin::history::Entry;
 use chronik_admin::text::time;
-use chronik_raft::ControlRecord;
+use chronik_internal_records::quorum::ControlRecord;
 use chronik_state::records::Change;
 use chronik_state::why::Place;
 use serde_json::{Value, json};

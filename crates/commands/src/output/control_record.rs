@@ -1,6 +1,6 @@
 //! Converts KRaft control records to JSON, with the field names of Kafka's messages.
 
-use chronik_raft::{ControlRecord, ReplicaKey, Voter};
+use chronik_internal_records::quorum::{ControlRecord, ReplicaKey, Voter};
 use chronik_types::uuid_to_text;
 use serde_json::{Value, json};
 
@@ -44,7 +44,7 @@ fn voter(voter: &Voter) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use chronik_raft::{KRaftVersionRange, VoterSet};
+    use chronik_internal_records::quorum::{KRaftVersionRange, VoterSet};
     use chronik_types::NodeId;
 
     use super::*;

@@ -10,7 +10,7 @@ use chronik_admin::records::{CatalogReader, Sender, SenderOptions};
 use chronik_admin::{Client, Topic};
 use chronik_net::clock;
 use chronik_records::batch::{Compression, NewRecord};
-use chronik_tier::bucket::{Bucket, Listing};
+use chronik_tier::bucket::{Bucket, Listing, identity_object};
 use chronik_tier::{METADATA_TOPIC, PartitionId, Record, RemoteSegment, SegmentState, metadata_partition};
 use chronik_types::Offset;
 
@@ -40,7 +40,7 @@ pub async fn check_store(
             bucket.has_identity(id).await?,
             "this is not the store of the cluster that answers: it lacks the object {}{}. {ADVICE}",
             bucket.prefix(),
-            id.object_name()
+            identity_object(id)
         );
         return Ok(());
     }

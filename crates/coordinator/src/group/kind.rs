@@ -66,9 +66,9 @@ impl ModernKind {
         }
     }
 
-    /// The kind of group that has records of this type.
-    pub(in crate::group) fn of_record_type(record_type: i16) -> Option<ModernKind> {
-        match record_type {
+    /// The kind of group that a record belongs to; `None` for offsets and classic groups.
+    pub(in crate::group) fn of(change: &Change) -> Option<ModernKind> {
+        match change.record_type() {
             3..=8 | 16 => Some(ModernKind::Consumer),
             10..=15 => Some(ModernKind::Share),
             17 | 19..=23 => Some(ModernKind::Streams),

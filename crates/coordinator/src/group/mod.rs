@@ -17,14 +17,14 @@ mod consumer;
 mod coordinator;
 mod kind;
 mod modern;
-pub mod records;
 mod shard;
 mod share;
 mod state;
 mod streams;
-mod subscription;
 #[cfg(test)]
 mod tests;
+
+use chronik_internal_records::{group as records, subscription};
 
 pub use api::*;
 pub use commands::no_offset;
@@ -33,4 +33,3 @@ pub use shard::GroupShard;
 pub use share::{JobKind, JobPartition, ShareJob, Start};
 pub use state::{GroupState, Offsets};
 pub use streams::{StreamsStatus, summarize};
-pub use subscription::read_assignment;

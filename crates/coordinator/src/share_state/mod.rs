@@ -18,6 +18,5 @@ mod state;
 mod tests;
 
 pub use calls::*;
-pub use record::RECORD_TYPES;
 pub use shard::{Prune, ShareStates};
 pub use state::{ShareState, Snapshot};

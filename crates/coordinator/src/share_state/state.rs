@@ -10,7 +10,7 @@ use chronik_types::{LeaderEpoch, Millis, Offset};
 use super::combine::combine;
 use super::record;
 use crate::machine::State;
-use crate::record::Encoded;
+use crate::Encoded;
 
 /// The whole state of one share partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -24,7 +24,6 @@ mod tests;
 mod waiting;
 
 pub use coordinator::TransactionShard;
-pub use record::RECORD_TYPES;
 pub use requests::*;
 pub use shard::Transactions;
 pub use state::{Status, Transaction, TransactionState};

@@ -3,72 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+pub use chronik_internal_records::transaction::Status;
 use chronik_types::codec::DecodeError;
 use chronik_types::{Millis, Name, ProducerEpoch, ProducerId, TopicPartition};
 
 use super::record;
 use crate::ledger::Producer;
 use crate::machine::State;
-use crate::record::Encoded;
-
-/// The state of a transaction. The discriminants are the codes used in records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Status {
-    /// The producer has not begun a transaction.
-    Empty = 0,
-    /// The transaction is open and has partitions.
-    Ongoing = 1,
-    /// The commit is decided, and markers are being written.
-    PrepareCommit = 2,
-    /// The abort is decided, and markers are being written.
-    PrepareAbort = 3,
-    /// All commit markers are written.
-    CompleteCommit = 4,
-    /// All abort markers are written.
-    CompleteAbort = 5,
-}
-
-impl Status {
-    /// Every state.
-    pub const ALL: [Status; 6] = [
-        Status::Empty,
-        Status::Ongoing,
-        Status::PrepareCommit,
-        Status::PrepareAbort,
-        Status::CompleteCommit,
-        Status::CompleteAbort,
-    ];
-
-    /// Kafka's name.
-    pub fn name(self) -> &'static str {
-        match self {
-            Status::Empty => "Empty",
-            Status::Ongoing => "Ongoing",
-            Status::PrepareCommit => "PrepareCommit",
-            Status::PrepareAbort => "PrepareAbort",
-            Status::CompleteCommit => "CompleteCommit",
-            Status::CompleteAbort => "CompleteAbort",
-        }
-    }
-
-    pub(super) fn from_number(number: i8) -> Option<Status> {
-        Status::ALL.into_iter().find(|status| *status as i8 == number)
-    }
-
-    /// Whether the outcome is decided and markers are being written.
-    pub fn is_prepared(self) -> bool {
-        matches!(self, Status::PrepareCommit | Status::PrepareAbort)
-    }
-
-    /// Returns the Prepare and Complete states for a commit or an abort.
-    pub(super) fn of_end(commit: bool) -> (Status, Status) {
-        if commit {
-            (Status::PrepareCommit, Status::CompleteCommit)
-        } else {
-            (Status::PrepareAbort, Status::CompleteAbort)
-        }
-    }
-}
+use crate::Encoded;
 
 /// A transactional id, and its latest transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]

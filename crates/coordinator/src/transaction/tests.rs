@@ -10,7 +10,7 @@ use chronik_types::{Name, TopicPartition};
 use super::*;
 use crate::ledger::{Log, Producer};
 use crate::machine::{Machine, State};
-use crate::record::Encoded;
+use crate::Encoded;
 use crate::view::{EventContext, TopicView, View};
 
 /// A cluster that has nothing but a `transaction.version`.

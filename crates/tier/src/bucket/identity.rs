@@ -5,30 +5,17 @@
 //! `.chronik/probes/<id of the metadata topic>/<broker>`, and those that it finds show who shares its store.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use bytes::Bytes;
-use chronik_types::{NodeId, TopicId, uuid_to_text};
-use uuid::Uuid;
+use chronik_types::{NodeId, TopicId};
 
 use super::{Bucket, Error, OWN_FOLDER};
 use crate::RemoteSegment;
+use crate::records::StoreId;
 
-/// The identity of a cluster's store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StoreId(pub Uuid);
-
-impl fmt::Display for StoreId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&uuid_to_text(self.0))
-    }
-}
-
-impl StoreId {
-    /// Returns the key of its object, without the prefix.
-    pub fn object_name(self) -> String {
-        format!("{OWN_FOLDER}stores/{self}")
-    }
+/// Returns the key of the object that gives a store this identity, without the prefix.
+pub fn identity_object(id: StoreId) -> String {
+    format!("{OWN_FOLDER}stores/{id}")
 }
 
 fn probes(metadata_topic: TopicId) -> String {
@@ -45,7 +32,7 @@ fn exists<T>(read: Result<T, Error>) -> Result<bool, Error> {
 impl Bucket {
     /// Whether the store has this identity.
     pub async fn has_identity(&self, id: StoreId) -> Result<bool, Error> {
-        exists(self.get_object(&id.object_name()).await)
+        exists(self.get_object(&identity_object(id)).await)
     }
 
     /// Gives the store an identity. The object's content is only for people who come across it.
@@ -53,7 +40,7 @@ impl Bucket {
         let text = format!(
             "The brokers of the cluster {cluster_id} use this store only while this object exists.\n"
         );
-        self.put_object(&id.object_name(), text.into()).await
+        self.put_object(&identity_object(id), text.into()).await
     }
 
     /// Whether the store has the object with a segment's batches.

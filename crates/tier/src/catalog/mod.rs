@@ -14,8 +14,7 @@ use std::sync::Arc;
 use chronik_types::{Millis, PartitionIndex, TopicId};
 
 use crate::bucket::StoreId;
-use crate::records::Record;
-use crate::segment::{PartitionId, RemoteSegment, SegmentId, SegmentState};
+use crate::records::{PartitionId, Record, RemoteSegment, SegmentId, SegmentState};
 pub use segments::{Segments, Span};
 pub use snapshot::{Position, Snapshot};
 

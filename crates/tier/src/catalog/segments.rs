@@ -16,8 +16,7 @@ use chronik_types::{LeaderEpoch, Millis, Offset};
 use uuid::Uuid;
 
 use crate::lineage::{Lineage, runs_of};
-use crate::records::Update;
-use crate::segment::{RemoteSegment, SegmentId, SegmentState};
+use crate::records::{RemoteSegment, SegmentId, SegmentState, Update};
 
 /// Offsets of a log that are read from one segment. The segment may go on with records of another lineage.
 #[derive(Clone, Debug, PartialEq, Eq)]

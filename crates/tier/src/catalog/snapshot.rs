@@ -15,7 +15,7 @@ use crate::bucket::StoreId;
 use crate::records::stored::{
     DeletedValue, EntryValue, PartitionKey, PartitionValue, SegmentValue, SnapshotValue,
 };
-use crate::segment::{PartitionId, SegmentId};
+use crate::records::{PartitionId, SegmentId};
 
 /// The last record that a catalog includes. A reader resumes with this record, and so notices if the partition has lost
 /// it and has another one at its offset.

@@ -163,3 +163,16 @@ proptest! {
         }
     }
 }
+
+proptest! {
+    #[test]
+    fn damaged_records_never_panic(changes in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 1..4)) {
+        let mut bytes = Record::Segment(segment(1, 0..32, &[(0, 0), (2, 22)])).encode().to_vec();
+        for (at, byte) in changes {
+            *at.get_mut(&mut bytes) = byte;
+        }
+        if let Ok(Some(record)) = Record::decode(&bytes) {
+            Catalog::default().apply(record);
+        }
+    }
+}

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
-use chronik_coordinator::group::read_assignment;
+use chronik_internal_records::subscription::read_assignment;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 use chronik_wire::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, ShareGroupDescribeRequest,

@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use chronik_types::Name;
 
 use super::{Group, Member, Policy, Record};
+use crate::group::kind::ModernKind;
 use crate::group::records::{Change, GroupKey};
 use crate::group::state::GroupState;
 
@@ -34,7 +35,7 @@ impl<'a, P: Policy> Draft<'a, P> {
 
     /// Adds any change, such as the tombstone of the group that this one replaces.
     pub(in crate::group) fn push(&mut self, change: Change) {
-        if change.kind() == Some(P::KIND) {
+        if ModernKind::of(&change) == Some(P::KIND) {
             self.group.to_mut().apply(&change);
         }
         self.changes.push(change);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chronik_types::Name;
 
 use super::GroupState;
-use crate::group::kind::with_policy;
+use crate::group::kind::{ModernKind, with_policy};
 use crate::group::modern::Policy;
 use crate::group::records::{Change, GroupKey, OffsetKey};
 
@@ -30,7 +30,7 @@ impl GroupState {
             Change::Group(key, None) => {
                 self.classic.remove(&key.group);
             }
-            _ => with_policy!(change.kind().expect(HAS_KIND), P => self.apply_modern::<P>(change)),
+            _ => with_policy!(ModernKind::of(change).expect(HAS_KIND), P => self.apply_modern::<P>(change)),
         }
     }
 
@@ -53,7 +53,7 @@ impl GroupState {
                 Change::Offset(key.clone(), value.cloned())
             }
             Change::Group(key, _) => Change::Group(key.clone(), self.classic.get(&key.group).cloned()),
-            _ => with_policy!(change.kind().expect(HAS_KIND), P => {
+            _ => with_policy!(ModernKind::of(change).expect(HAS_KIND), P => {
                 let group = P::groups(self).get(change.group());
                 group.map_or_else(|| change.tombstone(), |group| group.restoring(change))
             }),

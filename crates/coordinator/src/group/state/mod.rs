@@ -18,7 +18,7 @@ use crate::group::records::{Change, GroupValue};
 use crate::group::share::ShareGroup;
 use crate::group::streams::StreamsGroup;
 use crate::machine::State;
-use crate::record::Encoded;
+use crate::Encoded;
 
 pub use offsets::Offsets;
 

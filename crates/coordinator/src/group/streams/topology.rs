@@ -22,23 +22,6 @@ pub(super) struct Topology {
     readers: BTreeMap<Name, Name>,
 }
 
-impl Subtopology {
-    /// The topics that the subtopology reads.
-    pub(super) fn inputs(&self) -> impl Iterator<Item = &Name> {
-        self.source_topics.iter().chain(self.repartition_source_topics.iter().map(|topic| &topic.name))
-    }
-
-    /// The topics of a copartition group. Indexes that are out of range are skipped.
-    pub(super) fn copartitioned<'a>(&'a self, group: &'a CopartitionGroup) -> impl Iterator<Item = &'a Name> {
-        let at = |index: &i16| usize::try_from(*index).ok();
-        let sources = group.source_topics.iter().filter_map(move |index| self.source_topics.get(at(index)?));
-        let repartition = group.repartition_source_topics.iter();
-        sources.chain(
-            repartition.filter_map(move |index| Some(&self.repartition_source_topics.get(at(index)?)?.name)),
-        )
-    }
-}
-
 impl Topology {
     pub(super) fn new(value: TopologyValue) -> Topology {
         let readers = value.subtopologies.iter();

@@ -27,7 +27,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::machine::{Machine, Replayed, State};
-use crate::record::Encoded;
+use crate::Encoded;
 use crate::{EventContext, Log, TopicView, View};
 
 /// Topics with their racks, and what groups have configured.

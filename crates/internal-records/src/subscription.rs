@@ -9,15 +9,15 @@ use chronik_types::codec::{Reader, Schema};
 
 /// The part of a consumer's metadata that a broker uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Subscription {
+pub struct Subscription {
     /// The version of the encoding.
-    pub(crate) version: i16,
+    pub version: i16,
     /// The topics.
-    pub(crate) topics: Vec<Name>,
+    pub topics: Vec<Name>,
     /// The partitions that the consumer owns, for cooperative rebalancing (v1).
-    pub(crate) owned: Vec<(Name, Vec<PartitionIndex>)>,
+    pub owned: Vec<(Name, Vec<PartitionIndex>)>,
     /// Its rack (v3).
-    pub(crate) rack: Option<Name>,
+    pub rack: Option<Name>,
 }
 
 mod embedded {
@@ -25,7 +25,8 @@ mod embedded {
 }
 use self::embedded::{ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicPartition};
 
-type ByTopic = Vec<(Name, Vec<PartitionIndex>)>;
+/// Topics, each with some of its partitions.
+pub type ByTopic = Vec<(Name, Vec<PartitionIndex>)>;
 
 /// Returns the version of a message and its fields up to `version_max`. Fields of later versions are ignored.
 fn decode<T: Schema>(bytes: &[u8], version_max: i16) -> Option<(i16, T)> {
@@ -45,7 +46,7 @@ fn embed(topics: &[(Name, Vec<PartitionIndex>)]) -> Option<Vec<TopicPartition>> 
 }
 
 /// Decodes a consumer's metadata. Returns `None` if it is invalid.
-pub(crate) fn read(metadata: &[u8]) -> Option<Subscription> {
+pub fn read(metadata: &[u8]) -> Option<Subscription> {
     let (version, it): (_, ConsumerProtocolSubscription) =
         decode(metadata, ConsumerProtocolSubscription::VERSION_MAX)?;
     Some(Subscription {
@@ -58,7 +59,7 @@ pub(crate) fn read(metadata: &[u8]) -> Option<Subscription> {
 
 /// Decodes only the topics of a consumer's metadata, as Kafka's `ClassicGroup.computeSubscribedTopics` does: some
 /// clients claim a version whose fields they do not write.
-pub(crate) fn topics(metadata: &[u8]) -> Option<Vec<Name>> {
+pub fn topics(metadata: &[u8]) -> Option<Vec<Name>> {
     decode::<ConsumerProtocolSubscription>(metadata, 0).map(|(_, it)| it.topics.unwrap_or_default())
 }
 
@@ -68,21 +69,20 @@ pub fn read_assignment(assignment: &[u8]) -> Option<Vec<(Name, Vec<PartitionInde
 }
 
 /// Decodes a consumer's assignment into its partitions and the assignor's user data.
-pub(crate) fn read_assignment_with_user_data(assignment: &[u8]) -> Option<(ByTopic, Bytes)> {
+pub fn read_assignment_with_user_data(assignment: &[u8]) -> Option<(ByTopic, Bytes)> {
     let (_, it): (_, ConsumerProtocolAssignment) =
         decode(assignment, ConsumerProtocolAssignment::VERSION_MAX)?;
     Some((by_topic(it.assigned_partitions), it.user_data.unwrap_or_default()))
 }
 
 /// Encodes an assignment without user data, in the version of the consumer's subscription.
-pub(crate) fn write_assignment(version: i16, topics: &[(Name, Vec<PartitionIndex>)]) -> Bytes {
+pub fn write_assignment(version: i16, topics: &[(Name, Vec<PartitionIndex>)]) -> Bytes {
     let assignment = ConsumerProtocolAssignment { assigned_partitions: embed(topics), user_data: None };
     assignment.encode_versioned(version.clamp(0, ConsumerProtocolAssignment::VERSION_MAX))
 }
 
 /// Encodes a consumer's metadata at version 3, as a consumer would.
-#[cfg(test)]
-pub(crate) fn write(subscription: &Subscription) -> Bytes {
+pub fn write(subscription: &Subscription) -> Bytes {
     let Subscription { topics, owned, rack, .. } = subscription.clone();
     ConsumerProtocolSubscription {
         topics: Some(topics),

@@ -17,7 +17,7 @@ pub struct Encoded {
 
 impl Encoded {
     /// Returns an upper bound on the record's size in a batch of fewer than a million records.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         /// The attributes, a zero timestamp delta, the offset delta, and a zero header count.
         const OTHERS: usize = 6;
         // Lengths are zigzag varints, and the whole record has a length prefix too.

@@ -2,6 +2,8 @@
 //!
 //! Kafka's reader stops at a type or version that it does not know, so what Chronik adds travels in tagged fields.
 
+mod segment;
+
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
@@ -9,11 +11,11 @@ use chronik_types::codec::{DecodeError, Reader, Schema, Writer};
 use chronik_types::{Millis, NodeId, PartitionIndex, TopicId};
 use uuid::Uuid;
 
-use crate::bucket::StoreId;
-use crate::segment::{Origin, PartitionId, RemoteSegment, SegmentId, SegmentState};
+pub use self::segment::{Origin, PartitionId, RemoteSegment, SegmentId, SegmentState, StoreId};
 
-pub(crate) mod stored {
-    include!(concat!(env!("OUT_DIR"), "/records.rs"));
+/// The generated structs, which a broker's snapshot of the catalog uses too.
+pub mod stored {
+    include!(concat!(env!("OUT_DIR"), "/tier.rs"));
 }
 use stored::{EpochValue, OriginValue, PartitionKey, SegmentKey, SegmentValue, UpdateValue};
 
@@ -173,11 +175,11 @@ fn topic(name: &str) -> Option<Arc<str>> {
 }
 
 impl PartitionKey {
-    pub(crate) fn of(id: &PartitionId) -> PartitionKey {
+    pub fn of(id: &PartitionId) -> PartitionKey {
         PartitionKey { topic: (*id.topic).into(), topic_id: id.topic_id, index: id.index }
     }
 
-    pub(crate) fn to_id(&self) -> Option<PartitionId> {
+    pub fn to_id(&self) -> Option<PartitionId> {
         Some(PartitionId { topic: topic(&self.topic)?, topic_id: self.topic_id, index: self.index })
     }
 }
@@ -196,7 +198,7 @@ impl UpdateValue {
 }
 
 impl SegmentValue {
-    pub(crate) fn of(segment: &RemoteSegment) -> SegmentValue {
+    pub fn of(segment: &RemoteSegment) -> SegmentValue {
         SegmentValue {
             key: SegmentKey { partition: PartitionKey::of(&segment.partition), id: segment.id.0 },
             first: segment.start,
@@ -219,7 +221,7 @@ impl SegmentValue {
         }
     }
 
-    pub(crate) fn into_segment(self) -> Option<RemoteSegment> {
+    pub fn into_segment(self) -> Option<RemoteSegment> {
         let mut epochs: Vec<_> = self.epochs.iter().map(|entry| (entry.epoch, entry.first)).collect();
         epochs.sort_unstable();
         let is_possible = self.first.0 >= 0 && self.first <= self.last && self.last.0 < i64::MAX;
@@ -256,17 +258,21 @@ impl SegmentValue {
 #[cfg(test)]
 mod tests {
     use chronik_types::{LeaderEpoch, Offset, uuid_from_text};
-    use proptest::prelude::*;
 
     use super::*;
-    use crate::catalog::tests::segment;
 
     /// Values that Kafka 4.4.0 wrote: a segment, its three updates, and a segment without aborted transactions.
-    const KAFKA: &str = include_str!("../samples/metadata-records.hex");
+    const KAFKA: &str = include_str!("../../samples/metadata-records.hex");
 
     fn of_kafka() -> Vec<Vec<u8>> {
         let byte = |line: &str, at| u8::from_str_radix(&line[at..at + 2], 16).unwrap();
         KAFKA.lines().map(|line| (0..line.len()).step_by(2).map(|at| byte(line, at)).collect()).collect()
+    }
+
+    fn segment(epochs: &[(i32, i64)]) -> RemoteSegment {
+        let Ok(Some(Record::Segment(first))) = Record::decode(&of_kafka()[0]) else { panic!("not a segment") };
+        let epochs = epochs.iter().map(|&(epoch, first)| (LeaderEpoch(epoch), Offset(first))).collect();
+        RemoteSegment { epochs, ..first }
     }
 
     #[test]
@@ -299,7 +305,7 @@ mod tests {
 
     #[test]
     fn our_additions_only_add_tags() {
-        let plain = segment(1, 0..10, &[(0, 0)]);
+        let plain = segment(&[(0, 0)]);
         let origin = Origin {
             prefix: "a/".into(),
             topic: "b".into(),
@@ -318,23 +324,10 @@ mod tests {
     fn other_types_are_skipped_and_impossible_segments_refused() {
         assert_eq!(Record::decode(&[1, 2, 0, 9, 9]), Ok(None));
         assert!(Record::decode(b"hello").is_err() && Record::decode(&[1, 0, 1]).is_err());
-        let mut escaping = segment(1, 0..10, &[(0, 0)]);
+        let mut escaping = segment(&[(0, 0)]);
         escaping.partition.topic = "../other".into();
-        for wrong in [escaping, segment(1, 0..10, &[]), segment(1, 0..10, &[(0, 5), (1, 0)])] {
+        for wrong in [escaping, segment(&[]), segment(&[(0, 5), (1, 0)])] {
             assert!(Record::decode(&Record::Segment(wrong).encode()).is_err());
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn damaged_records_never_panic(changes in prop::collection::vec((0..100usize, any::<u8>()), 1..4)) {
-            let mut bytes = of_kafka().swap_remove(0);
-            for (at, byte) in changes {
-                bytes[at] = byte;
-            }
-            if let Ok(Some(record)) = Record::decode(&bytes) {
-                crate::Catalog::default().apply(record);
-            }
         }
     }
 }

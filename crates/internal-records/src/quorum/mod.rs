@@ -3,15 +3,17 @@
 //! The key of a control record is two big-endian `i16`: version 0 and the type. Values are Kafka's generated
 //! messages in flexible encoding, whose first field is their own version (`ControlRecordUtils`).
 
+mod voters;
+
 use bytes::Bytes;
 use chronik_types::NodeId;
 use chronik_types::codec::{DecodeError, Schema};
 use thiserror::Error;
 
-use crate::{DirectoryId, Endpoint, Endpoints, KRaftVersionRange, ReplicaKey, Voter, VoterSet};
+pub use self::voters::{DirectoryId, Endpoint, Endpoints, KRaftVersionRange, ReplicaKey, Voter, VoterSet};
 
 mod stored {
-    include!(concat!(env!("OUT_DIR"), "/control_records.rs"));
+    include!(concat!(env!("OUT_DIR"), "/quorum.rs"));
 }
 
 /// A control record that KRaft writes (`ControlRecordType` 2 to 6).

@@ -5,14 +5,13 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-
 use chronik_types::codec::{DecodeError, Reader, Schema};
-use chronik_types::{Name, TopicId};
+use chronik_types::{Name, PartitionIndex, TopicId};
 
-use super::kind::ModernKind;
-use super::modern::Partitions;
-use crate::record::{Encoded, encode_key};
+use crate::encoded::{Encoded, encode_key};
 
 include!(concat!(env!("OUT_DIR"), "/groups.rs"));
 
@@ -40,25 +39,25 @@ macro_rules! changes {
             }
 
             /// Returns the id of the group that the record belongs to.
-            pub(in crate::group) fn group(&self) -> &Name {
+            pub fn group(&self) -> &Name {
                 match self {
                     $(Change::$variant(key, _) => &key.group,)*
                 }
             }
 
-            /// The kind of group that the record belongs to; `None` for offsets and classic groups.
-            pub(in crate::group) fn kind(&self) -> Option<ModernKind> {
-                ModernKind::of_record_type(match self {
+            /// Kafka's number for the type of record.
+            pub fn record_type(&self) -> i16 {
+                match self {
                     $(Change::$variant(..) => $kind,)*
-                })
+                }
             }
 
-            pub(in crate::group) fn is_tombstone(&self) -> bool {
+            pub fn is_tombstone(&self) -> bool {
                 matches!(self, $(Change::$variant(_, None))|*)
             }
 
             /// The tombstone of the record's key.
-            pub(in crate::group) fn tombstone(&self) -> Change {
+            pub fn tombstone(&self) -> Change {
                 match self {
                     $(Change::$variant(key, _) => Change::$variant(key.clone(), None),)*
                 }
@@ -154,12 +153,29 @@ impl Change {
 }
 
 impl TargetValue {
-    pub(in crate::group) fn new(target: Partitions<TopicId>) -> TargetValue {
+    pub fn new(target: BTreeMap<TopicId, Vec<PartitionIndex>>) -> TargetValue {
         let topics = target.into_iter().map(|(topic_id, partitions)| TargetTopic { topic_id, partitions });
         TargetValue { topics: topics.collect() }
     }
 
-    pub(in crate::group) fn partitions(&self) -> Partitions<TopicId> {
+    pub fn partitions(&self) -> BTreeMap<TopicId, Vec<PartitionIndex>> {
         self.topics.iter().map(|topic| (topic.topic_id, topic.partitions.clone())).collect()
+    }
+}
+
+impl Subtopology {
+    /// The topics that the subtopology reads.
+    pub fn inputs(&self) -> impl Iterator<Item = &Name> {
+        self.source_topics.iter().chain(self.repartition_source_topics.iter().map(|topic| &topic.name))
+    }
+
+    /// The topics of a copartition group. Indexes that are out of range are skipped.
+    pub fn copartitioned<'a>(&'a self, group: &'a CopartitionGroup) -> impl Iterator<Item = &'a Name> {
+        let at = |index: &i16| usize::try_from(*index).ok();
+        let sources = group.source_topics.iter().filter_map(move |index| self.source_topics.get(at(index)?));
+        let repartition = group.repartition_source_topics.iter();
+        sources.chain(
+            repartition.filter_map(move |index| Some(&self.repartition_source_topics.get(at(index)?)?.name)),
+        )
     }
 }

@@ -13,7 +13,7 @@ fn unhex(text: &str) -> Bytes {
 
 /// The fixture's lines: kind, version of the value, key, value.
 fn golden() -> impl Iterator<Item = (i16, i16, Bytes, Option<Bytes>)> {
-    include_str!("../../../tests/fixtures/group-records.txt").lines().map(|line| {
+    include_str!("../../samples/group-records.txt").lines().map(|line| {
         let words: Vec<&str> = line.split(' ').collect();
         let value = (words[3] != "-").then(|| unhex(words[3]));
         (words[0].parse().unwrap(), words[1].parse().unwrap(), unhex(words[2]), value)

@@ -102,23 +102,6 @@ impl fmt::Debug for Endpoints {
     }
 }
 
-/// Where a request goes: a node, or a bootstrap server whose node is not known.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Address {
-    /// The node's id; for the n-th `controller.quorum.bootstrap.servers` entry -2 - n, as in Kafka.
-    pub id: NodeId,
-    /// Host name or address.
-    pub host: Arc<str>,
-    /// TCP port.
-    pub port: u16,
-}
-
-impl fmt::Debug for Address {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}:{}", self.id, self.host, self.port)
-    }
-}
-
 /// The range of `kraft.version`s that a node supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KRaftVersionRange {

@@ -37,6 +37,16 @@ impl fmt::Debug for SegmentId {
     }
 }
 
+/// The identity of a cluster's store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StoreId(pub Uuid);
+
+impl fmt::Display for StoreId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&uuid_to_text(self.0))
+    }
+}
+
 /// The state of a remote segment (`RemoteLogSegmentState`). Only finished copies are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SegmentState {
