@@ -1,6 +1,22 @@
-//! The broker settings for groups (`group.*`, `offset*`), with Kafka's defaults.
+//! The broker settings for groups (`group.*`, `offset*`).
 
-use super::streams::StreamsConfig;
+use chronik_types::Name;
+
+use super::checks::assignor;
+use super::setting::{Known, Reader, key, settings};
+use super::{Layers, ShareConfig, StreamsConfig};
+
+/// Reads the [`Bounded`] number that groups of a type may override.
+macro_rules! bounded {
+    ($read:ident, $type:literal, $what:literal) => {
+        Bounded {
+            default: $read.get(key!(concat!("group.", $type, ".", $what))),
+            min: $read.get(key!(concat!("group.", $type, ".min.", $what))),
+            max: $read.get(key!(concat!("group.", $type, ".max.", $what))),
+        }
+    };
+}
+pub(crate) use bounded;
 
 /// Between which protocols a group may be converted while it is in use (`group.consumer.migration.policy`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,66 +71,58 @@ impl Bounded {
     }
 }
 
-/// The group coordinator's options.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupConfig {
-    /// `group.min.session.timeout.ms`.
-    pub min_session_timeout_ms: i32,
-    /// `group.max.session.timeout.ms`.
-    pub max_session_timeout_ms: i32,
-    /// `group.initial.rebalance.delay.ms`.
-    pub initial_rebalance_delay_ms: i32,
-    /// `group.max.size`.
-    pub max_size: usize,
-    /// `group.consumer.session.timeout.ms`.
-    pub consumer_session_timeout_ms: Bounded,
-    /// `group.consumer.heartbeat.interval.ms`.
-    pub consumer_heartbeat_interval_ms: Bounded,
-    /// `group.consumer.assignment.interval.ms` (KIP-1263).
-    pub consumer_assignment_interval_ms: Bounded,
-    /// `group.consumer.max.size`.
-    pub consumer_max_size: usize,
-    /// `group.consumer.assignors`: a subset of `uniform` and `range`. The first is the default.
-    pub consumer_assignors: Vec<String>,
-    /// `group.consumer.migration.policy`.
-    pub migration_policy: MigrationPolicy,
-    /// `group.consumer.regex.refresh.interval.ms`.
-    pub regex_refresh_interval_ms: i64,
-    /// `group.streams.*`.
-    pub streams: StreamsConfig,
-    /// `offset.metadata.max.bytes`.
-    pub offset_metadata_max_bytes: usize,
-    /// `offsets.retention.minutes`, in milliseconds.
-    pub offsets_retention_ms: i64,
-    /// `offsets.retention.check.interval.ms`.
-    pub offsets_retention_check_interval_ms: i64,
-    /// The broker's `message.max.bytes`: the largest batch written to `__consumer_offsets`. A larger write is rejected
-    /// before the append.
-    pub batch_bytes_max: usize,
-    /// The broker's settings for share groups.
-    pub shares: super::ShareConfig,
+/// Returns a group's own value of a key.
+pub(crate) struct GroupReader<'a>(pub(crate) &'a dyn Fn(&str) -> Option<Name>);
+
+impl GroupReader<'_> {
+    pub(crate) fn text(&self, key: Known) -> Option<Name> {
+        self.0(key.name)
+    }
+
+    pub(crate) fn is(&self, key: Known, word: &str) -> bool {
+        self.text(key).is_some_and(|text| text.trim().eq_ignore_ascii_case(word))
+    }
+
+    pub(crate) fn within(&self, key: Known, bounds: Bounded) -> i32 {
+        bounds.choose(self.text(key).as_deref())
+    }
+}
+
+settings! { Reader, Broker;
+    /// The group coordinator's options.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct GroupConfig(read) {
+        pub min_session_timeout_ms: i32 = read.get::<i32>(key!("group.min.session.timeout.ms")).max(0),
+        pub max_session_timeout_ms: i32 = read.get::<i32>(key!("group.max.session.timeout.ms")).max(0),
+        pub initial_rebalance_delay_ms: i32 = read.get::<i32>(key!("group.initial.rebalance.delay.ms")).max(0),
+        pub max_size: usize = "group.max.size",
+        pub consumer_session_timeout_ms: Bounded = bounded!(read, "consumer", "session.timeout.ms"),
+        pub consumer_heartbeat_interval_ms: Bounded = bounded!(read, "consumer", "heartbeat.interval.ms"),
+        /// KIP-1263.
+        pub consumer_assignment_interval_ms: Bounded = bounded!(read, "consumer", "assignment.interval.ms"),
+        pub consumer_max_size: usize = "group.consumer.max.size",
+        /// A subset of `uniform` and `range`. The first is the default.
+        pub consumer_assignors: Vec<String> = assignors(&read.get::<Vec<String>>(key!("group.consumer.assignors"))),
+        pub migration_policy: MigrationPolicy =
+            MigrationPolicy::named(&read.get::<String>(key!("group.consumer.migration.policy")))
+                .unwrap_or(MigrationPolicy::Bidirectional),
+        pub regex_refresh_interval_ms: i64 = "group.consumer.regex.refresh.interval.ms",
+        pub streams: StreamsConfig = StreamsConfig::read(read),
+        pub offset_metadata_max_bytes: usize = "offset.metadata.max.bytes",
+        pub offsets_retention_ms: i64 = read.get::<i64>(key!("offsets.retention.minutes")) * 60_000,
+        pub offsets_retention_check_interval_ms: i64 = "offsets.retention.check.interval.ms",
+        /// The largest batch written to `__consumer_offsets`. A larger write is rejected before the append.
+        pub batch_bytes_max: usize = "message.max.bytes",
+        pub shares: ShareConfig = ShareConfig::read(read),
+    }
 }
 
 impl Default for GroupConfig {
     fn default() -> Self {
-        GroupConfig {
-            min_session_timeout_ms: 6_000,
-            max_session_timeout_ms: 1_800_000,
-            initial_rebalance_delay_ms: 3_000,
-            max_size: i32::MAX as usize,
-            consumer_session_timeout_ms: Bounded { default: 45_000, min: 45_000, max: 60_000 },
-            consumer_heartbeat_interval_ms: Bounded { default: 5_000, min: 5_000, max: 15_000 },
-            consumer_assignment_interval_ms: Bounded { default: 1_000, min: 0, max: 15_000 },
-            consumer_max_size: i32::MAX as usize,
-            consumer_assignors: vec!["uniform".to_owned(), "range".to_owned()],
-            migration_policy: MigrationPolicy::Bidirectional,
-            regex_refresh_interval_ms: 600_000,
-            streams: StreamsConfig::default(),
-            offset_metadata_max_bytes: 4_096,
-            offsets_retention_ms: 10_080 * 60_000,
-            offsets_retention_check_interval_ms: 600_000,
-            batch_bytes_max: 1_048_588,
-            shares: super::ShareConfig::default(),
-        }
+        GroupConfig::read(&Reader::of_broker(&Layers::none()))
     }
+}
+
+fn assignors(names: &[String]) -> Vec<String> {
+    names.iter().filter_map(|name| assignor(name).map(str::to_owned)).collect()
 }

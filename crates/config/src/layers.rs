@@ -4,6 +4,7 @@ use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::setting::{Known, Setting};
 use super::{ConfigError, Scope, Value, find};
 
 /// A set of overrides: key name to text value.
@@ -88,28 +89,40 @@ impl FileReader<'_> {
         }
     }
 
+    pub(super) fn get<T: Setting>(&self, key: Known) -> Result<T, ConfigError> {
+        self.value(key.name).map(T::of)
+    }
+
+    /// Parses each element of a list.
+    pub(super) fn each<T>(
+        &self,
+        key: Known,
+        parse: impl Fn(&str) -> Result<T, ConfigError>,
+    ) -> Result<Vec<T>, ConfigError> {
+        self.list(key.name)?.iter().map(|element| parse(element)).collect()
+    }
+
     pub(super) fn text(&self, name: &'static str) -> Result<Option<String>, ConfigError> {
         Ok(self.value(name)?.map(|value| value.to_string()))
     }
 
     /// Reads a string. An empty string counts as unset.
     pub(super) fn some_text(&self, name: &'static str) -> Result<Option<Arc<str>>, ConfigError> {
-        Ok(self.text(name)?.filter(|text| !text.is_empty()).map(Arc::from))
+        self.value(name).map(Setting::of)
     }
 
     /// Reads a number. Negative and null values count as zero.
     pub(super) fn size(&self, name: &'static str) -> Result<u64, ConfigError> {
-        let number = self.value(name)?.and_then(|value| value.as_integer()).unwrap_or(0);
-        Ok(u64::try_from(number).unwrap_or(0))
+        self.value(name).map(Setting::of)
     }
 
     pub(super) fn flag(&self, name: &'static str) -> Result<bool, ConfigError> {
-        Ok(self.value(name)? == Some(Value::Boolean(true)))
+        self.value(name).map(Setting::of)
     }
 
     /// Reads a list. Null counts as empty.
     pub(super) fn list(&self, name: &'static str) -> Result<Vec<Arc<str>>, ConfigError> {
-        Ok(self.value(name)?.map(|value| value.elements().to_vec()).unwrap_or_default())
+        self.value(name).map(Setting::of)
     }
 
     /// Reads a list, and fails if it is unset or empty.

@@ -27,6 +27,7 @@ mod quorum;
 mod reference;
 mod registry;
 mod security;
+mod setting;
 mod shares;
 mod streams;
 mod synonyms;

@@ -3,23 +3,24 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::broker::{QuotaWindows, Reader, quota_windows};
+use crate::broker::{QuotaWindows, quota_windows};
+use crate::setting::{Reader, key, settings};
 use crate::{ConfigError, Layers};
 
 /// The entry of `cordoned.log.dirs` that stands for all directories.
 const ALL: &str = "*";
 
-/// Which log directories take new replicas, and how replicas move between them.
-#[derive(Clone, Debug, PartialEq)]
-pub struct LogDirsConfig {
-    /// `cordoned.log.dirs`.
-    cordoned: Vec<Arc<str>>,
-    /// `num.replica.alter.log.dirs.threads`; `None` is one for each directory.
-    pub moves_max: Option<u64>,
-    /// `replica.alter.log.dirs.io.max.bytes.per.second`; `None` is without limit.
-    pub move_rate_max: Option<u64>,
-    /// `alter.log.dirs.replication.quota.window.num` and `.size.seconds`.
-    pub move_quota: QuotaWindows,
+settings! { Reader, Broker;
+    /// Which log directories take new replicas, and how replicas move between them.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct LogDirsConfig(read) {
+        cordoned: Vec<Arc<str>> = "cordoned.log.dirs",
+        /// `None` is one for each directory.
+        pub moves_max: Option<u64> = "num.replica.alter.log.dirs.threads",
+        /// `None` is without limit.
+        pub move_rate_max: Option<u64> = "replica.alter.log.dirs.io.max.bytes.per.second",
+        pub move_quota: QuotaWindows = quota_windows!(read, "alter.log.dirs.replication."),
+    }
 }
 
 /// Resolves a relative path against the working directory. Clients name log directories by their absolute paths.
@@ -35,17 +36,7 @@ pub(crate) fn absolute(path: &str) -> PathBuf {
 impl LogDirsConfig {
     /// Resolves the effective settings from `layers`.
     pub fn resolve(layers: &Layers<'_>) -> LogDirsConfig {
-        let read = Reader(layers);
-        LogDirsConfig {
-            cordoned: read.value("cordoned.log.dirs").elements().to_vec(),
-            moves_max: read.rate("num.replica.alter.log.dirs.threads"),
-            move_rate_max: read.rate("replica.alter.log.dirs.io.max.bytes.per.second"),
-            move_quota: quota_windows(
-                layers,
-                "alter.log.dirs.replication.quota.window.num",
-                "alter.log.dirs.replication.quota.window.size.seconds",
-            ),
-        }
+        LogDirsConfig::read(&Reader::of_broker(layers))
     }
 
     /// Whether a log directory takes no new replicas.

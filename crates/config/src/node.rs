@@ -14,81 +14,73 @@ use super::checks::check_values;
 use super::layers::{FileReader, missing};
 use super::listener::parse_address;
 use super::log_dirs::absolute;
+use super::setting::{Known, key, settings};
 use super::{
     AuthorizerConfig, ConfigError, Layers, ListenerConfig, Lookup, QuorumConfig, TelemetryConfig, TierConfig,
 };
 
-/// The node's identity and addresses: read-only keys, checked against each other.
-#[derive(Clone, Debug, PartialEq)]
-pub struct NodeConfig {
-    /// `node.id`.
-    pub node_id: NodeId,
-    /// `process.roles` contains `broker`.
-    pub is_broker: bool,
-    /// `process.roles` contains `controller`.
-    pub is_controller: bool,
-    /// `cluster.id`: the id with which empty directories are formatted. Directories that are already formatted must
-    /// match it.
-    pub cluster_id: Option<Arc<str>>,
-    /// `broker.rack`.
-    pub rack: Option<Arc<str>>,
-    /// The listeners and their advertised addresses.
-    pub listeners: ListenerConfig,
-    /// `log.dirs`, or `log.dir`.
-    pub log_dirs: Vec<PathBuf>,
-    /// `metadata.log.dir`, or the first of `log_dirs`.
-    pub metadata_log_dir: PathBuf,
-    /// `controller.quorum.*`.
-    pub quorum: QuorumConfig,
-    /// The authorizer's settings; `None` disables authorization.
-    pub authorizer: Option<AuthorizerConfig>,
-    /// `chronik.http.listener`: the address of the console and the metrics and health endpoints; `None` disables them.
-    pub http_listener: Option<(Arc<str>, u16)>,
-    /// `chronik.broker.state.listener`, as host and port.
-    pub broker_state_listener: Option<(Arc<str>, u16)>,
-    /// The schema registry; `None` without `chronik.registry.listener`.
-    pub registry: Option<RegistryConfig>,
-    /// `chronik.metrics.kafka.names`.
-    pub has_kafka_metrics: bool,
-    /// `chronik.audit.log`: the path of the audit log; `None` disables it.
-    pub audit_log: Option<Arc<str>>,
-    /// `chronik.console.hosts`: host names that the HTTP listener accepts besides `localhost`.
-    pub console_hosts: Vec<Arc<str>>,
-    /// `chronik.console.networks`: networks that may use the console, besides this machine.
-    pub console_networks: Vec<Network>,
-    /// `chronik.metrics.networks`: networks that may read per-topic and per-group metrics when client access is
-    /// restricted.
-    pub metrics_networks: Vec<Network>,
-    /// How the metrics of clients are received.
-    pub telemetry: TelemetryConfig,
-    /// The object store of a broker with tiered storage.
-    pub tier: Option<TierConfig>,
-    /// `chronik.change.feed.enable`.
-    pub feeds_changes: bool,
-    /// `chronik.journal.bytes`.
-    pub journal_bytes: usize,
-    /// `chronik.log.dirs.lost`: directory ids, as `meta.properties` has them.
-    pub lost_log_dirs: Vec<Arc<str>>,
-    /// `log.dir.failure.timeout.ms`.
-    pub log_dir_failure_timeout_ms: u64,
-    /// `chronik.failure.timeout.ms`; `None` if it is 0.
-    pub failure_timeout: Option<Duration>,
-    /// `chronik.disk.slow.ms`; `None` if it is 0.
-    pub slow_disk: Option<Duration>,
-    /// `broker.heartbeat.interval.ms`.
-    pub heartbeat_interval_ms: u64,
-    /// `broker.session.timeout.ms`.
-    pub session_timeout_ms: u64,
-    /// `initial.broker.registration.timeout.ms`.
-    pub registration_timeout_ms: u64,
-    /// `controlled.shutdown.enable`.
-    pub controlled_shutdown: bool,
-    /// `leader.imbalance.check.interval.seconds`, in milliseconds; `None` without `auto.leader.rebalance.enable`.
-    pub balance_interval_ms: Option<u64>,
-    /// `unclean.leader.election.interval.ms`.
-    pub unclean_interval_ms: u64,
-    /// `delegation.token.expiry.check.interval.ms`.
-    pub token_interval_ms: u64,
+settings! { FileReader, Broker;
+    /// The node's identity and addresses: read-only keys, checked against each other.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct NodeConfig(read, identity: Identity, log_dirs: Vec<PathBuf>, quorum: QuorumConfig) {
+        pub node_id: NodeId = identity.node_id,
+        /// `process.roles` contains `broker`.
+        pub is_broker: bool = identity.is_broker,
+        /// `process.roles` contains `controller`.
+        pub is_controller: bool = identity.is_controller,
+        /// The id with which empty directories are formatted. Directories that are already formatted must match it.
+        pub cluster_id: Option<Arc<str>> = "cluster.id",
+        pub rack: Option<Arc<str>> = "broker.rack",
+        /// The listeners and their advertised addresses.
+        pub listeners: ListenerConfig = ListenerConfig::resolve(read.0, identity.is_broker, identity.is_controller)?,
+        pub metadata_log_dir: PathBuf = read.get::<Option<Arc<str>>>(key!("metadata.log.dir"))?
+            .map_or_else(|| log_dirs[0].clone(), |dir| absolute(&dir)),
+        /// `log.dirs`, or `log.dir`.
+        pub log_dirs: Vec<PathBuf> = log_dirs,
+        pub quorum: QuorumConfig = quorum,
+        /// The address of the console and the metrics and health endpoints; `None` disables them.
+        pub http_listener: Option<(Arc<str>, u16)> = address(read, key!("chronik.http.listener"))?,
+        pub broker_state_listener: Option<(Arc<str>, u16)> = address(read, key!("chronik.broker.state.listener"))?,
+        /// The schema registry; `None` without `chronik.registry.listener`.
+        pub registry: Option<RegistryConfig> = RegistryConfig::resolve(read.0)?,
+        pub has_kafka_metrics: bool = "chronik.metrics.kafka.names",
+        /// The path of the audit log; `None` disables it.
+        pub audit_log: Option<Arc<str>> = "chronik.audit.log",
+        /// Host names that the HTTP listener accepts besides `localhost`.
+        pub console_hosts: Vec<Arc<str>> = "chronik.console.hosts",
+        /// Networks that may use the console, besides this machine.
+        pub console_networks: Vec<Network> = networks(read, key!("chronik.console.networks"))?,
+        /// Networks that may read per-topic and per-group metrics when client access is restricted.
+        pub metrics_networks: Vec<Network> = networks(read, key!("chronik.metrics.networks"))?,
+        /// How the metrics of clients are received.
+        pub telemetry: TelemetryConfig = TelemetryConfig::read(read)?,
+        /// The object store of a broker with tiered storage.
+        pub tier: Option<TierConfig> = if identity.is_broker { TierConfig::resolve(read.0)? } else { None },
+        /// `None` disables authorization.
+        pub authorizer: Option<AuthorizerConfig> = AuthorizerConfig::resolve(read.0)?,
+        pub feeds_changes: bool = "chronik.change.feed.enable",
+        pub journal_bytes: usize = "chronik.journal.bytes",
+        /// `chronik.log.dirs.lost`: directory ids, as `meta.properties` has them.
+        pub lost_log_dirs: Vec<Arc<str>> = lost_log_dirs(read)?,
+        pub log_dir_failure_timeout_ms: u64 = "log.dir.failure.timeout.ms",
+        pub failure_timeout: Option<Duration> = "chronik.failure.timeout.ms",
+        pub slow_disk: Option<Duration> = "chronik.disk.slow.ms",
+        pub heartbeat_interval_ms: u64 = "broker.heartbeat.interval.ms",
+        pub session_timeout_ms: u64 = "broker.session.timeout.ms",
+        pub registration_timeout_ms: u64 = "initial.broker.registration.timeout.ms",
+        pub controlled_shutdown: bool = "controlled.shutdown.enable",
+        /// `leader.imbalance.check.interval.seconds`, in milliseconds; `None` without `auto.leader.rebalance.enable`.
+        pub balance_interval_ms: Option<u64> = balance_interval_ms(read)?,
+        pub unclean_interval_ms: u64 = "unclean.leader.election.interval.ms",
+        pub token_interval_ms: u64 = "delegation.token.expiry.check.interval.ms",
+    }
+}
+
+/// What the other settings of a node are checked against.
+pub(crate) struct Identity {
+    node_id: NodeId,
+    is_broker: bool,
+    is_controller: bool,
 }
 
 impl NodeConfig {
@@ -117,57 +109,17 @@ impl NodeConfig {
         let read = FileReader(file);
         let roles = read.required_list("process.roles")?;
         let has = |role: &str| roles.iter().any(|known| **known == *role);
-        let (is_broker, is_controller) = (has("broker"), has("controller"));
-        let node_id = node_id(file)?;
+        let identity = Identity { node_id: node_id(file)?, is_broker: has("broker"), is_controller: has("controller") };
         let log_dirs = match read.list("log.dirs")? {
             dirs if dirs.is_empty() => read.list("log.dir")?,
             dirs => dirs,
         };
         let log_dirs: Vec<PathBuf> = log_dirs.iter().map(|dir| absolute(dir)).collect();
-        let metadata_log_dir = read.some_text("metadata.log.dir")?.map(|dir| absolute(&dir));
-        let quorum = QuorumConfig::resolve(file)?;
-        check_quorum(&quorum, node_id, is_controller)?;
+        let quorum = QuorumConfig::read(&read)?;
+        check_quorum(&quorum, identity.node_id, identity.is_controller)?;
         check_values(&Layers { file, ..Layers::none() })?;
-        Ok(NodeConfig {
-            node_id,
-            is_broker,
-            is_controller,
-            cluster_id: read.some_text("cluster.id")?,
-            rack: read.some_text("broker.rack")?,
-            listeners: ListenerConfig::resolve(file, is_broker, is_controller)?,
-            metadata_log_dir: metadata_log_dir.unwrap_or_else(|| log_dirs[0].clone()),
-            log_dirs,
-            quorum,
-            http_listener: address(file, "chronik.http.listener")?,
-            broker_state_listener: address(file, "chronik.broker.state.listener")?,
-            registry: RegistryConfig::resolve(file)?,
-            has_kafka_metrics: read.flag("chronik.metrics.kafka.names")?,
-            audit_log: read.some_text("chronik.audit.log")?,
-            console_hosts: read.list("chronik.console.hosts")?,
-            console_networks: networks(&read, "chronik.console.networks")?,
-            metrics_networks: networks(&read, "chronik.metrics.networks")?,
-            telemetry: TelemetryConfig::resolve(&read)?,
-            tier: if is_broker { TierConfig::resolve(file)? } else { None },
-            authorizer: AuthorizerConfig::resolve(file)?,
-            feeds_changes: read.flag("chronik.change.feed.enable")?,
-            journal_bytes: read.size("chronik.journal.bytes")? as usize,
-            lost_log_dirs: lost_log_dirs(&read)?,
-            log_dir_failure_timeout_ms: read.size("log.dir.failure.timeout.ms")?,
-            failure_timeout: unless_zero(read.size("chronik.failure.timeout.ms")?),
-            slow_disk: unless_zero(read.size("chronik.disk.slow.ms")?),
-            heartbeat_interval_ms: read.size("broker.heartbeat.interval.ms")?,
-            session_timeout_ms: read.size("broker.session.timeout.ms")?,
-            registration_timeout_ms: read.size("initial.broker.registration.timeout.ms")?,
-            controlled_shutdown: read.flag("controlled.shutdown.enable")?,
-            balance_interval_ms: balance_interval_ms(&read)?,
-            unclean_interval_ms: read.size("unclean.leader.election.interval.ms")?,
-            token_interval_ms: read.size("delegation.token.expiry.check.interval.ms")?,
-        })
+        NodeConfig::read(&read, identity, log_dirs, quorum)
     }
-}
-
-fn unless_zero(ms: u64) -> Option<Duration> {
-    (ms > 0).then(|| Duration::from_millis(ms))
 }
 
 fn lost_log_dirs(read: &FileReader<'_>) -> Result<Vec<Arc<str>>, ConfigError> {
@@ -188,15 +140,14 @@ fn balance_interval_ms(read: &FileReader<'_>) -> Result<Option<u64>, ConfigError
     Ok(read.flag("auto.leader.rebalance.enable")?.then_some(seconds.saturating_mul(1000)))
 }
 
-fn networks(read: &FileReader<'_>, name: &'static str) -> Result<Vec<Network>, ConfigError> {
-    let parse = |text: &Arc<str>| {
+fn networks(read: &FileReader<'_>, key: Known) -> Result<Vec<Network>, ConfigError> {
+    read.each(key, |text| {
         text.parse::<Network>().map_err(|error| ConfigError::Invalid {
-            name: name.to_owned(),
-            value: text.to_string(),
+            name: key.name.to_owned(),
+            value: text.to_owned(),
             reason: error.to_string(),
         })
-    };
-    read.list(name)?.iter().map(parse).collect()
+    })
 }
 
 fn node_id(file: &dyn Lookup) -> Result<NodeId, ConfigError> {
@@ -238,11 +189,11 @@ fn check_quorum(quorum: &QuorumConfig, node_id: NodeId, is_controller: bool) -> 
 }
 
 /// Reads a key whose value is `host:port`.
-pub(super) fn address(file: &dyn Lookup, name: &'static str) -> Result<Option<(Arc<str>, u16)>, ConfigError> {
-    match FileReader(file).some_text(name)? {
+pub(super) fn address(read: &FileReader<'_>, key: Known) -> Result<Option<(Arc<str>, u16)>, ConfigError> {
+    match read.some_text(key.name)? {
         None => Ok(None),
         Some(text) => parse_address(&text).map(Some).ok_or_else(|| ConfigError::Invalid {
-            name: name.to_owned(),
+            name: key.name.to_owned(),
             value: text.to_string(),
             reason: "it must be of the form host:port".to_owned(),
         }),

@@ -5,43 +5,38 @@ use std::sync::Arc;
 
 use super::layers::FileReader;
 use super::listener::parse_address;
+use super::setting::{key, settings};
 use super::{ConfigError, Lookup, Secret, node};
 
 const LISTENER: &str = "chronik.registry.listener";
 const TOPIC: &str = "chronik.registry.topic";
 const FORWARD_URLS: &str = "chronik.registry.forward.urls";
 
-/// The registry of a node that has `chronik.registry.listener`.
-#[derive(Clone, Debug, PartialEq)]
-pub struct RegistryConfig {
-    /// `chronik.registry.listener`.
-    pub address: (Arc<str>, u16),
-    /// `chronik.registry.security.listener`: the broker listener whose TLS and logins apply.
-    pub security_listener: Option<Arc<str>>,
-    /// `chronik.registry.cors.origins`.
-    pub cors_origins: Vec<Arc<str>>,
-    /// `chronik.registry.topic`.
-    pub topic: Arc<str>,
-    /// `chronik.registry.compatibility.level`.
-    pub level: Option<Arc<str>>,
-    /// `chronik.registry.validate.fields`.
-    pub validates_fields: bool,
-    /// `chronik.registry.validate.new.schemas`.
-    pub validates_new_schemas: bool,
-    /// `chronik.registry.mode.mutability`.
-    pub has_mutable_modes: bool,
-    /// `chronik.registry.max.bytes.per.topic`.
-    pub topic_bytes_max: u64,
-    /// `chronik.registry.group.id`.
-    pub group: Arc<str>,
-    /// `chronik.registry.forward.urls`, each in the form of [`RegistryConfig::base_url`].
-    pub forward_urls: Vec<String>,
-    /// `chronik.registry.forward.authorization`.
-    pub forward_authorization: Option<Secret>,
-    /// `chronik.registry.forward.truststore.location`.
-    pub forward_truststore: Option<Arc<str>>,
-    /// Whether `chronik.registry.produce.unknown.members` is `drop`.
-    pub drops_unknown_members: bool,
+settings! { FileReader, Broker;
+    /// The registry of a node that has `chronik.registry.listener`.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct RegistryConfig(read, address: (Arc<str>, u16)) {
+        pub address: (Arc<str>, u16) = address,
+        /// The broker listener whose TLS and logins apply.
+        pub security_listener: Option<Arc<str>> = read
+            .get::<Option<Arc<str>>>(key!("chronik.registry.security.listener"))?
+            .map(|name| name.to_uppercase().into()),
+        pub cors_origins: Vec<Arc<str>> = "chronik.registry.cors.origins",
+        pub topic: Arc<str> = RegistryConfig::topic_in(read.0).unwrap_or_default().into(),
+        pub level: Option<Arc<str>> = "chronik.registry.compatibility.level",
+        pub validates_fields: bool = "chronik.registry.validate.fields",
+        pub validates_new_schemas: bool = "chronik.registry.validate.new.schemas",
+        pub has_mutable_modes: bool = "chronik.registry.mode.mutability",
+        pub topic_bytes_max: u64 = "chronik.registry.max.bytes.per.topic",
+        pub group: Arc<str> = "chronik.registry.group.id",
+        /// Each in the form of [`RegistryConfig::base_url`].
+        pub forward_urls: Vec<String> = read.each(key!(FORWARD_URLS), forward_url)?,
+        pub forward_authorization: Option<Secret> =
+            read.0.get(key!("chronik.registry.forward.authorization").name).map(Secret::new),
+        pub forward_truststore: Option<Arc<str>> = "chronik.registry.forward.truststore.location",
+        pub drops_unknown_members: bool =
+            read.get::<String>(key!("chronik.registry.produce.unknown.members"))? == "drop",
+    }
 }
 
 impl RegistryConfig {
@@ -50,27 +45,7 @@ impl RegistryConfig {
 
     pub(super) fn resolve(file: &dyn Lookup) -> Result<Option<RegistryConfig>, ConfigError> {
         let read = FileReader(file);
-        let Some(address) = node::address(file, LISTENER)? else { return Ok(None) };
-        let forward_urls = read.list(FORWARD_URLS)?;
-        Ok(Some(RegistryConfig {
-            address,
-            security_listener: read
-                .some_text("chronik.registry.security.listener")?
-                .map(|name| name.to_uppercase().into()),
-            cors_origins: read.list("chronik.registry.cors.origins")?,
-            topic: RegistryConfig::topic_in(file).unwrap_or_default().into(),
-            level: read.some_text("chronik.registry.compatibility.level")?,
-            validates_fields: read.flag("chronik.registry.validate.fields")?,
-            validates_new_schemas: read.flag("chronik.registry.validate.new.schemas")?,
-            has_mutable_modes: read.flag("chronik.registry.mode.mutability")?,
-            topic_bytes_max: read.size("chronik.registry.max.bytes.per.topic")?,
-            group: read.some_text("chronik.registry.group.id")?.unwrap_or_default(),
-            forward_urls: forward_urls.iter().map(|url| forward_url(url)).collect::<Result<_, _>>()?,
-            forward_authorization: file.get("chronik.registry.forward.authorization").map(Secret::new),
-            forward_truststore: read.some_text("chronik.registry.forward.truststore.location")?,
-            drops_unknown_members: read.text("chronik.registry.produce.unknown.members")?.as_deref()
-                == Some("drop"),
-        }))
+        node::address(&read, key!(LISTENER))?.map(|address| RegistryConfig::read(&read, address)).transpose()
     }
 
     /// Returns the registry's topic, if this configuration switches the registry on.

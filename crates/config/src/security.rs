@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use super::{Endpoint, Layers, ListenerConfig, Lookup, Scope, SecurityProtocol, Value, find};
+use super::setting::{Known, Setting, key, settings};
+use super::{Endpoint, Kind, Layers, ListenerConfig, Lookup, Scope, SecurityProtocol, Value, find};
 
 /// A sensitive string, which `Debug` output hides.
 #[derive(Clone, PartialEq, Eq)]
@@ -31,6 +32,14 @@ impl Secret {
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("[hidden]")
+    }
+}
+
+impl Setting for Option<Secret> {
+    const KINDS: &[Kind] = &[Kind::Password];
+
+    fn of(value: Option<Value>) -> Self {
+        Option::<Arc<str>>::of(value).map(Secret)
     }
 }
 
@@ -64,107 +73,103 @@ pub enum ClientAuth {
     Required,
 }
 
-/// `ssl.*` of one listener.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TlsConfig {
-    /// This node's private key and certificate chain.
-    pub keystore: Option<StoreSource>,
-    /// `ssl.key.password`.
-    pub key_password: Option<Secret>,
-    /// The trusted certificates; `None` uses the system's trust store.
-    pub truststore: Option<StoreSource>,
-    /// Whether clients must present a certificate.
-    pub client_auth: ClientAuth,
-    /// `ssl.enabled.protocols`.
-    pub protocols: Vec<Arc<str>>,
-    /// `ssl.cipher.suites`; empty enables all.
-    pub cipher_suites: Vec<Arc<str>>,
-    /// Whether a server's certificate must name its host (`ssl.endpoint.identification.algorithm`).
-    pub verifies_hostname: bool,
-    /// `ssl.principal.mapping.rules`.
-    pub mapping_rules: Arc<str>,
-    /// `ssl.allow.dn.changes`: whether a reloaded certificate may have a different distinguished name.
-    pub allows_dn_changes: bool,
-    /// `ssl.allow.san.changes`: whether a reloaded certificate may have different subject alternative names.
-    pub may_change_alternative_names: bool,
-    /// `chronik.ssl.allow.weak.certificates`: whether peers may use SHA-1 signatures and RSA keys as short as 1024
-    /// bits.
-    pub allows_weak: bool,
-}
+settings! { ListenerReader, Broker;
+    /// `ssl.*` of one listener.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct TlsConfig(read, client_auth: ClientAuth) {
+        /// This node's private key and certificate chain.
+        pub keystore: Option<StoreSource> = read
+            .inline(read.get(key!("ssl.keystore.key")), key!("ssl.keystore.certificate.chain"))
+            .or_else(|| read.file(key!("ssl.keystore.location"), key!("ssl.keystore.password"))),
+        pub key_password: Option<Secret> = "ssl.key.password",
+        /// The trusted certificates; `None` uses the system's trust store.
+        pub truststore: Option<StoreSource> = read
+            .inline(Some(Secret::new("")), key!("ssl.truststore.certificates"))
+            .or_else(|| read.file(key!("ssl.truststore.location"), key!("ssl.truststore.password"))),
+        /// Whether clients must present a certificate.
+        pub client_auth: ClientAuth = client_auth,
+        pub protocols: Vec<Arc<str>> = "ssl.enabled.protocols",
+        /// Empty enables all.
+        pub cipher_suites: Vec<Arc<str>> = "ssl.cipher.suites",
+        /// Whether a server's certificate must name its host.
+        pub verifies_hostname: bool = !read.get::<String>(key!("ssl.endpoint.identification.algorithm")).is_empty(),
+        pub mapping_rules: Arc<str> = "ssl.principal.mapping.rules",
+        /// Whether a reloaded certificate may have a different distinguished name.
+        pub allows_dn_changes: bool = "ssl.allow.dn.changes",
+        /// Whether a reloaded certificate may have different subject alternative names.
+        pub may_change_alternative_names: bool = "ssl.allow.san.changes",
+        /// Whether peers may use SHA-1 signatures and RSA keys as short as 1024 bits.
+        pub allows_weak: bool = "chronik.ssl.allow.weak.certificates",
+    }
 
-/// `sasl.oauthbearer.*`: how bearer tokens are validated.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BearerConfig {
-    /// `sasl.oauthbearer.jwks.endpoint.url`: the URL of the identity provider's signing keys (JWKS).
-    pub keys_url: Option<Arc<str>>,
-    /// The mechanism's `sasl.jaas.config`. Its `ssl.*` options configure the connection to the identity provider.
-    pub jaas: Option<Secret>,
-    /// How often the JWKS is refreshed.
-    pub refresh_ms: u64,
-    /// The initial backoff after a failed JWKS fetch.
-    pub retry_ms: u64,
-    /// The maximum backoff after a failed JWKS fetch.
-    pub retry_ms_max: u64,
-    /// The required issuer of tokens.
-    pub issuer: Option<Arc<str>>,
-    /// A token's audience must include one of these.
-    pub audiences: Vec<Arc<str>>,
-    /// `sasl.oauthbearer.allow.unverified.issuer`: without `issuer`, signed tokens of any issuer are accepted.
-    pub allows_any_issuer: bool,
-    /// `sasl.oauthbearer.allow.unverified.audience`: if `audiences` is empty, accept signed tokens for any audience.
-    pub allows_any_audience: bool,
-    /// Whether the settings name one of Kafka's validator classes that verify signatures.
-    pub requires_signature: bool,
-    /// The tolerated clock skew.
-    pub clock_skew_ms: i64,
-    /// The claim that holds the token's subject.
-    pub subject_claim: Arc<str>,
-}
+    /// `sasl.oauthbearer.*`: how bearer tokens are validated.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct BearerConfig(read) {
+        /// The URL of the identity provider's signing keys (JWKS).
+        pub keys_url: Option<Arc<str>> = "sasl.oauthbearer.jwks.endpoint.url",
+        /// The mechanism's `sasl.jaas.config`. Its `ssl.*` options configure the connection to the identity provider.
+        pub jaas: Option<Secret> = read.jaas(),
+        pub refresh_ms: u64 = "sasl.oauthbearer.jwks.endpoint.refresh.ms",
+        pub retry_ms: u64 = "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
+        pub retry_ms_max: u64 = "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",
+        pub issuer: Option<Arc<str>> = "sasl.oauthbearer.expected.issuer",
+        /// A token's audience must include one of these.
+        pub audiences: Vec<Arc<str>> = "sasl.oauthbearer.expected.audience",
+        /// Without `issuer`, signed tokens of any issuer are accepted.
+        pub allows_any_issuer: bool = "sasl.oauthbearer.allow.unverified.issuer",
+        /// If `audiences` is empty, signed tokens for any audience are accepted.
+        pub allows_any_audience: bool = "sasl.oauthbearer.allow.unverified.audience",
+        /// Whether the settings name one of Kafka's validator classes that verify signatures.
+        pub requires_signature: bool = read
+            .get::<String>(key!("sasl.server.callback.handler.class"))
+            .ends_with(".OAuthBearerValidatorCallbackHandler")
+            || read.get::<String>(key!("sasl.oauthbearer.jwt.validator.class")).ends_with(".BrokerJwtValidator"),
+        pub clock_skew_ms: i64 = read.get::<i64>(key!("sasl.oauthbearer.clock.skew.seconds")).max(0) * 1000,
+        pub subject_claim: Arc<str> = "sasl.oauthbearer.sub.claim.name",
+    }
 
-/// How a node or a CLI command obtains the token for its own OAUTHBEARER login (KIP-768).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OwnTokenConfig {
-    /// `sasl.oauthbearer.token.endpoint.url`; with `None`, an unsecured token is created locally.
-    pub url: Option<Arc<str>>,
-    /// `sasl.oauthbearer.client.credentials.client.id`.
-    pub client_id: Option<Arc<str>>,
-    /// `sasl.oauthbearer.client.credentials.client.secret`.
-    pub client_secret: Option<Secret>,
-    /// `sasl.oauthbearer.header.urlencode`, which only clients have: whether id and secret are URL-encoded.
-    pub encodes_credentials: bool,
-    /// `sasl.oauthbearer.scope`.
-    pub scope: Option<Arc<str>>,
-    /// `sasl.login.connect.timeout.ms`.
-    pub connect_timeout_ms: Option<u64>,
-    /// `sasl.login.read.timeout.ms`.
-    pub read_timeout_ms: Option<u64>,
-    /// `sasl.login.retry.backoff.ms`.
-    pub retry_ms: u64,
-    /// `sasl.login.retry.backoff.max.ms`.
-    pub retry_ms_max: u64,
-    /// `sasl.login.refresh.window.factor`, in thousandths.
-    pub window_permille: u64,
-    /// `sasl.login.refresh.window.jitter`, in thousandths.
-    pub jitter_permille: u64,
-    /// `sasl.login.refresh.min.period.seconds`, in milliseconds.
-    pub period_ms_min: u64,
-    /// `sasl.login.refresh.buffer.seconds`, in milliseconds.
-    pub buffer_ms: u64,
-}
+    /// How a node or a CLI command obtains the token for its own OAUTHBEARER login (KIP-768).
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct OwnTokenConfig(read) {
+        /// With `None`, an unsecured token is created locally.
+        pub url: Option<Arc<str>> = "sasl.oauthbearer.token.endpoint.url",
+        pub client_id: Option<Arc<str>> = "sasl.oauthbearer.client.credentials.client.id",
+        pub client_secret: Option<Secret> = "sasl.oauthbearer.client.credentials.client.secret",
+        /// Whether id and secret are URL-encoded. Only clients have this key, so the table does not.
+        pub encodes_credentials: bool = read.layers.file.get("sasl.oauthbearer.header.urlencode")
+            .is_some_and(|text| text.eq_ignore_ascii_case("true")),
+        pub scope: Option<Arc<str>> = "sasl.oauthbearer.scope",
+        pub connect_timeout_ms: Option<u64> =
+            Some(read.get(key!("sasl.login.connect.timeout.ms"))).filter(|ms| *ms > 0),
+        pub read_timeout_ms: Option<u64> = Some(read.get(key!("sasl.login.read.timeout.ms"))).filter(|ms| *ms > 0),
+        pub retry_ms: u64 = "sasl.login.retry.backoff.ms",
+        pub retry_ms_max: u64 = "sasl.login.retry.backoff.max.ms",
+        pub window_permille: u64 = read.thousandfold(key!("sasl.login.refresh.window.factor")),
+        pub jitter_permille: u64 = read.thousandfold(key!("sasl.login.refresh.window.jitter")),
+        pub period_ms_min: u64 = read.thousandfold(key!("sasl.login.refresh.min.period.seconds")),
+        pub buffer_ms: u64 = read.thousandfold(key!("sasl.login.refresh.buffer.seconds")),
+    }
 
-/// `sasl.kerberos.*`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KerberosConfig {
-    /// `sasl.kerberos.service.name`.
-    pub service_name: Option<Arc<str>>,
-    /// `sasl.kerberos.principal.to.local.rules`.
-    pub rules: Vec<Arc<str>>,
-    /// `sasl.kerberos.ticket.renew.window.factor`, in thousandths.
-    pub window_permille: u64,
-    /// `sasl.kerberos.ticket.renew.jitter`, in thousandths.
-    pub jitter_permille: u64,
-    /// `sasl.kerberos.min.time.before.relogin`.
-    pub relogin_ms_min: u64,
+    /// `sasl.kerberos.*`.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct KerberosConfig(read) {
+        pub service_name: Option<Arc<str>> = "sasl.kerberos.service.name",
+        pub rules: Vec<Arc<str>> = "sasl.kerberos.principal.to.local.rules",
+        pub window_permille: u64 = read.thousandfold(key!("sasl.kerberos.ticket.renew.window.factor")),
+        pub jitter_permille: u64 = read.thousandfold(key!("sasl.kerberos.ticket.renew.jitter")),
+        pub relogin_ms_min: u64 = "sasl.kerberos.min.time.before.relogin",
+    }
+
+    /// `delegation.token.*`.
+    #[derive(Clone, Debug, Default, PartialEq, Eq)]
+    pub struct TokenConfig(read) {
+        /// The key that signs delegation tokens; `None` disables them.
+        pub secret: Option<Secret> = "delegation.token.secret.key",
+        /// The maximum lifetime of a token, including renewals.
+        pub lifetime_ms: i64 = "delegation.token.max.lifetime.ms",
+        /// How long a token is valid without being renewed.
+        pub renewal_ms: i64 = "delegation.token.expiry.time.ms",
+    }
 }
 
 /// `sasl.*` of one listener.
@@ -188,17 +193,6 @@ pub struct SaslConfig {
     pub own_token: OwnTokenConfig,
     /// The settings of GSSAPI.
     pub kerberos: KerberosConfig,
-}
-
-/// `delegation.token.*`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TokenConfig {
-    /// The key that signs delegation tokens; `None` disables them.
-    pub secret: Option<Secret>,
-    /// The maximum lifetime of a token, including renewals.
-    pub lifetime_ms: i64,
-    /// How long a token is valid without being renewed.
-    pub renewal_ms: i64,
 }
 
 /// The security settings of one listener.
@@ -253,20 +247,12 @@ impl SecurityConfig {
             let security = ListenerSecurity::resolve(layers, &name, protocol, is_controller_listener);
             (name, Arc::new(security))
         });
-        let reader = Reader { layers, prefixes: Vec::new() };
-        let ms = |name: &str| i64::try_from(reader.number(name)).unwrap_or(i64::MAX);
-        let tokens = TokenConfig {
-            secret: reader.secret("delegation.token.secret.key"),
-            lifetime_ms: ms("delegation.token.max.lifetime.ms"),
-            renewal_ms: ms("delegation.token.expiry.time.ms"),
-        };
-        let (listeners, tokens) = (resolved.collect(), Arc::new(tokens));
         SecurityConfig {
-            listeners,
+            listeners: resolved.collect(),
             broker_endpoints: known.broker,
             inter_broker: known.inter_broker,
             controller,
-            tokens,
+            tokens: Arc::new(TokenConfig::read(&ListenerReader { layers, prefixes: Vec::new() })),
         }
     }
 
@@ -332,17 +318,17 @@ pub(super) fn of_listener(listener: &str, key: &str) -> String {
 }
 
 /// Reads keys for one listener, honoring its prefixed overrides.
-struct Reader<'a> {
+pub(crate) struct ListenerReader<'a> {
     layers: &'a Layers<'a>,
     /// The listener prefix, then the mechanism prefix if any. The later one takes precedence.
     prefixes: Vec<String>,
 }
 
-impl Reader<'_> {
+impl ListenerReader<'_> {
     /// Returns a reader that also honors the overrides of `mechanism`.
-    fn of_mechanism(&self, mechanism: &str) -> Reader<'_> {
+    fn of_mechanism(&self, mechanism: &str) -> ListenerReader<'_> {
         let own = self.prefixes.first().map(|listener| format!("{listener}{}.", mechanism.to_lowercase()));
-        Reader { layers: self.layers, prefixes: self.prefixes.iter().cloned().chain(own).collect() }
+        ListenerReader { layers: self.layers, prefixes: self.prefixes.iter().cloned().chain(own).collect() }
     }
 
     /// Returns the value set under the most specific prefix, without any fallback.
@@ -351,65 +337,30 @@ impl Reader<'_> {
     }
 
     /// Returns the value under the most specific prefix, or else the unprefixed value or the default. `None` is Kafka's
-    /// null.
-    fn text(&self, name: &str) -> Option<Arc<str>> {
+    /// null. A list loses its empty elements.
+    fn value(&self, name: &str) -> Option<Value> {
         let own = self.prefixes.iter().rev().find_map(|prefix| self.layers.set(&format!("{prefix}{name}")));
-        let value = own.or_else(|| self.layers.set(name));
-        let value = value.or_else(|| find(Scope::Broker, name)?.default_value())?;
-        Some(value.to_string().into())
-    }
-
-    fn some(&self, name: &str) -> Option<Arc<str>> {
-        self.text(name).filter(|text| !text.is_empty())
-    }
-
-    fn secret(&self, name: &str) -> Option<Secret> {
-        self.some(name).map(Secret)
-    }
-
-    fn list(&self, name: &str) -> Vec<Arc<str>> {
-        let text = self.text(name).unwrap_or_default();
-        text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(Arc::from).collect()
-    }
-
-    fn is(&self, name: &str, word: &str) -> bool {
-        self.text(name).is_some_and(|text| text.eq_ignore_ascii_case(word))
-    }
-
-    fn number(&self, name: &str) -> u64 {
-        self.text(name).and_then(|text| text.parse().ok()).unwrap_or(0)
-    }
-
-    fn thousandfold(&self, name: &str) -> u64 {
-        let number: f64 = self.text(name).and_then(|text| text.parse().ok()).unwrap_or(0.0);
-        (number * 1000.0).round() as u64
-    }
-
-    fn source(&self, store: &str, key: Option<&str>, certificates: &str) -> Option<StoreSource> {
-        let inline = key.map_or(Some(Secret(Arc::default())), |key| self.secret(key));
-        if let Some(key) = inline
-            && let Some(certificates) = self.secret(certificates)
-        {
-            return Some(StoreSource::Inline { key, certificates });
+        let mut value = own.or_else(|| self.layers.set(name)).or_else(|| find(Scope::Broker, name)?.default_value());
+        if let Some(Value::List(elements)) = &mut value {
+            elements.retain(|element| !element.is_empty());
         }
-        let path = self.some(&format!("{store}.location"))?;
-        Some(StoreSource::File { path, password: self.secret(&format!("{store}.password")) })
+        value
     }
 
-    fn tls(&self, client_auth: ClientAuth) -> TlsConfig {
-        TlsConfig {
-            keystore: self.source("ssl.keystore", Some("ssl.keystore.key"), "ssl.keystore.certificate.chain"),
-            key_password: self.secret("ssl.key.password"),
-            truststore: self.source("ssl.truststore", None, "ssl.truststore.certificates"),
-            client_auth,
-            protocols: self.list("ssl.enabled.protocols"),
-            cipher_suites: self.list("ssl.cipher.suites"),
-            verifies_hostname: self.some("ssl.endpoint.identification.algorithm").is_some(),
-            mapping_rules: self.text("ssl.principal.mapping.rules").unwrap_or_default(),
-            allows_dn_changes: self.is("ssl.allow.dn.changes", "true"),
-            allows_weak: self.is("chronik.ssl.allow.weak.certificates", "true"),
-            may_change_alternative_names: self.is("ssl.allow.san.changes", "true"),
-        }
+    fn get<T: Setting>(&self, key: Known) -> T {
+        T::of(self.value(key.name))
+    }
+
+    fn thousandfold(&self, key: Known) -> u64 {
+        (self.get::<String>(key).parse().unwrap_or(0.0_f64) * 1000.0).round() as u64
+    }
+
+    fn inline(&self, key: Option<Secret>, certificates: Known) -> Option<StoreSource> {
+        Some(StoreSource::Inline { key: key?, certificates: self.get::<Option<Secret>>(certificates)? })
+    }
+
+    fn file(&self, location: Known, password: Known) -> Option<StoreSource> {
+        Some(StoreSource::File { path: self.get::<Option<Arc<str>>>(location)?, password: self.get(password) })
     }
 
     /// On SASL listeners the unprefixed `ssl.client.auth` is ignored: it must be set with the listener's prefix.
@@ -435,13 +386,13 @@ impl Reader<'_> {
 
     fn sasl(&self, own_mechanism: Arc<str>) -> SaslConfig {
         let mechanisms: Vec<Arc<str>> =
-            self.list("sasl.enabled.mechanisms").iter().map(|name| name.to_uppercase().into()).collect();
+            self.get::<Vec<Arc<str>>>(key!("sasl.enabled.mechanisms")).iter().map(|name| name.to_uppercase().into()).collect();
         let mut jaas = BTreeMap::new();
         let mut session_ms_max = BTreeMap::new();
         for mechanism in mechanisms.iter().chain([&own_mechanism]) {
             let reader = self.of_mechanism(mechanism);
             jaas.extend(reader.jaas().map(|text| (Arc::clone(mechanism), text)));
-            let ms = reader.number("connections.max.reauth.ms");
+            let ms: u64 = reader.get(key!("connections.max.reauth.ms"));
             if ms > 0 {
                 session_ms_max.insert(Arc::clone(mechanism), ms);
             }
@@ -452,66 +403,11 @@ impl Reader<'_> {
             jaas,
             own_mechanism,
             session_ms_max,
-            failure_delay_ms: self.number("connection.failed.authentication.delay.ms"),
-            message_bytes_max: self.number("sasl.server.max.receive.size") as u32,
-            bearer: of_tokens.bearer(),
-            own_token: of_tokens.own_token(),
-            kerberos: self.of_mechanism("GSSAPI").kerberos(),
-        }
-    }
-
-    fn kerberos(&self) -> KerberosConfig {
-        KerberosConfig {
-            service_name: self.some("sasl.kerberos.service.name"),
-            rules: self.list("sasl.kerberos.principal.to.local.rules"),
-            window_permille: self.thousandfold("sasl.kerberos.ticket.renew.window.factor"),
-            jitter_permille: self.thousandfold("sasl.kerberos.ticket.renew.jitter"),
-            relogin_ms_min: self.number("sasl.kerberos.min.time.before.relogin"),
-        }
-    }
-
-    fn bearer(&self) -> BearerConfig {
-        let skew_seconds = self.number("sasl.oauthbearer.clock.skew.seconds");
-        let names_class = |key, class| self.text(key).is_some_and(|name| name.ends_with(class));
-        BearerConfig {
-            keys_url: self.some("sasl.oauthbearer.jwks.endpoint.url"),
-            jaas: self.jaas(),
-            allows_any_issuer: self.is("sasl.oauthbearer.allow.unverified.issuer", "true"),
-            allows_any_audience: self.is("sasl.oauthbearer.allow.unverified.audience", "true"),
-            requires_signature: names_class(
-                "sasl.server.callback.handler.class",
-                ".OAuthBearerValidatorCallbackHandler",
-            ) || names_class(
-                "sasl.oauthbearer.jwt.validator.class",
-                ".BrokerJwtValidator",
-            ),
-            refresh_ms: self.number("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
-            retry_ms: self.number("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
-            retry_ms_max: self.number("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"),
-            issuer: self.some("sasl.oauthbearer.expected.issuer"),
-            audiences: self.list("sasl.oauthbearer.expected.audience"),
-            clock_skew_ms: i64::try_from(skew_seconds).unwrap_or(0).saturating_mul(1000),
-            subject_claim: self.text("sasl.oauthbearer.sub.claim.name").unwrap_or_default(),
-        }
-    }
-
-    fn own_token(&self) -> OwnTokenConfig {
-        let limit = |name: &str| Some(self.number(name)).filter(|ms| *ms > 0);
-        let encodes = self.layers.file.get("sasl.oauthbearer.header.urlencode");
-        OwnTokenConfig {
-            url: self.some("sasl.oauthbearer.token.endpoint.url"),
-            client_id: self.some("sasl.oauthbearer.client.credentials.client.id"),
-            client_secret: self.secret("sasl.oauthbearer.client.credentials.client.secret"),
-            encodes_credentials: encodes.is_some_and(|text| text.eq_ignore_ascii_case("true")),
-            scope: self.some("sasl.oauthbearer.scope"),
-            connect_timeout_ms: limit("sasl.login.connect.timeout.ms"),
-            read_timeout_ms: limit("sasl.login.read.timeout.ms"),
-            retry_ms: self.number("sasl.login.retry.backoff.ms"),
-            retry_ms_max: self.number("sasl.login.retry.backoff.max.ms"),
-            window_permille: self.thousandfold("sasl.login.refresh.window.factor"),
-            jitter_permille: self.thousandfold("sasl.login.refresh.window.jitter"),
-            period_ms_min: self.thousandfold("sasl.login.refresh.min.period.seconds"),
-            buffer_ms: self.thousandfold("sasl.login.refresh.buffer.seconds"),
+            failure_delay_ms: self.get(key!("connection.failed.authentication.delay.ms")),
+            message_bytes_max: self.get(key!("sasl.server.max.receive.size")),
+            bearer: BearerConfig::read(&of_tokens),
+            own_token: OwnTokenConfig::read(&of_tokens),
+            kerberos: KerberosConfig::read(&self.of_mechanism("GSSAPI")),
         }
     }
 }
@@ -524,16 +420,16 @@ impl ListenerSecurity {
         protocol: SecurityProtocol,
         is_controller_listener: bool,
     ) -> ListenerSecurity {
-        let reader = Reader { layers, prefixes: vec![of_listener(listener, "")] };
+        let reader = ListenerReader { layers, prefixes: vec![of_listener(listener, "")] };
         let key = if is_controller_listener {
-            "sasl.mechanism.controller.protocol"
+            key!("sasl.mechanism.controller.protocol")
         } else {
-            "sasl.mechanism.inter.broker.protocol"
+            key!("sasl.mechanism.inter.broker.protocol")
         };
-        let own_mechanism = reader.text(key).unwrap_or_default().to_uppercase().into();
+        let own_mechanism = reader.get::<String>(key).to_uppercase().into();
         ListenerSecurity {
             protocol,
-            tls: reader.tls(reader.client_auth(protocol)),
+            tls: TlsConfig::read(&reader, reader.client_auth(protocol)),
             sasl: reader.sasl(own_mechanism),
         }
     }
@@ -545,11 +441,11 @@ impl ListenerSecurity {
         mechanism: &str,
     ) -> ListenerSecurity {
         let layers = Layers { file: properties, ..Layers::none() };
-        let reader = Reader { layers: &layers, prefixes: Vec::new() };
+        let reader = ListenerReader { layers: &layers, prefixes: Vec::new() };
         let own_mechanism: Arc<str> = mechanism.to_uppercase().into();
         let mut sasl = reader.sasl(Arc::clone(&own_mechanism));
-        sasl.jaas.extend(reader.secret("sasl.jaas.config").map(|jaas| (own_mechanism, jaas)));
-        ListenerSecurity { protocol, tls: reader.tls(ClientAuth::None), sasl }
+        sasl.jaas.extend(reader.get::<Option<Secret>>(key!("sasl.jaas.config")).map(|jaas| (own_mechanism, jaas)));
+        ListenerSecurity { protocol, tls: TlsConfig::read(&reader, ClientAuth::None), sasl }
     }
 }
 

@@ -3,98 +3,80 @@
 use chronik_types::{Name, check_topic_name};
 
 use super::Layers;
-use super::broker::Reader;
-use super::groups::Bounded;
+use super::groups::{Bounded, GroupReader, bounded};
+use super::setting::{Reader, key, settings};
 
 /// The group key that names the dead-letter topic.
 pub(super) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
-/// The broker's settings for share groups: the defaults, and the bounds on what a group may set.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShareConfig {
-    /// `group.share.session.timeout.ms`.
-    pub session_timeout_ms: Bounded,
-    /// `group.share.heartbeat.interval.ms`.
-    pub heartbeat_interval_ms: Bounded,
-    /// `group.share.assignment.interval.ms`.
-    pub assignment_interval_ms: Bounded,
-    /// `group.share.record.lock.duration.ms`.
-    pub record_lock_duration_ms: Bounded,
-    /// `group.share.delivery.count.limit`.
-    pub delivery_count_limit: Bounded,
-    /// `group.share.partition.max.record.locks`.
-    pub record_locks_max: Bounded,
-    /// `group.share.max.size`: the members of one group.
-    pub max_size: usize,
-    /// `group.share.max.share.sessions`: the share sessions of this broker.
-    pub sessions_max: usize,
-    /// `group.share.initialize.retry.interval.ms`.
-    pub initialize_retry_interval_ms: i64,
-    /// The settings of dead-letter queues.
-    pub dead_letters: DeadLetterConfig,
-    /// The settings of the share coordinator.
-    pub state: ShareStateConfig,
+settings! { Reader, Broker;
+    /// The broker's settings for share groups: the defaults, and the bounds on what a group may set.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct ShareConfig(read) {
+        pub session_timeout_ms: Bounded = bounded!(read, "share", "session.timeout.ms"),
+        pub heartbeat_interval_ms: Bounded = bounded!(read, "share", "heartbeat.interval.ms"),
+        pub assignment_interval_ms: Bounded = bounded!(read, "share", "assignment.interval.ms"),
+        pub record_lock_duration_ms: Bounded = bounded!(read, "share", "record.lock.duration.ms"),
+        pub delivery_count_limit: Bounded = bounded!(read, "share", "delivery.count.limit"),
+        pub record_locks_max: Bounded = bounded!(read, "share", "partition.max.record.locks"),
+        /// The members of one group.
+        pub max_size: usize = "group.share.max.size",
+        /// The share sessions of this broker.
+        pub sessions_max: usize = "group.share.max.share.sessions",
+        pub initialize_retry_interval_ms: i64 = "group.share.initialize.retry.interval.ms",
+        pub dead_letters: DeadLetterConfig = DeadLetterConfig::read(read),
+        pub state: ShareStateConfig = ShareStateConfig::read(read),
+    }
+
+    /// The broker's settings for dead-letter queues.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct DeadLetterConfig(read) {
+        pub topic_prefix: String = "errors.deadletterqueue.topic.name.prefix",
+        pub auto_create: bool = "errors.deadletterqueue.auto.create.topics.enable",
+    }
+
+    /// The settings of the share coordinator and of `__share_group_state`.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct ShareStateConfig(read) {
+        pub topic_partitions: u32 = "share.coordinator.state.topic.num.partitions",
+        pub topic_replication_factor: u16 = "share.coordinator.state.topic.replication.factor",
+        pub topic_min_in_sync: u32 = "share.coordinator.state.topic.min.isr",
+        pub topic_segment_bytes: u32 = "share.coordinator.state.topic.segment.bytes",
+        /// 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.
+        pub compression_codec: u8 = "share.coordinator.state.topic.compression.codec",
+        pub load_bytes: u32 = "share.coordinator.load.buffer.size",
+        pub write_timeout_ms: u64 = "share.coordinator.write.timeout.ms",
+        pub updates_per_snapshot: u32 = "share.coordinator.snapshot.update.records.per.snapshot",
+        pub cold_snapshot_interval_ms: i64 = "share.coordinator.cold.partition.snapshot.interval.ms",
+        pub prune_interval_ms: i64 = "share.coordinator.state.topic.prune.interval.ms",
+    }
 }
 
-/// The broker's settings for dead-letter queues.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeadLetterConfig {
-    /// `errors.deadletterqueue.topic.name.prefix`.
-    pub topic_prefix: String,
-    /// `errors.deadletterqueue.auto.create.topics.enable`.
-    pub auto_create: bool,
-}
-
-/// The settings of the share coordinator and of `__share_group_state`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ShareStateConfig {
-    /// `share.coordinator.state.topic.num.partitions`.
-    pub topic_partitions: u32,
-    /// `share.coordinator.state.topic.replication.factor`.
-    pub topic_replication_factor: u16,
-    /// `share.coordinator.state.topic.min.isr`.
-    pub topic_min_in_sync: u32,
-    /// `share.coordinator.state.topic.segment.bytes`.
-    pub topic_segment_bytes: u32,
-    /// `share.coordinator.state.topic.compression.codec`: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.
-    pub compression_codec: u8,
-    /// `share.coordinator.load.buffer.size`.
-    pub load_bytes: u32,
-    /// `share.coordinator.write.timeout.ms`.
-    pub write_timeout_ms: u64,
-    /// `share.coordinator.snapshot.update.records.per.snapshot`.
-    pub updates_per_snapshot: u32,
-    /// `share.coordinator.cold.partition.snapshot.interval.ms`.
-    pub cold_snapshot_interval_ms: i64,
-    /// `share.coordinator.state.topic.prune.interval.ms`.
-    pub prune_interval_ms: i64,
-}
-
-/// The effective settings of one share group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShareGroupConfig {
-    /// `share.session.timeout.ms`.
-    pub session_timeout_ms: i32,
-    /// `share.heartbeat.interval.ms`.
-    pub heartbeat_interval_ms: i32,
-    /// `share.assignment.interval.ms`.
-    pub assignment_interval_ms: i32,
-    /// `share.record.lock.duration.ms`.
-    pub record_lock_duration_ms: i32,
-    /// `share.delivery.count.limit`.
-    pub delivery_count_limit: i16,
-    /// `share.partition.max.record.locks`.
-    pub record_locks_max: u32,
-    /// `share.auto.offset.reset`.
-    pub offset_reset: OffsetReset,
-    /// `share.isolation.level` is `read_committed`.
-    pub read_committed: bool,
-    /// `share.renew.acknowledge.enable`.
-    pub renew_enabled: bool,
-    /// `errors.deadletterqueue.topic.name`, unless it is empty.
-    pub dead_letter_topic: Option<Name>,
-    /// `errors.deadletterqueue.copy.record.enable`.
-    pub dead_letter_copies: bool,
+settings! { GroupReader, Group;
+    /// The effective settings of one share group.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct ShareGroupConfig(own, broker: &ShareConfig) {
+        pub session_timeout_ms: i32 = own.within(key!(Group, "share.session.timeout.ms"), broker.session_timeout_ms),
+        pub heartbeat_interval_ms: i32 =
+            own.within(key!(Group, "share.heartbeat.interval.ms"), broker.heartbeat_interval_ms),
+        pub assignment_interval_ms: i32 =
+            own.within(key!(Group, "share.assignment.interval.ms"), broker.assignment_interval_ms),
+        pub record_lock_duration_ms: i32 =
+            own.within(key!(Group, "share.record.lock.duration.ms"), broker.record_lock_duration_ms),
+        pub delivery_count_limit: i16 =
+            own.within(key!(Group, "share.delivery.count.limit"), broker.delivery_count_limit) as i16,
+        pub record_locks_max: u32 =
+            own.within(key!(Group, "share.partition.max.record.locks"), broker.record_locks_max) as u32,
+        pub offset_reset: OffsetReset = own.text(key!(Group, "share.auto.offset.reset"))
+            .and_then(|text| OffsetReset::parse(&text))
+            .unwrap_or(OffsetReset::Latest),
+        pub read_committed: bool = own.is(key!(Group, "share.isolation.level"), "read_committed"),
+        pub renew_enabled: bool = !own.is(key!(Group, "share.renew.acknowledge.enable"), "false"),
+        pub dead_letter_topic: Option<Name> = own.text(key!(Group, DEAD_LETTER_TOPIC))
+            .map(|text| if text.trim().len() == text.len() { text } else { text.trim().into() })
+            .filter(|name| !name.is_empty()),
+        pub dead_letter_copies: bool = own.is(key!(Group, "errors.deadletterqueue.copy.record.enable"), "true"),
+    }
 }
 
 /// Where a share group starts in a partition for which it has no state.
@@ -109,80 +91,20 @@ pub enum OffsetReset {
 }
 
 impl ShareConfig {
-    /// Resolves the effective settings from `layers`.
-    pub(super) fn resolve(layers: &Layers<'_>) -> ShareConfig {
-        let read = Reader(layers);
-        let bounded = |what: &str| Bounded {
-            default: read.size(&format!("group.share.{what}")) as i32,
-            min: read.size(&format!("group.share.min.{what}")) as i32,
-            max: read.size(&format!("group.share.max.{what}")) as i32,
-        };
-        let of_state = |what: &str| read.size(&format!("share.coordinator.{what}"));
-        ShareConfig {
-            session_timeout_ms: bounded("session.timeout.ms"),
-            heartbeat_interval_ms: bounded("heartbeat.interval.ms"),
-            assignment_interval_ms: bounded("assignment.interval.ms"),
-            record_lock_duration_ms: bounded("record.lock.duration.ms"),
-            delivery_count_limit: bounded("delivery.count.limit"),
-            record_locks_max: bounded("partition.max.record.locks"),
-            max_size: read.size("group.share.max.size") as usize,
-            sessions_max: read.size("group.share.max.share.sessions") as usize,
-            initialize_retry_interval_ms: read.size("group.share.initialize.retry.interval.ms") as i64,
-            dead_letters: DeadLetterConfig::resolve(layers),
-            state: ShareStateConfig {
-                topic_partitions: of_state("state.topic.num.partitions") as u32,
-                topic_replication_factor: of_state("state.topic.replication.factor") as u16,
-                topic_min_in_sync: of_state("state.topic.min.isr") as u32,
-                topic_segment_bytes: of_state("state.topic.segment.bytes") as u32,
-                compression_codec: of_state("state.topic.compression.codec") as u8,
-                load_bytes: of_state("load.buffer.size") as u32,
-                write_timeout_ms: of_state("write.timeout.ms"),
-                updates_per_snapshot: of_state("snapshot.update.records.per.snapshot") as u32,
-                cold_snapshot_interval_ms: of_state("cold.partition.snapshot.interval.ms") as i64,
-                prune_interval_ms: of_state("state.topic.prune.interval.ms") as i64,
-            },
-        }
-    }
-
     /// Returns the effective settings of a group. `get` returns the group's own value of a key. A number outside of
     /// the broker's bounds counts as the nearest bound, and an invalid value as unset.
     pub fn of_group(&self, get: impl Fn(&str) -> Option<Name>) -> ShareGroupConfig {
-        let number = |key, bounded: Bounded| bounded.choose(get(key).as_deref());
-        let is = |key, word| get(key).is_some_and(|text| text.trim().eq_ignore_ascii_case(word));
-        let trimmed = |text: Name| if text.trim().len() == text.len() { text } else { text.trim().into() };
-        ShareGroupConfig {
-            session_timeout_ms: number("share.session.timeout.ms", self.session_timeout_ms),
-            heartbeat_interval_ms: number("share.heartbeat.interval.ms", self.heartbeat_interval_ms),
-            assignment_interval_ms: number("share.assignment.interval.ms", self.assignment_interval_ms),
-            record_lock_duration_ms: number("share.record.lock.duration.ms", self.record_lock_duration_ms),
-            delivery_count_limit: number("share.delivery.count.limit", self.delivery_count_limit) as i16,
-            record_locks_max: number("share.partition.max.record.locks", self.record_locks_max) as u32,
-            offset_reset: get("share.auto.offset.reset")
-                .and_then(|text| OffsetReset::parse(&text))
-                .unwrap_or(OffsetReset::Latest),
-            read_committed: is("share.isolation.level", "read_committed"),
-            renew_enabled: !is("share.renew.acknowledge.enable", "false"),
-            dead_letter_topic: get(DEAD_LETTER_TOPIC).map(trimmed).filter(|name| !name.is_empty()),
-            dead_letter_copies: is("errors.deadletterqueue.copy.record.enable", "true"),
-        }
+        ShareGroupConfig::read(&GroupReader(&get), self)
     }
 }
 
 impl Default for ShareConfig {
     fn default() -> Self {
-        ShareConfig::resolve(&Layers::none())
+        ShareConfig::read(&Reader::of_broker(&Layers::none()))
     }
 }
 
 impl DeadLetterConfig {
-    pub(super) fn resolve(layers: &Layers<'_>) -> DeadLetterConfig {
-        let read = Reader(layers);
-        DeadLetterConfig {
-            topic_prefix: read.text("errors.deadletterqueue.topic.name.prefix"),
-            auto_create: read.flag("errors.deadletterqueue.auto.create.topics.enable"),
-        }
-    }
-
     /// Checks that a topic of this name can be a dead-letter queue.
     ///
     /// # Errors

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use chronik_types::Name;
 
-use super::broker::Reader;
-use super::groups::Bounded;
+use super::groups::{Bounded, GroupReader, bounded};
+use super::setting::{Reader, key, settings};
 use super::synonyms::effective;
 use super::{ConfigError, Layers, Lookup, NoOverrides, Scope};
 
@@ -16,105 +16,69 @@ const ASSIGNOR_CLASS: &str = "org.apache.kafka.coordinator.group.streams.assigno
 const TAGS: &str = "streams.rack.aware.assignment.tags";
 const BROKER_TAGS: &str = "group.streams.rack.aware.assignment.tags";
 
-/// The broker's defaults and bounds for streams groups.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StreamsConfig {
-    /// `group.streams.session.timeout.ms`.
-    pub session_timeout_ms: Bounded,
-    /// `group.streams.heartbeat.interval.ms`.
-    pub heartbeat_interval_ms: Bounded,
-    /// `group.streams.assignment.interval.ms` (KIP-1263).
-    pub assignment_interval_ms: Bounded,
-    /// `group.streams.initial.rebalance.delay.ms`.
-    pub initial_rebalance_delay_ms: Bounded,
-    /// `group.streams.task.offset.interval.ms`.
-    pub task_offset_interval_ms: Bounded,
-    /// `group.streams.num.standby.replicas`.
-    pub standby_replicas: Bounded,
-    /// `group.streams.acceptable.recovery.lag`.
-    pub acceptable_recovery_lag: i64,
-    /// `group.streams.rack.aware.assignment.tags`.
-    pub rack_tags: Vec<Name>,
-    /// `group.streams.max.size`.
-    pub max_size: usize,
+settings! { Reader, Broker;
+    /// The broker's defaults and bounds for streams groups.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct StreamsConfig(read) {
+        pub session_timeout_ms: Bounded = bounded!(read, "streams", "session.timeout.ms"),
+        pub heartbeat_interval_ms: Bounded = bounded!(read, "streams", "heartbeat.interval.ms"),
+        /// KIP-1263.
+        pub assignment_interval_ms: Bounded = bounded!(read, "streams", "assignment.interval.ms"),
+        pub initial_rebalance_delay_ms: Bounded =
+            Bounded { default: read.get(key!("group.streams.initial.rebalance.delay.ms")), min: 0, max: i32::MAX },
+        pub task_offset_interval_ms: Bounded = Bounded {
+            default: read.get(key!("group.streams.task.offset.interval.ms")),
+            min: read.get(key!("group.streams.min.task.offset.interval.ms")),
+            max: i32::MAX,
+        },
+        pub standby_replicas: Bounded = Bounded {
+            default: read.get(key!("group.streams.num.standby.replicas")),
+            min: 0,
+            max: read.get(key!("group.streams.max.standby.replicas")),
+        },
+        pub acceptable_recovery_lag: i64 = "group.streams.acceptable.recovery.lag",
+        pub rack_tags: Vec<Name> = tags(&read.get::<String>(key!(BROKER_TAGS))).map(Name::from).collect(),
+        pub max_size: usize = "group.streams.max.size",
+    }
 }
 
-/// The settings in force for one streams group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StreamsGroupConfig {
-    /// `streams.session.timeout.ms`.
-    pub session_timeout_ms: i32,
-    /// `streams.heartbeat.interval.ms`.
-    pub heartbeat_interval_ms: i32,
-    /// `streams.assignment.interval.ms`.
-    pub assignment_interval_ms: i32,
-    /// `streams.initial.rebalance.delay.ms`.
-    pub initial_rebalance_delay_ms: i32,
-    /// `streams.task.offset.interval.ms`.
-    pub task_offset_interval_ms: i32,
-    /// `streams.num.standby.replicas`.
-    pub standby_replicas: usize,
-    /// `streams.acceptable.recovery.lag`.
-    pub acceptable_recovery_lag: i64,
-    /// `streams.rack.aware.assignment.tags`, the most important first.
-    pub rack_tags: Vec<Name>,
+settings! { GroupReader, Group;
+    /// The settings in force for one streams group.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct StreamsGroupConfig(own, broker: &StreamsConfig) {
+        pub session_timeout_ms: i32 = own.within(key!(Group, "streams.session.timeout.ms"), broker.session_timeout_ms),
+        pub heartbeat_interval_ms: i32 =
+            own.within(key!(Group, "streams.heartbeat.interval.ms"), broker.heartbeat_interval_ms),
+        pub assignment_interval_ms: i32 =
+            own.within(key!(Group, "streams.assignment.interval.ms"), broker.assignment_interval_ms),
+        pub initial_rebalance_delay_ms: i32 =
+            own.within(key!(Group, "streams.initial.rebalance.delay.ms"), broker.initial_rebalance_delay_ms),
+        pub task_offset_interval_ms: i32 =
+            own.within(key!(Group, "streams.task.offset.interval.ms"), broker.task_offset_interval_ms),
+        pub standby_replicas: usize =
+            own.within(key!(Group, "streams.num.standby.replicas"), broker.standby_replicas) as usize,
+        pub acceptable_recovery_lag: i64 = own.text(key!(Group, "streams.acceptable.recovery.lag"))
+            .and_then(|text| text.trim().parse().ok())
+            .unwrap_or(broker.acceptable_recovery_lag),
+        /// The most important first.
+        pub rack_tags: Vec<Name> = match own.text(key!(Group, TAGS)) {
+            Some(list) => tags(&list).map(Name::from).collect(),
+            None => broker.rack_tags.clone(),
+        },
+    }
 }
 
 impl Default for StreamsConfig {
     fn default() -> Self {
-        StreamsConfig::resolve(&Reader(&Layers::none()))
+        StreamsConfig::read(&Reader::of_broker(&Layers::none()))
     }
 }
 
 impl StreamsConfig {
-    pub(super) fn resolve(read: &Reader<'_>) -> StreamsConfig {
-        let number = |key: &str| read.size(&format!("group.streams.{key}")) as i32;
-        let bounded = |key: &str| Bounded {
-            default: number(key),
-            min: number(&format!("min.{key}")),
-            max: number(&format!("max.{key}")),
-        };
-        let at_least = |key: &str, min| Bounded { default: number(key), min, max: i32::MAX };
-        StreamsConfig {
-            session_timeout_ms: bounded("session.timeout.ms"),
-            heartbeat_interval_ms: bounded("heartbeat.interval.ms"),
-            assignment_interval_ms: bounded("assignment.interval.ms"),
-            initial_rebalance_delay_ms: at_least("initial.rebalance.delay.ms", 0),
-            task_offset_interval_ms: at_least(
-                "task.offset.interval.ms",
-                number("min.task.offset.interval.ms"),
-            ),
-            standby_replicas: Bounded {
-                max: number("max.standby.replicas"),
-                ..at_least("num.standby.replicas", 0)
-            },
-            acceptable_recovery_lag: read.size("group.streams.acceptable.recovery.lag") as i64,
-            rack_tags: tags(&read.text(BROKER_TAGS)).map(Name::from).collect(),
-            max_size: number("max.size") as usize,
-        }
-    }
-
     /// Returns the settings of a group. `get` returns the group's own value of a key, which is clamped to the broker's
     /// bounds.
     pub fn of_group(&self, get: impl Fn(&str) -> Option<Name>) -> StreamsGroupConfig {
-        let choose = |bounded: Bounded, key| bounded.choose(get(key).as_deref());
-        let lag = get("streams.acceptable.recovery.lag").and_then(|text| text.trim().parse().ok());
-        StreamsGroupConfig {
-            session_timeout_ms: choose(self.session_timeout_ms, "streams.session.timeout.ms"),
-            heartbeat_interval_ms: choose(self.heartbeat_interval_ms, "streams.heartbeat.interval.ms"),
-            assignment_interval_ms: choose(self.assignment_interval_ms, "streams.assignment.interval.ms"),
-            initial_rebalance_delay_ms: choose(
-                self.initial_rebalance_delay_ms,
-                "streams.initial.rebalance.delay.ms",
-            ),
-            task_offset_interval_ms: choose(self.task_offset_interval_ms, "streams.task.offset.interval.ms"),
-            standby_replicas: choose(self.standby_replicas, "streams.num.standby.replicas") as usize,
-            acceptable_recovery_lag: lag.unwrap_or(self.acceptable_recovery_lag),
-            rack_tags: match get(TAGS) {
-                Some(own) => tags(&own).map(Name::from).collect(),
-                None => self.rack_tags.clone(),
-            },
-        }
+        StreamsGroupConfig::read(&GroupReader(&get), self)
     }
 }
 

@@ -8,8 +8,8 @@ use regex::Regex;
 
 use super::java_regex::Translation;
 use super::layers::FileReader;
-use super::synonyms::effective;
-use super::{ConfigError, Layers, Lookup, Scope, Secret};
+use super::setting::{Reader, key, settings};
+use super::{ConfigError, Layers, Lookup, Secret};
 
 /// A property of a client by which a subscription can select it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,17 +50,12 @@ impl Subscription {
     /// # Errors
     /// An entry of `match` is invalid, or its pattern has no equivalent outside Java.
     pub fn resolve(overrides: &dyn Lookup) -> Result<Subscription, ConfigError> {
-        let value = |name| {
-            effective(Scope::ClientMetrics, name, overrides, &Layers::none()).expect("the key has a default")
-        };
+        let read = Reader { overrides, layers: &Layers::none() };
+        let entries: Vec<Arc<str>> = read.get(key!(ClientMetrics, "match"));
         Ok(Subscription {
-            metrics: value("metrics").elements().to_vec(),
-            interval_ms: value("interval.ms").as_integer().expect("the key is a number") as i32,
-            patterns: value("match")
-                .elements()
-                .iter()
-                .map(|entry| pattern(entry))
-                .collect::<Result<_, _>>()?,
+            metrics: read.get(key!(ClientMetrics, "metrics")),
+            interval_ms: read.get(key!(ClientMetrics, "interval.ms")),
+            patterns: entries.iter().map(|entry| pattern(entry)).collect::<Result<_, _>>()?,
         })
     }
 
@@ -86,35 +81,23 @@ pub(super) fn pattern(entry: &str) -> Result<(Selector, (Translation, Regex)), C
     Ok((selector, (translation, whole)))
 }
 
-/// How a broker receives the metrics of clients.
-#[derive(Clone, Debug, PartialEq)]
-pub struct TelemetryConfig {
-    /// `telemetry.max.bytes`: the largest push, both before and after decompression.
-    pub push_bytes_max: usize,
-    /// `chronik.telemetry.max.series`.
-    pub series_max: usize,
-    /// Where the metrics are sent. With `None` they are shown on the metrics page.
-    pub otlp: Option<OtlpConfig>,
-}
+settings! { FileReader, Broker;
+    /// How a broker receives the metrics of clients.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct TelemetryConfig(read) {
+        /// The largest push, both before and after decompression.
+        pub push_bytes_max: usize = "telemetry.max.bytes",
+        pub series_max: usize = "chronik.telemetry.max.series",
+        /// Where the metrics are sent. With `None` they are shown on the metrics page.
+        pub otlp: Option<OtlpConfig> = otlp(read)?,
+    }
 
-/// A receiver of OTLP over HTTP.
-#[derive(Clone, Debug, PartialEq)]
-pub struct OtlpConfig {
-    /// `chronik.telemetry.otlp.url`.
-    pub url: Arc<str>,
-    /// `chronik.telemetry.otlp.authorization`.
-    pub authorization: Option<Secret>,
-    /// `chronik.telemetry.otlp.truststore.location`.
-    pub truststore: Option<Arc<str>>,
-}
-
-impl TelemetryConfig {
-    pub(super) fn resolve(read: &FileReader<'_>) -> Result<TelemetryConfig, ConfigError> {
-        Ok(TelemetryConfig {
-            push_bytes_max: read.size("telemetry.max.bytes")? as usize,
-            series_max: read.size("chronik.telemetry.max.series")? as usize,
-            otlp: otlp(read)?,
-        })
+    /// A receiver of OTLP over HTTP.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct OtlpConfig(read, url: Arc<str>) {
+        pub url: Arc<str> = url,
+        pub authorization: Option<Secret> = "chronik.telemetry.otlp.authorization",
+        pub truststore: Option<Arc<str>> = "chronik.telemetry.otlp.truststore.location",
     }
 }
 
@@ -134,11 +117,7 @@ fn otlp(read: &FileReader<'_>) -> Result<Option<OtlpConfig>, ConfigError> {
             "it must be a whole http or https URL, such as http://collector:4318/v1/metrics",
         );
     }
-    Ok(Some(OtlpConfig {
-        url,
-        authorization: read.some_text("chronik.telemetry.otlp.authorization")?.map(Secret::new),
-        truststore: read.some_text("chronik.telemetry.otlp.truststore.location")?,
-    }))
+    OtlpConfig::read(read, url).map(Some)
 }
 
 #[cfg(test)]

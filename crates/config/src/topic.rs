@@ -4,9 +4,9 @@
 //! following [`super::synonyms`]. Resolving cannot fail: an override that another release wrote counts as the nearest
 //! valid value, or as unset if there is none.
 
-use super::synonyms::effective;
+use super::setting::{Known, Reader, key, settings};
 use super::tier::topic_rules::FOLLOWS_TOTAL;
-use super::{Layers, Lookup, NoOverrides, Scope, Validation, Value};
+use super::{Layers, Lookup, NoOverrides, Validation};
 
 /// The codec in which batches are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,146 +29,82 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// One topic's configuration. Durations in milliseconds, sizes in bytes; the doc comment of each field is its key.
-#[derive(Clone, Debug, PartialEq)]
-pub struct TopicConfig {
-    /// `cleanup.policy` contains `delete`.
-    pub cleanup_delete: bool,
-    /// `cleanup.policy` contains `compact`.
-    pub cleanup_compact: bool,
-    /// `compression.type`.
-    pub compression_type: CompressionType,
-    /// `compression.gzip.level`; -1 is the codec's default.
-    pub compression_gzip_level: i32,
-    /// `compression.lz4.level`.
-    pub compression_lz4_level: i32,
-    /// `compression.zstd.level`.
-    pub compression_zstd_level: i32,
-    /// `errors.deadletterqueue.group.enable`: share groups may use the topic as their dead-letter queue.
-    pub dead_letter_enabled: bool,
-    /// `delete.retention.ms`.
-    pub delete_retention_ms: u64,
-    /// `file.delete.delay.ms`.
-    pub file_delete_delay_ms: u64,
-    /// `flush.messages`: 1 makes every append durable before it is acknowledged; `u64::MAX >> 1` is never.
-    pub flush_messages: u64,
-    /// `flush.ms`; `u64::MAX >> 1` is never.
-    pub flush_ms: u64,
-    /// `follower.replication.throttled.replicas`, as text.
-    pub follower_throttled_replicas: String,
-    /// `leader.replication.throttled.replicas`, as text.
-    pub leader_throttled_replicas: String,
-    /// `index.interval.bytes`.
-    pub index_interval_bytes: u32,
-    /// `segment.index.bytes`.
-    pub segment_index_bytes: u32,
-    /// `max.message.bytes`: the largest batch.
-    pub max_message_bytes: u32,
-    /// `max.decompressed.message.bytes`: the largest record of a compressed batch.
-    pub max_decompressed_message_bytes: u32,
-    /// `max.compaction.lag.ms`.
-    pub max_compaction_lag_ms: u64,
-    /// `min.compaction.lag.ms`.
-    pub min_compaction_lag_ms: u64,
-    /// `min.cleanable.dirty.ratio`.
-    pub min_cleanable_dirty_ratio: f64,
-    /// `message.timestamp.type`.
-    pub timestamp_type: TimestampType,
-    /// `message.timestamp.before.max.ms`.
-    pub timestamp_before_max_ms: u64,
-    /// `message.timestamp.after.max.ms`.
-    pub timestamp_after_max_ms: u64,
-    /// `min.insync.replicas`.
-    pub min_insync_replicas: u32,
-    /// `remote.storage.enable`, whether or not this broker has an object store.
-    pub remote_storage: bool,
-    /// `remote.log.copy.disable`.
-    pub remote_copy_disabled: bool,
-    /// `remote.log.delete.on.disable`.
-    pub remote_delete_on_disable: bool,
-    /// `remote.copy.lag.ms`, or the local retention that it refers to; `None` is never reached.
-    pub remote_copy_lag_ms: Option<u64>,
-    /// `remote.copy.lag.bytes`, likewise. One of the two lags is always set.
-    pub remote_copy_lag_bytes: Option<u64>,
-    /// `local.retention.ms`, or the total retention that it refers to; `None` keeps for ever.
-    pub local_retention_ms: Option<u64>,
-    /// `local.retention.bytes`, likewise.
-    pub local_retention_bytes: Option<u64>,
-    /// `retention.ms`; `None` keeps for ever.
-    pub retention_ms: Option<u64>,
-    /// `retention.bytes`; `None` is without limit.
-    pub retention_bytes: Option<u64>,
-    /// `segment.bytes`, or `internal.segment.bytes` if that is set.
-    pub segment_bytes: u32,
-    /// `segment.ms`.
-    pub segment_ms: u64,
-    /// `segment.jitter.ms`.
-    pub segment_jitter_ms: u64,
-    /// `unclean.leader.election.enable`.
-    pub unclean_leader_election: bool,
-    /// `chronik.key.validation`, `chronik.value.validation` and their aliases; `None` if both are off.
-    pub validation: Option<Validation>,
+settings! { Reader, Topic;
+    /// One topic's configuration.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct TopicConfig(read, local_ms: Option<u64>, local_bytes: Option<u64>, lag_bytes: Option<u64>) {
+        pub cleanup_delete: bool = read.lists(key!(Topic, "cleanup.policy"), "delete"),
+        pub cleanup_compact: bool = read.lists(key!(Topic, "cleanup.policy"), "compact"),
+        pub compression_type: CompressionType = compression_type(&read.get::<String>(key!(Topic, "compression.type"))),
+        /// -1 is the codec's default.
+        pub compression_gzip_level: i32 = "compression.gzip.level",
+        pub compression_lz4_level: i32 = "compression.lz4.level",
+        pub compression_zstd_level: i32 = "compression.zstd.level",
+        /// Whether share groups may use the topic as their dead-letter queue.
+        pub dead_letter_enabled: bool = "errors.deadletterqueue.group.enable",
+        pub delete_retention_ms: u64 = "delete.retention.ms",
+        pub file_delete_delay_ms: u64 = "file.delete.delay.ms",
+        /// 1 makes every append durable before it is acknowledged; `u64::MAX >> 1` is never.
+        pub flush_messages: u64 = "flush.messages",
+        /// `u64::MAX >> 1` is never.
+        pub flush_ms: u64 = "flush.ms",
+        pub follower_throttled_replicas: String = "follower.replication.throttled.replicas",
+        pub leader_throttled_replicas: String = "leader.replication.throttled.replicas",
+        pub index_interval_bytes: u32 = "index.interval.bytes",
+        pub segment_index_bytes: u32 = "segment.index.bytes",
+        /// The largest batch.
+        pub max_message_bytes: u32 = "max.message.bytes",
+        /// The largest record of a compressed batch.
+        pub max_decompressed_message_bytes: u32 = "max.decompressed.message.bytes",
+        pub max_compaction_lag_ms: u64 = "max.compaction.lag.ms",
+        pub min_compaction_lag_ms: u64 = "min.compaction.lag.ms",
+        pub min_cleanable_dirty_ratio: f64 = "min.cleanable.dirty.ratio",
+        pub timestamp_type: TimestampType = match read.get::<String>(key!(Topic, "message.timestamp.type")).as_str() {
+            "LogAppendTime" => TimestampType::LogAppendTime,
+            _ => TimestampType::CreateTime,
+        },
+        pub timestamp_before_max_ms: u64 = "message.timestamp.before.max.ms",
+        pub timestamp_after_max_ms: u64 = "message.timestamp.after.max.ms",
+        pub min_insync_replicas: u32 = "min.insync.replicas",
+        /// Whether or not this broker has an object store.
+        pub remote_storage: bool = "remote.storage.enable",
+        pub remote_copy_disabled: bool = "remote.log.copy.disable",
+        pub remote_delete_on_disable: bool = "remote.log.delete.on.disable",
+        /// The key's value, or the local retention that it refers to; `None` is never reached.
+        pub remote_copy_lag_ms: Option<u64> = read.get::<Option<u64>>(key!(Topic, "remote.copy.lag.ms"))
+            .or(local_ms)
+            .or(lag_bytes.is_none().then_some(0)),
+        /// `remote.copy.lag.bytes`, likewise. One of the two lags is always set.
+        pub remote_copy_lag_bytes: Option<u64> = lag_bytes,
+        /// `local.retention.ms`, or the total retention that it refers to; `None` keeps for ever.
+        pub local_retention_ms: Option<u64> = local_ms,
+        /// `local.retention.bytes`, likewise.
+        pub local_retention_bytes: Option<u64> = local_bytes,
+        /// `None` keeps for ever.
+        pub retention_ms: Option<u64> = "retention.ms",
+        /// `None` is without limit.
+        pub retention_bytes: Option<u64> = "retention.bytes",
+        pub segment_bytes: u32 = match read.get::<Option<u32>>(key!(Topic, "internal.segment.bytes")) {
+            Some(small) => small,
+            None => read.get(key!(Topic, "segment.bytes")),
+        },
+        pub segment_ms: u64 = "segment.ms",
+        pub segment_jitter_ms: u64 = "segment.jitter.ms",
+        pub unclean_leader_election: bool = "unclean.leader.election.enable",
+        /// `chronik.key.validation`, `chronik.value.validation` and their aliases; `None` if both are off.
+        pub validation: Option<Validation> = Validation::resolve(read.overrides),
+    }
 }
 
 impl TopicConfig {
     /// Resolves the effective configuration of a topic with these overrides.
     pub fn resolve(overrides: &dyn Lookup, layers: &Layers<'_>) -> TopicConfig {
         let read = Reader { overrides, layers };
-        let policy = read.value("cleanup.policy");
-        let has = |word: &str| policy.elements().iter().any(|element| **element == *word);
-        let small_segments = effective(Scope::Topic, "internal.segment.bytes", overrides, layers);
-        let local = |name, total| read.limit(if read.number(name) == FOLLOWS_TOTAL { total } else { name });
-        let local_retention_ms = local("local.retention.ms", "retention.ms");
-        let local_retention_bytes = local("local.retention.bytes", "retention.bytes");
-        let remote_copy_lag_bytes = read.limit("remote.copy.lag.bytes").or(local_retention_bytes);
-        let lag_ms = read.limit("remote.copy.lag.ms").or(local_retention_ms);
-        TopicConfig {
-            cleanup_delete: has("delete"),
-            cleanup_compact: has("compact"),
-            compression_type: compression_type(&read.text("compression.type")),
-            compression_gzip_level: read.number("compression.gzip.level") as i32,
-            compression_lz4_level: read.number("compression.lz4.level") as i32,
-            compression_zstd_level: read.number("compression.zstd.level") as i32,
-            dead_letter_enabled: read.flag("errors.deadletterqueue.group.enable"),
-            delete_retention_ms: read.size("delete.retention.ms"),
-            file_delete_delay_ms: read.size("file.delete.delay.ms"),
-            flush_messages: read.size("flush.messages"),
-            flush_ms: read.size("flush.ms"),
-            follower_throttled_replicas: read.text("follower.replication.throttled.replicas"),
-            leader_throttled_replicas: read.text("leader.replication.throttled.replicas"),
-            index_interval_bytes: read.size("index.interval.bytes") as u32,
-            segment_index_bytes: read.size("segment.index.bytes") as u32,
-            max_message_bytes: read.size("max.message.bytes") as u32,
-            max_decompressed_message_bytes: read.size("max.decompressed.message.bytes") as u32,
-            max_compaction_lag_ms: read.size("max.compaction.lag.ms"),
-            min_compaction_lag_ms: read.size("min.compaction.lag.ms"),
-            min_cleanable_dirty_ratio: match read.value("min.cleanable.dirty.ratio") {
-                Value::Double(ratio) => ratio,
-                _ => 0.5,
-            },
-            timestamp_type: match read.text("message.timestamp.type").as_str() {
-                "LogAppendTime" => TimestampType::LogAppendTime,
-                _ => TimestampType::CreateTime,
-            },
-            timestamp_before_max_ms: read.size("message.timestamp.before.max.ms"),
-            timestamp_after_max_ms: read.size("message.timestamp.after.max.ms"),
-            min_insync_replicas: read.size("min.insync.replicas") as u32,
-            remote_storage: read.flag("remote.storage.enable"),
-            remote_copy_disabled: read.flag("remote.log.copy.disable"),
-            remote_delete_on_disable: read.flag("remote.log.delete.on.disable"),
-            remote_copy_lag_ms: lag_ms.or(remote_copy_lag_bytes.is_none().then_some(0)),
-            remote_copy_lag_bytes,
-            local_retention_ms,
-            local_retention_bytes,
-            retention_ms: read.limit("retention.ms"),
-            retention_bytes: read.limit("retention.bytes"),
-            segment_bytes: small_segments.map_or_else(|| read.size("segment.bytes"), |value| unsigned(&value))
-                as u32,
-            segment_ms: read.size("segment.ms"),
-            segment_jitter_ms: read.size("segment.jitter.ms"),
-            unclean_leader_election: read.flag("unclean.leader.election.enable"),
-            validation: Validation::resolve(overrides),
-        }
+        let local = |own: Known, total| read.get(if read.get::<i64>(own) == FOLLOWS_TOTAL { total } else { own });
+        let local_ms = local(key!(Topic, "local.retention.ms"), key!(Topic, "retention.ms"));
+        let local_bytes = local(key!(Topic, "local.retention.bytes"), key!(Topic, "retention.bytes"));
+        let lag_bytes = read.get::<Option<u64>>(key!(Topic, "remote.copy.lag.bytes")).or(local_bytes);
+        TopicConfig::read(&read, local_ms, local_bytes, lag_bytes)
     }
 
     /// Whether this is a topic that `chronik tier restore` fills from a bucket. No batch fits into it.
@@ -182,43 +118,6 @@ impl Default for TopicConfig {
     fn default() -> Self {
         TopicConfig::resolve(&NoOverrides, &Layers::none())
     }
-}
-
-struct Reader<'a> {
-    overrides: &'a dyn Lookup,
-    layers: &'a Layers<'a>,
-}
-
-impl Reader<'_> {
-    fn value(&self, name: &str) -> Value {
-        effective(Scope::Topic, name, self.overrides, self.layers).expect("every key read here has a default")
-    }
-
-    fn text(&self, name: &str) -> String {
-        self.value(name).to_string()
-    }
-
-    fn flag(&self, name: &str) -> bool {
-        self.value(name) == Value::Boolean(true)
-    }
-
-    fn number(&self, name: &str) -> i64 {
-        self.value(name).as_integer().expect("the key is a number")
-    }
-
-    /// Reads a non-negative number. A negative value counts as 0.
-    fn size(&self, name: &str) -> u64 {
-        unsigned(&self.value(name))
-    }
-
-    /// Reads a limit. A negative value means unlimited and yields `None`.
-    fn limit(&self, name: &str) -> Option<u64> {
-        u64::try_from(self.number(name)).ok()
-    }
-}
-
-fn unsigned(value: &Value) -> u64 {
-    value.as_integer().and_then(|number| u64::try_from(number).ok()).unwrap_or(0)
 }
 
 fn compression_type(name: &str) -> CompressionType {

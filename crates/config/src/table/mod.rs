@@ -23,7 +23,8 @@ use super::{Key, Scope};
 
 pub(super) use former::former;
 
-const AREAS: &[&[Key]] = &[
+/// All keys of an area have the same scope.
+pub(super) const AREAS: &[&[Key]] = &[
     node::NODE,
     network::NETWORK,
     log::LOG,
