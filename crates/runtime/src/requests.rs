@@ -4,7 +4,7 @@
 //! output merges them into nine bounds.
 
 use std::collections::BTreeMap;
-use std::fmt;
+use std::fmt::Display;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,9 +13,8 @@ use chronik_types::ErrorCode;
 use chronik_wire::api::APIS;
 use chronik_wire::{ApiKey, Response};
 use parking_lot::Mutex;
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
-use prometheus_client::metrics::MetricType;
+
+use crate::metrics::Family;
 
 /// The number of buckets per doubling of the latency.
 const STEPS: usize = 8;
@@ -114,6 +113,25 @@ impl Requests {
             errors.iter().map(|((api, code), count)| (api.name(), ErrorCode::from_code(*code), *count));
         successes.filter(|(.., count)| *count > 0).chain(errors).collect()
     }
+
+    pub(crate) fn write(&self, page: &mut String) {
+        let help = "From a request's arrival to its answer, by API";
+        let mut family = Family::of_type(page, "chronik_request_seconds", help, "histogram");
+        for (api, counts) in self.times() {
+            family.part("_sum", &[("api", &api)], &counts.seconds);
+            family.part("_count", &[("api", &api)], &counts.all());
+            let mut up_to = 0;
+            for (bound, count) in counts.by_bounds() {
+                up_to += count;
+                let bound: &dyn Display = if bound.is_finite() { &bound } else { &"+Inf" };
+                family.part("_bucket", &[("le", bound), ("api", &api)], &up_to);
+            }
+        }
+        let mut family = Family::new(page, "chronik_request_errors_total", "Error codes in answers, by API");
+        for (api, error, count) in self.errors().into_iter().filter(|(_, error, _)| !error.is_none()) {
+            family.sample(&[("api", &api), ("error", &error.name())], &count);
+        }
+    }
 }
 
 fn place(api: ApiKey) -> Option<usize> {
@@ -194,30 +212,6 @@ impl Counts {
             Some((if end == BUCKETS { f64::INFINITY } else { begin_of(end) }, these.iter().sum()))
         });
         bounds.collect()
-    }
-}
-
-impl Collector for Requests {
-    fn encode(&self, mut page: DescriptorEncoder) -> Result<(), fmt::Error> {
-        let help = "From a request's arrival to its answer, by API";
-        let mut lines = page.encode_descriptor("request_seconds", help, None, MetricType::Histogram)?;
-        for (api, counts) in self.times() {
-            let (all, bounds) = (counts.all(), counts.by_bounds());
-            let labels = [("api", api)];
-            lines.encode_family(&labels)?.encode_histogram::<NoLabelSet>(
-                counts.seconds,
-                all,
-                &bounds,
-                None,
-            )?;
-        }
-        let help = "Error codes in answers, by API";
-        let mut lines = page.encode_descriptor("request_errors", help, None, MetricType::Counter)?;
-        for (api, error, count) in self.errors().into_iter().filter(|(_, error, _)| !error.is_none()) {
-            let labels = [("api", api), ("error", error.name())];
-            lines.encode_family(&labels)?.encode_counter::<NoLabelSet, _, u64>(&count, None)?;
-        }
-        Ok(())
     }
 }
 

@@ -5,51 +5,17 @@
 //! in Kafka.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronik_broker::Node;
-use chronik_runtime::metrics::{Metrics, Traffic};
+use chronik_runtime::metrics::{Counter, Family, Metrics, Traffic, write_as_kafka};
+use chronik_runtime::share_state::ShareStateMetrics;
+use chronik_runtime::shares::ShareMetrics;
 use chronik_runtime::requests::{Counts, Requests};
 use chronik_types::ErrorCode;
 use chronik_wire::ApiKey;
 use parking_lot::Mutex;
 
-/// Reads one of the node's metrics.
-type Read<T> = fn(&Metrics) -> T;
-
-/// Broker gauges: how to read each, and Kafka's name for it.
-const OF_BROKERS: &[(Read<i64>, &str)] = &[
-    (|metrics| metrics.partitions.get(), "kafka_server_replicamanager_partitioncount"),
-    (|metrics| metrics.partitions_led.get(), "kafka_server_replicamanager_leadercount"),
-    (
-        |metrics| metrics.partitions_under_replicated.get(),
-        "kafka_server_replicamanager_underreplicatedpartitions",
-    ),
-    (
-        |metrics| metrics.partitions_under_min_isr.get(),
-        "kafka_server_replicamanager_underminisrpartitioncount",
-    ),
-    (|metrics| metrics.partitions_offline.get(), "kafka_server_replicamanager_offlinereplicacount"),
-    (|metrics| metrics.shares.sessions.get(), "kafka_server_sharesessioncache_sharesessionscount"),
-];
-/// Controller gauges: how to read each, and Kafka's name for it.
-const OF_CONTROLLERS: &[(Read<i64>, &str)] = &[
-    (|metrics| metrics.is_controller.get(), "kafka_controller_kafkacontroller_activecontrollercount"),
-    (
-        |metrics| metrics.partitions_leaderless.get(),
-        "kafka_controller_kafkacontroller_offlinepartitionscount",
-    ),
-    (|metrics| metrics.brokers_active.get(), "kafka_controller_kafkacontroller_activebrokercount"),
-    (|metrics| metrics.brokers_fenced.get(), "kafka_controller_kafkacontroller_fencedbrokercount"),
-];
-/// Broker counters: how to read each, and Kafka's name for it.
-const COUNTED: &[(Read<u64>, &str)] = &[
-    (|metrics| metrics.isr_shrinks.get(), "kafka_server_replicamanager_isrshrinks"),
-    (|metrics| metrics.isr_expansions.get(), "kafka_server_replicamanager_isrexpands"),
-    (|metrics| metrics.share_state.writes(), "kafka_server_share_coordinator_metrics_write"),
-];
 /// The quantiles that the JMX exporter reports for a histogram.
 const QUANTILES: &[(&str, f64)] =
     &[("0.50", 0.5), ("0.75", 0.75), ("0.95", 0.95), ("0.98", 0.98), ("0.99", 0.99), ("0.999", 0.999)];
@@ -101,8 +67,7 @@ impl KafkaNames {
         let mark = page.split_off(end);
         let mut more = String::new();
         if self.is_broker {
-            gauges(&mut more, &node.metrics, OF_BROKERS);
-            counters(&mut more, &node.metrics);
+            of_broker(&mut more, &node.metrics);
             let times = times(&node.metrics.requests);
             requests(&mut more, &times, &self.before(&times));
             errors(&mut more, &node.metrics.requests);
@@ -111,13 +76,13 @@ impl KafkaNames {
             more += &node.kafka_tiering_metrics();
         }
         if self.is_controller {
-            gauges(&mut more, &node.metrics, OF_CONTROLLERS);
+            write_as_kafka(&mut more, "kafka_controller_", Metrics::METRICS, &node.metrics);
             let image = node.inspect().image;
             let counts =
                 [("topic", image.state.topics().len()), ("partition", image.state.partition_count())];
             for (what, count) in counts {
                 let name = format!("kafka_controller_kafkacontroller_global{what}count");
-                let _ = writeln!(more, "# TYPE {name} gauge\n{name} {count}");
+                Family::new(&mut more, &name, "In the cluster").sample(&[], &count);
             }
         }
         *page += &more;
@@ -135,20 +100,14 @@ impl KafkaNames {
     }
 }
 
-fn gauges(more: &mut String, metrics: &Metrics, names: &[(Read<i64>, &str)]) {
-    for (read, name) in names {
-        let _ = writeln!(more, "# TYPE {name} gauge\n{name} {}", read(metrics));
-    }
-}
-
-fn counters(more: &mut String, metrics: &Metrics) {
-    for (read, name) in COUNTED {
-        let _ = writeln!(more, "# TYPE {name} counter\n{name}_total {}", read(metrics));
-    }
-    let name = "kafka_server_sharegroupmetrics_recordacknowledgements";
-    let _ = writeln!(more, "# TYPE {name} counter");
+fn of_broker(more: &mut String, metrics: &Metrics) {
+    write_as_kafka(more, "kafka_server_", Metrics::METRICS, metrics);
+    write_as_kafka(more, "kafka_server_", ShareMetrics::METRICS, &metrics.shares);
+    write_as_kafka(more, "kafka_server_", ShareStateMetrics::METRICS, &metrics.share_state);
+    let name = "kafka_server_sharegroupmetrics_recordacknowledgements_total";
+    let mut family = Family::new(more, name, "Records that share consumers acknowledged");
     for (kind, counter) in ["Accept", "Release", "Reject", "Renew"].iter().zip(&metrics.shares.acknowledged) {
-        let _ = writeln!(more, "{name}_total{{ackType=\"{kind}\"}} {}", counter.get());
+        family.sample(&[("ackType", kind)], &counter.get());
     }
 }
 
@@ -166,32 +125,30 @@ fn times(requests: &Requests) -> Times {
 }
 
 fn requests(more: &mut String, times: &Times, before: &Times) {
-    let name = "kafka_network_requestmetrics_requests";
-    let _ = writeln!(more, "# TYPE {name} counter");
+    let mut family = Family::new(more, "kafka_network_requestmetrics_requests_total", "Requests answered");
     for (request, counts) in times {
-        let _ = writeln!(more, "{name}_total{{request=\"{request}\"}} {}", counts.all());
+        family.sample(&[("request", request)], &counts.all());
     }
     let name = "kafka_network_requestmetrics_totaltimems";
-    let _ = writeln!(more, "# TYPE {name} summary");
+    let mut family = Family::of_type(more, name, "From a request's arrival to its answer", "summary");
+    let ms = |seconds: f64| format!("{:.3}", seconds * 1000.0);
     for (request, counts) in times {
         let of_late = before.get(request).map_or_else(|| counts.clone(), |before| counts.without(before));
         for (label, share) in QUANTILES {
             if let Some(seconds) = of_late.quantile(*share) {
-                let ms = seconds * 1000.0;
-                let _ = writeln!(more, "{name}{{request=\"{request}\",quantile=\"{label}\"}} {ms:.3}");
+                family.sample(&[("request", request), ("quantile", label)], &ms(seconds));
             }
         }
-        let _ = writeln!(more, "{name}_sum{{request=\"{request}\"}} {:.3}", counts.seconds * 1000.0);
-        let _ = writeln!(more, "{name}_count{{request=\"{request}\"}} {}", counts.all());
+        family.part("_sum", &[("request", request)], &ms(counts.seconds));
+        family.part("_count", &[("request", request)], &counts.all());
     }
 }
 
 fn errors(more: &mut String, requests: &Requests) {
     let errors = requests.errors();
-    let name = "kafka_network_requestmetrics_errors";
-    let _ = writeln!(more, "# TYPE {name} counter");
+    let mut family = Family::new(more, "kafka_network_requestmetrics_errors_total", "Error codes in answers");
     for (request, error, count) in &errors {
-        let _ = writeln!(more, "{name}_total{{request=\"{request}\",error=\"{error}\"}} {count}");
+        family.sample(&[("request", request), ("error", error)], count);
     }
     let failed = |api: ApiKey, counts: &dyn Fn(&ErrorCode) -> bool| -> u64 {
         let errors = errors.iter().filter(|(request, error, _)| *request == api.name() && counts(error));
@@ -200,27 +157,25 @@ fn errors(more: &mut String, requests: &Requests) {
     let produces = failed(ApiKey::Produce, &|error| !NO_FAILED_PRODUCE.contains(error));
     let fetches = failed(ApiKey::Fetch, &|error| *error == ErrorCode::UnknownServerError);
     for (what, count) in [("produce", produces), ("fetch", fetches)] {
-        let name = format!("kafka_server_brokertopicmetrics_failed{what}requests");
-        let _ = writeln!(more, "# TYPE {name} counter\n{name}_total {count}");
+        let name = format!("kafka_server_brokertopicmetrics_failed{what}requests_total");
+        Family::new(more, &name, "Valid requests that failed").sample(&[], &count);
     }
 }
 
 /// Writes the records and bytes in and out: the total without a label, and each topic's.
 fn topics(more: &mut String, metrics: &Metrics) {
-    let topics: Vec<(Arc<str>, Arc<Traffic>)> = metrics.topics();
-    type Figure = fn(&Traffic) -> u64;
-    let figures: [(&str, u64, Figure); 3] = [
-        ("messagesin", metrics.records_in.get(), |traffic| traffic.records_in.get()),
-        ("bytesin", metrics.bytes_in.get(), |traffic| traffic.bytes_in.get()),
-        ("bytesout", metrics.bytes_consumed.get(), |traffic| traffic.bytes_consumed.get()),
-    ];
-    for (figure, all, of_topic) in figures {
-        let name = format!("kafka_server_brokertopicmetrics_{figure}");
-        let _ = writeln!(more, "# TYPE {name} counter\n{name}_total {all}");
+    let topics = metrics.topics();
+    let mut write = |figure: &str, help: &str, all: &Counter, of_topic: fn(&Traffic) -> &Counter| {
+        let name = format!("kafka_server_brokertopicmetrics_{figure}_total");
+        let mut family = Family::new(more, &name, help);
+        family.sample(&[], &all.get());
         for (topic, traffic) in &topics {
-            let _ = writeln!(more, "{name}_total{{topic=\"{topic}\"}} {}", of_topic(traffic));
+            family.sample(&[("topic", topic)], &of_topic(traffic).get());
         }
-    }
+    };
+    write("messagesin", "Records appended", &metrics.records_in, |traffic| &traffic.records_in);
+    write("bytesin", "Bytes appended", &metrics.bytes_in, |traffic| &traffic.bytes_in);
+    write("bytesout", "Bytes sent to consumers", &metrics.bytes_consumed, |traffic| &traffic.bytes_consumed);
 }
 
 /// The most replicas whose sizes get a sample each.
@@ -228,19 +183,14 @@ const SIZES_MAX: i64 = 10_000;
 
 /// Writes each replica's size on disk, or each topic's if there are too many replicas.
 fn sizes(more: &mut String, node: &Node) {
-    *more += "# TYPE kafka_log_log_size gauge\n";
+    let mut family = Family::new(more, "kafka_log_log_size", "Bytes on disk");
     if node.metrics.partitions.get() > SIZES_MAX {
         for (topic, of) in node.metrics.topics() {
-            let _ = writeln!(more, "kafka_log_log_size{{topic=\"{topic}\"}} {}", of.size_bytes.get());
+            family.sample(&[("topic", &topic)], &of.size_bytes.get());
         }
         return;
     }
     for replica in node.replicas() {
-        let (topic, partition) = (&replica.name.topic, replica.name.partition);
-        let _ = writeln!(
-            more,
-            "kafka_log_log_size{{topic=\"{topic}\",partition=\"{partition}\"}} {}",
-            replica.bytes
-        );
+        family.sample(&[("topic", &replica.name.topic), ("partition", &replica.name.partition)], &replica.bytes);
     }
 }

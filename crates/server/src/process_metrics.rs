@@ -1,9 +1,9 @@
 //! Process metrics, under the standard names of Prometheus' client libraries. Values that `/proc` does not provide are
 //! omitted.
 
-use std::fmt::Write as _;
 use std::fs;
 
+use chronik_runtime::metrics::Family;
 use rustix::process::{Resource, getrlimit};
 
 /// The unit of times in `/proc` (`USER_HZ`).
@@ -21,21 +21,20 @@ pub(crate) fn lines() -> String {
     let open = fs::read_dir("/proc/self/fd").ok().map(|entries| entries.count() as f64);
     let limit = getrlimit(Resource::Nofile).current.map(|limit| limit as f64);
     let resident = after(&status, "VmRSS:").map(|kib| kib * 1024.0);
-    let version = concat!("{version=\"", env!("CARGO_PKG_VERSION"), "\"}");
     let mut page = String::new();
-    for (name, suffix, help, value) in [
-        ("process_cpu_seconds", "_total", "Processor time used", cpu),
-        ("process_start_time_seconds", "", "When the process started, since 1970", start),
-        ("process_resident_memory_bytes", "", "Memory in use, without the page cache", resident),
-        ("process_open_fds", "", "Open files and connections", open),
-        ("process_max_fds", "", "Limit of open files and connections", limit),
-        ("process_threads", "", "Threads", field(20)),
-        ("chronik_build_info", version, "The version of Chronik", Some(1.0)),
+    for (name, help, value) in [
+        ("process_cpu_seconds_total", "Processor time used", cpu),
+        ("process_start_time_seconds", "When the process started, since 1970", start),
+        ("process_resident_memory_bytes", "Memory in use, without the page cache", resident),
+        ("process_open_fds", "Open files and connections", open),
+        ("process_max_fds", "Limit of open files and connections", limit),
+        ("process_threads", "Threads", field(20)),
     ] {
         let Some(value) = value else { continue };
-        let kind = if suffix == "_total" { "counter" } else { "gauge" };
-        let _ = writeln!(page, "# HELP {name} {help}.\n# TYPE {name} {kind}\n{name}{suffix} {value}");
+        Family::new(&mut page, name, help).sample(&[], &value);
     }
+    let mut build = Family::new(&mut page, "chronik_build_info", "The version of Chronik");
+    build.sample(&[("version", &env!("CARGO_PKG_VERSION"))], &1);
     page
 }
 

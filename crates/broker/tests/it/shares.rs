@@ -177,7 +177,7 @@ fn acknowledgements_that_arrive_during_a_write_share_the_next_one() {
         world.produce(&["x"]);
         member.fetch(&[]);
     }
-    let (writes, mut cx) = (world.node.metrics.share_state.writes(), Context::from_waker(Waker::noop()));
+    let (writes, mut cx) = (world.node.metrics.share_state.writes.get(), Context::from_waker(Waker::noop()));
     for (offset, member) in (0..).zip(&mut members) {
         let request = shares::acknowledge(member.topic, member.id, 1, &[(offset, offset, ACCEPT)]);
         member.client.connection.start(encode(2, &request), &mut cx).unwrap();
@@ -188,7 +188,7 @@ fn acknowledgements_that_arrive_during_a_write_share_the_next_one() {
     world.env.pass(50);
     (0..3).for_each(|_| world.env.run_spawned());
     assert!(members.iter_mut().rev().all(|member| member.client.poll(&mut cx).is_some()));
-    assert_eq!((world.node.metrics.share_state.writes() - writes, world.stored_start()), (2, 4));
+    assert_eq!((world.node.metrics.share_state.writes.get() - writes, world.stored_start()), (2, 4));
 }
 
 #[test]

@@ -83,7 +83,6 @@ impl Replicas {
     }
 
     fn measure_usage(&self) {
-        *self.metrics.usage.topics.lock() = self.metrics.topics();
         let working = self.dirs.iter().filter(|dir| !dir.data.is_offline());
         let dirs = working.filter_map(|dir| {
             let (space, path) = (dir.log_dir.space().ok()?, dir.data.path.display().to_string());

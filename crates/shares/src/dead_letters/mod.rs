@@ -16,7 +16,6 @@ mod turns;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_config::ShareGroupConfig;
@@ -116,7 +115,7 @@ impl DeadLetters {
             drop(turn);
             was_slow = cluster.env.elapsed().saturating_sub(began) > SLOW_ROUND;
             source.check_leads(epoch)?;
-            metrics.dead_letter_failures.fetch_add(1, Ordering::Relaxed);
+            metrics.dead_letter_failures.inc();
             let blockage = (key.group.clone(), topic, obstacle.reason());
             if pause >= WARN_FROM {
                 self.warnings.warn(cluster.env.elapsed(), &blockage, &source.name, &obstacle);
@@ -166,7 +165,7 @@ impl<F: FnMut(Offset, Offset) + Send> Writer<'_, F> {
                 }
             }
             appended?;
-            replicas.metrics.share_state.dead_letters.fetch_add(batch.count as u64, Ordering::Relaxed);
+            replicas.metrics.share_state.dead_letters.inc_by(batch.count as u64);
             self.finish(batch.until);
         }
         self.finish(until);

@@ -6,23 +6,25 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_runtime::store::{Object, Store, StoreError, Upload};
 use parking_lot::Mutex;
-use prometheus_client::metrics::counter::Counter;
+use chronik_runtime::metrics::Counter;
 
 use super::Error;
 
-/// What a bucket has asked of its store. The store's own retries, parts of uploads and pages of listings are not seen.
-#[derive(Clone, Debug, Default)]
-pub struct Counters {
-    pub gets: Counter,
-    pub puts: Counter,
-    pub deletes: Counter,
-    pub lists: Counter,
-    /// Requests that were refused or not answered.
-    pub failures: Counter,
-    pub bytes_read: Counter,
-    pub bytes_written: Counter,
-    /// Why the latest request failed; `None` if it did not.
-    pub failure: Arc<Mutex<Option<String>>>,
+chronik_runtime::metrics! {
+    /// What a bucket has asked of its store. The store's own retries, parts of uploads and pages of listings are not
+    /// seen.
+    #[derive(Clone, Debug, Default)]
+    pub struct Counters {
+        pub gets: Counter = "chronik_tier_store_gets_total", "Requests that read from the object store";
+        pub puts: Counter = "chronik_tier_store_puts_total", "Objects sent to the object store";
+        pub deletes: Counter = "chronik_tier_store_deletes_total", "Requests that delete from the object store";
+        pub lists: Counter = "chronik_tier_store_lists_total", "Listings of the object store";
+        pub failures: Counter = "chronik_tier_store_failures_total", "Requests to the object store that failed";
+        pub bytes_read: Counter = "chronik_tier_store_read_bytes_total", "Bytes read from the object store";
+        pub bytes_written: Counter = "chronik_tier_store_written_bytes_total", "Bytes sent to the object store";
+        /// Why the latest request failed; `None` if it did not.
+        pub failure: Arc<Mutex<Option<String>>>;
+    }
 }
 
 pub(super) struct Requests {

@@ -27,8 +27,7 @@ use chronik_runtime::tasks::Tasks;
 use chronik_types::{ErrorCode, Name, Offset, PartitionIndex, TopicId};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::gauge::Gauge;
+use chronik_runtime::metrics::{Counter, Gauge};
 
 use crate::Span;
 use crate::bucket::Bucket;
@@ -93,15 +92,15 @@ impl Limits {
     }
 }
 
-/// The metrics of remote reads.
-#[derive(Clone, Debug, Default)]
-pub struct ReadMetrics {
-    /// Bytes of batches that were served.
-    pub bytes: Counter,
-    /// Reads that failed because of the store, an object or a hole in the catalog.
-    pub failures: Counter,
-    pub readers: Gauge,
-    pub memory_bytes: Gauge,
+chronik_runtime::metrics! {
+    /// The metrics of remote reads.
+    #[derive(Clone, Debug, Default)]
+    pub struct ReadMetrics {
+        pub bytes: Counter = "chronik_tier_read_bytes_total", "Bytes of remote batches that were served";
+        pub failures: Counter = "chronik_tier_read_failures_total", "Reads of remote records that failed";
+        pub readers: Gauge = "chronik_tier_readers", "Positions in remote segments that are being read";
+        pub memory_bytes: Gauge = "chronik_tier_read_memory_bytes", "Memory that holds remote batches and indexes";
+    }
 }
 
 /// Somebody to be woken once, when a request is worth repeating.

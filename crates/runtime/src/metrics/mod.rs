@@ -1,0 +1,229 @@
+//! The node's metrics. They are declared here; the components that update them hold the handles.
+//!
+//! Names follow Prometheus' conventions with the prefix `chronik_`; durations are in seconds, sizes in bytes.
+
+mod page;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chronik_types::{Name, NodeId};
+use parking_lot::Mutex;
+
+pub use self::page::{Counter, Family, Gauge, Labels, Metric, Reading, write_all, write_as_kafka};
+use crate::requests::Requests;
+use crate::share_state::ShareStateMetrics;
+use crate::shares::ShareMetrics;
+use crate::usage::Usage;
+
+/// A group's committed offset and lag for one partition.
+pub struct Progress {
+    /// The group.
+    pub group: Arc<str>,
+    /// The topic.
+    pub topic: Arc<str>,
+    /// The partition's index.
+    pub partition: i32,
+    /// The group's committed offset.
+    pub committed: i64,
+    /// The consumer lag in records, if this broker has a replica to compute it from.
+    pub lag: Option<i64>,
+}
+
+crate::metrics! {
+    /// A topic's produce and consume traffic on this node since it started, and its replicas here.
+    #[derive(Debug, Default)]
+    pub struct Traffic {
+        pub bytes_in: Counter = "chronik_topic_produced_bytes_total", "Bytes appended as the leader";
+        pub records_in: Counter = "chronik_topic_produced_records_total", "Records appended as the leader";
+        pub bytes_consumed: Counter = "chronik_topic_consumed_bytes_total", "Bytes sent to consumers";
+        pub size_bytes: Gauge = "chronik_topic_size_bytes", "Size of the replicas on this node";
+        /// The open replicas, as of the latest scrape.
+        pub replicas: Gauge;
+    }
+}
+
+crate::metrics! {
+    /// The node's metrics.
+    #[derive(Default)]
+    pub struct Metrics {
+        /// How many requests there were, how long they took, and how they were answered.
+        pub requests: Arc<Requests>;
+        /// Metrics by log directory and by replica.
+        pub usage: Arc<Usage>;
+        /// Metrics of the share coordinator and of dead letters.
+        pub share_state: Arc<ShareStateMetrics>;
+        /// The share sessions and share partitions.
+        pub shares: Arc<ShareMetrics>;
+        /// The traffic of each topic, by name. An entry that no partition shares is dropped.
+        traffic: Mutex<BTreeMap<Arc<str>, Arc<Traffic>>>;
+        /// The number of groups by protocol and state, as of the latest scrape.
+        group_counts: Mutex<BTreeMap<(Name, Name), i64>>;
+        pub bytes_in: Counter = "chronik_produced_bytes_total", "Bytes of record batches appended";
+        pub batches_in: Counter = "chronik_produced_batches_total", "Record batches appended";
+        pub records_in: Counter = "chronik_produced_records_total", "Records appended";
+        pub bytes_out: Counter = "chronik_fetched_bytes_total", "Bytes of record batches handed out";
+        pub bytes_consumed: Counter = "chronik_consumed_bytes_total", "Bytes of record batches handed out to consumers";
+        pub batches_refused: Counter = "chronik_refused_batches_total", "Record batches refused";
+        pub syncs: Counter = "chronik_syncs_total", "Syncs of log files to the disk";
+        pub connections: Gauge = "chronik_connections", "Open connections";
+        pub connections_refused: Counter = "chronik_connections_refused_total",
+            "Connections refused, or closed because of an error";
+        pub certificates_refused: Counter = "chronik_certificates_refused_total",
+            "Certificates of clients that were refused";
+        pub fetch_sessions: Gauge = "chronik_fetch_sessions", "Fetch sessions in the cache";
+        pub partitions: Gauge = "chronik_partitions", "Partitions on this node",
+            "kafka_server_replicamanager_partitioncount";
+        pub partitions_offline: Gauge = "chronik_partitions_offline", "Replicas that this node cannot serve",
+            "kafka_server_replicamanager_offlinereplicacount";
+        pub partitions_led: Gauge = "chronik_partitions_led", "Partitions that this node leads",
+            "kafka_server_replicamanager_leadercount";
+        pub partitions_under_replicated: Gauge = "chronik_partitions_under_replicated",
+            "Partitions that this node leads and that have replicas out of sync",
+            "kafka_server_replicamanager_underreplicatedpartitions";
+        pub partitions_under_min_isr: Gauge = "chronik_partitions_under_min_isr",
+            "Partitions that this node leads and that have fewer replicas in sync than min.insync.replicas",
+            "kafka_server_replicamanager_underminisrpartitioncount";
+        pub partitions_leaderless: Gauge = "chronik_partitions_leaderless",
+            "Partitions of the cluster without a leader", "kafka_controller_kafkacontroller_offlinepartitionscount";
+        pub isr_shrinks: Counter = "chronik_isr_shrinks_total", "Times that replicas fell out of sync with this node",
+            "kafka_server_replicamanager_isrshrinks_total";
+        pub isr_expansions: Counter = "chronik_isr_expansions_total",
+            "Times that replicas were in sync with this node again", "kafka_server_replicamanager_isrexpands_total";
+        pub last_stable_offset_age: Gauge = "chronik_last_stable_offset_age_seconds",
+            "Longest time that an open transaction has kept readers of committed records waiting";
+        pub replicas_stalled: Gauge = "chronik_replicas_stalled", "Followers that have not fetched for several seconds";
+        pub dirs_full: Gauge = "chronik_log_dirs_full", "Log directories that refuse writes because their disk is full";
+        pub dirs_degraded: Gauge = "chronik_log_dirs_degraded", "Log directories whose syncs hang or are slow";
+        pub sync_probe_latency: Gauge = "chronik_sync_probe_latency_milliseconds",
+            "Longest recent probe sync of a log directory; 0 while the directories are idle";
+        pub is_unreachable: Gauge = "chronik_broker_unreachable", "1 while most other brokers cannot reach this one";
+        pub unreachable_brokers: Gauge = "chronik_unreachable_brokers", "Brokers that this one cannot reach";
+        pub metadata_offset: Gauge = "chronik_metadata_applied_offset", "Metadata log applied up to";
+        pub controller_epoch: Gauge = "chronik_controller_epoch", "Epoch of the active controller";
+        pub is_controller: Gauge = "chronik_controller_active", "Whether this node is the active controller",
+            "kafka_controller_kafkacontroller_activecontrollercount";
+        pub quorum_end: Gauge = "chronik_quorum_log_end_offset", "End of this node's metadata log";
+        pub quorum_high_watermark: Gauge = "chronik_quorum_high_watermark",
+            "End of the committed metadata, as far as this node knows";
+        pub quorum_waits_for_room: Gauge = "chronik_quorum_waits_for_room",
+            "Whether the metadata log or a vote waits for room on a full disk";
+        pub brokers_active: Gauge = "chronik_brokers_active", "Brokers that are registered and not fenced",
+            "kafka_controller_kafkacontroller_activebrokercount";
+        pub brokers_fenced: Gauge = "chronik_brokers_fenced", "Brokers that are registered and fenced",
+            "kafka_controller_kafkacontroller_fencedbrokercount";
+        pub cleanings: Counter = "chronik_cleaner_runs_total", "Logs compacted";
+        pub cleaner_bytes: Counter = "chronik_cleaner_bytes_total", "Bytes that compaction read and wrote";
+        pub log_dir_moves: Gauge = "chronik_log_dir_moves", "Unfinished moves between log directories";
+        pub log_dir_move_bytes: Counter = "chronik_log_dir_move_bytes_total", "Bytes copied between log directories";
+        pub max_dirty_percent: Gauge = "chronik_cleaner_max_dirty_percent",
+            "Share of the dirtiest compacted log that is not compacted";
+        pub uncleanable: Gauge = "chronik_cleaner_uncleanable_partitions", "Partitions that cannot be compacted";
+        pub telemetry_series: Gauge = "chronik_telemetry_series", "Series of client metrics on this page";
+        pub telemetry_points_exported: Counter = "chronik_telemetry_points_exported_total",
+            "Data points of clients that the OTLP address has accepted";
+        pub telemetry_points_dropped: Counter = "chronik_telemetry_points_dropped_total",
+            "Data points of clients that were neither shown nor exported";
+        group_left_out: Gauge = "chronik_group_partitions_left_out",
+            "Committed offsets that the page leaves out because there are too many";
+        pub streams_rebalances: Counter = "chronik_streams_group_rebalances_total",
+            "Times that a streams group needed a new assignment";
+    }
+}
+
+impl Metrics {
+    /// Replaces the numbers of groups by protocol and state.
+    pub fn set_group_counts(&self, counts: BTreeMap<(Name, Name), i64>) {
+        *self.group_counts.lock() = counts;
+    }
+
+    /// Returns a topic's traffic counters, creating them if needed.
+    pub fn traffic(&self, topic: &Arc<str>) -> Arc<Traffic> {
+        let mut traffic = self.traffic.lock();
+        // A node that is never scraped must forget deleted topics too.
+        if traffic.len().is_power_of_two() && !traffic.contains_key(topic) {
+            traffic.retain(|_, of| Arc::strong_count(of) > 1);
+        }
+        Arc::clone(traffic.entry(Arc::clone(topic)).or_default())
+    }
+
+    /// Returns the traffic of the topics that have replicas on this node, sorted by name.
+    pub fn topics(&self) -> Vec<(Arc<str>, Arc<Traffic>)> {
+        let mut traffic = self.traffic.lock();
+        traffic.retain(|_, of| Arc::strong_count(of) > 1);
+        let here = traffic.iter().filter(|(_, of)| of.replicas.get() > 0);
+        here.map(|(name, of)| (Arc::clone(name), Arc::clone(of))).collect()
+    }
+
+    /// Counts an ISR shrink or expansion of a partition that this node leads.
+    pub fn isr_changed(&self, before: &[NodeId], after: &[NodeId]) {
+        if before.iter().any(|id| !after.contains(id)) {
+            self.isr_shrinks.inc();
+        }
+        if after.iter().any(|id| !before.contains(id)) {
+            self.isr_expansions.inc();
+        }
+    }
+
+    /// Renders all metrics in Prometheus' text format, including the offsets and lag of `groups`. `left_out` is the
+    /// number of group partitions omitted.
+    pub fn page(&self, groups: &[Progress], left_out: usize) -> String {
+        let mut page = String::new();
+        self.group_left_out.set(left_out as i64);
+        write_all(&mut page, Metrics::METRICS, self);
+        self.requests.write(&mut page);
+        let topics = self.topics();
+        for metric in Traffic::METRICS {
+            let mut family = Family::new(&mut page, metric.name, metric.help);
+            for (topic, traffic) in &topics {
+                family.sample(&[("topic", topic)], &(metric.read)(traffic));
+            }
+        }
+        self.usage.write(&mut page);
+        self.shares.write(&mut page);
+        self.share_state.write(&mut page);
+        self.write_groups(&mut page, groups);
+        page + "# EOF\n"
+    }
+
+    fn write_groups(&self, page: &mut String, groups: &[Progress]) {
+        let mut family = Family::new(page, "chronik_groups", "Groups that this node coordinates");
+        for ((protocol, state), count) in &*self.group_counts.lock() {
+            family.sample(&[("protocol", protocol), ("state", state)], count);
+        }
+        let mut by_partition = |name, help, read: fn(&Progress) -> Option<i64>| {
+            let mut family = Family::new(page, name, help);
+            for (of, value) in groups.iter().filter_map(|of| Some((of, read(of)?))) {
+                family.sample(&[("group", &of.group), ("topic", &of.topic), ("partition", &of.partition)], &value);
+            }
+        };
+        let help = "Next offset that a group reads, of the groups that this node coordinates";
+        by_partition("chronik_group_committed_offset", help, |of| Some(of.committed));
+        let help = "Records that a group has not read, where this node has a replica";
+        by_partition("chronik_group_lag", help, |of| of.lag);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use chronik_wire::ApiKey;
+
+    use super::*;
+
+    #[test]
+    fn the_page_has_what_was_counted() {
+        let metrics = Metrics::default();
+        metrics.bytes_in.inc_by(42);
+        metrics.requests.answered(ApiKey::Fetch, false, Duration::from_millis(1));
+        metrics.isr_changed(&[NodeId(1), NodeId(2)], &[NodeId(1)]);
+        let page = metrics.page(&[], 0);
+        assert!(page.contains("chronik_produced_bytes_total 42"), "{page}");
+        assert!(page.contains("chronik_request_seconds_count{api=\"Fetch\"} 1"), "{page}");
+        assert!(page.contains("chronik_request_seconds_bucket{le=\"0.0032\",api=\"Fetch\"} 1"), "{page}");
+        assert!(
+            page.contains("chronik_isr_shrinks_total 1") && page.contains("chronik_isr_expansions_total 0")
+        );
+    }
+}
