@@ -18,6 +18,7 @@ mod verdict;
 pub use avro::respell_as_java;
 pub use json::Json;
 pub use json_schema::Allowance;
+pub use protobuf::wire as protobuf_wire;
 pub use schema::{
     Checks, Dependency, Entity, EntityKind, Format, InvalidPayload, InvalidSchema, Policy, Rendering, Schema,
     Tagged, UnknownMembers,

@@ -4,10 +4,11 @@
 //! below, are counted and left out. What is forwarded is encoded anew, so one client cannot make a collector refuse a
 //! request that also holds the metrics of others.
 
+use chronik_schema::protobuf_wire::Writer;
 use chronik_types::{NodeId, uuid_to_text};
 
 use crate::protobuf::Field::{Bytes, Fixed64, Varint};
-use crate::protobuf::{read, read_repeated, text, write, write_nested};
+use crate::protobuf::{read, read_repeated, text};
 use crate::{Malformed, Origin};
 
 /// The most data points that are taken from one push.
@@ -90,8 +91,8 @@ impl<'a> Payload<'a> {
     }
 
     fn add_metric(&mut self, message: &'a [u8], wanted: &impl Fn(&str) -> bool) -> Result<(), Malformed> {
-        const GAUGE: u64 = 5;
-        const SUM: u64 = 7;
+        const GAUGE: u32 = 5;
+        const SUM: u32 = 7;
         let (mut name, mut unit, mut kind, mut data) = ("", "", 0, &[][..]);
         read(message, |number, field| {
             match (number, field) {
@@ -145,11 +146,11 @@ impl<'a> Payload<'a> {
         ]);
         let clients = self.resource.iter().filter(|(key, _)| own.iter().all(|(known, _)| known != key));
         let mut out = Vec::new();
-        write_nested(&mut out, 1, |out| {
-            write_nested(out, 1, |out| {
+        Writer(&mut out).nested(1, |out| {
+            out.nested(1, |out| {
                 own.iter().chain(clients).for_each(|pair| write_attribute(out, 1, pair));
             });
-            write_nested(out, 2, |out| self.metrics.iter().for_each(|metric| write_metric(out, metric)));
+            out.nested(2, |out| self.metrics.iter().for_each(|metric| write_metric(out, metric)));
         });
         out
     }
@@ -203,42 +204,42 @@ fn add_attribute<'a>(attributes: &mut Vec<Attribute<'a>>, message: &'a [u8]) -> 
     Ok(true)
 }
 
-fn write_metric(out: &mut Vec<u8>, metric: &Metric<'_>) {
-    write_nested(out, 2, |out| {
-        write(out, 1, Bytes(metric.name.as_bytes()));
-        write(out, 3, Bytes(metric.unit.as_bytes()));
-        write_nested(out, if metric.sum.is_some() { 7 } else { 5 }, |out| {
+fn write_metric(out: &mut Writer<'_>, metric: &Metric<'_>) {
+    out.nested(2, |out| {
+        out.bytes(1, metric.name);
+        out.bytes(3, metric.unit);
+        out.nested(if metric.sum.is_some() { 7 } else { 5 }, |out| {
             for point in &metric.points {
-                write_nested(out, 1, |out| write_point(out, point));
+                out.nested(1, |out| write_point(out, point));
             }
             if let Some(sum) = metric.sum {
-                write(out, 2, Varint(if sum.is_delta { 1 } else { 2 }));
-                write(out, 3, Varint(sum.is_monotonic.into()));
+                out.integer(2, if sum.is_delta { 1 } else { 2 });
+                out.integer(3, sum.is_monotonic);
             }
         });
     });
 }
 
-fn write_point(out: &mut Vec<u8>, point: &Point<'_>) {
-    write(out, 2, Fixed64(point.start));
-    write(out, 3, Fixed64(point.time));
+fn write_point(out: &mut Writer<'_>, point: &Point<'_>) {
+    out.fixed64(2, point.start);
+    out.fixed64(3, point.time);
     match point.value {
-        Number::Double(value) => write(out, 4, Fixed64(value.to_bits())),
-        Number::Int(value) => write(out, 6, Fixed64(value as u64)),
+        Number::Double(value) => out.fixed64(4, value.to_bits()),
+        Number::Int(value) => out.fixed64(6, value as u64),
     }
     for pair in &point.attributes {
         write_attribute(out, 7, pair);
     }
 }
 
-fn write_attribute(out: &mut Vec<u8>, number: u64, (key, value): &Attribute<'_>) {
-    write_nested(out, number, |out| {
-        write(out, 1, Bytes(key.as_bytes()));
-        write_nested(out, 2, |out| match *value {
-            Value::Text(text) => write(out, 1, Bytes(text.as_bytes())),
-            Value::Bool(flag) => write(out, 2, Varint(flag.into())),
-            Value::Number(Number::Int(value)) => write(out, 3, Varint(value as u64)),
-            Value::Number(Number::Double(value)) => write(out, 4, Fixed64(value.to_bits())),
+fn write_attribute(out: &mut Writer<'_>, number: u32, (key, value): &Attribute<'_>) {
+    out.nested(number, |out| {
+        out.bytes(1, key);
+        out.nested(2, |out| match *value {
+            Value::Text(text) => out.bytes(1, text),
+            Value::Bool(flag) => out.integer(2, flag),
+            Value::Number(Number::Int(value)) => out.integer(3, value),
+            Value::Number(Number::Double(value)) => out.fixed64(4, value.to_bits()),
         });
     });
 }

@@ -15,7 +15,7 @@ mod syntax;
 mod tags;
 #[cfg(test)]
 mod tests;
-mod wire;
+pub mod wire;
 
 use std::sync::{Arc, OnceLock};
 

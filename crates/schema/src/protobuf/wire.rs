@@ -1,7 +1,7 @@
-//! Protobuf's binary encoding: tags, varints and lengths. Descriptors and payloads both use it.
+//! Protobuf's binary encoding: tags, varints and lengths. Descriptors, payloads and clients' metrics use it.
 
 /// Why bytes are not Protobuf.
-pub(super) type Malformed = &'static str;
+pub type Malformed = &'static str;
 
 /// The deepest nesting of messages and groups in a payload. Google's libraries have the same limit.
 pub(super) const DEPTH_MAX: usize = 100;
@@ -10,7 +10,7 @@ pub(super) const TOO_DEEP: Malformed = "messages are nested more than 100 levels
 const TRUNCATED: Malformed = "the message ends in the middle of a field";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum WireType {
+pub enum WireType {
     Varint = 0,
     Fixed64 = 1,
     Delimited = 2,
@@ -21,17 +21,17 @@ pub(super) enum WireType {
 
 /// The value of a field, before its type is known.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Raw<'a> {
+pub enum Raw<'a> {
     Bits(u64),
     /// What a length delimits, or the fields of a group.
     Bytes(&'a [u8]),
 }
 
 /// The bytes that are not read yet.
-pub(super) struct Reader<'a>(pub &'a [u8]);
+pub struct Reader<'a>(pub &'a [u8]);
 
 impl WireType {
-    pub(super) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             WireType::Varint => "a varint",
             WireType::Fixed64 => "a 64-bit value",
@@ -43,22 +43,22 @@ impl WireType {
 }
 
 impl<'a> Raw<'a> {
-    pub(super) fn bits(self) -> u64 {
+    pub fn bits(self) -> u64 {
         if let Raw::Bits(bits) = self { bits } else { 0 }
     }
 
-    pub(super) fn bytes(self) -> &'a [u8] {
+    pub fn bytes(self) -> &'a [u8] {
         if let Raw::Bytes(bytes) = self { bytes } else { &[] }
     }
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     #[inline]
-    pub(super) fn tag(&mut self) -> Result<(u32, WireType), Malformed> {
+    pub fn tag(&mut self) -> Result<(u32, WireType), Malformed> {
         let tag = u32::try_from(self.varint()?).map_err(|_| "a field number is too large")?;
         let wire_type = match tag & 7 {
             0 => WireType::Varint,
@@ -74,7 +74,7 @@ impl<'a> Reader<'a> {
 
     /// Reads the value that follows a tag.
     #[inline]
-    pub(super) fn value(&mut self, number: u32, wire_type: WireType) -> Result<Raw<'a>, Malformed> {
+    pub fn value(&mut self, number: u32, wire_type: WireType) -> Result<Raw<'a>, Malformed> {
         Ok(match wire_type {
             WireType::Varint => Raw::Bits(self.varint()?),
             WireType::Fixed64 => Raw::Bits(u64::from_le_bytes(self.array()?)),
@@ -89,7 +89,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the next field, if there is one.
-    pub(super) fn field(&mut self) -> Result<Option<(u32, Raw<'a>)>, Malformed> {
+    pub fn field(&mut self) -> Result<Option<(u32, Raw<'a>)>, Malformed> {
         if self.is_empty() {
             return Ok(None);
         }
@@ -134,14 +134,14 @@ impl<'a> Reader<'a> {
 }
 
 /// Appends fields to a buffer.
-pub(super) struct Writer<'a>(pub &'a mut Vec<u8>);
+pub struct Writer<'a>(pub &'a mut Vec<u8>);
 
 impl Writer<'_> {
-    pub(super) fn tag(&mut self, number: u32, wire_type: WireType) {
+    pub fn tag(&mut self, number: u32, wire_type: WireType) {
         self.varint(u64::from(number) << 3 | wire_type as u64);
     }
 
-    pub(super) fn varint(&mut self, mut value: u64) {
+    pub fn varint(&mut self, mut value: u64) {
         while value >= 0x80 {
             self.0.push(value as u8 | 0x80);
             value >>= 7;
@@ -150,19 +150,24 @@ impl Writer<'_> {
     }
 
     /// Appends a field of type `int32`, `int64`, `bool` or an enum.
-    pub(super) fn integer(&mut self, number: u32, value: impl Into<i64>) {
+    pub fn integer(&mut self, number: u32, value: impl Into<i64>) {
         self.tag(number, WireType::Varint);
         self.varint(value.into() as u64);
     }
 
-    pub(super) fn bytes(&mut self, number: u32, bytes: impl AsRef<[u8]>) {
+    pub fn fixed64(&mut self, number: u32, bits: u64) {
+        self.tag(number, WireType::Fixed64);
+        self.0.extend(bits.to_le_bytes());
+    }
+
+    pub fn bytes(&mut self, number: u32, bytes: impl AsRef<[u8]>) {
         self.tag(number, WireType::Delimited);
         self.varint(bytes.as_ref().len() as u64);
         self.0.extend_from_slice(bytes.as_ref());
     }
 
     /// Appends a length-delimited field with what `write` appends.
-    pub(super) fn nested<T>(&mut self, number: u32, write: impl FnOnce(&mut Self) -> T) -> T {
+    pub fn nested<T>(&mut self, number: u32, write: impl FnOnce(&mut Self) -> T) -> T {
         self.tag(number, WireType::Delimited);
         let start = self.0.len();
         let result = write(self);
