@@ -3,11 +3,10 @@
 
 use std::sync::LazyLock;
 
-use axum::extract::Path;
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use hyper::{StatusCode, header};
 
 use super::guard;
+use super::response::{self, Response};
 
 struct Asset {
     name: &'static str,
@@ -40,11 +39,10 @@ pub(crate) fn address(name: &str) -> String {
 }
 
 /// Serves an asset. Assets are the same for all visitors.
-pub(crate) async fn serve(Path(name): Path<String>) -> Response {
+pub(crate) fn serve(name: &str) -> Response {
     let Some(asset) = ASSETS.iter().find(|asset| asset.name == name) else {
-        return guard::secured((StatusCode::NOT_FOUND, "there is no such file\n").into_response());
+        return guard::secured(response::text(StatusCode::NOT_FOUND, "there is no such file\n"));
     };
-    let headers =
-        [(header::CONTENT_TYPE, asset.kind), (header::CACHE_CONTROL, "max-age=31536000, immutable")];
-    guard::secured((headers, asset.text).into_response())
+    let file = response::typed(StatusCode::OK, asset.kind, asset.text.to_owned());
+    guard::secured(response::with_header(file, header::CACHE_CONTROL, "max-age=31536000, immutable"))
 }

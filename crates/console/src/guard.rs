@@ -10,10 +10,11 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use axum::http::request::Parts;
-use axum::http::{HeaderValue, Method, StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use hyper::http::request::Parts;
+use hyper::http::{HeaderValue, Method, StatusCode, header};
 use chronik_types::Network;
+
+use super::response::{self, Response};
 
 /// The Content-Security-Policy: no resources from other servers, no inline scripts or styles, no framing.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; \
@@ -57,8 +58,8 @@ pub(crate) enum Refusal {
     Broken,
 }
 
-impl IntoResponse for Refusal {
-    fn into_response(self) -> Response {
+impl Refusal {
+    pub(crate) fn into_response(self) -> Response {
         let (status, text) = match self {
             Refusal::Elsewhere(from) => {
                 let text = format!(
@@ -66,7 +67,7 @@ impl IntoResponse for Refusal {
                      From elsewhere: ssh -L 9404:localhost:9404 HOST, then open http://localhost:9404.\n\
                      Or allow the address that this request came from: chronik.console.networks={from}\n"
                 );
-                return secured((StatusCode::FORBIDDEN, text).into_response());
+                return secured(response::text(StatusCode::FORBIDDEN, text));
             }
             Refusal::UnknownHost => (
                 StatusCode::FORBIDDEN,
@@ -82,7 +83,7 @@ impl IntoResponse for Refusal {
                 (StatusCode::INTERNAL_SERVER_ERROR, "The page could not be rendered; see the node's log.\n")
             }
         };
-        secured((status, text).into_response())
+        secured(response::text(status, text))
     }
 }
 
@@ -135,7 +136,7 @@ pub(crate) fn secured(mut response: Response) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use axum::http::Request;
+    use hyper::http::Request;
 
     use super::*;
 

@@ -23,6 +23,7 @@ mod parts;
 mod rates;
 mod records;
 mod registry;
+pub mod response;
 mod schemas;
 mod session;
 mod settings;
@@ -32,20 +33,21 @@ mod transactions;
 mod trends;
 mod visit;
 
-use std::net::SocketAddr;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use axum::Router;
-use axum::extract::{ConnectInfo, Request, State};
-use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
+use hyper::http::request::Parts;
+use hyper::{Method, StatusCode};
 use tokio::sync::Semaphore;
 
 use guard::Guard;
 use node::LocalNode;
 use rates::Rates;
+use response::Response;
 use session::Sessions;
 use trends::Trends;
 use visit::{Answer, Visit};
@@ -96,6 +98,7 @@ const PAGES: &[(&str, Page)] = &[
 ];
 
 const ACTIONS: &[(&str, Page)] = &[
+    (LOGIN_PATH, session::log_in),
     ("/logout", session::log_out),
     ("/topics/new", topics::create),
     ("/topic/set", topics::set),
@@ -122,10 +125,6 @@ pub struct Console {
     login_permits: Arc<Semaphore>,
 }
 
-/// An HTTP client's address.
-#[derive(Clone, Copy, Debug)]
-pub struct Address(pub SocketAddr);
-
 impl Console {
     pub fn new(node: Box<dyn LocalNode>) -> Arc<Console> {
         let options = node.options();
@@ -150,30 +149,30 @@ impl Console {
         }
     }
 
-    /// Builds the router. The server must supply each visitor's address as `ConnectInfo`.
-    pub fn pages(self: &Arc<Console>) -> Router {
-        let mut router = Router::new();
-        for (path, page) in PAGES {
-            let ask = |State(console), ConnectInfo(from), request| answer(console, from, request, *page);
-            router = router.route(path, get(ask));
+    /// Answers a request that came from the address `from`.
+    pub async fn answer(self: Arc<Console>, from: IpAddr, head: Parts, body: Incoming) -> Response {
+        let path = head.uri.path();
+        let is_read = matches!(head.method, Method::GET | Method::HEAD);
+        if let Some(name) = path.strip_prefix("/assets/") {
+            return if is_read { assets::serve(name) } else { response::wrong_method("GET,HEAD") };
         }
-        for (path, action) in ACTIONS {
-            let ask = |State(console), ConnectInfo(from), request| answer(console, from, request, *action);
-            router = router.route(path, post(ask));
+        let find = |table: &[(&str, Page)]| table.iter().find(|(known, _)| *known == path).map(|(_, page)| *page);
+        match (find(PAGES), find(ACTIONS)) {
+            (Some(page), _) if is_read => render(self, from, head, body, page).await,
+            (_, Some(action)) if head.method == Method::POST => render(self, from, head, body, action).await,
+            (Some(_), Some(_)) => response::wrong_method("GET,HEAD,POST"),
+            (Some(_), None) => response::wrong_method("GET,HEAD"),
+            (None, Some(_)) => response::wrong_method("POST"),
+            (None, None) => response::empty(StatusCode::NOT_FOUND),
         }
-        let log_in =
-            |State(console), ConnectInfo(from), request| answer(console, from, request, session::log_in);
-        router = router.route(LOGIN_PATH, post(log_in));
-        router.route("/assets/{name}", get(assets::serve)).with_state(Arc::clone(self))
     }
 }
 
-async fn answer(console: Arc<Console>, Address(from): Address, request: Request, page: Page) -> Response {
-    let (head, body) = request.into_parts();
-    if let Err(refusal) = console.guard.check(&head, from.ip()) {
+async fn render(console: Arc<Console>, from: IpAddr, head: Parts, body: Incoming, page: Page) -> Response {
+    if let Err(refusal) = console.guard.check(&head, from) {
         return refusal.into_response();
     }
-    let Ok(body) = axum::body::to_bytes(body, FORM_BYTES_MAX).await else {
+    let Ok(body) = Limited::new(body, FORM_BYTES_MAX).collect().await else {
         return guard::Refusal::TooLong.into_response();
     };
     let permits = if head.uri.path() == LOGIN_PATH { &console.login_permits } else { &console.page_permits };
@@ -182,7 +181,7 @@ async fn answer(console: Arc<Console>, Address(from): Address, request: Request,
     // The Kafka client blocks, so the page is rendered on a blocking thread.
     let made = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        Visit::new(console, from.ip(), &head, &body).answer(page)
+        Visit::new(console, from, &head, &body.to_bytes()).answer(page)
     });
     let made = made.await.unwrap_or_else(|_| guard::Refusal::Broken.into_response());
     guard::secured(made)

@@ -1,9 +1,9 @@
 //! The layout shared by all pages, and the error page.
 
-use axum::http::StatusCode;
-use axum::response::{Html, IntoResponse, Response};
+use hyper::StatusCode;
 use maud::{DOCTYPE, Markup, html};
 
+use super::response::{self, Response};
 use super::assets;
 use super::visit::{Answer, Visit};
 
@@ -80,5 +80,5 @@ pub(crate) fn refusal(visit: &Visit, status: StatusCode, reason: &str) -> Respon
         _ => "Request failed",
     };
     let body = html! { section.narrow.card { h1 { (title) } p role="alert" { (reason) } } };
-    (status, Html(frame(visit, title, &body).into_string())).into_response()
+    response::html(status, frame(visit, title, &body))
 }

@@ -10,8 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::{Html, IntoResponse, Redirect, Response};
+use hyper::http::{HeaderMap, StatusCode, header};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chronik_admin::{Error, Security};
@@ -23,6 +22,7 @@ use chronik_security::sasl::{JaasEntry, Mechanism};
 use maud::html;
 use parking_lot::Mutex;
 
+use super::response::{self, Response};
 use super::entrance::AccessMode;
 use super::node::LocalNode;
 use super::page;
@@ -149,7 +149,7 @@ pub(crate) fn ask(visit: &Visit, problem: Option<&str>) -> Response {
         }
     };
     let markup = page::frame(visit, "Log in", &form);
-    (StatusCode::UNAUTHORIZED, Html(markup.into_string())).into_response()
+    response::html(StatusCode::UNAUTHORIZED, markup)
 }
 
 /// Handles the login form: authenticates as a client with the given name and password, and starts a session.
@@ -177,8 +177,8 @@ pub(crate) fn log_in(visit: &Visit) -> Result<Answer> {
                 let id = sessions.begin(user, mechanism, security);
                 let cookie = format!("{}={id}; Path=/; HttpOnly; SameSite=Strict", sessions.cookie);
                 let next =
-                    Redirect::to(Some(visit.field("next")).filter(|next| is_own_path(next)).unwrap_or("/"));
-                return Ok(Answer::Other(([(header::SET_COOKIE, cookie)], next).into_response()));
+                    response::redirect(Some(visit.field("next")).filter(|next| is_own_path(next)).unwrap_or("/"));
+                return Ok(Answer::Other(response::with_header(next, header::SET_COOKIE, &cookie)));
             }
             Err(Error::Login { reason, .. }) => {
                 tracing::debug!(%mechanism, reason, "a login to the console failed");

@@ -4,9 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::http::request::Parts;
-use axum::http::{Method, StatusCode, header};
-use axum::response::{Html, IntoResponse, Redirect, Response};
+use hyper::http::request::Parts;
+use hyper::http::{Method, StatusCode};
 use chronik_admin::schemas::Refusal;
 use chronik_admin::{Client, ClientOptions, Error, InProcess, Security};
 use chronik_security::Principal;
@@ -14,6 +13,7 @@ use chronik_security::sasl::is_same_secret;
 use maud::Markup;
 
 use super::entrance::AccessMode;
+use super::response::{self, Response};
 use super::session::{self, Session};
 use super::{Console, Page, REQUEST_TIMEOUT, page};
 
@@ -192,10 +192,10 @@ impl Visit {
             );
         }
         match make(self) {
-            Ok(Answer::Page(markup) | Answer::Part(markup)) => Html(markup.into_string()).into_response(),
-            Ok(Answer::Redirect(next)) => Redirect::to(&next).into_response(),
+            Ok(Answer::Page(markup) | Answer::Part(markup)) => response::html(StatusCode::OK, markup),
+            Ok(Answer::Redirect(next)) => response::redirect(&next),
             Ok(Answer::Json(value)) => {
-                ([(header::CONTENT_TYPE, "application/json")], value.to_string()).into_response()
+                response::typed(StatusCode::OK, "application/json", value.to_string())
             }
             Ok(Answer::Other(response)) => response,
             Err(error) => self.failed(&error),

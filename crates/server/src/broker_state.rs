@@ -8,19 +8,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use axum::Router;
-use axum::http::header::CONTENT_TYPE;
-use axum::routing::get;
 use chronik_broker::Node;
 use chronik_config::{BrokerConfig, Endpoint, NodeConfig};
-use hyper::server::conn::http1;
-use hyper_util::rt::TokioIo;
-use hyper_util::service::TowerToHyperService;
+use chronik_console::response;
+use futures_util::FutureExt;
+use hyper::body::Incoming;
+use hyper::{Method, Request, StatusCode};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
 use super::guard::{Admitted, Guard};
-use super::listener;
+use super::{http, listener};
 use super::registry_listener::Stream;
 
 const KEY: &str = "chronik.broker.state.listener";
@@ -74,11 +72,17 @@ impl Page {
         let config = node.config();
         let admitted = self.guard.admit(stream, config.security.listener(&self.lender.listener)).await?;
         let Admitted::Tls(tls, _) = admitted else { return Ok(()) };
-        let state =
-            get(move || async move { ([(CONTENT_TYPE, "application/json")], document(node.broker_state())) });
-        let routes = Router::new().route("/v1/broker-state", state.clone()).route("/v1/broker-state/", state);
-        let (stream, service) = (TokioIo::new(Stream::new(*tls)), TowerToHyperService::new(routes));
-        Ok(http1::Builder::new().keep_alive(false).serve_connection(stream, service).await?)
+        let answer = |request: Request<Incoming>| {
+            let response = if !matches!(request.uri().path(), "/v1/broker-state" | "/v1/broker-state/") {
+                response::empty(StatusCode::NOT_FOUND)
+            } else if matches!(*request.method(), Method::GET | Method::HEAD) {
+                response::typed(StatusCode::OK, "application/json", document(node.broker_state()))
+            } else {
+                response::wrong_method("GET,HEAD")
+            };
+            std::future::ready(response).boxed()
+        };
+        Ok(http::serve_connection(Box::new(Stream::new(*tls)), false, &answer).await?)
     }
 }
 

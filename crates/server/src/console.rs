@@ -4,7 +4,6 @@ use std::io;
 use std::net::{IpAddr, TcpStream};
 use std::sync::Arc;
 
-use axum::Router;
 use chronik_broker::{HttpClient, Node, RegistryAnswer, Schemas};
 use chronik_config::{BrokerConfig, Endpoint, NodeConfig};
 use chronik_console::Console;
@@ -17,12 +16,12 @@ use chronik_types::Offset;
 
 use crate::in_process::InProcessListener;
 
-/// Starts the console of a node and returns its routes. Must be called within the runtime that serves them.
-pub(crate) fn open(node: &Arc<Node>) -> Router {
+/// Starts the console of a node. Must be called within the runtime that serves it.
+pub(crate) fn open(node: &Arc<Node>) -> Arc<Console> {
     let listener = InProcessListener::new(Arc::clone(node));
     let console = Console::new(Box::new(ConsoleNode { node: Arc::clone(node), listener }));
     node.tasks().spawn(Arc::clone(&console).sample());
-    console.pages()
+    console
 }
 
 struct ConsoleNode {

@@ -6,18 +6,24 @@
 //! `http_access.rs` allows them.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::fmt::Write;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use axum::Router;
-use axum::extract::{ConnectInfo, State};
-use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::IntoResponse;
-use axum::routing::get;
 use chronik_broker::{Node, Stall};
-use chronik_console::Address;
+use chronik_console::Console;
+use chronik_console::response::{self, Response, text};
+use chronik_rest::Stream;
+use chronik_runtime::metrics::Family;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use hyper::body::Incoming;
+use hyper::http::request::Parts;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{HeaderMap, Method, Request, StatusCode, header};
+use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 
@@ -25,51 +31,80 @@ use super::http_access::may_see_names;
 use super::kafka_names::KafkaNames;
 use super::page_listener::PageListener;
 
+const PATHS: [&str; 7] = ["/metrics", "/healthz", "/livez", "/readyz", "/readyz/in-sync", "/can-stop", "/logs"];
+
+/// What the connections of the HTTP port share.
+struct Pages {
+    node: Arc<Node>,
+    console: Arc<Console>,
+    kafkas: Option<KafkaNames>,
+    /// Held while the metrics page is rendered.
+    rendering: Mutex<()>,
+}
+
 /// Serves the HTTP endpoints, including before the node has joined its cluster.
-pub(crate) async fn serve(listener: TcpListener, node: Arc<Node>, console: Router) {
+pub(crate) async fn serve(listener: TcpListener, node: Arc<Node>, console: Arc<Console>) {
     let options = node.options();
-    let names = || Arc::new(KafkaNames::new(options.is_broker, options.is_controller));
-    let kafkas = options.has_kafka_metrics.then(names);
-    let turn = Arc::new(Mutex::new(()));
-    let metrics = move |State(node): State<Arc<Node>>, ConnectInfo(Address(from)), request: Parts| async move {
-        // The page grows with the cluster, so render it for one request at a time, and without blocking other tasks on
-        // this thread.
-        let _turn = turn.lock().await;
-        let with_names = may_see_names(&node, &request, from.ip());
-        tokio::task::block_in_place(|| metrics(&node, kafkas.as_deref(), &request.headers, with_names))
-    };
-    let pages = Router::new()
-        .route("/metrics", get(metrics))
-        .route("/healthz", get(healthz))
-        .route("/livez", get(livez))
-        .route("/readyz", get(readyz))
-        .route("/readyz/in-sync", get(in_sync))
-        .route("/can-stop", get(can_stop))
-        .route("/logs", get(logs))
-        .with_state(node)
-        .merge(console);
-    let pages = pages.into_make_service_with_connect_info::<Address>();
-    if let Err(error) = axum::serve(PageListener::new(listener), pages).await {
-        tracing::error!(%error, "the HTTP server for metrics and the console stopped");
+    let kafkas = options.has_kafka_metrics.then(|| KafkaNames::new(options.is_broker, options.is_controller));
+    let pages = Arc::new(Pages { node: Arc::clone(&node), console, kafkas, rendering: Mutex::new(()) });
+    let mut listener = PageListener::new(listener);
+    loop {
+        let (visitor, from) = listener.accept().await;
+        let pages = Arc::clone(&pages);
+        node.tasks().spawn(async move {
+            let answer = |request| pages.answer(from, request).boxed();
+            if let Err(error) = serve_connection(Box::new(visitor), true, &answer).await {
+                tracing::trace!(%error, "a connection to the HTTP port ended");
+            }
+        });
     }
 }
 
-fn metrics(
-    node: &Node,
-    kafkas: Option<&KafkaNames>,
-    asked: &HeaderMap,
-    with_names: bool,
-) -> impl IntoResponse + use<> {
+/// Answers the requests of a connection, or without `keep_alive` only the first.
+pub(crate) async fn serve_connection<'a>(
+    stream: Box<dyn Stream>,
+    keep_alive: bool,
+    answer: &(dyn Fn(Request<Incoming>) -> BoxFuture<'a, Response> + Sync),
+) -> hyper::Result<()> {
+    let service = service_fn(|request| answer(request).map(Ok::<_, Infallible>));
+    http1::Builder::new().keep_alive(keep_alive).serve_connection(TokioIo::new(stream), service).await
+}
+
+impl Pages {
+    async fn answer(&self, from: IpAddr, request: Request<Incoming>) -> Response {
+        let node = &*self.node;
+        let (head, body) = request.into_parts();
+        match head.uri.path() {
+            path if PATHS.contains(&path) && !matches!(head.method, Method::GET | Method::HEAD) => {
+                response::wrong_method("GET,HEAD")
+            }
+            "/metrics" => {
+                // The page grows with the cluster, so render it for one request at a time, and without blocking other
+                // tasks on this thread.
+                let _rendering = self.rendering.lock().await;
+                let with_names = may_see_names(node, &head, from);
+                tokio::task::block_in_place(|| metrics(node, self.kafkas.as_ref(), &head.headers, with_names))
+            }
+            "/healthz" => healthz(node, &head, from).await,
+            "/livez" => livez(node),
+            "/readyz" => readyz(node, &head, from).await,
+            "/readyz/in-sync" => in_sync(node),
+            "/can-stop" => can_stop(node, &head, from).await,
+            "/logs" => logs(node, &head, from),
+            _ => Arc::clone(&self.console).answer(from, head, body).await,
+        }
+    }
+}
+
+fn metrics(node: &Node, kafkas: Option<&KafkaNames>, asked: &HeaderMap, with_names: bool) -> Response {
     let of_clients = if with_names { node.client_metrics() } else { String::new() };
     let mut page = of_clients + &super::process_metrics::lines() + &node.metrics_page();
     if let Some(kafkas) = kafkas {
         kafkas.add(&mut page, node);
     }
-    let page = format!(
-        "{NAMES_HIDDEN} {}\n{}",
-        u8::from(!with_names),
-        if with_names { page } else { without_names(&page) }
-    );
+    let mut hidden = String::new();
+    Family::new(&mut hidden, "chronik_metrics_names_hidden", NAMES_HIDDEN).sample(&[], &u8::from(!with_names));
+    let page = hidden + &if with_names { page } else { without_names(&page) };
     let accepted = asked.get(header::ACCEPT).and_then(|accepted| accepted.to_str().ok()).unwrap_or_default();
     let is_plain = accepted.contains("text/plain") && !accepted.contains("openmetrics");
     let (kind, page) = if is_plain {
@@ -77,12 +112,11 @@ fn metrics(
     } else {
         ("application/openmetrics-text; version=1.0.0; charset=utf-8", page)
     };
-    ([(header::CONTENT_TYPE, kind)], page)
+    response::typed(StatusCode::OK, kind, page)
 }
 
-const NAMES_HIDDEN: &str = "# HELP chronik_metrics_names_hidden Whether this page lacks the metrics of topics and groups: \
-                            see chronik.metrics.networks and chronik.console.hosts.\n\
-                            # TYPE chronik_metrics_names_hidden gauge\nchronik_metrics_names_hidden";
+const NAMES_HIDDEN: &str = "Whether this page lacks the metrics of topics and groups: see chronik.metrics.networks and \
+                            chronik.console.hosts";
 
 /// Removes the samples that name a topic or a group.
 fn without_names(page: &str) -> String {
@@ -138,11 +172,7 @@ async fn unserved(node: &Node, request: &Parts, from: IpAddr) -> String {
     lines.chain(total).collect()
 }
 
-async fn healthz(
-    State(node): State<Arc<Node>>,
-    ConnectInfo(Address(from)): ConnectInfo<Address>,
-    request: Parts,
-) -> impl IntoResponse {
+async fn healthz(node: &Node, request: &Parts, from: IpAddr) -> Response {
     let problem = node.health_problem().map(|problem| format!("{problem}: see the log\n"));
     let mut problems = problem.unwrap_or_default();
     for Stall { leader, replicas, .. } in node.stalled_replicas() {
@@ -151,70 +181,57 @@ async fn healthz(
             "replicas that have stopped fetching from broker {leader}: {replicas}; see the log"
         );
     }
-    match problems + &unserved(&node, &request, from.ip()).await {
-        problems if problems.is_empty() => (StatusCode::OK, "ok\n".to_owned()),
-        problems => (StatusCode::SERVICE_UNAVAILABLE, problems),
+    match problems + &unserved(node, request, from).await {
+        problems if problems.is_empty() => text(StatusCode::OK, "ok\n"),
+        problems => text(StatusCode::SERVICE_UNAVAILABLE, problems),
     }
 }
 
 /// Like `/healthz`, but a replica that is not served or does not fetch is no failure: a restart would not help it.
-async fn livez(State(node): State<Arc<Node>>) -> impl IntoResponse {
+fn livez(node: &Node) -> Response {
     match node.health_problem() {
-        None => (StatusCode::OK, "ok\n".to_owned()),
-        Some(problem) => (StatusCode::SERVICE_UNAVAILABLE, format!("{problem}: see the log\n")),
+        None => text(StatusCode::OK, "ok\n"),
+        Some(problem) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{problem}: see the log\n")),
     }
 }
 
-async fn readyz(
-    State(node): State<Arc<Node>>,
-    ConnectInfo(Address(from)): ConnectInfo<Address>,
-    request: Parts,
-) -> impl IntoResponse {
+async fn readyz(node: &Node, request: &Parts, from: IpAddr) -> Response {
     // A node without a controller, or with an unserved replica, still counts as ready, because it serves clients and
     // removing it would make the outage worse.
     let status = if node.is_serving() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let state = node.waits_for().unwrap_or_else(|| "ready".to_owned());
-    let unserved = unserved(&node, &request, from.ip()).await;
-    (status, format!("{state}\n{unserved}"))
+    let unserved = unserved(node, request, from).await;
+    text(status, format!("{state}\n{unserved}"))
 }
 
-async fn in_sync(State(node): State<Arc<Node>>) -> impl IntoResponse {
+fn in_sync(node: &Node) -> Response {
     match node.lags_behind() {
-        None => (StatusCode::OK, "in sync\n".to_owned()),
-        Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
+        None => text(StatusCode::OK, "in sync\n"),
+        Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }
 }
 
-async fn can_stop(
-    State(node): State<Arc<Node>>,
-    ConnectInfo(Address(from)): ConnectInfo<Address>,
-    request: Parts,
-) -> impl IntoResponse {
+async fn can_stop(node: &Node, request: &Parts, from: IpAddr) -> Response {
     let voters = node.voters().await;
     let obstacles = in_turn(|| node.obstacles_to_stop(&voters)).await;
     if obstacles.is_empty() {
-        return (StatusCode::OK, "yes\n".to_owned());
+        return text(StatusCode::OK, "yes\n");
     }
-    let sentences = obstacles.sentences(may_see_names(&node, &request, from.ip()));
-    (StatusCode::SERVICE_UNAVAILABLE, format!("no\n{}\n", sentences.join("\n")))
+    let sentences = obstacles.sentences(may_see_names(node, request, from));
+    text(StatusCode::SERVICE_UNAVAILABLE, format!("no\n{}\n", sentences.join("\n")))
 }
 
 /// Returns the latest lines of the log. They name users and clients, so the address must also be one that may use the
 /// console.
-async fn logs(
-    State(node): State<Arc<Node>>,
-    ConnectInfo(Address(from)): ConnectInfo<Address>,
-    request: Parts,
-) -> impl IntoResponse {
-    let from = from.ip();
+fn logs(node: &Node, request: &Parts, from: IpAddr) -> Response {
     let is_near =
         from.is_loopback() || node.options().console_networks.iter().any(|near| near.contains(from));
-    if is_near && may_see_names(&node, &request, from) {
-        return (StatusCode::OK, super::logging::recent());
+    if is_near && may_see_names(node, request, from) {
+        return text(StatusCode::OK, super::logging::recent());
     }
     let refusal = "the log is shown only to addresses in chronik.console.networks and, with logins or ACLs, also in \
                    chronik.metrics.networks\n";
-    (StatusCode::FORBIDDEN, refusal.to_owned())
+    text(StatusCode::FORBIDDEN, refusal)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 
 use std::net::IpAddr;
 
-use axum::http::request::Parts;
+use hyper::http::request::Parts;
 use chronik_broker::Node;
 use chronik_config::Endpoint;
 use chronik_console::host;

@@ -6,15 +6,12 @@
 
 use std::cmp::Reverse;
 use std::io::{self, ErrorKind, IoSlice};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::extract::connect_info::Connected;
-use axum::serve::{IncomingStream, Listener};
-use chronik_console::Address;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -26,6 +23,8 @@ const OPEN_MAX: usize = 48;
 const CONNECTIONS_MAX: usize = 64;
 /// A connection that sends nothing for this long is closed.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// The pause after a failed accept, as when the process has run out of file descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// An HTTP listener with a connection limit and eviction.
 pub struct PageListener {
@@ -48,33 +47,23 @@ impl PageListener {
             self.open.remove(evicted.expect("there are connections"));
         }
     }
-}
 
-impl Listener for PageListener {
-    type Io = Visitor;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (Visitor, SocketAddr) {
+    pub async fn accept(&mut self) -> (Visitor, IpAddr) {
         let permit = Arc::clone(&self.permits).acquire_owned().await.expect("nobody closes the semaphore");
-        // Use axum's `accept`, which backs off after errors.
-        let (stream, address) = Listener::accept(&mut self.listener).await;
+        let (stream, address) = loop {
+            match self.listener.accept().await {
+                Ok(accepted) => break accepted,
+                Err(error) => tracing::debug!(%error, "the HTTP port could not accept a connection"),
+            }
+            tokio::time::sleep(ACCEPT_PAUSE).await;
+        };
         // A socket for both families shows an IPv4 client under an IPv6 address.
-        let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+        let address = address.ip().to_canonical();
         let (closer, evicted) = oneshot::channel();
-        self.open.push((address.ip(), closer));
+        self.open.push((address, closer));
         self.evict_if_full();
         let silence = Box::pin(tokio::time::sleep(SILENCE_MAX));
         (Visitor { stream, silence, evicted, _permit: permit }, address)
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
-    }
-}
-
-impl Connected<IncomingStream<'_, PageListener>> for Address {
-    fn connect_info(stream: IncomingStream<'_, PageListener>) -> Address {
-        Address(*stream.remote_addr())
     }
 }
 

@@ -2,8 +2,7 @@
 //! latest schema of the topic's subject, as Confluent's serializers would.
 
 use anyhow::{Context, Result, anyhow, bail};
-use axum::http::StatusCode;
-use axum::response::{Html, IntoResponse};
+use hyper::StatusCode;
 use chronik_admin::records::{Partitioner, Sender, SenderOptions};
 use chronik_admin::schemas::pretty;
 use chronik_admin::text::format_error;
@@ -15,6 +14,7 @@ use chronik_schema::Json;
 use maud::{Markup, html};
 
 use super::format::Format;
+use crate::response;
 use crate::node::ParsedVersion;
 use crate::parts::{command, quoted, topic_link};
 use crate::registry::Registry;
@@ -159,7 +159,7 @@ pub(crate) fn write(visit: &Visit) -> Result<Answer> {
             } else {
                 StatusCode::BAD_REQUEST
             };
-            Ok(Answer::Other((status, Html(form(visit, &target, &notice).into_string())).into_response()))
+            Ok(Answer::Other(response::html(status, form(visit, &target, &notice))))
         }
     }
 }

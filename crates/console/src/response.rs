@@ -1,0 +1,43 @@
+//! The responses of the HTTP port. Each is a text in memory.
+
+use hyper::StatusCode;
+use hyper::header::{self, HeaderName, HeaderValue};
+
+pub type Response = hyper::Response<String>;
+
+/// Returns a response with this media type.
+pub fn typed(status: StatusCode, kind: &'static str, body: String) -> Response {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
+    response
+}
+
+pub fn text(status: StatusCode, body: impl Into<String>) -> Response {
+    typed(status, "text/plain; charset=utf-8", body.into())
+}
+
+pub(crate) fn html(status: StatusCode, markup: maud::Markup) -> Response {
+    typed(status, "text/html; charset=utf-8", markup.into_string())
+}
+
+pub(crate) fn redirect(target: &str) -> Response {
+    with_header(empty(StatusCode::SEE_OTHER), header::LOCATION, target)
+}
+
+pub fn empty(status: StatusCode) -> Response {
+    let mut response = Response::default();
+    *response.status_mut() = status;
+    response
+}
+
+/// Refuses a request for its method. `allowed` lists the path's methods.
+pub fn wrong_method(allowed: &str) -> Response {
+    with_header(empty(StatusCode::METHOD_NOT_ALLOWED), header::ALLOW, allowed)
+}
+
+pub(crate) fn with_header(mut response: Response, name: HeaderName, value: &str) -> Response {
+    let Ok(value) = HeaderValue::from_str(value) else { return empty(StatusCode::INTERNAL_SERVER_ERROR) };
+    response.headers_mut().insert(name, value);
+    response
+}
