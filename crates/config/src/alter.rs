@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use super::setting::Reader;
 use super::checks::violations;
 use super::concern::{Concern, concern};
+use super::setting::Reader;
 use super::shares::{DEAD_LETTER_TOPIC, DeadLetterConfig};
 use super::synonyms::effective;
 use super::tier::topic_rules;
@@ -270,7 +270,8 @@ fn check_heartbeat(kind: &str, overrides: &dyn Lookup, layers: &Layers<'_>) -> R
 /// Refuses a dead-letter topic that no broker would write to. Kafka checks only for the prefix `__` here.
 fn check_dead_letter_topic(set: &Overrides<'_>, layers: &Layers<'_>) -> Result<(), ConfigError> {
     let name = set.get(DEAD_LETTER_TOPIC).map(|name| name.trim()).filter(|name| !name.is_empty());
-    let checked = name.map_or(Ok(()), |name| DeadLetterConfig::read(&Reader::of_broker(layers)).check_name(name));
+    let checked =
+        name.map_or(Ok(()), |name| DeadLetterConfig::read(&Reader::of_broker(layers)).check_name(name));
     checked.map_err(|why| ConfigError::Conflict(format!("{DEAD_LETTER_TOPIC}: {why}")))
 }
 

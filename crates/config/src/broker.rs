@@ -20,7 +20,9 @@ macro_rules! quota_windows {
     ($read:ident, $prefix:literal) => {
         QuotaWindows {
             count: $read.get(key!(concat!($prefix, "quota.window.num"))),
-            length: std::time::Duration::from_secs($read.get(key!(concat!($prefix, "quota.window.size.seconds")))),
+            length: std::time::Duration::from_secs(
+                $read.get(key!(concat!($prefix, "quota.window.size.seconds"))),
+            ),
         }
     };
 }

@@ -109,7 +109,8 @@ impl NodeConfig {
         let read = FileReader(file);
         let roles = read.required_list("process.roles")?;
         let has = |role: &str| roles.iter().any(|known| **known == *role);
-        let identity = Identity { node_id: node_id(file)?, is_broker: has("broker"), is_controller: has("controller") };
+        let identity =
+            Identity { node_id: node_id(file)?, is_broker: has("broker"), is_controller: has("controller") };
         let log_dirs = match read.list("log.dirs")? {
             dirs if dirs.is_empty() => read.list("log.dir")?,
             dirs => dirs,

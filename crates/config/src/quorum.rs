@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use chronik_types::NodeId;
 
+use super::ConfigError;
 use super::layers::FileReader;
 use super::listener::parse_address;
-use super::ConfigError;
 use super::setting::{key, settings};
 
 /// One `id@host:port` of `controller.quorum.voters`.

@@ -340,7 +340,8 @@ impl ListenerReader<'_> {
     /// null. A list loses its empty elements.
     fn value(&self, name: &str) -> Option<Value> {
         let own = self.prefixes.iter().rev().find_map(|prefix| self.layers.set(&format!("{prefix}{name}")));
-        let mut value = own.or_else(|| self.layers.set(name)).or_else(|| find(Scope::Broker, name)?.default_value());
+        let mut value =
+            own.or_else(|| self.layers.set(name)).or_else(|| find(Scope::Broker, name)?.default_value());
         if let Some(Value::List(elements)) = &mut value {
             elements.retain(|element| !element.is_empty());
         }
@@ -360,7 +361,10 @@ impl ListenerReader<'_> {
     }
 
     fn file(&self, location: Known, password: Known) -> Option<StoreSource> {
-        Some(StoreSource::File { path: self.get::<Option<Arc<str>>>(location)?, password: self.get(password) })
+        Some(StoreSource::File {
+            path: self.get::<Option<Arc<str>>>(location)?,
+            password: self.get(password),
+        })
     }
 
     /// On SASL listeners the unprefixed `ssl.client.auth` is ignored: it must be set with the listener's prefix.
@@ -385,8 +389,11 @@ impl ListenerReader<'_> {
     }
 
     fn sasl(&self, own_mechanism: Arc<str>) -> SaslConfig {
-        let mechanisms: Vec<Arc<str>> =
-            self.get::<Vec<Arc<str>>>(key!("sasl.enabled.mechanisms")).iter().map(|name| name.to_uppercase().into()).collect();
+        let mechanisms: Vec<Arc<str>> = self
+            .get::<Vec<Arc<str>>>(key!("sasl.enabled.mechanisms"))
+            .iter()
+            .map(|name| name.to_uppercase().into())
+            .collect();
         let mut jaas = BTreeMap::new();
         let mut session_ms_max = BTreeMap::new();
         for mechanism in mechanisms.iter().chain([&own_mechanism]) {
@@ -444,7 +451,8 @@ impl ListenerSecurity {
         let reader = ListenerReader { layers: &layers, prefixes: Vec::new() };
         let own_mechanism: Arc<str> = mechanism.to_uppercase().into();
         let mut sasl = reader.sasl(Arc::clone(&own_mechanism));
-        sasl.jaas.extend(reader.get::<Option<Secret>>(key!("sasl.jaas.config")).map(|jaas| (own_mechanism, jaas)));
+        sasl.jaas
+            .extend(reader.get::<Option<Secret>>(key!("sasl.jaas.config")).map(|jaas| (own_mechanism, jaas)));
         ListenerSecurity { protocol, tls: TlsConfig::read(&reader, ClientAuth::None), sasl }
     }
 }

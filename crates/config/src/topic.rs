@@ -100,7 +100,8 @@ impl TopicConfig {
     /// Resolves the effective configuration of a topic with these overrides.
     pub fn resolve(overrides: &dyn Lookup, layers: &Layers<'_>) -> TopicConfig {
         let read = Reader { overrides, layers };
-        let local = |own: Known, total| read.get(if read.get::<i64>(own) == FOLLOWS_TOTAL { total } else { own });
+        let local =
+            |own: Known, total| read.get(if read.get::<i64>(own) == FOLLOWS_TOTAL { total } else { own });
         let local_ms = local(key!(Topic, "local.retention.ms"), key!(Topic, "retention.ms"));
         let local_bytes = local(key!(Topic, "local.retention.bytes"), key!(Topic, "retention.bytes"));
         let lag_bytes = read.get::<Option<u64>>(key!(Topic, "remote.copy.lag.bytes")).or(local_bytes);

@@ -10,9 +10,9 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use chronik_types::Network;
 use hyper::http::request::Parts;
 use hyper::http::{HeaderValue, Method, StatusCode, header};
-use chronik_types::Network;
 
 use super::response::{self, Response};
 

@@ -156,7 +156,8 @@ impl Console {
         if let Some(name) = path.strip_prefix("/assets/") {
             return if is_read { assets::serve(name) } else { response::wrong_method("GET,HEAD") };
         }
-        let find = |table: &[(&str, Page)]| table.iter().find(|(known, _)| *known == path).map(|(_, page)| *page);
+        let find =
+            |table: &[(&str, Page)]| table.iter().find(|(known, _)| *known == path).map(|(_, page)| *page);
         match (find(PAGES), find(ACTIONS)) {
             (Some(page), _) if is_read => render(self, from, head, body, page).await,
             (_, Some(action)) if head.method == Method::POST => render(self, from, head, body, action).await,

@@ -3,8 +3,8 @@
 use hyper::StatusCode;
 use maud::{DOCTYPE, Markup, html};
 
-use super::response::{self, Response};
 use super::assets;
+use super::response::{self, Response};
 use super::visit::{Answer, Visit};
 
 /// The navigation sections: the link target, the label, and the path prefixes that belong to the section.

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use hyper::http::{HeaderMap, StatusCode, header};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chronik_admin::{Error, Security};
@@ -19,13 +18,14 @@ use chronik_net::kerberos;
 use chronik_security::Principal;
 use chronik_security::sasl::kerberos::{Krb5Entry, Name, NameRules};
 use chronik_security::sasl::{JaasEntry, Mechanism};
+use hyper::http::{HeaderMap, StatusCode, header};
 use maud::html;
 use parking_lot::Mutex;
 
-use super::response::{self, Response};
 use super::entrance::AccessMode;
 use super::node::LocalNode;
 use super::page;
+use super::response::{self, Response};
 use super::visit::{Answer, Visit};
 
 /// A session expires after this long without a request.
@@ -176,8 +176,9 @@ pub(crate) fn log_in(visit: &Visit) -> Result<Answer> {
                 let sessions = &visit.console.sessions;
                 let id = sessions.begin(user, mechanism, security);
                 let cookie = format!("{}={id}; Path=/; HttpOnly; SameSite=Strict", sessions.cookie);
-                let next =
-                    response::redirect(Some(visit.field("next")).filter(|next| is_own_path(next)).unwrap_or("/"));
+                let next = response::redirect(
+                    Some(visit.field("next")).filter(|next| is_own_path(next)).unwrap_or("/"),
+                );
                 return Ok(Answer::Other(response::with_header(next, header::SET_COOKIE, &cookie)));
             }
             Err(Error::Login { reason, .. }) => {

@@ -4,12 +4,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hyper::http::request::Parts;
-use hyper::http::{Method, StatusCode};
 use chronik_admin::schemas::Refusal;
 use chronik_admin::{Client, ClientOptions, Error, InProcess, Security};
 use chronik_security::Principal;
 use chronik_security::sasl::is_same_secret;
+use hyper::http::request::Parts;
+use hyper::http::{Method, StatusCode};
 use maud::Markup;
 
 use super::entrance::AccessMode;
@@ -194,9 +194,7 @@ impl Visit {
         match make(self) {
             Ok(Answer::Page(markup) | Answer::Part(markup)) => response::html(StatusCode::OK, markup),
             Ok(Answer::Redirect(next)) => response::redirect(&next),
-            Ok(Answer::Json(value)) => {
-                response::typed(StatusCode::OK, "application/json", value.to_string())
-            }
+            Ok(Answer::Json(value)) => response::typed(StatusCode::OK, "application/json", value.to_string()),
             Ok(Answer::Other(response)) => response,
             Err(error) => self.failed(&error),
         }

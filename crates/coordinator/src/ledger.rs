@@ -12,8 +12,8 @@ use bytes::Bytes;
 use chronik_records::batch::EndTxnMarker;
 use chronik_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
-use crate::machine::{Entry, Machine, State, Undo};
 use crate::Encoded;
+use crate::machine::{Entry, Machine, State, Undo};
 
 /// A transactional producer's id and epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

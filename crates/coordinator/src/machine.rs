@@ -11,8 +11,8 @@ use bytes::Bytes;
 use chronik_types::codec::DecodeError;
 use chronik_types::{ProducerEpoch, ProducerId};
 
-use crate::ledger::Producer;
 use crate::Encoded;
+use crate::ledger::Producer;
 
 /// The state that a partition's records build.
 pub trait State: Default + Send + 'static {

@@ -29,7 +29,9 @@ pub enum Record {
 impl Record {
     pub fn encode(self) -> Encoded {
         let (kind, SharePartitionKey { group, topic, partition }, value) = match self {
-            Record::Snapshot(key, value) => (SNAPSHOT, key, value.map(|value| value.encode_versioned(VERSION))),
+            Record::Snapshot(key, value) => {
+                (SNAPSHOT, key, value.map(|value| value.encode_versioned(VERSION)))
+            }
             Record::Update(key, value) => (UPDATE, key, Some(value.encode_versioned(VERSION))),
         };
         Encoded { key: encode_key(kind, &StateKey { group, topic, partition }), value }
@@ -45,7 +47,9 @@ impl Record {
         let StateKey { group, topic, partition } = StateKey::read_at(&mut from, 0)?;
         let key = SharePartitionKey { group, topic, partition };
         Ok(match (kind, value.cloned()) {
-            (SNAPSHOT, value) => Some(Record::Snapshot(key, value.map(Schema::decode_versioned).transpose()?)),
+            (SNAPSHOT, value) => {
+                Some(Record::Snapshot(key, value.map(Schema::decode_versioned).transpose()?))
+            }
             (_, Some(value)) => Some(Record::Update(key, Schema::decode_versioned(value)?)),
             // Only the snapshot's key has tombstones.
             (_, None) => None,

@@ -112,7 +112,9 @@ impl TransactionLogValue {
     pub fn topic_partitions(&self) -> BTreeSet<TopicPartition> {
         let mut all = BTreeSet::new();
         for Topic { topic, partitions } in self.partitions.iter().flatten() {
-            all.extend(partitions.iter().map(|&partition| TopicPartition { topic: topic.clone(), partition }));
+            all.extend(
+                partitions.iter().map(|&partition| TopicPartition { topic: topic.clone(), partition }),
+            );
         }
         all
     }

@@ -62,8 +62,8 @@ pub use inspect::Inspection;
 pub use log_view::{EpochStart, LogState, OffsetAndEpoch, SnapshotId};
 pub use message::*;
 pub use options::RaftOptions;
+pub use peers::Address;
 #[cfg(any(test, debug_assertions))]
 pub use planted::PlantedFault;
 pub use quorum_state::{QuorumState, QuorumStateError};
 pub use raft::{NotLeader, Proposal, Proposed, Raft, Role, SnapshotContext};
-pub use peers::Address;

@@ -61,7 +61,10 @@ impl ShareMetrics {
             let mut family = Family::new(page, metric.name, metric.help);
             for of in usage.iter() {
                 let TopicPartition { topic, partition } = &of.partition;
-                family.sample(&[("group", &of.group), ("topic", topic), ("partition", partition)], &(metric.read)(of));
+                family.sample(
+                    &[("group", &of.group), ("topic", topic), ("partition", partition)],
+                    &(metric.read)(of),
+                );
             }
         }
     }

@@ -41,7 +41,8 @@ impl Usage {
                 family.sample(&[("dir", &dir.path)], &(metric.read)(dir));
             }
         }
-        let mut family = Family::new(page, "chronik_replica_offline", "A replica that this node cannot serve");
+        let mut family =
+            Family::new(page, "chronik_replica_offline", "A replica that this node cannot serve");
         for (name, reason) in &*self.offline.lock() {
             family.sample(&[("topic", &name.topic), ("partition", &name.partition), ("reason", reason)], &1);
         }

@@ -18,8 +18,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
 use super::guard::{Admitted, Guard};
-use super::{http, listener};
 use super::registry_listener::Stream;
+use super::{http, listener};
 
 const KEY: &str = "chronik.broker.state.listener";
 const CONNECTIONS_MAX: usize = 8;

@@ -31,7 +31,8 @@ use super::http_access::may_see_names;
 use super::kafka_names::KafkaNames;
 use super::page_listener::PageListener;
 
-const PATHS: [&str; 7] = ["/metrics", "/healthz", "/livez", "/readyz", "/readyz/in-sync", "/can-stop", "/logs"];
+const PATHS: [&str; 7] =
+    ["/metrics", "/healthz", "/livez", "/readyz", "/readyz/in-sync", "/can-stop", "/logs"];
 
 /// What the connections of the HTTP port share.
 struct Pages {
@@ -103,7 +104,8 @@ fn metrics(node: &Node, kafkas: Option<&KafkaNames>, asked: &HeaderMap, with_nam
         kafkas.add(&mut page, node);
     }
     let mut hidden = String::new();
-    Family::new(&mut hidden, "chronik_metrics_names_hidden", NAMES_HIDDEN).sample(&[], &u8::from(!with_names));
+    Family::new(&mut hidden, "chronik_metrics_names_hidden", NAMES_HIDDEN)
+        .sample(&[], &u8::from(!with_names));
     let page = hidden + &if with_names { page } else { without_names(&page) };
     let accepted = asked.get(header::ACCEPT).and_then(|accepted| accepted.to_str().ok()).unwrap_or_default();
     let is_plain = accepted.contains("text/plain") && !accepted.contains("openmetrics");

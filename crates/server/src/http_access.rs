@@ -6,10 +6,10 @@
 
 use std::net::IpAddr;
 
-use hyper::http::request::Parts;
 use chronik_broker::Node;
 use chronik_config::Endpoint;
 use chronik_console::host;
+use hyper::http::request::Parts;
 
 /// Returns whether the request may see the metrics that name topics and groups.
 pub(crate) fn may_see_names(node: &Node, request: &Parts, from: IpAddr) -> bool {

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use chronik_broker::Node;
 use chronik_runtime::metrics::{Counter, Family, Metrics, Traffic, write_as_kafka};
+use chronik_runtime::requests::{Counts, Requests};
 use chronik_runtime::share_state::ShareStateMetrics;
 use chronik_runtime::shares::ShareMetrics;
-use chronik_runtime::requests::{Counts, Requests};
 use chronik_types::ErrorCode;
 use chronik_wire::ApiKey;
 use parking_lot::Mutex;
@@ -191,6 +191,9 @@ fn sizes(more: &mut String, node: &Node) {
         return;
     }
     for replica in node.replicas() {
-        family.sample(&[("topic", &replica.name.topic), ("partition", &replica.name.partition)], &replica.bytes);
+        family.sample(
+            &[("topic", &replica.name.topic), ("partition", &replica.name.partition)],
+            &replica.bytes,
+        );
     }
 }

@@ -27,7 +27,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// An HTTP listener with a connection limit and eviction.
-pub struct PageListener {
+pub(crate) struct PageListener {
     listener: TcpListener,
     permits: Arc<Semaphore>,
     /// The open connections, oldest first. Dropping a sender closes its connection.
@@ -35,7 +35,7 @@ pub struct PageListener {
 }
 
 impl PageListener {
-    pub fn new(listener: TcpListener) -> PageListener {
+    pub(crate) fn new(listener: TcpListener) -> PageListener {
         PageListener { listener, permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)), open: Vec::new() }
     }
 
@@ -48,7 +48,7 @@ impl PageListener {
         }
     }
 
-    pub async fn accept(&mut self) -> (Visitor, IpAddr) {
+    pub(crate) async fn accept(&mut self) -> (Visitor, IpAddr) {
         let permit = Arc::clone(&self.permits).acquire_owned().await.expect("nobody closes the semaphore");
         let (stream, address) = loop {
             match self.listener.accept().await {
@@ -68,7 +68,7 @@ impl PageListener {
 }
 
 /// An HTTP connection that fails when it is evicted or stays idle.
-pub struct Visitor {
+pub(crate) struct Visitor {
     stream: TcpStream,
     silence: Pin<Box<Sleep>>,
     evicted: oneshot::Receiver<()>,

@@ -21,5 +21,5 @@ pub use catalog::{Catalog, Position, Segments, Snapshot, Span};
 pub use lineage::Lineage;
 pub use metrics::{TierMetrics, TopicMetrics};
 pub use records::{METADATA_TOPIC, Record, STORE_PARTITION, Update, metadata_partition};
-pub use remote::{Followed, Remote};
 pub use records::{Origin, PartitionId, RemoteSegment, SegmentId, SegmentState};
+pub use remote::{Followed, Remote};

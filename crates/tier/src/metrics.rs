@@ -89,7 +89,8 @@ impl TierMetrics {
         let mut topics = self.topics.lock();
         topics.retain(|_, of| Arc::strong_count(of) > 1);
         for metric in TopicMetrics::METRICS {
-            let mut family = Family::new(page, if as_kafka { metric.kafka_name } else { metric.name }, metric.help);
+            let mut family =
+                Family::new(page, if as_kafka { metric.kafka_name } else { metric.name }, metric.help);
             if as_kafka {
                 family.sample(&[], &topics.values().map(|of| (metric.read)(of)).sum::<i64>());
             }

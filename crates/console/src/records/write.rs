@@ -2,7 +2,6 @@
 //! latest schema of the topic's subject, as Confluent's serializers would.
 
 use anyhow::{Context, Result, anyhow, bail};
-use hyper::StatusCode;
 use chronik_admin::records::{Partitioner, Sender, SenderOptions};
 use chronik_admin::schemas::pretty;
 use chronik_admin::text::format_error;
@@ -11,13 +10,14 @@ use chronik_net::clock;
 use chronik_records::batch::{Compression, NewRecord};
 use chronik_registry::framing::{Identifier, Part};
 use chronik_schema::Json;
+use hyper::StatusCode;
 use maud::{Markup, html};
 
 use super::format::Format;
-use crate::response;
 use crate::node::ParsedVersion;
 use crate::parts::{command, quoted, topic_link};
 use crate::registry::Registry;
+use crate::response;
 use crate::topics::find;
 use crate::visit::{Answer, Visit, link};
 use crate::{REQUEST_TIMEOUT, page};

@@ -19,7 +19,9 @@ pub(super) fn bytes_max(key: &SharePartitionKey, batches: usize) -> usize {
 
 pub(super) fn write(change: &Change) -> Encoded {
     let record = match change {
-        Change::Snapshot(key, snapshot) => Record::Snapshot(key.clone(), snapshot.as_ref().map(write_snapshot)),
+        Change::Snapshot(key, snapshot) => {
+            Record::Snapshot(key.clone(), snapshot.as_ref().map(write_snapshot))
+        }
         Change::Update(key, update) => Record::Update(key.clone(), write_update(update)),
     };
     record.encode()
@@ -56,7 +58,9 @@ fn write_update(update: &Update) -> UpdateValue {
 
 pub(super) fn read(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Change>, DecodeError> {
     Ok(match Record::decode(key, value)? {
-        Some(Record::Snapshot(key, value)) => Some(Change::Snapshot(key, value.map(read_snapshot).transpose()?)),
+        Some(Record::Snapshot(key, value)) => {
+            Some(Change::Snapshot(key, value.map(read_snapshot).transpose()?))
+        }
         Some(Record::Update(key, value)) => Some(Change::Update(key, read_update(value)?)),
         None => None,
     })
@@ -64,7 +68,8 @@ pub(super) fn read(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Change>,
 
 fn read_batches(batches: &[StoredBatch]) -> Result<Vec<StateBatch>, DecodeError> {
     let read = |&StoredBatch { first, last, state, delivery_count }| {
-        let state = DeliveryState::from_code(state).ok_or(DecodeError::Malformed { what: "delivery state", at: 0 })?;
+        let state = DeliveryState::from_code(state)
+            .ok_or(DecodeError::Malformed { what: "delivery state", at: 0 })?;
         Ok(StateBatch { first, last, state, delivery_count })
     };
     batches.iter().map(read).collect()

@@ -9,8 +9,8 @@ use chronik_types::{LeaderEpoch, Millis, Offset};
 
 use super::combine::combine;
 use super::record;
-use crate::machine::State;
 use crate::Encoded;
+use crate::machine::State;
 
 /// The whole state of one share partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -270,7 +270,9 @@ mod tests {
     }
 
     fn segment(epochs: &[(i32, i64)]) -> RemoteSegment {
-        let Ok(Some(Record::Segment(first))) = Record::decode(&of_kafka()[0]) else { panic!("not a segment") };
+        let Ok(Some(Record::Segment(first))) = Record::decode(&of_kafka()[0]) else {
+            panic!("not a segment")
+        };
         let epochs = epochs.iter().map(|&(epoch, first)| (LeaderEpoch(epoch), Offset(first))).collect();
         RemoteSegment { epochs, ..first }
     }

@@ -194,7 +194,10 @@ impl Metrics {
         let mut by_partition = |name, help, read: fn(&Progress) -> Option<i64>| {
             let mut family = Family::new(page, name, help);
             for (of, value) in groups.iter().filter_map(|of| Some((of, read(of)?))) {
-                family.sample(&[("group", &of.group), ("topic", &of.topic), ("partition", &of.partition)], &value);
+                family.sample(
+                    &[("group", &of.group), ("topic", &of.topic), ("partition", &of.partition)],
+                    &value,
+                );
             }
         };
         let help = "Next offset that a group reads, of the groups that this node coordinates";

@@ -185,6 +185,9 @@ mod tests {
     fn a_counter_is_described_without_its_suffix_and_labels_are_escaped() {
         let mut page = String::new();
         Family::new(&mut page, "a_total", "As").sample(&[("group", &"x\"\n\\"), ("partition", &3)], &7);
-        assert_eq!(page, "# HELP a As.\n# TYPE a counter\na_total{group=\"x\\\"\\n\\\\\",partition=\"3\"} 7\n");
+        assert_eq!(
+            page,
+            "# HELP a As.\n# TYPE a counter\na_total{group=\"x\\\"\\n\\\\\",partition=\"3\"} 7\n"
+        );
     }
 }

@@ -32,7 +32,6 @@ pub use self::batches::Batches;
 use self::cache::Cache;
 pub use self::encryption::Keys;
 pub use self::identity::identity_object;
-pub use crate::records::StoreId;
 pub use self::list::{Described, Listed, Listing};
 pub use self::names::IndexKind;
 pub use self::open::OpenSegment;
@@ -40,6 +39,7 @@ pub use self::requests::Counters;
 use self::requests::Requests;
 pub use self::upload::{Content, Throttle, Uploaded};
 use crate::RemoteSegment;
+pub use crate::records::StoreId;
 
 /// The folder, after the prefix, of the objects that only Chronik knows.
 pub const OWN_FOLDER: &str = ".chronik/";

@@ -4,9 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_runtime::metrics::Counter;
 use chronik_runtime::store::{Object, Store, StoreError, Upload};
 use parking_lot::Mutex;
-use chronik_runtime::metrics::Counter;
 
 use super::Error;
 

@@ -13,12 +13,12 @@ use bytes::Bytes;
 use chronik_types::Name;
 use chronik_types::codec::DecodeError;
 
+use crate::Encoded;
 use crate::group::consumer::ConsumerGroup;
 use crate::group::records::{Change, GroupValue};
 use crate::group::share::ShareGroup;
 use crate::group::streams::StreamsGroup;
 use crate::machine::State;
-use crate::Encoded;
 
 pub use offsets::Offsets;
 

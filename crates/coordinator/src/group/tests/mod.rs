@@ -26,8 +26,8 @@ use chronik_wire::messages::*;
 use uuid::Uuid;
 
 use super::*;
-use crate::machine::{Machine, Replayed, State};
 use crate::Encoded;
+use crate::machine::{Machine, Replayed, State};
 use crate::{EventContext, Log, TopicView, View};
 
 /// Topics with their racks, and what groups have configured.
