@@ -40,7 +40,7 @@ enum Command {
     /// Show the differences between two versions, and who can read what
     Diff(diff::Arguments),
     /// Show or change the compatibility level
-    Config(loader::Arguments),
+    Config(config::Arguments),
     /// Show which schemas the records of a topic name
     Usage(usage::Arguments),
     /// Delete a subject or a version, unless records of its topic still need it
