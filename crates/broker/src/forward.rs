@@ -115,38 +115,13 @@ async fn here(context: &RequestContext, frame: Bytes) -> Reply {
 
 /// Whether a response says that this node is not the controller, so that the request should be retried.
 pub(crate) fn is_not_controller(response: &Response) -> bool {
-    let is = |code: ErrorCode| code == ErrorCode::NotController;
-    match response {
-        Response::CreateTopics(all) => all.topics.iter().any(|topic| is(topic.error_code)),
-        Response::DeleteTopics(all) => all.responses.iter().any(|topic| is(topic.error_code)),
-        Response::CreatePartitions(all) => all.results.iter().any(|topic| is(topic.error_code)),
-        Response::AlterClientQuotas(all) => all.entries.iter().any(|entry| is(entry.error_code)),
-        Response::CreateAcls(all) => all.results.iter().any(|result| is(result.error_code)),
-        Response::DeleteAcls(all) => all.filter_results.iter().any(|result| is(result.error_code)),
-        Response::AlterConfigs(all) => all.responses.iter().any(|resource| is(resource.error_code)),
-        Response::IncrementalAlterConfigs(all) => {
-            all.responses.iter().any(|resource| is(resource.error_code))
+    let wanted = match response.api() {
+        ApiKey::DescribeQuorum | ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => {
+            ErrorCode::NotLeaderOrFollower
         }
-        Response::ElectLeaders(answer) => {
-            let mut partitions =
-                answer.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
-            is(answer.error_code) || partitions.any(|partition| is(partition.error_code))
-        }
-        Response::AlterPartitionReassignments(answer) => is(answer.error_code),
-        Response::AlterUserScramCredentials(all) => all.results.iter().any(|user| is(user.error_code)),
-        Response::CreateDelegationToken(answer) => is(answer.error_code),
-        Response::RenewDelegationToken(answer) => is(answer.error_code),
-        Response::ExpireDelegationToken(answer) => is(answer.error_code),
-        Response::UpdateFeatures(answer) => is(answer.error_code),
-        Response::UnregisterBroker(answer) => is(answer.error_code),
-        Response::UnregisterController(answer) => is(answer.error_code),
-        // Raft's APIs use NOT_LEADER_OR_FOLLOWER instead of NOT_CONTROLLER.
-        Response::DescribeQuorum(answer) => {
-            let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-            partitions.any(|partition| partition.error_code == ErrorCode::NotLeaderOrFollower)
-        }
-        Response::AddRaftVoter(answer) => answer.error_code == ErrorCode::NotLeaderOrFollower,
-        Response::RemoveRaftVoter(answer) => answer.error_code == ErrorCode::NotLeaderOrFollower,
-        _ => false,
-    }
+        _ => ErrorCode::NotController,
+    };
+    let mut is_found = false;
+    response.errors(&mut |code| is_found |= code == wanted);
+    is_found
 }

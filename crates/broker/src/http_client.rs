@@ -1,7 +1,8 @@
 //! A client of the HTTP API, as the node sees it: a principal with ACLs and quotas, like a Kafka client.
 //!
 //! Its records go to and come from the partition's leader over the inter-broker listener, so any node serves
-//! any partition, also if a Kafka broker leads it. ACLs and quotas are applied on this node.
+//! any partition, also if a Kafka broker leads it. ACLs and quotas are applied on this node, by the functions that
+//! apply them to Kafka's requests.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,8 +10,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client::topic_client::{Fetched, Read};
-use chronik_config::{Lookup, NoOverrides, TopicConfig};
-use chronik_host::replicas::settings::with_layers;
 use chronik_registry::api::{Request, may_read};
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::{Code, Error, State, Version};
@@ -20,14 +19,13 @@ use chronik_runtime::heavy::{self, Meter, Owner, Party};
 use chronik_schema::Schema;
 use chronik_security::Principal;
 use chronik_security::sasl::Identity;
-use chronik_state::cluster::{ConfigResource, Topic};
-use chronik_types::acl::{Operation, ResourceType};
+use chronik_state::cluster::Topic;
+use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, Name, NodeId, Offset, PartitionIndex};
 use chronik_wire::{ApiKey, Listener, RequestHeader, TopicKey};
 
 use crate::auth::login::{self, Credentials};
 use crate::client::{Client, Identification, Peer};
-use crate::context::quotas::Throttle;
 use crate::context::shared::Shared;
 use crate::context::{HTTP, RequestContext};
 
@@ -39,11 +37,8 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// A client whose principal is known.
 #[derive(Clone)]
 pub struct HttpClient {
-    shared: Arc<Shared>,
-    client: Arc<Client>,
-    header: RequestHeader,
-    /// Shared by the steps of one request.
-    throttle: Arc<Throttle>,
+    /// Its throttle is shared by the steps of one request. Its API, Metadata, has no byte quota.
+    context: RequestContext,
 }
 
 /// A version, and its parsed schema.
@@ -103,41 +98,33 @@ impl HttpClient {
             correlation_id: 0,
             client_id: CLIENT_ID.into(),
         };
-        HttpClient { shared: Arc::clone(shared), client, header, throttle: Arc::default() }
+        let context = RequestContext::new(shared, &client, &header, &Arc::default());
+        HttpClient { context: RequestContext { is_http: true, ..context } }
     }
 
     /// Returns the same client with the budget of a new request.
     #[must_use]
     pub fn for_next_request(&self) -> HttpClient {
-        HttpClient { throttle: Arc::default(), ..self.clone() }
+        HttpClient { context: RequestContext { throttle: Arc::default(), ..self.context.clone() } }
     }
 
     /// Returns whose share of the node the client uses.
     pub fn party(&self) -> Party {
-        self.context(ApiKey::Metadata).party()
-    }
-
-    /// Returns a context in which the quotas of `api` apply.
-    fn context(&self, api: ApiKey) -> RequestContext {
-        let header = RequestHeader { api, ..self.header.clone() };
-        RequestContext {
-            is_http: true,
-            ..RequestContext::new(&self.shared, &self.client, &header, &self.throttle)
-        }
+        self.context.party()
     }
 
     /// Holds back the response while the client is over its quota.
     async fn throttle(&self) {
-        let time = self.throttle.take();
+        let time = self.context.throttle.take();
         if !time.is_zero() {
-            self.shared.cluster.env.sleep(time).await;
+            self.context.cluster().env.sleep(time).await;
         }
     }
 
     /// Checks credentials as the SASL mechanisms of the client's listener would. A failure is delayed.
     pub async fn log_in(&self, credentials: Credentials) -> Option<Identity> {
-        let (shared, peer) = (Arc::clone(&self.shared), &self.client.peer);
-        let (cluster, logins) = (&self.shared.cluster, &self.shared.logins);
+        let (shared, peer) = (Arc::clone(&self.context.shared), &self.context.client.peer);
+        let (cluster, logins) = (self.context.cluster(), &self.context.shared.logins);
         let security = Arc::clone(cluster.config().security.listener(&peer.listener_name)?);
         let delay = Duration::from_millis(security.sasl.failure_delay_ms);
         let claimed: Name =
@@ -174,7 +161,7 @@ impl HttpClient {
 
     /// Runs work that may take long on another thread, in the client's turn and within the budget of its request.
     pub async fn run<T: Send + 'static>(&self, work: impl FnOnce(&Meter<'_>) -> T + Send + 'static) -> T {
-        let result = self.context(ApiKey::Metadata).compute(work).await;
+        let result = self.context.compute(work).await;
         self.throttle().await;
         result
     }
@@ -182,13 +169,12 @@ impl HttpClient {
     fn registry(&self) -> Result<&Arc<Registry>, Error> {
         let is_off =
             || Code::NoSuchPath.with("This node has no schema registry: set chronik.registry.listener.");
-        self.shared.registry.as_ref().ok_or_else(is_off)
+        self.context.shared.registry.as_ref().ok_or_else(is_off)
     }
 
     /// Answers a request of the registry's API.
     pub async fn ask_registry(&self, request: Arc<Request>) -> Result<RegistryAnswer, Error> {
-        let context = self.context(ApiKey::Metadata);
-        let answer = self.registry()?.ask(&context, request).await;
+        let answer = self.registry()?.ask(Arc::new(self.context.clone()), request).await;
         self.throttle().await;
         answer
     }
@@ -197,21 +183,19 @@ impl HttpClient {
     pub async fn schemas(&self, is_current: bool) -> Result<Schemas, Error> {
         let registry = Arc::clone(self.registry()?);
         let snapshot = if is_current { registry.catch_up().await? } else { registry.loaded().await? };
-        Ok(Schemas { registry, snapshot, context: self.context(ApiKey::Metadata) })
+        Ok(Schemas { registry, snapshot, context: self.context.clone() })
     }
 
     /// Returns the ids of the brokers that are not fenced.
     pub fn brokers(&self) -> Vec<NodeId> {
-        let image = self.shared.cluster.image();
+        let image = self.context.cluster().image();
         image.state.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).collect()
     }
 
     /// Returns the topics that the client may describe, without internal ones. This may take long.
     pub fn topics(&self) -> Vec<Name> {
-        let (context, image) = (self.context(ApiKey::Metadata), self.shared.cluster.image());
-        let is_listed = |topic: &&Arc<Topic>| {
-            !topic.is_internal() && context.may(Operation::Describe, ResourceType::Topic, &topic.name)
-        };
+        let (context, image) = (&self.context, self.context.cluster().image());
+        let is_listed = |topic: &&Arc<Topic>| !topic.is_internal() && context.may_describe(&topic.name);
         image.state.topics().filter(is_listed).map(|topic| topic.name.clone()).collect()
     }
 
@@ -220,42 +204,42 @@ impl HttpClient {
     /// # Errors
     /// `TOPIC_AUTHORIZATION_FAILED`, `UNKNOWN_TOPIC_OR_PARTITION`.
     pub fn topic(&self, name: &str, operation: Operation) -> Result<Topic, ErrorCode> {
-        let image = self.shared.cluster.image();
-        self.context(ApiKey::Metadata).topic(&image.state, &TopicKey::Name(name.into()), operation).cloned()
+        let image = self.context.cluster().image();
+        self.context.topic(&image.state, &TopicKey::Name(name.into()), operation).cloned()
     }
 
     /// Returns the size of the largest batch that a topic takes, as far as this node's configuration tells.
     pub fn batch_bytes_max(&self, topic: &Topic) -> usize {
-        let cluster = &self.shared.cluster;
-        let image = cluster.image();
-        let overrides = image.state.config(&ConfigResource::topic(topic.name.clone()));
-        let overrides: &dyn Lookup = overrides.map_or(&NoOverrides, |overrides| overrides);
-        let config = with_layers(&image, cluster.node_id(), &cluster.file, |layers| {
-            TopicConfig::resolve(overrides, layers)
-        });
+        let config = self.context.cluster().topic_config(&self.context.image(), &topic.name);
         config.max_message_bytes.min(config.segment_bytes) as usize
     }
 
     /// Returns how long the client must wait before it may produce, or with `reads` read, more bytes.
     pub fn quota_debt(&self, reads: bool) -> Option<Duration> {
-        self.context(if reads { ApiKey::Fetch } else { ApiKey::Produce }).byte_debt()
+        self.context.with_api(if reads { ApiKey::Fetch } else { ApiKey::Produce }).byte_debt()
     }
 
-    /// Appends a batch with acks=all, at least once, to a topic that [`HttpClient::topic`] has authorized for
-    /// writing. Returns its base offset.
+    /// Appends a batch with acks=all, at least once, if a Produce request of this client could. Returns its base offset.
     ///
     /// # Errors
-    /// The leader's error, and its message if it sent one.
+    /// The refusal, or the leader's error with its message if it sent one.
     pub async fn append(
         &self,
         topic: &Topic,
         index: PartitionIndex,
         batch: Bytes,
     ) -> Result<Offset, (ErrorCode, Option<Name>)> {
-        let context = self.context(ApiKey::Produce);
+        let context = self.context.with_api(ApiKey::Produce);
+        context
+            .topic_to_write(&context.image().state, &TopicKey::Id(topic.id))
+            .map_err(|code| (code, None))?;
         context.charge_bytes(batch.len());
-        let appended =
-            self.shared.cluster.topic_client("http").append_explained(topic.id, index, batch, TIMEOUT).await;
+        let appended = self
+            .context
+            .cluster()
+            .topic_client("http")
+            .append_explained(topic.id, index, batch, TIMEOUT)
+            .await;
         self.throttle().await;
         appended
     }
@@ -272,7 +256,8 @@ impl HttpClient {
         bytes_max: usize,
         is_committed: bool,
     ) -> Result<Fetched, ErrorCode> {
-        let (context, client) = (self.context(ApiKey::Fetch), self.shared.cluster.topic_client("http"));
+        let (context, client) =
+            (self.context.with_api(ApiKey::Fetch), self.context.cluster().topic_client("http"));
         let from = match from {
             Some(from) => from,
             None => client.log_start(topic.id, index, TIMEOUT).await?,

@@ -4,6 +4,9 @@ use std::future::Future;
 use std::pin::Pin;
 
 use bytes::Bytes;
+use chronik_coordinator::group::GroupError;
+use chronik_state::cluster::CommandError;
+use chronik_types::{ErrorCode, Name};
 use chronik_wire::Response;
 use chronik_wire::messages::MetadataResponse;
 use chronik_wire::metadata::EncodedTopics;
@@ -28,6 +31,30 @@ pub(crate) enum Reply {
 impl<R: Into<Response>> From<R> for Reply {
     fn from(response: R) -> Reply {
         Reply::Response(response.into())
+    }
+}
+
+/// The error of a whole request, under the names that responses have for it.
+pub(crate) struct Refused {
+    pub(crate) error_code: ErrorCode,
+    pub(crate) error_message: Option<Name>,
+}
+
+impl From<ErrorCode> for Refused {
+    fn from(error_code: ErrorCode) -> Refused {
+        Refused { error_code, error_message: None }
+    }
+}
+
+impl From<CommandError> for Refused {
+    fn from(error: CommandError) -> Refused {
+        Refused { error_code: error.code, error_message: error.message.map(Name::from) }
+    }
+}
+
+impl From<GroupError> for Refused {
+    fn from(error: GroupError) -> Refused {
+        Refused { error_code: error.code, error_message: error.message }
     }
 }
 

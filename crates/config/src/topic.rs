@@ -29,6 +29,23 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
+/// Who appends to a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Writer {
+    /// Producers, and the brokers on their behalf.
+    Clients,
+    /// `chronik tier restore`, which fills the topic from a bucket. For clients it is read-only.
+    Restore,
+}
+
+impl Writer {
+    /// Decides by `remote.storage.enable` and `max.message.bytes`. A restore marks its topics with a limit that no batch
+    /// fits, so that Kafka's brokers refuse writes too.
+    pub fn of(is_tiered: bool, max_message_bytes: Option<u64>) -> Writer {
+        if is_tiered && max_message_bytes == Some(0) { Writer::Restore } else { Writer::Clients }
+    }
+}
+
 settings! { Reader, Topic;
     /// One topic's configuration.
     #[derive(Clone, Debug, PartialEq)]
@@ -93,6 +110,8 @@ settings! { Reader, Topic;
         pub unclean_leader_election: bool = "unclean.leader.election.enable",
         /// `chronik.key.validation`, `chronik.value.validation` and their aliases; `None` if both are off.
         pub validation: Option<Validation> = Validation::resolve(read.overrides),
+        pub writer: Writer =
+            Writer::of(read.get(key!(Topic, "remote.storage.enable")), read.get(key!(Topic, "max.message.bytes"))),
     }
 }
 
@@ -106,11 +125,6 @@ impl TopicConfig {
         let local_bytes = local(key!(Topic, "local.retention.bytes"), key!(Topic, "retention.bytes"));
         let lag_bytes = read.get::<Option<u64>>(key!(Topic, "remote.copy.lag.bytes")).or(local_bytes);
         TopicConfig::read(&read, local_ms, local_bytes, lag_bytes)
-    }
-
-    /// Whether this is a topic that `chronik tier restore` fills from a bucket. No batch fits into it.
-    pub fn is_read_only(&self) -> bool {
-        self.remote_storage && self.max_message_bytes == 0
     }
 }
 

@@ -11,16 +11,19 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use chronik_client::peers::{Channel, Peers, Purpose};
 use chronik_client::suspects::SuspectedBrokers;
 use chronik_client::topic_client::{Leader, Leaders, TopicClient};
-use chronik_config::{BrokerConfig, NodeConfig, ShareGroupConfig, Validator};
+use chronik_config::{
+    BrokerConfig, Layers, Lookup, NoOverrides, NodeConfig, ShareGroupConfig, TopicConfig, Validator,
+};
 use chronik_quorum::{Answer, ImageLoader, Quorum};
+use chronik_runtime::blocking;
 use chronik_runtime::clocks::Clocks;
-use chronik_runtime::env::Env;
+use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::health::{Health, tick_interval};
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline};
 use chronik_state::cluster::{Ask, ConfigResource, InternalTopic, ResourceKind, SHARE_VERSION};
 use chronik_state::image::MetadataImage;
-use chronik_types::{BrokerEpoch, ErrorCode, NodeId, Offset, PartitionIndex, TopicId};
+use chronik_types::{BrokerEpoch, ErrorCode, Name, NodeId, Offset, PartitionIndex, TopicId};
 use chronik_wire::client::PeerVersions;
 use chronik_wire::messages::{
     DescribeQuorumRequest, RequestMessage, describe_quorum_request, describe_quorum_response,
@@ -133,6 +136,63 @@ impl Cluster {
         self.quorum.image()
     }
 
+    /// Waits for an image of which `is_wanted` holds. The current one may be it.
+    pub async fn image_where(&self, is_wanted: impl Fn(&MetadataImage) -> bool) -> Arc<MetadataImage> {
+        loop {
+            let changed = self.quorum.image_changed();
+            if let Some(image) = Some(self.image()).filter(|image| is_wanted(image)) {
+                return image;
+            }
+            changed.over().await;
+        }
+    }
+
+    /// Like [`Cluster::image_where`], but returns `None` after `timeout`.
+    async fn image_within(
+        &self,
+        timeout: Duration,
+        is_wanted: impl Fn(&MetadataImage) -> bool,
+    ) -> Option<Arc<MetadataImage>> {
+        match select(pin!(self.image_where(is_wanted)), self.env.sleep(timeout)).await {
+            Either::Left((image, _)) => Some(image),
+            Either::Right(_) => None,
+        }
+    }
+
+    /// Waits until this node has loaded topics that the controller has created. Returns `false` after `timeout`.
+    pub async fn await_topics(&self, names: &[Name], timeout: Duration) -> bool {
+        let has_all =
+            |image: &MetadataImage| names.iter().all(|name| image.state.topic_named(name).is_some());
+        let Some(image) = self.image_within(timeout, has_all).await else { return false };
+        self.images.reached(image.end).await;
+        true
+    }
+
+    /// Returns the outcome of `wait`, or `REQUEST_TIMED_OUT` after `timeout`.
+    pub async fn wait_for(&self, wait: &Wait, timeout: Duration) -> ErrorCode {
+        WaitOrDeadline { wait, deadline: &mut self.env.sleep(timeout) }.await
+    }
+
+    /// Starts `work` on a thread that may wait for a disk, behind the work that requests wait for.
+    pub fn run_maintenance<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = T> + Send {
+        blocking::run_as(&*self.env, Urgency::Maintenance, work)
+    }
+
+    /// Calls `work` with this node's layers of configuration.
+    pub fn with_layers<T>(&self, image: &MetadataImage, work: impl FnOnce(&Layers<'_>) -> T) -> T {
+        with_layers(image, self.node_id(), &self.file, work)
+    }
+
+    /// Returns the effective settings of a topic, as far as this node's configuration tells.
+    pub fn topic_config(&self, image: &MetadataImage, topic: &Name) -> TopicConfig {
+        let overrides = image.state.config(&ConfigResource::topic(topic.clone()));
+        let overrides: &dyn Lookup = overrides.map_or(&NoOverrides, |overrides| overrides);
+        self.with_layers(image, |layers| TopicConfig::resolve(overrides, layers))
+    }
+
     /// Returns the effective settings of a share group. It has no dead-letter topic below `share.version` 2.
     pub fn share_group_config(&self, group: &str) -> ShareGroupConfig {
         let image = self.image();
@@ -218,6 +278,11 @@ impl Cluster {
         })
     }
 
+    /// The timeout of a request that the controller must get within a broker's session.
+    pub(crate) fn controller_timeout(&self) -> Duration {
+        Duration::from_millis(self.options.session_timeout_ms / 2).max(Duration::from_millis(100))
+    }
+
     /// Asks the active controller for the state of the quorum.
     ///
     /// # Errors
@@ -247,16 +312,7 @@ impl Cluster {
         if end.0 <= 0 {
             return Err(ErrorCode::NotController);
         }
-        let mut deadline = self.env.sleep(CATCH_UP_TIMEOUT);
-        loop {
-            let (changed, image) = (self.quorum.image_changed(), self.image());
-            if image.end >= end {
-                return Ok(image);
-            }
-            if (WaitOrDeadline { wait: &changed, deadline: &mut deadline }).await != ErrorCode::None {
-                return Err(ErrorCode::RequestTimedOut);
-            }
-        }
+        self.image_within(CATCH_UP_TIMEOUT, |image| image.end >= end).await.ok_or(ErrorCode::RequestTimedOut)
     }
 
     /// Awaits a call to `leader`, or returns `None` as soon as another node leads the quorum. A frozen or partitioned
@@ -353,4 +409,18 @@ impl Cluster {
     fn is_heartbeat_overdue(&self) -> bool {
         self.env.elapsed().as_millis() as u64 >= self.registration.unfenced_until.load(Ordering::Acquire)
     }
+}
+
+/// Calls `work` with a broker's configuration layers: its overrides, the cluster defaults and the static file.
+pub(crate) fn with_layers<T>(
+    image: &MetadataImage,
+    node: NodeId,
+    file: &BTreeMap<String, String>,
+    work: impl FnOnce(&Layers<'_>) -> T,
+) -> T {
+    let broker = image.state.config(&ConfigResource::broker(node));
+    let cluster = image.state.config(&ConfigResource::all_brokers());
+    let broker: &dyn Lookup = broker.map_or(&NoOverrides, |overrides| overrides);
+    let cluster: &dyn Lookup = cluster.map_or(&NoOverrides, |overrides| overrides);
+    work(&Layers { broker, cluster, file })
 }

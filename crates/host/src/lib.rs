@@ -10,6 +10,7 @@ pub mod controller;
 pub mod coordinators;
 pub mod failure_detector;
 mod host;
+pub mod jobs;
 pub mod lifecycle;
 pub mod limits;
 pub mod replicas;

@@ -34,6 +34,7 @@ use chronik_runtime::wait::Changes;
 use chronik_schema::Schema;
 use chronik_types::{Offset, PartitionIndex, TopicId};
 use chronik_wire::messages::EnvelopeRequest;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use writers::Writers;
@@ -44,7 +45,7 @@ const PARTITION: PartitionIndex = PartitionIndex(0);
 const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The client on whose behalf a request is decided.
-pub trait Requester: Access + Compute + Clone + Send + Sync + 'static {
+pub trait Requester: Access + Compute + Send + Sync {
     /// Wraps a forwarded request, together with the client's principal and address.
     fn envelope(&self, data: Bytes) -> EnvelopeRequest;
 
@@ -59,13 +60,24 @@ pub trait Requester: Access + Compute + Clone + Send + Sync + 'static {
     fn charge_write(&self, bytes: usize, wait_max: Duration) -> Result<(), Duration>;
 }
 
+/// Work that may keep a thread busy for long.
+pub type HeavyWork = Box<dyn FnOnce(&Meter<'_>) + Send>;
+
 /// Somebody for whom heavy work is done.
 pub trait Compute: Sync {
     /// Runs `work` on another thread, within the budget that it has, and charges its time.
-    fn compute<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&Meter<'_>) -> T + Send + 'static,
-    ) -> impl Future<Output = T> + Send;
+    fn run(&self, work: HeavyWork) -> BoxFuture<'_, ()>;
+}
+
+/// Has `payer` run `work`, and returns its result.
+async fn compute<T: Send + 'static>(
+    payer: &dyn Compute,
+    work: impl FnOnce(&Meter<'_>) -> T + Send + 'static,
+) -> T {
+    let result = Arc::new(Mutex::new(None));
+    let slot = Arc::clone(&result);
+    payer.run(Box::new(move |meter| *slot.lock() = Some(work(meter)))).await;
+    result.lock().take().expect("the work has run")
 }
 
 /// The result of a request to the registry.
@@ -86,17 +98,17 @@ pub struct Snapshot {
 }
 
 /// What a [`Caller`] borrows, in a form that can go to another thread.
-struct Asker<R> {
+struct Asker {
     cluster: Arc<Cluster>,
     group: Arc<str>,
     settings: Settings,
-    requester: R,
+    requester: Arc<dyn Requester>,
 }
 
-impl<R: Requester> Asker<R> {
+impl Asker {
     fn caller<'a>(&'a self, is_over: &'a dyn Fn() -> bool) -> Caller<'a> {
         Caller {
-            access: &self.requester,
+            access: &*self.requester,
             cluster: (&self.cluster.cluster_id, &self.group),
             settings: self.settings,
             now_ms: self.cluster.env.now().0,
@@ -141,9 +153,17 @@ impl Registry {
     }
 
     /// Answers a request of the REST API.
-    pub async fn ask(
+    pub fn ask(
         &self,
-        requester: &impl Requester,
+        requester: Arc<dyn Requester>,
+        request: Arc<Request>,
+    ) -> BoxFuture<'_, Result<RegistryAnswer, Error>> {
+        Box::pin(async move { self.answer(&requester, request).await })
+    }
+
+    async fn answer(
+        &self,
+        requester: &Arc<dyn Requester>,
         request: Arc<Request>,
     ) -> Result<RegistryAnswer, Error> {
         let is_current = request.needs_current_state();
@@ -194,7 +214,7 @@ impl Registry {
 
     async fn decide(
         &self,
-        requester: &impl Requester,
+        requester: &Arc<dyn Requester>,
         request: &Arc<Request>,
         on: &Arc<Snapshot>,
     ) -> Outcome {
@@ -202,7 +222,7 @@ impl Registry {
             cluster: Arc::clone(&self.cluster),
             group: Arc::clone(&self.config.group),
             settings: self.settings(),
-            requester: requester.clone(),
+            requester: Arc::clone(requester),
         };
         let began = self.cluster.env.elapsed();
         let quick = api::handle_if_quick(&on.state, request, asker.caller(&|| false));
@@ -211,9 +231,10 @@ impl Registry {
             return outcome;
         }
         let (request, on) = (Arc::clone(request), Arc::clone(on));
-        requester
-            .compute(move |meter| api::handle(&on.state, &request, asker.caller(&|| meter.is_over())))
-            .await
+        compute(&**requester, move |meter| {
+            api::handle(&on.state, &request, asker.caller(&|| meter.is_over()))
+        })
+        .await
     }
 
     /// Returns the parsed schema of a version. It may take milliseconds.

@@ -22,7 +22,7 @@ use chronik_types::share::GENERATED_KEY_HEADER;
 use futures_util::future::BoxFuture;
 use smallvec::SmallVec;
 
-use super::{Compute, Registry};
+use super::{Compute, HeavyWork, Registry};
 
 /// The most payload bytes of a request that are decoded on the connection's thread.
 pub const INLINE_BYTES_MAX: usize = 256 << 10;
@@ -211,12 +211,13 @@ impl Registry {
     /// retries, while the registry is unavailable; `REQUEST_TIMED_OUT` once the request's budget is spent.
     pub async fn validate(
         self: &Arc<Self>,
-        requester: &impl Compute,
+        requester: &dyn Compute,
         produced: Produced,
     ) -> Result<(), BatchError> {
         let examine = async |snapshot: Arc<super::Snapshot>| {
             let (this, produced) = (Arc::clone(self), produced.clone());
-            requester.compute(move |meter| this.examine(&snapshot.state, &produced, Some(meter))).await
+            super::compute(requester, move |meter| this.examine(&snapshot.state, &produced, Some(meter)))
+                .await
         };
         let findings = async {
             let findings = examine(self.loaded().await?).await;
@@ -275,7 +276,7 @@ struct OwnWork<'a> {
 }
 
 impl Compute for OwnWork<'_> {
-    async fn compute<T: Send + 'static>(&self, work: impl FnOnce(&Meter<'_>) -> T + Send + 'static) -> T {
-        heavy::run(self.env, &Owner::node(self.user), Duration::MAX, work).await
+    fn run(&self, work: HeavyWork) -> BoxFuture<'_, ()> {
+        Box::pin(async move { heavy::run(self.env, &Owner::node(self.user), Duration::MAX, work).await })
     }
 }

@@ -16,10 +16,10 @@ use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_registry::api::{Request, Response};
 use chronik_registry::{Code, Error, Record};
 use chronik_replica::partition::{AppendOptions, Fence, Partition};
-use chronik_runtime::wait::WaitOrDeadline;
 use chronik_types::{ErrorCode, Millis, NodeId, Offset, TopicId};
 use chronik_wire::client::{decode_response, encode_request};
 use chronik_wire::messages::EnvelopeRequest;
+use futures_util::future::BoxFuture;
 
 use super::{PARTITION, Registry, RegistryAnswer, Requester, TIMEOUT};
 
@@ -42,7 +42,7 @@ impl Registry {
     /// Has a request decided by whoever leads, and waits until this node has read its records.
     pub(super) async fn write(
         &self,
-        requester: &impl Requester,
+        requester: &Arc<dyn Requester>,
         request: &Arc<Request>,
     ) -> Result<RegistryAnswer, Error> {
         let deadline = self.cluster.env.elapsed() + TIMEOUT;
@@ -62,7 +62,7 @@ impl Registry {
 
     async fn attempt(
         &self,
-        requester: &impl Requester,
+        requester: &Arc<dyn Requester>,
         request: &Arc<Request>,
     ) -> Result<RegistryAnswer, Failure> {
         let image = self.cluster.image();
@@ -94,7 +94,7 @@ impl Registry {
     }
 
     /// Decides a request as the partition's leader, and waits for the commit.
-    async fn lead(&self, requester: &impl Requester, request: &Arc<Request>) -> Result<Decided, Failure> {
+    async fn lead(&self, requester: &Arc<dyn Requester>, request: &Arc<Request>) -> Result<Decided, Failure> {
         let since = self.cluster.env.elapsed();
         let place = self.writers.join(requester.party());
         place.turn().await;
@@ -151,7 +151,7 @@ impl Registry {
         let appended = appended.map_err(|refusal| self.refused(refusal.code()))?;
         partition.sync(env);
         let Some(wait) = appended.committed else { return Ok(()) };
-        match (WaitOrDeadline { wait: &wait, deadline: &mut env.sleep(TIMEOUT) }).await {
+        match self.cluster.wait_for(&wait, TIMEOUT).await {
             ErrorCode::None => Ok(()),
             code => Err(Failure::InDoubt(
                 Code::Timeout.with(format!("The write may have taken effect or not: {code}.")),
@@ -162,7 +162,7 @@ impl Registry {
     async fn forward(
         &self,
         (topic, leader): (TopicId, NodeId),
-        requester: &impl Requester,
+        requester: &Arc<dyn Requester>,
         request: &Request,
     ) -> Result<Decided, Failure> {
         let channel = self.cluster.channel_to(leader, Purpose::TopicRequests("registry-writes"));
@@ -197,7 +197,19 @@ impl Registry {
     /// after its records (64 bits), and the body.
     ///
     /// Errors: `REQUEST_TIMED_OUT` if the outcome is unknown; with any other, nothing was written.
-    pub async fn serve_forwarded(&self, requester: &impl Requester, data: &[u8]) -> Result<Bytes, ErrorCode> {
+    pub fn serve_forwarded<'a>(
+        &'a self,
+        requester: Arc<dyn Requester>,
+        data: &'a [u8],
+    ) -> BoxFuture<'a, Result<Bytes, ErrorCode>> {
+        Box::pin(async move { self.answer_forwarded(&requester, data).await })
+    }
+
+    async fn answer_forwarded(
+        &self,
+        requester: &Arc<dyn Requester>,
+        data: &[u8],
+    ) -> Result<Bytes, ErrorCode> {
         let request = read_request(data).ok_or(ErrorCode::InvalidRequest)?;
         let (answer, end) =
             self.lead(requester, &Arc::new(request)).await.map_err(|failure| match failure {

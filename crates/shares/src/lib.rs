@@ -26,7 +26,6 @@ use chronik_host::limits::unsent::{Unread, Unsent};
 use chronik_host::{SchemaValidator, Service};
 use chronik_replica::share::{Counts, Refusal, Rules};
 use chronik_runtime::shares::SharePartitionUsage;
-use chronik_runtime::wait::WaitOrDeadline;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, PartitionIndex, TopicId};
 use parking_lot::Mutex;
@@ -96,8 +95,7 @@ impl Shares {
     pub async fn counts(&self, key: &SharePartitionKey) -> Option<Counts> {
         let queue = self.queue(key)?;
         if let Some(wait) = queue.check_if_unused() {
-            let deadline = &mut self.cluster().env.sleep(CHECK_WAIT);
-            (WaitOrDeadline { wait: &wait, deadline }.await == ErrorCode::None).then_some(())?;
+            (self.cluster().wait_for(&wait, CHECK_WAIT).await == ErrorCode::None).then_some(())?;
         }
         queue.counts()
     }
@@ -123,7 +121,7 @@ impl Shares {
             let message = "This broker has too many share partitions. Spread the groups over more brokers.";
             return Err(Refusal { code: ErrorCode::UnknownServerError, message });
         }
-        let queue = Queue::new(key.clone(), (source, epoch), &self.coordinators);
+        let queue = Queue::new(key.clone(), source, epoch, &self.coordinators);
         queues.insert(key, Arc::clone(&queue));
         drop(queues);
         self.cluster().tasks.spawn(task::run(Arc::clone(self), Arc::clone(&queue)));

@@ -47,12 +47,12 @@ impl Queue {
         // A write that failed may have taken effect, so a retry must not choose a later offset.
         let mut chosen = None;
         let stored = loop {
-            self.look(|state| state.wants_check = false);
+            self.with_state(|state| state.wants_check = false);
             match self.read_or_initialize(&mut chosen).await {
                 Ok(stored) => break stored,
                 Err(code) => self.pause_after(code).await?,
             }
-            if self.look(|state| state.waiters.is_empty()) {
+            if self.with_state(|state| state.waiters.is_empty()) {
                 return Err(Closure::Dropped);
             }
         };
@@ -60,6 +60,10 @@ impl Queue {
         let rules = rules(&self.coordinators.cluster, &self.key.group);
         let machine = SharePartition::load(stored.start_offset, &stored.batches, rules);
         self.change(|state, now| {
+            assert!(
+                state.machine.is_none(),
+                "a share partition is loaded once, and a new one takes its place"
+            );
             (state.machine, state.state_epoch) = (Some(machine), stored.state_epoch);
             state.observe(log, self.env());
             let metrics = &self.coordinators.replicas.metrics.shares;
@@ -74,14 +78,15 @@ impl Queue {
     pub(super) async fn check(&self) -> Result<(), Closure> {
         loop {
             let before =
-                self.look(|state| state.machine.as_ref().map_or(0, SharePartition::durable_progress));
+                self.with_state(|state| state.machine.as_ref().map_or(0, SharePartition::durable_progress));
             match self.read_state().await {
                 Ok(StoredState { state_epoch, start_offset, batches, .. }) => {
                     // A group that was deleted and created again may have the same state epoch.
                     let is_own =
                         |machine: &SharePartition| machine.could_have_stored(start_offset, &batches, before);
-                    let is_own = self
-                        .look(|state| state.state_epoch == state_epoch && state.machine.iter().any(is_own));
+                    let is_own = self.with_state(|state| {
+                        state.state_epoch == state_epoch && state.machine.iter().any(is_own)
+                    });
                     return if is_own { Ok(()) } else { Err(Closure::Dropped) };
                 }
                 Err(code) => self.pause_after(code).await?,
@@ -112,7 +117,7 @@ impl Queue {
             None => *chosen.insert(self.choose_start().await?),
         };
         let change = StateChange { start_offset, delivery_complete_count: 0, batches: Vec::new() };
-        self.submit(None, (stored.state_epoch, change)).await?;
+        self.submit(None, stored.state_epoch, change).await?;
         Ok(StoredState { start_offset, ..stored })
     }
 
@@ -141,7 +146,7 @@ impl Queue {
         let finished: i64 = finished.map(|batch| batch.last.0 - batch.first.0 + 1).sum();
         let delivery_complete_count = i32::try_from(finished).unwrap_or(i32::MAX);
         let change = StateChange { start_offset, delivery_complete_count, batches: kept.batches.clone() };
-        self.submit(None, (state_epoch, change)).await?;
+        self.submit(None, state_epoch, change).await?;
         Ok(StoredState { state_epoch, ..kept })
     }
 
@@ -152,7 +157,7 @@ impl Queue {
         let log = self.log_offsets().map_err(|refusal| refusal.code)?;
         if start_offset > log.start && start_offset <= log.high_watermark {
             let change = StateChange { start_offset, delivery_complete_count: -1, batches: Vec::new() };
-            self.submit(None, (stored.state_epoch, change)).await?;
+            self.submit(None, stored.state_epoch, change).await?;
         }
         Ok(stored)
     }
@@ -171,7 +176,7 @@ impl Queue {
                 let (replicas, client) =
                     (&self.coordinators.replicas, Client::ShareGroup(self.key.group.clone()));
                 let owner = Owner::node("share groups");
-                let found = replicas.search_by_time((&self.source, epoch), query, &client, &owner).await?;
+                let found = replicas.search_by_time(&self.source, epoch, query, &client, &owner).await?;
                 Ok(found.map_or(log.high_watermark, |found| found.offset.min(log.high_watermark)))
             }
         }

@@ -84,7 +84,8 @@ pub(super) struct Unused {
 impl Queue {
     pub(super) fn new(
         key: SharePartitionKey,
-        (source, epoch): (Arc<Partition>, LeaderEpoch),
+        source: Arc<Partition>,
+        epoch: LeaderEpoch,
         coordinators: &Arc<Coordinators>,
     ) -> Arc<Queue> {
         let state = State {
@@ -228,9 +229,9 @@ impl Queue {
         result
     }
 
-    /// Calls `look` under the lock. It must not change what others wait for.
-    pub(super) fn look<T>(&self, look: impl FnOnce(&mut State) -> T) -> T {
-        look(&mut self.state.lock())
+    /// Calls `work` under the lock. It must not change what others wait for.
+    pub(super) fn with_state<T>(&self, work: impl FnOnce(&mut State) -> T) -> T {
+        work(&mut self.state.lock())
     }
 
     /// Lets the task wait until `take` finds work. [`State::settle`] must know the condition.

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_host::limits::INLINE_READ_BYTES_MAX;
 use chronik_log::AbortedTxn;
 use chronik_records::batch::{Entries, Entry};
 use chronik_replica::partition::{Consumer, Readable, Reader, ReaderKind};
@@ -20,7 +21,6 @@ use chronik_types::{ErrorCode, LeaderEpoch, Offset};
 use super::queue::Queue;
 use super::session::Session;
 use super::{Shares, refusal};
-use chronik_host::limits::INLINE_READ_BYTES_MAX;
 
 /// The most reads of one visit. Scattered records, or a long aborted transaction, would otherwise keep it from ending.
 const ROUNDS_MAX: usize = 32;
@@ -57,7 +57,8 @@ impl Queue {
     /// Errors: this broker does not lead the partition, or cannot read it.
     pub async fn fetch(
         self: &Arc<Self>,
-        (shares, session): (&Shares, &Session),
+        shares: &Shares,
+        session: &Session,
         demand: &Demand,
         rules: Rules,
     ) -> Result<Delivery, Refusal> {
@@ -87,6 +88,7 @@ impl Queue {
                 let delivery = match machine.acquire(demand, now, may_need) {
                     Ok(delivery) => delivery,
                     Err(need) => {
+                        assert!(!state.is_reading, "one fetch reads at a time");
                         (state.is_reading, reading.is_active) = (true, true);
                         return Err(Some(need));
                     }

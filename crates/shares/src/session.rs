@@ -167,7 +167,8 @@ impl Sessions {
     pub fn update(
         &self,
         session: &Session,
-        (named, is_known): (impl Iterator<Item = PartitionId>, impl Fn(PartitionId) -> bool),
+        named: impl Iterator<Item = PartitionId>,
+        is_known: impl Fn(PartitionId) -> bool,
         forgotten: impl Iterator<Item = PartitionId>,
     ) -> Result<Vec<PartitionId>, ErrorCode> {
         let (mut state, mut added) = (session.state.lock(), Vec::new());
@@ -239,7 +240,8 @@ impl Sessions {
             queue.unsubscribe(session, releases);
         }
         let mut registry = self.registry.lock();
-        registry.by_member.remove(&(session.group.clone(), session.member.clone()));
+        let removed = registry.by_member.remove(&(session.group.clone(), session.member.clone()));
+        assert_eq!(removed.map(|removed| removed.number), Some(session.number), "a member has one session");
         registry.by_connection.remove(&(session.connection, session.number));
         session.inbox.interrupt();
     }

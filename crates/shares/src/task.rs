@@ -118,7 +118,7 @@ async fn keep_time(shares: &Shares, queue: &Queue) -> Closure {
     loop {
         let mut sleep: Option<Task> = None;
         poll_fn(|cx| {
-            let earlier = queue.look(|state| {
+            let earlier = queue.with_state(|state| {
                 state.task.get_or_insert_with(|| cx.waker().clone());
                 let earlier = state.due.filter(|due| state.timer.is_none_or(|timer| *due < timer));
                 state.timer = earlier.or(state.timer);

@@ -42,7 +42,7 @@ pub(super) enum Writer {
 /// A write for the task: one that a request has left, or one to submit, with its state epoch.
 enum Due {
     Begun(Writing),
-    New((i32, StateChange)),
+    New(i32, StateChange),
 }
 
 /// Acknowledgements that have been applied, and wait for their write.
@@ -70,7 +70,7 @@ impl Pending {
     }
 
     fn poll_write(&self, cx: &mut Context<'_>) {
-        let own = self.queue.look(|state| {
+        let own = self.queue.with_state(|state| {
             let is_own =
                 matches!(&state.writer, Writer::Left { owner, .. } if Arc::ptr_eq(owner, &self.wait));
             is_own.then(|| std::mem::replace(&mut state.writer, Writer::Busy))
@@ -93,7 +93,8 @@ impl Queue {
     /// Errors: those of [`chronik_replica::share::SharePartition::acknowledge`].
     pub fn acknowledge(
         self: Arc<Self>,
-        (writes, session): (&Writes, &Session),
+        writes: &Writes,
+        session: &Session,
         acknowledgements: &Acknowledgements,
         rules: Rules,
     ) -> Result<Option<Pending>, Refusal> {
@@ -108,10 +109,11 @@ impl Queue {
         })?;
         let Some((wait, write)) = applied else { return Ok(None) };
         let has_begun_write = write.is_some();
-        if let Some(write) = write {
-            let (writing, owner) = (self.submit(Some(writes), write), Arc::clone(&wait));
+        if let Some((state_epoch, change)) = write {
+            let (writing, owner) = (self.submit(Some(writes), state_epoch, change), Arc::clone(&wait));
             self.change(|state, now| {
-                state.writer = Writer::Left { writing, owner, until: now + LEFT_TO_REQUEST }
+                assert!(matches!(state.writer, Writer::Busy), "nobody takes a write that is being submitted");
+                state.writer = Writer::Left { writing, owner, until: now + LEFT_TO_REQUEST };
             });
         }
         Ok(Some(Pending { queue: self, wait, has_begun_write }))
@@ -122,19 +124,19 @@ impl Queue {
         let (mut next, mut is_failing) = (None, false);
         loop {
             let due = match next.take() {
-                Some(write) => Due::New(write),
+                Some((state_epoch, change)) => Due::New(state_epoch, change),
                 None => self.next_write().await,
             };
             let writing = match due {
                 Due::Begun(writing) => writing,
-                Due::New(write) => {
+                Due::New(state_epoch, change) => {
                     // Without sessions the group may have been reset, which this write would undo.
-                    if self.look(|state| state.unused.is_some())
+                    if self.with_state(|state| state.unused.is_some())
                         && let Err(closure) = self.check().await
                     {
                         return closure;
                     }
-                    self.submit(None, write)
+                    self.submit(None, state_epoch, change)
                 }
             };
             let Err(code) = writing.await else {
@@ -155,15 +157,11 @@ impl Queue {
                     "the state of a share partition cannot be written; trying again");
             }
             self.env().sleep(RETRY_PAUSE).await;
-            self.look(|state| state.writer = Writer::Idle);
+            self.with_state(|state| state.writer = Writer::Idle);
         }
     }
 
-    pub(super) fn submit(
-        &self,
-        writes: Option<&Writes>,
-        (state_epoch, change): (i32, StateChange),
-    ) -> Writing {
+    pub(super) fn submit(&self, writes: Option<&Writes>, state_epoch: i32, change: StateChange) -> Writing {
         let StateChange { start_offset, delivery_complete_count, batches } = change;
         let epoch = self.epoch();
         let write = Write {
@@ -182,7 +180,7 @@ impl Queue {
             Writer::Left { writing, until, .. } if until <= self.env().elapsed() => Some(Due::Begun(writing)),
             writer => {
                 state.writer = writer;
-                state.begin_write().map(Due::New)
+                state.begin_write().map(|(state_epoch, change)| Due::New(state_epoch, change))
             }
         })
         .await
@@ -203,6 +201,7 @@ impl State {
     /// Answers the acknowledgements of the write in flight. After a failure, those behind it wait no longer either.
     fn end_write(&mut self, is_durable: bool) {
         let Some(machine) = &mut self.machine else { return };
+        assert!(matches!(self.writer, Writer::Busy), "only whoever has taken a write ends it");
         machine.end_write(is_durable);
         let outcome = if is_durable {
             self.writer = Writer::Idle;

@@ -122,6 +122,11 @@ impl Tiering {
     pub(super) async fn write(&self, records: &[Record]) -> Result<(), Failure> {
         let Some(first) = records.first() else { return Ok(()) };
         assert!(records.len() <= RECORDS_MAX, "callers divide their records");
+        let key = |record: &Record| (record.partition().topic_id, record.partition().index);
+        assert!(
+            records.iter().all(|record| key(record) == key(first)),
+            "a batch has the records of one partition"
+        );
         let (topic, at) = self.place(first.partition())?;
         let (mut batch, timestamp) = (BatchBuilder::new(Compression::None), self.env().now());
         for record in records {

@@ -8,9 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_config::TopicConfig;
 use chronik_host::replicas::replication::Key;
-use chronik_host::replicas::settings::with_layers;
 use chronik_state::cluster::{ClusterState, ConfigResource};
 use chronik_state::image::MetadataImage;
 use chronik_tier::{METADATA_TOPIC, PartitionId, RemoteSegment, SegmentId, SegmentState, TopicMetrics};
@@ -123,6 +121,11 @@ impl Cleanup {
             tiering.confirm_store().await?;
         }
         let deletions = due.into_iter().map(|(segment, metrics)| async move {
+            assert_eq!(
+                segment.state,
+                SegmentState::DeleteStarted,
+                "objects go only after the catalog says so"
+            );
             metrics.delete_requests.inc();
             let deleted = tiering.remote.bucket.delete(&segment).await;
             (segment, deleted.inspect_err(|_| _ = metrics.delete_errors.inc()))
@@ -253,9 +256,8 @@ impl Tiering {
     fn is_wanted(&self, image: &MetadataImage, id: TopicId) -> bool {
         let Some(topic) = image.state.topic(id) else { return false };
         let overrides = image.state.config(&ConfigResource::topic(topic.name.clone()));
-        let Some(overrides) = overrides.filter(|overrides| !is_tiered(overrides)) else { return true };
-        let resolve = |layers: &chronik_config::Layers<'_>| TopicConfig::resolve(overrides, layers);
-        !with_layers(image, self.cluster.node_id(), &self.cluster.file, resolve).remote_delete_on_disable
+        overrides.is_none_or(is_tiered)
+            || !self.cluster.topic_config(image, &topic.name).remote_delete_on_disable
     }
 
     /// Whether a segment that the catalog has was ever finished.

@@ -4,22 +4,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
-use chronik_runtime::wait::{Wait, WaitOrDeadline};
+use chronik_runtime::wait::Wait;
 use chronik_tier::Lineage;
 use chronik_tier::planner::{self, Limits, Local};
 use chronik_types::LeaderEpoch;
 
 use super::Failure;
 use super::catalogs::RECORDS_MAX;
-use super::turn::Turn;
+use super::job::Job;
 
 /// How long followers get to adopt a new start before the segments go. One that misses it fails its consumers' fetches
 /// below that start until it has it, and takes it from the catalog if it becomes the leader.
 const FOLLOWERS_WAIT: Duration = Duration::from_secs(1);
 
-impl Turn {
+impl Job {
     pub(super) async fn expire(&mut self, epoch: LeaderEpoch) -> Result<(), Failure> {
         let (tiering, id) = (Arc::clone(&self.tiering), self.id.clone());
         let limits = Limits::of_retention(&self.partition.settings().topic);
@@ -39,23 +37,23 @@ impl Turn {
         };
         let (expiry, mut lineage) = self.with_log(plan).await?.ok_or(Failure::Stale)?;
         self.wake_at(expiry.deadline);
-        let is_needless = |lineage: &Lineage| {
+        let obsolete_segments = |lineage: &Lineage| {
             let mut found = self.segments(|segments| planner::obsolete(segments, lineage, RECORDS_MAX))?;
             // After an unclean election, a later leader uploads other records below this one's start.
             found.retain(|segment| segment.epochs.iter().all(|(of, _)| *of <= epoch));
             Ok::<_, Failure>(found)
         };
-        if expiry.start == lineage.start && is_needless(&lineage)?.is_empty() {
+        if expiry.start == lineage.start && obsolete_segments(&lineage)?.is_empty() {
             return Ok(());
         }
         // This also makes a start durable that DeleteRecords or a former leader has set.
         let partition = Arc::clone(&self.partition);
         let raise = move || partition.raise_start(epoch, expiry.start);
-        let raised = blocking::run_as(self.tiering.env(), Urgency::Maintenance, raise).await;
+        let raised = self.tiering.cluster.run_maintenance(raise).await;
         lineage.start = raised.map_err(|_| Failure::Stale)?.min(lineage.end);
         let wait = Wait::new();
         self.partition.await_deletion(lineage.start, &wait).map_err(|_| Failure::Stale)?;
-        WaitOrDeadline { wait: &wait, deadline: &mut self.tiering.env().sleep(FOLLOWERS_WAIT) }.await;
-        self.delete(&is_needless(&lineage)?).await
+        self.tiering.cluster.wait_for(&wait, FOLLOWERS_WAIT).await;
+        self.delete(&obsolete_segments(&lineage)?).await
     }
 }

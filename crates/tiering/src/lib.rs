@@ -2,7 +2,7 @@
 //! to `__remote_log_metadata`. Reads, local retention and followers are in [`chronik_host::replicas`].
 //!
 //! - [`catalogs`] follows and writes the metadata topic.
-//! - [`turns`] gives each tiered replica a [`turn`] when it has something to do: a leader uploads, expires and
+//! - [`schedule`] gives each tiered replica a [`job`] when it has something to do: a leader uploads, expires and
 //!   rewrites.
 //! - [`store`] decides whether the store is the cluster's, and whether it takes writes.
 //! - [`cleanup`] deletes objects, also those of topics that are gone.
@@ -14,14 +14,14 @@
 mod catalogs;
 mod cleanup;
 mod expire;
+mod job;
 mod restored;
 mod rewrite;
 mod save;
+mod schedule;
 mod status;
 mod store;
 pub mod switch_off;
-mod turn;
-mod turns;
 mod upload;
 
 use std::sync::Arc;
@@ -55,7 +55,7 @@ pub struct Tiering {
     remote: Arc<Remote>,
     client: TopicClient,
     catalogs: Mutex<catalogs::Shared>,
-    turns: Mutex<turns::Turns>,
+    jobs: Mutex<schedule::Jobs>,
     store: Mutex<store::Health>,
     /// The rate of uploaded bytes, for the copy quota.
     copied: Rate,
@@ -96,7 +96,7 @@ impl Service for Tiering {
         let tasks = &self.cluster.tasks;
         tasks.spawn(catalogs::run(Arc::clone(&self)));
         tasks.spawn(store::run(Arc::clone(&self)));
-        tasks.spawn(turns::run(Arc::clone(&self)));
+        tasks.spawn(schedule::run(Arc::clone(&self)));
         tasks.spawn(cleanup::run(Arc::clone(&self)));
         tasks.spawn(save::run(Arc::clone(&self)));
         tasks.spawn(save::schemas::run(Arc::clone(&self)));
@@ -118,7 +118,7 @@ impl Tiering {
             replicas: Arc::clone(replicas),
             coordinators: Arc::clone(coordinators),
             catalogs: Mutex::default(),
-            turns: Mutex::default(),
+            jobs: Mutex::default(),
             store: Mutex::default(),
             copied: Rate::default(),
             compactions: AtomicU32::new(0),

@@ -5,16 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_log::RemotePart;
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
 use chronik_tier::Origin;
 use chronik_tier::restore::restored_range;
 use chronik_types::LeaderEpoch;
 
 use super::Failure;
-use super::turn::Turn;
+use super::job::Job;
 
-impl Turn {
+impl Job {
     pub(super) async fn take_over_restored(&mut self, epoch: LeaderEpoch) -> Result<(), Failure> {
         let (lineage, _) = self.lineage().await?;
         let (range, last) = self.segments(|segments| {
@@ -32,10 +30,6 @@ impl Turn {
         let remote = RemotePart { start: range.start, end: range.end, epochs, producer_snapshot };
         let (partition, now) = (Arc::clone(&self.partition), self.tiering.env().now());
         let start = move || partition.start_behind(epoch, lineage.end, &remote, now);
-        if blocking::run_as(self.tiering.env(), Urgency::Maintenance, start).await? {
-            Ok(())
-        } else {
-            Err(Failure::Stale)
-        }
+        if self.tiering.cluster.run_maintenance(start).await? { Ok(()) } else { Err(Failure::Stale) }
     }
 }

@@ -14,7 +14,7 @@ use chronik_tier::Record;
 use chronik_tier::bucket::{StoreId, identity_object};
 use uuid::Uuid;
 
-use super::turn::Turn;
+use super::job::Job;
 use super::{Failure, Tiering, is_chronik};
 
 /// How many of the catalog's segments are looked for in a store without an identity.
@@ -30,7 +30,7 @@ pub(super) struct Health {
     failure: Option<String>,
     /// Whether an upload has failed since the last probe.
     is_suspect: bool,
-    /// The replicas that get a turn once it is usable.
+    /// The replicas that get a job once it is usable.
     waiting: BTreeSet<Key>,
 }
 
@@ -63,8 +63,8 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
     }
 }
 
-impl Turn {
-    /// Whether the store takes uploads. If not, the replica gets a turn as soon as it does.
+impl Job {
+    /// Whether the store takes uploads. If not, the replica gets a job as soon as it does.
     pub(super) fn may_upload(&self) -> bool {
         let mut health = self.tiering.store.lock();
         if !health.is_usable {

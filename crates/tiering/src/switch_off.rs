@@ -12,9 +12,8 @@ use chronik_client::peers::Purpose;
 use chronik_config::TopicConfig;
 use chronik_host::cluster::Cluster;
 use chronik_host::replicas::Replicas;
-use chronik_host::replicas::settings::with_layers;
 use chronik_host::replicas::special_offsets::{DEBUGGING_REPLICA, EARLIEST_LOCAL};
-use chronik_state::cluster::{CommandError, ConfigResource, Topic, has_tier_feature};
+use chronik_state::cluster::{CommandError, Topic, has_tier_feature};
 use chronik_state::image::MetadataImage;
 use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset, PartitionIndex};
 use chronik_wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -46,11 +45,8 @@ async fn survey(replicas: &Replicas, name: &Name) -> Result<(), CommandError> {
     let cluster = &replicas.cluster;
     let image = if cluster.options.is_broker { cluster.current_image().await.ok() } else { None };
     let image = image.unwrap_or_else(|| cluster.image());
-    let overrides = image.state.config(&ConfigResource::topic(name.clone()));
-    let Some((topic, overrides)) = image.state.topic_named(name).zip(overrides) else { return Ok(()) };
-    let config = with_layers(&image, cluster.node_id(), &cluster.file, |layers| {
-        TopicConfig::resolve(overrides, layers)
-    });
+    let Some(topic) = image.state.topic_named(name) else { return Ok(()) };
+    let config = cluster.topic_config(&image, name);
     if !config.remote_storage {
         return Ok(());
     }

@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use chronik_host::limits::rate::Limit;
 use chronik_log::{LocalSegment, SegmentExport};
-use chronik_runtime::blocking;
-use chronik_runtime::env::{Task, Urgency};
+use chronik_runtime::env::Task;
 use chronik_tier::bucket::{Content, Error, Throttle};
 use chronik_tier::planner::{Limits, upload_time};
 use chronik_tier::restore::describe_aborted;
@@ -20,7 +19,7 @@ use futures_util::future::{Either, select};
 use uuid::Builder;
 
 use super::catalogs::RECORDS_MAX;
-use super::turn::Turn;
+use super::job::Job;
 use super::{Failure, Tiering, are_all_chronik, is_chronik};
 
 /// A running Kafka broker's upload is left alone for this long. That broker would not notice that it was abandoned.
@@ -28,7 +27,7 @@ const KAFKA_UPLOAD_MAX_MS: i64 = 86_400_000;
 /// An upload goes on for at least this long without news from the metadata topic.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
 
-impl Turn {
+impl Job {
     /// Uploads the first segment that is due, if there is one.
     pub(super) async fn upload_next(&mut self) -> Result<(), Failure> {
         let settings = self.partition.settings();
@@ -103,7 +102,7 @@ impl Turn {
                 Content { extra: Some(describe_aborted(&aborted)), ..Content::new(export.reader(), indexes) };
             Ok::<_, Failure>((export, content))
         };
-        let (export, content) = blocking::run_as(self.tiering.env(), Urgency::Maintenance, prepare).await?;
+        let (export, content) = self.tiering.cluster.run_maintenance(prepare).await?;
         let LocalSegment { start, end, size_bytes, max_timestamp, .. } = export.segment;
         let segment = RemoteSegment {
             has_no_aborted: export.has_no_aborted(),
@@ -115,7 +114,7 @@ impl Turn {
         }
         // Another leader may have uploaded, and even compacted, these offsets meanwhile.
         self.upload(segment, content, |segments| segments.covered(&lineage, from) < end).await?;
-        self.metrics.copy_bytes.inc_by(size_bytes.into());
+        self.memory.metrics.copy_bytes.inc_by(size_bytes.into());
         self.wish.goes_on = true;
         Ok(())
     }
@@ -154,6 +153,12 @@ impl Turn {
         content: Content,
         is_wanted: impl FnOnce(&Segments) -> bool,
     ) -> Result<(), Failure> {
+        assert!(self.leads.is_some(), "only a leader uploads");
+        assert_eq!(
+            segment.state,
+            SegmentState::CopyStarted,
+            "a segment is announced before its objects are written"
+        );
         let tiering = Arc::clone(&self.tiering);
         tiering.confirm_store().await?;
         tiering.write(&[Record::Segment(segment.clone())]).await?;
@@ -161,7 +166,7 @@ impl Turn {
         if !self.segments(is_wanted)? {
             return Err(Failure::Stale);
         }
-        self.metrics.copy_requests.inc();
+        self.memory.metrics.copy_requests.inc();
         let content = Content { throttle: Some(tiering.throttle()), ..content };
         let uploaded = match select(
             pin!(tiering.remote.bucket.upload(&segment, content)),
@@ -175,12 +180,12 @@ impl Turn {
         if let Err(Failure::Store(Error::Refused(_) | Error::Unavailable(_))) = uploaded {
             tiering.suspect_store();
         }
-        segment.custom = uploaded.inspect_err(|_| _ = self.metrics.copy_errors.inc())?.custom;
+        segment.custom = uploaded.inspect_err(|_| _ = self.memory.metrics.copy_errors.inc())?.custom;
         // A file system may have been unmounted during the upload.
         tiering.confirm_store().await?;
         let custom_bytes_max = tiering.remote.bucket.options().layout.custom_bytes_max;
         if segment.custom.as_ref().is_some_and(|custom| custom.len() > custom_bytes_max) {
-            self.metrics.copy_errors.inc();
+            self.memory.metrics.copy_errors.inc();
             let reason = "its custom metadata exceeds remote.log.metadata.custom.metadata.max.bytes";
             return Err(Failure::Other(reason.to_owned()));
         }
@@ -194,7 +199,7 @@ impl Turn {
         Ok(())
     }
 
-    /// Gives up the uploads that former leaders, or earlier turns, have left unfinished. It first waits for
+    /// Gives up the uploads that former leaders, or earlier jobs, have left unfinished. It first waits for
     /// `chronik.tier.settle.ms`, since Kafka brokers would not see that an upload was abandoned before it finished.
     pub(super) async fn abandon_unfinished(&mut self) -> Result<(), Failure> {
         let (image, env) = (self.tiering.cluster.image(), &self.tiering.cluster.env);

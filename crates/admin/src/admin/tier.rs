@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use chronik_config::Writer;
 use chronik_types::NodeId;
 use chronik_wire::messages::describe_log_dirs_response::TierState;
+
 pub use chronik_wire::messages::describe_log_dirs_response::{TieredPartition, TieredReplica};
 
 use crate::{Client, Error, Owner, Topic, Wanted, in_requests, led_partitions};
@@ -22,6 +24,11 @@ pub struct TieredTopic {
     pub is_compacted: bool,
 }
 
+/// Whether clients cannot write to a tiered topic that has this value for [`READ_ONLY_KEY`].
+pub fn is_read_only(value: Option<&str>) -> bool {
+    Writer::of(true, value.and_then(|value| value.parse().ok())) != Writer::Clients
+}
+
 /// Returns the tiered ones among `topics`.
 pub fn tiered(client: &mut Client, topics: &[Topic]) -> Result<Vec<TieredTopic>, Error> {
     let topics: Vec<&Topic> =
@@ -33,7 +40,7 @@ pub fn tiered(client: &mut Client, topics: &[Topic]) -> Result<Vec<TieredTopic>,
             |key: &str| settings.iter().find(|one| one.name == key).and_then(|one| one.value.as_deref());
         (value(ENABLE_KEY) == Some("true")).then(|| TieredTopic {
             topic: topic.clone(),
-            is_read_only: value(READ_ONLY_KEY) == Some("0"),
+            is_read_only: is_read_only(value(READ_ONLY_KEY)),
             is_compacted: value(POLICY_KEY).is_some_and(|policy| policy.contains("compact")),
         })
     });

@@ -1,7 +1,7 @@
 //! Shared by CreateAcls, DeleteAcls and DescribeAcls: converts entries and filters from their wire form.
 
 use chronik_state::acl::{Acl, AclFilter, PatternFilter};
-use chronik_state::cluster::CommandError;
+use chronik_state::cluster::{Ask, CommandError};
 use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
 use chronik_types::{ErrorCode, Name};
 
@@ -16,7 +16,7 @@ const MATCH: i8 = 2;
 ///
 /// Errors: `SECURITY_DISABLED`, `CLUSTER_AUTHORIZATION_FAILED`.
 pub(super) fn check(context: &RequestContext, operation: Operation) -> Result<(), CommandError> {
-    context.authorize_cluster(operation).map_err(CommandError::code)?;
+    context.authorize_cluster(operation)?;
     match context.cluster().options.authorizer {
         Some(_) => Ok(()),
         None => Err(CommandError::new(ErrorCode::SecurityDisabled, "No Authorizer is configured.")),
@@ -73,4 +73,17 @@ fn any_or<T>(what: &str, code: i8, from: impl Fn(i8) -> Option<T>) -> Result<Opt
 
 fn one<T>(what: &str, code: i8, from: impl Fn(i8) -> Option<T>) -> Result<T, CommandError> {
     from(code).ok_or_else(|| CommandError::new(ErrorCode::InvalidRequest, format!("Invalid {what} {code}")))
+}
+
+/// Has the controller decide a change of `count` entries, if the client may make it. Returns a result for each.
+pub(super) async fn alter<A: Ask<Answer = Vec<Result<T, CommandError>>>, T: Clone>(
+    context: &RequestContext,
+    count: usize,
+    command: impl FnOnce() -> A,
+) -> A::Answer {
+    let decided = match check(context, Operation::Alter) {
+        Ok(()) => context.cluster().ask_and_await_brokers(command()).await.map_err(CommandError::code),
+        Err(refused) => Err(refused),
+    };
+    decided.unwrap_or_else(|refused| vec![Err(refused); count])
 }

@@ -10,24 +10,20 @@ use chronik_host::coordinators::topics::CoordinatorTopic;
 use chronik_host::coordinators::transactions::map_producer_fenced;
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
-use chronik_wire::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
 use crate::context::RequestContext;
 
 super::serve!(AddOffsetsToTxnRequest => async handle);
 
-async fn handle(context: RequestContext, request: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse {
-    let code = add(&context, &request).await.err().unwrap_or(ErrorCode::None);
-    AddOffsetsToTxnResponse {
-        error_code: map_producer_fenced(context.header.version, code),
-        ..Default::default()
-    }
+async fn handle(context: RequestContext, request: Request) -> Response {
+    let code = add(&context, &request).await.err().unwrap_or_default();
+    Response { error_code: map_producer_fenced(context.header.version, code), ..Default::default() }
 }
 
-async fn add(context: &RequestContext, request: &AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {
+async fn add(context: &RequestContext, request: &Request) -> Result<(), ErrorCode> {
     let coordinators = context.coordinators();
     context.authorize(Operation::Write, ResourceType::TransactionalId, &request.transactional_id)?;
-    context.authorize(Operation::Read, ResourceType::Group, &request.group_id)?;
+    context.authorize_group(Operation::Read, &request.group_id)?;
     if request.transactional_id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }

@@ -16,19 +16,18 @@ use chronik_wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTop
 use chronik_wire::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
-use chronik_wire::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use futures_util::future::join_all;
 
 use crate::context::RequestContext;
 
 super::serve!(AddPartitionsToTxnRequest => async handle);
 
-async fn handle(context: RequestContext, request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     if context.header.version < 4 {
         return of_producer(&context, request).await;
     }
     if let Err(code) = context.authorize_cluster(Operation::ClusterAction) {
-        return AddPartitionsToTxnResponse { error_code: code, ..Default::default() };
+        return Response { error_code: code, ..Default::default() };
     }
     let answers = request.transactions.into_iter().map(|transaction| {
         let context = &context;
@@ -48,13 +47,10 @@ async fn handle(context: RequestContext, request: AddPartitionsToTxnRequest) -> 
             }
         }
     });
-    AddPartitionsToTxnResponse { results_by_transaction: join_all(answers).await, ..Default::default() }
+    Response { results_by_transaction: join_all(answers).await, ..Default::default() }
 }
 
-async fn of_producer(
-    context: &RequestContext,
-    request: AddPartitionsToTxnRequest,
-) -> AddPartitionsToTxnResponse {
+async fn of_producer(context: &RequestContext, request: Request) -> Response {
     let topics = request.v3_and_below_topics;
     let partitions = partitions(&topics);
     let producer =
@@ -75,14 +71,11 @@ async fn of_producer(
         let count = partitions.len();
         let id = request.v3_and_below_transactional_id.clone();
         let codes = ask(context, Partitions { id, producer, partitions }, true, false).await;
-        codes.unwrap_or_else(|code| vec![map_producer_fenced(context.header.version, code); count])
+        codes.unwrap_or_else(|code| vec![code; count])
     };
     let codes: Vec<ErrorCode> =
         codes.into_iter().map(|code| map_producer_fenced(context.header.version, code)).collect();
-    AddPartitionsToTxnResponse {
-        results_by_topic_v3_and_below: results(topics, &codes),
-        ..Default::default()
-    }
+    Response { results_by_topic_v3_and_below: results(topics, &codes), ..Default::default() }
 }
 
 /// If any partition is unauthorized or unknown, returns an error code for every partition.

@@ -14,35 +14,32 @@ use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
 use chronik_wire::messages::alter_client_quotas_request::{EntryData as Wanted, OpData};
 use chronik_wire::messages::alter_client_quotas_response::{EntityData, EntryData};
-use chronik_wire::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
 use crate::context::RequestContext;
 
 super::serve!(AlterClientQuotasRequest => async handle);
 
-async fn handle(context: RequestContext, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
-    let results = match context.authorize_cluster(Operation::AlterConfigs) {
-        Ok(()) => alter(&context, &request).await,
-        Err(code) => Err(code),
-    };
+async fn handle(context: RequestContext, request: Request) -> Response {
+    let results = alter(&context, &request).await;
     let results = results.unwrap_or_else(|code| vec![Err(CommandError::code(code)); request.entries.len()]);
     let entries = request.entries.into_iter().zip(&results).map(|(mut entry, result)| {
         // Sort the entity's parts as Kafka does: client-id before user.
         entry.entity.sort_by(|one, other| one.entity_type.cmp(&other.entity_type));
-        let (code, message) = outcome(result);
+        let (error_code, error_message) = outcome(result);
         let entity = entry
             .entity
             .into_iter()
             .map(|part| EntityData { entity_type: part.entity_type, entity_name: part.entity_name });
-        EntryData { error_code: code, error_message: message, entity: entity.collect() }
+        EntryData { error_code, error_message, entity: entity.collect() }
     });
-    AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() }
+    Response { entries: entries.collect(), ..Default::default() }
 }
 
 async fn alter(
     context: &RequestContext,
-    request: &AlterClientQuotasRequest,
+    request: &Request,
 ) -> Result<Vec<Result<(), CommandError>>, ErrorCode> {
+    context.authorize_cluster(Operation::AlterConfigs)?;
     let entries: Vec<_> = request.entries.iter().map(wanted).collect();
     // A DNS lookup may take seconds, so hosts are resolved here and not under the controller's lock.
     let check = move || entries.into_iter().map(|entry| (check_host(&entry.0), entry)).collect::<Vec<_>>();

@@ -6,14 +6,13 @@
 use chronik_host::controller::outcome;
 use chronik_state::cluster::ReplaceConfigs;
 use chronik_wire::messages::alter_configs_response::AlterConfigsResourceResponse;
-use chronik_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
 use super::configs::{alter, authorize_dead_letters};
 use crate::context::RequestContext;
 
 super::serve!(AlterConfigsRequest => async handle);
 
-async fn handle(context: RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let resources = &request.resources;
     let names: Vec<(i8, &str)> =
         resources.iter().map(|wanted| (wanted.resource_type, &*wanted.resource_name)).collect();
@@ -28,13 +27,13 @@ async fn handle(context: RequestContext, request: AlterConfigsRequest) -> AlterC
     let results =
         alter(&context, &names, whole, |resources| ReplaceConfigs { resources, validate_only }).await;
     let responses = resources.iter().zip(&results).map(|(wanted, result)| {
-        let (code, message) = outcome(result);
+        let (error_code, error_message) = outcome(result);
         AlterConfigsResourceResponse {
-            error_code: code,
-            error_message: message,
+            error_code,
+            error_message,
             resource_type: wanted.resource_type,
             resource_name: wanted.resource_name.clone(),
         }
     });
-    AlterConfigsResponse { responses: responses.collect(), ..Default::default() }
+    Response { responses: responses.collect(), ..Default::default() }
 }

@@ -18,13 +18,12 @@ use chronik_types::{ErrorCode, TopicPartition};
 use chronik_wire::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
-use chronik_wire::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 
 use crate::context::RequestContext;
 
 super::serve!(AlterReplicaLogDirsRequest => async handle);
 
-async fn handle(context: RequestContext, request: AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let allowed = context.authorize_cluster(Operation::Alter);
     let mut results: Vec<AlterReplicaLogDirTopicResult> = Vec::new();
     let mut places = BTreeMap::new();
@@ -38,7 +37,7 @@ async fn handle(context: RequestContext, request: AlterReplicaLogDirsRequest) ->
                     topic.partitions.iter().map(|&partition| TopicPartition { partition, ..name.clone() });
                 wanted.extend(names.map(|name| (name, to)));
             }
-            let error_code = to.err().unwrap_or(ErrorCode::None);
+            let error_code = to.err().unwrap_or_default();
             let partitions = topic.partitions.into_iter();
             let partitions = partitions
                 .map(|partition_index| AlterReplicaLogDirPartitionResult { partition_index, error_code });
@@ -61,7 +60,7 @@ async fn handle(context: RequestContext, request: AlterReplicaLogDirsRequest) ->
             }
         }
     }
-    AlterReplicaLogDirsResponse { results, ..Default::default() }
+    Response { results, ..Default::default() }
 }
 
 /// Returns the index of the log directory that has this path, as configured or without a trailing slash.

@@ -6,33 +6,20 @@
 use chronik_coordinator::group::GroupError;
 use chronik_host::coordinators::groups::check_share_groups_enabled;
 use chronik_types::ErrorCode;
-use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::acl::Operation;
 use chronik_wire::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
 use chronik_wire::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
 };
-use chronik_wire::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
 
 use super::groups::ask;
 use crate::context::RequestContext;
 
-super::serve!(AlterShareGroupOffsetsRequest => async handle);
+super::serve!(AlterShareGroupOffsetsRequest => async handle, else error_code, error_message);
 
-async fn handle(
-    context: RequestContext,
-    request: AlterShareGroupOffsetsRequest,
-) -> AlterShareGroupOffsetsResponse {
-    alter(&context, request).await.unwrap_or_else(|GroupError { code, message }| {
-        AlterShareGroupOffsetsResponse { error_code: code, error_message: message, ..Default::default() }
-    })
-}
-
-async fn alter(
-    context: &RequestContext,
-    mut request: AlterShareGroupOffsetsRequest,
-) -> Result<AlterShareGroupOffsetsResponse, GroupError> {
+async fn handle(context: &RequestContext, mut request: Request) -> Result<Response, GroupError> {
     check_share_groups_enabled(context.cluster())?;
-    context.authorize(Operation::Read, ResourceType::Group, &request.group_id)?;
+    context.authorize_group(Operation::Read, &request.group_id)?;
     let forbidden = request
         .topics
         .extract_if(.., |topic| context.authorize_topic(Operation::Read, &topic.topic_name).is_err());

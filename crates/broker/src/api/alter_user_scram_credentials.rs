@@ -3,23 +3,19 @@
 //! Handled by the controller. The client sends the salted password, but only the stored key and server key derived from
 //! it are kept.
 
-use chronik_host::controller::outcome;
+use chronik_host::controller::{outcome, refuse_all};
 use chronik_security::sasl::scram::{Credential, Hash};
-use chronik_state::cluster::{AlterScramCredentials, CommandError};
+use chronik_state::cluster::AlterScramCredentials;
 use chronik_state::records::{Name, UserScramCredentialRecord};
 use chronik_types::acl::Operation;
 use chronik_wire::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use chronik_wire::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
-use chronik_wire::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 
 use crate::context::RequestContext;
 
 super::serve!(AlterUserScramCredentialsRequest => async handle);
 
-async fn handle(
-    context: RequestContext,
-    request: AlterUserScramCredentialsRequest,
-) -> AlterUserScramCredentialsResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let named = request.deletions.iter().map(|deletion| &deletion.name);
     let named = named.chain(request.upsertions.iter().map(|upsertion| &upsertion.name));
     let mut names: Vec<Name> = named.cloned().collect();
@@ -34,15 +30,12 @@ async fn handle(
         Ok(()) => context.cluster().ask_and_await_brokers(command).await,
         Err(code) => Err(code),
     };
-    let results = match results {
-        Ok(results) => results,
-        Err(code) => names.into_iter().map(|name| (name, Err(CommandError::code(code)))).collect(),
-    };
+    let results = results.unwrap_or_else(|code| refuse_all(names, code));
     let results = results.iter().map(|(name, result)| {
-        let (code, message) = outcome(result);
-        AlterUserScramCredentialsResult { user: name.clone(), error_code: code, error_message: message }
+        let (error_code, error_message) = outcome(result);
+        AlterUserScramCredentialsResult { user: name.clone(), error_code, error_message }
     });
-    AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() }
+    Response { results: results.collect(), ..Default::default() }
 }
 
 /// Builds the metadata record for a credential. An unknown mechanism gets no keys, and the controller rejects it.

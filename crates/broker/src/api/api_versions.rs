@@ -17,7 +17,6 @@ use chronik_wire::Listener;
 use chronik_wire::api::{ApiKey, announced};
 use chronik_wire::client::PeerVersions;
 use chronik_wire::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
-use chronik_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 use crate::auth::login::Login;
 use crate::context::RequestContext;
@@ -28,7 +27,7 @@ const SOFTWARE_BYTES_MAX: usize = 512;
 
 super::serve!(ApiVersionsRequest => start);
 
-fn start(context: &RequestContext, request: ApiVersionsRequest) -> Started {
+fn start(context: &RequestContext, request: Request) -> Started {
     if context.client.login.as_ref().is_some_and(Login::is_in_progress) {
         let reason = "ApiVersions came between SaslHandshake and the end of the login".to_owned();
         return Started::Done(Reply::Last(refused(ErrorCode::IllegalSaslState).into(), reason));
@@ -36,12 +35,12 @@ fn start(context: &RequestContext, request: ApiVersionsRequest) -> Started {
     handle(context, request).into()
 }
 
-fn handle(context: &RequestContext, request: ApiVersionsRequest) -> ApiVersionsResponse {
+fn handle(context: &RequestContext, request: Request) -> Response {
     let (cluster, client, header) = (context.cluster(), &context.client, &context.header);
     let mut announced = announced(client.peer.listener);
     if header.unsupported_api_versions() {
         announced.retain(|api| api.api_key == ApiKey::ApiVersions.key());
-        return ApiVersionsResponse { api_keys: announced, ..refused(ErrorCode::UnsupportedVersion) };
+        return Response { api_keys: announced, ..refused(ErrorCode::UnsupportedVersion) };
     }
     if header.version >= 3
         && !(is_software_text(&request.client_software_name)
@@ -61,7 +60,7 @@ fn handle(context: &RequestContext, request: ApiVersionsRequest) -> ApiVersionsR
     {
         limit_forwarded(&mut announced, controller);
     }
-    let response = ApiVersionsResponse { api_keys: announced, ..Default::default() };
+    let response = Response { api_keys: announced, ..Default::default() };
     if header.version < 3 {
         return response;
     }
@@ -82,7 +81,7 @@ fn handle(context: &RequestContext, request: ApiVersionsRequest) -> ApiVersionsR
         min_version_level: level,
         max_version_level: level,
     });
-    ApiVersionsResponse {
+    Response {
         supported_features: supported.collect(),
         finalized_features_epoch: image.end.0 - 1,
         finalized_features: finalized.collect(),
@@ -104,8 +103,8 @@ fn limit_forwarded(announced: &mut Vec<ApiVersion>, controller: &PeerVersions) {
     });
 }
 
-fn refused(code: ErrorCode) -> ApiVersionsResponse {
-    ApiVersionsResponse { error_code: code, ..Default::default() }
+fn refused(code: ErrorCode) -> Response {
+    Response { error_code: code, ..Default::default() }
 }
 
 /// `ApiVersionsRequest.SOFTWARE_NAME_VERSION_PATTERN`: letters, digits, dots and dashes, starting and ending with a

@@ -5,37 +5,21 @@
 
 use chronik_coordinator::group::{FromMember, GroupError, Visible};
 use chronik_host::coordinators::groups;
-use chronik_types::ErrorCode;
-use chronik_types::acl::{Operation, ResourceType};
-use chronik_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use chronik_types::acl::Operation;
 
 use super::groups::{ask, from_member};
 use crate::context::RequestContext;
 
-super::serve!(ConsumerGroupHeartbeatRequest => async handle);
+super::serve!(ConsumerGroupHeartbeatRequest => async handle, else error_code, error_message);
 
-async fn handle(
-    context: RequestContext,
-    request: ConsumerGroupHeartbeatRequest,
-) -> ConsumerGroupHeartbeatResponse {
-    heartbeat(&context, request).await.unwrap_or_else(|GroupError { code, message }| {
-        ConsumerGroupHeartbeatResponse { error_code: code, error_message: message, ..Default::default() }
-    })
-}
-
-async fn heartbeat(
-    context: &RequestContext,
-    request: ConsumerGroupHeartbeatRequest,
-) -> Result<ConsumerGroupHeartbeatResponse, GroupError> {
-    if !groups::serves_consumer_protocol(context.cluster()) {
-        return Err(ErrorCode::UnsupportedVersion.into());
-    }
+async fn handle(context: &RequestContext, request: Request) -> Result<Response, GroupError> {
+    groups::check_consumer_groups_enabled(context.cluster())?;
     // As in Kafka, the group is checked first, and one topic that the user may not describe fails the whole request.
-    context.authorize(Operation::Read, ResourceType::Group, &request.group_id)?;
+    context.authorize_group(Operation::Read, &request.group_id)?;
     for topic in request.subscribed_topic_names.iter().flatten() {
         context.authorize_topic(Operation::Describe, topic)?;
     }
     let member = context.clone();
-    let visible = Some(Visible::by(move |topic| member.may(Operation::Describe, ResourceType::Topic, topic)));
+    let visible = Some(Visible::by(move |topic| member.may_describe(topic)));
     ask(context, Operation::Read, FromMember { visible, ..from_member(context, request) }).await?
 }

@@ -14,13 +14,13 @@ use chronik_wire::messages::{
 
 use crate::context::RequestContext;
 
-super::serve!(AllocateProducerIdsRequest => async decide);
-super::serve!(AlterPartitionRequest => async decide);
-super::serve!(AssignReplicasToDirsRequest => async decide);
-super::serve!(BrokerHeartbeatRequest => async heartbeat);
-super::serve!(BrokerRegistrationRequest => async decide);
-super::serve!(ControllerRegistrationRequest => async decide);
-super::serve!(DescribeQuorumRequest => describe);
+super::route!(AllocateProducerIdsRequest => async decide);
+super::route!(AlterPartitionRequest => async decide);
+super::route!(AssignReplicasToDirsRequest => async decide);
+super::route!(BrokerHeartbeatRequest => async heartbeat);
+super::route!(BrokerRegistrationRequest => async decide);
+super::route!(ControllerRegistrationRequest => async decide);
+super::route!(DescribeQuorumRequest => describe);
 
 fn decide<R: ControllerRequest>(
     context: RequestContext,

@@ -6,36 +6,23 @@
 
 use chronik_host::controller::outcome;
 use chronik_state::cluster::{CommandError, CreateAcls, Seed};
-use chronik_types::acl::Operation;
 use chronik_wire::messages::create_acls_request::AclCreation;
 use chronik_wire::messages::create_acls_response::AclCreationResult;
-use chronik_wire::messages::{CreateAclsRequest, CreateAclsResponse};
 
-use super::acls::{Codes, check, entry};
+use super::acls::{Codes, alter, entry};
 use crate::context::RequestContext;
 
 super::serve!(CreateAclsRequest => async handle);
 
-async fn handle(context: RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {
-    let count = request.creations.len();
-    let all = |refused: CommandError| vec![Err(refused); count];
-    let results = match check(&context, Operation::Alter) {
-        Err(refused) => all(refused),
-        Ok(()) => {
-            let acls = request.creations.iter().map(wanted).collect();
-            let command = CreateAcls { acls, seed: Seed(context.cluster().env.random()) };
-            context
-                .cluster()
-                .ask_and_await_brokers(command)
-                .await
-                .unwrap_or_else(|code| all(CommandError::code(code)))
-        }
-    };
+async fn handle(context: RequestContext, request: Request) -> Response {
+    let acls = request.creations.iter().map(wanted).collect();
+    let command = || CreateAcls { acls, seed: Seed(context.cluster().env.random()) };
+    let results = alter(&context, request.creations.len(), command).await;
     let results = results.iter().map(|result| {
-        let (code, message) = outcome(result);
-        AclCreationResult { error_code: code, error_message: message }
+        let (error_code, error_message) = outcome(result);
+        AclCreationResult { error_code, error_message }
     });
-    CreateAclsResponse { results: results.collect(), ..Default::default() }
+    Response { results: results.collect(), ..Default::default() }
 }
 
 fn wanted(creation: &AclCreation) -> Result<chronik_state::acl::Acl, CommandError> {

@@ -8,7 +8,6 @@ use chronik_state::cluster::CreateToken;
 use chronik_state::records::{DelegationTokenRecord, Name};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, uuid_to_text};
-use chronik_wire::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 use uuid::Uuid;
 
 use crate::api::tokens;
@@ -19,48 +18,39 @@ super::serve!(CreateDelegationTokenRequest => async handle);
 /// The first version whose response has the token requester fields.
 pub(super) const WITH_REQUESTER: i16 = 3;
 
-async fn handle(
-    context: RequestContext,
-    request: CreateDelegationTokenRequest,
-) -> CreateDelegationTokenResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let requester = Name::from(context.principal.to_string());
     let given = request.owner_principal_name.as_deref().filter(|name| !name.is_empty());
     let kind = request.owner_principal_type.as_deref().filter(|kind| !kind.is_empty()).unwrap_or("User");
     let owner = given.map_or_else(|| requester.clone(), |name| format!("{kind}:{name}").into());
-    let response = |owner: &str| {
-        let ((kind, name), (own_kind, own_name)) = (Principal::parts(owner), Principal::parts(&requester));
-        let response = CreateDelegationTokenResponse::default();
-        let response = CreateDelegationTokenResponse {
-            principal_type: kind.into(),
-            principal_name: name.into(),
-            ..response
-        };
-        if context.header.version < WITH_REQUESTER {
-            return response;
-        }
-        CreateDelegationTokenResponse {
-            token_requester_principal_type: own_kind.into(),
-            token_requester_principal_name: own_name.into(),
-            ..response
-        }
+    let (kind, name) = Principal::parts(&owner);
+    let with_requester = context.header.version >= WITH_REQUESTER;
+    let (by_kind, by_name) = if with_requester { Principal::parts(&requester) } else { ("", "") };
+    let response = Response {
+        principal_type: kind.into(),
+        principal_name: name.into(),
+        token_requester_principal_type: by_kind.into(),
+        token_requester_principal_name: by_name.into(),
+        ..Default::default()
     };
-    match create(&context, &request, (&owner, &requester)).await {
-        Ok((token, mac)) => CreateDelegationTokenResponse {
+    match create(&context, &request, &owner, &requester).await {
+        Ok((token, mac)) => Response {
             issue_timestamp_ms: token.issue_timestamp,
             expiry_timestamp_ms: token.expiration_timestamp,
             max_timestamp_ms: token.max_timestamp,
             token_id: token.token_id.clone(),
             hmac: mac.into(),
-            ..response(&owner)
+            ..response
         },
-        Err(code) => CreateDelegationTokenResponse { error_code: code, ..response(&owner) },
+        Err(code) => Response { error_code: code, ..response },
     }
 }
 
 async fn create(
     context: &RequestContext,
-    request: &CreateDelegationTokenRequest,
-    (owner, requester): (&Name, &Name),
+    request: &Request,
+    owner: &Name,
+    requester: &Name,
 ) -> Result<(DelegationTokenRecord, Vec<u8>), ErrorCode> {
     let config = tokens::settings(context)?;
     let secret = config.secret.as_ref().ok_or(ErrorCode::DelegationTokenAuthDisabled)?;

@@ -3,19 +3,18 @@
 //! v2 is flexible, v3 adds quota errors. `count` is the new total. The response is sent once the controller has
 //! committed the change and, within a short time limit, every live broker knows of it.
 
-use chronik_host::controller::outcome;
+use chronik_host::controller::{outcome, refuse_all};
 use chronik_state::cluster::{CommandError, CreatePartitions, MorePartitions, Seed};
 use chronik_state::records::Name;
 use chronik_types::acl::Operation;
 use chronik_wire::messages::create_partitions_request::CreatePartitionsTopic;
 use chronik_wire::messages::create_partitions_response::CreatePartitionsTopicResult;
-use chronik_wire::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use crate::context::RequestContext;
 
 super::serve!(CreatePartitionsRequest => async handle);
 
-async fn handle(context: RequestContext, mut request: CreatePartitionsRequest) -> CreatePartitionsResponse {
+async fn handle(context: RequestContext, mut request: Request) -> Response {
     let cluster = context.cluster();
     let mut refused = Vec::new();
     request.topics.retain(|topic| match check(&context, topic) {
@@ -29,20 +28,17 @@ async fn handle(context: RequestContext, mut request: CreatePartitionsRequest) -
     let topics = request.topics.into_iter().map(more).collect();
     let command =
         CreatePartitions { topics, validate_only: request.validate_only, seed: Seed(cluster.env.random()) };
-    let results = match cluster.ask_and_await_brokers(command).await {
-        Ok(results) => results,
-        Err(code) => names.into_iter().map(|name| (name, Err(CommandError::code(code)))).collect(),
-    };
+    let results = cluster.ask_and_await_brokers(command).await.unwrap_or_else(|code| refuse_all(names, code));
     let results = results.iter().chain(&refused).map(|(name, result)| {
-        let (code, message) = outcome(result);
-        CreatePartitionsTopicResult { name: name.clone(), error_code: code, error_message: message }
+        let (error_code, error_message) = outcome(result);
+        CreatePartitionsTopicResult { name: name.clone(), error_code, error_message }
     });
-    CreatePartitionsResponse { results: results.collect(), ..Default::default() }
+    Response { results: results.collect(), ..Default::default() }
 }
 
 /// Authorizes altering the topic and charges its new partitions to the controller mutation quota.
 fn check(context: &RequestContext, topic: &CreatePartitionsTopic) -> Result<(), CommandError> {
-    context.authorize_topic(Operation::Alter, &topic.name).map_err(CommandError::code)?;
+    context.authorize_topic(Operation::Alter, &topic.name)?;
     let image = context.image();
     let known = image.state.topic_named(&topic.name).map_or(0, |topic| topic.partitions.len());
     let more = usize::try_from(topic.count).unwrap_or(0).saturating_sub(known);
@@ -50,9 +46,6 @@ fn check(context: &RequestContext, topic: &CreatePartitionsTopic) -> Result<(), 
 }
 
 fn more(topic: CreatePartitionsTopic) -> MorePartitions {
-    let assignments = topic.assignments.map(|assignments| {
-        let nodes = assignments.into_iter().map(|one| one.broker_ids.clone());
-        nodes.collect()
-    });
-    MorePartitions { name: topic.name.clone(), count: topic.count, assignments }
+    let assignments = topic.assignments.map(|all| all.into_iter().map(|one| one.broker_ids).collect());
+    MorePartitions { name: topic.name, count: topic.count, assignments }
 }

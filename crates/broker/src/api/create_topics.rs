@@ -9,22 +9,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_host::controller::create_topics::{answer, create};
-use chronik_state::cluster::CommandError;
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::messages::create_topics_request::CreatableTopic;
 use chronik_wire::messages::create_topics_response::CreatableTopicResult;
-use chronik_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use crate::context::RequestContext;
 
 super::serve!(CreateTopicsRequest => async handle);
 
-async fn handle(context: RequestContext, mut request: CreateTopicsRequest) -> CreateTopicsResponse {
-    let version = context.header.version;
+async fn handle(context: RequestContext, mut request: Request) -> Response {
     let refused = refuse(&context, &mut request);
-    let mut response = create(Arc::clone(context.cluster()), version, request).await;
-    if version >= 5 {
+    let mut response = create(Arc::clone(context.cluster()), request).await;
+    if context.header.version >= 5 {
         let is_seen = |name: &str| context.may(Operation::DescribeConfigs, ResourceType::Topic, name);
         for topic in response
             .topics
@@ -41,10 +38,9 @@ async fn handle(context: RequestContext, mut request: CreateTopicsRequest) -> Cr
 }
 
 /// Removes the topics that fail authorization or exceed the mutation quota from the request, and returns their results.
-fn refuse(context: &RequestContext, request: &mut CreateTopicsRequest) -> Vec<CreatableTopicResult> {
-    let version = context.header.version;
+fn refuse(context: &RequestContext, request: &mut Request) -> Vec<CreatableTopicResult> {
     let check = |topic: &CreatableTopic| {
-        context.authorize_creation(&topic.name).map_err(CommandError::code)?;
+        context.authorize_creation(&topic.name)?;
         // As in Kafka, a validate-only request is charged to the quota too.
         let default = context.cluster().config.load().topics.num_partitions.unwrap_or(1) as usize;
         context.charge_mutations(match topic.assignments.len() {
@@ -60,5 +56,5 @@ fn refuse(context: &RequestContext, request: &mut CreateTopicsRequest) -> Vec<Cr
             false
         }
     });
-    refused.iter().map(|(name, refused)| answer(context.cluster(), version, name, refused)).collect()
+    refused.iter().map(|(name, refused)| answer(context.cluster(), name, refused)).collect()
 }

@@ -6,36 +6,23 @@
 use chronik_host::controller::outcome;
 use chronik_state::acl::{Acl, AclFilter};
 use chronik_state::cluster::{CommandError, DeleteAcls};
-use chronik_types::acl::Operation;
 use chronik_wire::messages::delete_acls_request::DeleteAclsFilter;
 use chronik_wire::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
-use chronik_wire::messages::{DeleteAclsRequest, DeleteAclsResponse};
 
-use super::acls::{Codes, check, filter};
+use super::acls::{Codes, alter, filter};
 use crate::context::RequestContext;
 
 super::serve!(DeleteAclsRequest => async handle);
 
-async fn handle(context: RequestContext, request: DeleteAclsRequest) -> DeleteAclsResponse {
-    let count = request.filters.len();
-    let all = |refused: CommandError| vec![Err(refused); count];
-    let results = match check(&context, Operation::Alter) {
-        Err(refused) => all(refused),
-        Ok(()) => {
-            let command = DeleteAcls { filters: request.filters.iter().map(wanted).collect() };
-            context
-                .cluster()
-                .ask_and_await_brokers(command)
-                .await
-                .unwrap_or_else(|code| all(CommandError::code(code)))
-        }
-    };
+async fn handle(context: RequestContext, request: Request) -> Response {
+    let command = || DeleteAcls { filters: request.filters.iter().map(wanted).collect() };
+    let results = alter(&context, request.filters.len(), command).await;
     let results = results.iter().map(|result| {
-        let (code, message) = outcome(result);
+        let (error_code, error_message) = outcome(result);
         let gone = result.iter().flatten().map(gone);
-        DeleteAclsFilterResult { error_code: code, error_message: message, matching_acls: gone.collect() }
+        DeleteAclsFilterResult { error_code, error_message, matching_acls: gone.collect() }
     });
-    DeleteAclsResponse { filter_results: results.collect(), ..Default::default() }
+    Response { filter_results: results.collect(), ..Default::default() }
 }
 
 fn wanted(wanted: &DeleteAclsFilter) -> Result<AclFilter, CommandError> {

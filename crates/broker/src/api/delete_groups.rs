@@ -7,7 +7,6 @@ use chronik_coordinator::group::DeleteGroup;
 use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
 use chronik_wire::messages::delete_groups_response::DeletableGroupResult;
-use chronik_wire::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use futures_util::future::join_all;
 use indexmap::IndexSet;
 
@@ -19,7 +18,7 @@ const FAILED: &str =
 
 super::serve!(DeleteGroupsRequest => async handle);
 
-async fn handle(context: RequestContext, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     // A repeated name would fail the second time, because the group is gone by then.
     let groups: IndexSet<_> = request.groups_names.into_iter().collect();
     let version = context.header.version;
@@ -34,5 +33,5 @@ async fn handle(context: RequestContext, request: DeleteGroupsRequest) -> Delete
             DeletableGroupResult { group_id, error_code, error_message }
         }
     });
-    DeleteGroupsResponse { results: join_all(asked).await, ..Default::default() }
+    Response { results: join_all(asked).await, ..Default::default() }
 }

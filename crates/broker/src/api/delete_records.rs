@@ -17,13 +17,12 @@ use chronik_types::{ErrorCode, Offset, PartitionIndex};
 use chronik_wire::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
-use chronik_wire::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
 use crate::context::RequestContext;
 
 super::serve!(DeleteRecordsRequest => async handle);
 
-async fn handle(context: RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let replicas = Arc::clone(context.replicas());
     sync_acknowledged(&context, &request).await;
     let mut awaited = Vec::new();
@@ -61,12 +60,12 @@ async fn handle(context: RequestContext, request: DeleteRecordsRequest) -> Delet
         let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
         await_replicas(&replicas, timeout, awaited, &mut topics).await;
     }
-    DeleteRecordsResponse { topics, ..Default::default() }
+    Response { topics, ..Default::default() }
 }
 
 /// Syncs records acknowledged with acks=1 that only this broker's disk keeps above the high watermark, so that they can
 /// be deleted too.
-async fn sync_acknowledged(context: &RequestContext, request: &DeleteRecordsRequest) {
+async fn sync_acknowledged(context: &RequestContext, request: &Request) {
     let replicas = context.replicas();
     let image = replicas.cluster.image();
     let topics = request.topics.iter();

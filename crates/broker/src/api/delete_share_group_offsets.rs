@@ -6,30 +6,17 @@
 use chronik_coordinator::group::GroupError;
 use chronik_host::coordinators::groups::check_share_groups_enabled;
 use chronik_types::ErrorCode;
-use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::acl::Operation;
 use chronik_wire::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
-use chronik_wire::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 
 use super::groups::ask;
 use crate::context::RequestContext;
 
-super::serve!(DeleteShareGroupOffsetsRequest => async handle);
+super::serve!(DeleteShareGroupOffsetsRequest => async handle, else error_code, error_message);
 
-async fn handle(
-    context: RequestContext,
-    request: DeleteShareGroupOffsetsRequest,
-) -> DeleteShareGroupOffsetsResponse {
-    delete(&context, request).await.unwrap_or_else(|GroupError { code, message }| {
-        DeleteShareGroupOffsetsResponse { error_code: code, error_message: message, ..Default::default() }
-    })
-}
-
-async fn delete(
-    context: &RequestContext,
-    mut request: DeleteShareGroupOffsetsRequest,
-) -> Result<DeleteShareGroupOffsetsResponse, GroupError> {
+async fn handle(context: &RequestContext, mut request: Request) -> Result<Response, GroupError> {
     check_share_groups_enabled(context.cluster())?;
-    context.authorize(Operation::Delete, ResourceType::Group, &request.group_id)?;
+    context.authorize_group(Operation::Delete, &request.group_id)?;
     let forbidden = request
         .topics
         .extract_if(.., |topic| context.authorize_topic(Operation::Read, &topic.topic_name).is_err());

@@ -5,18 +5,14 @@
 use chronik_coordinator::share_state::Delete;
 use chronik_wire::messages::delete_share_group_state_request::PartitionData;
 use chronik_wire::messages::delete_share_group_state_response::{DeleteStateResult, PartitionResult};
-use chronik_wire::messages::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse};
 
 use super::share_state::answer;
 use crate::context::RequestContext;
 
 super::serve!(DeleteShareGroupStateRequest => async handle);
 
-async fn handle(
-    context: RequestContext,
-    request: DeleteShareGroupStateRequest,
-) -> DeleteShareGroupStateResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let call = |_: &PartitionData| Some(Delete);
     let results = answer!(context, request, DeleteStateResult, call, |(), result| result);
-    DeleteShareGroupStateResponse { results }
+    Response { results }
 }

@@ -7,17 +7,16 @@
 use chronik_host::controller::outcome;
 use chronik_state::cluster::{CommandError, DeleteTopics, DeletedTopic, TopicRef};
 use chronik_state::records::Name;
-use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, TopicId};
 use chronik_wire::messages::delete_topics_request::DeleteTopicState;
 use chronik_wire::messages::delete_topics_response::DeletableTopicResult;
-use chronik_wire::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
 use crate::context::RequestContext;
 
 super::serve!(DeleteTopicsRequest => async handle);
 
-async fn handle(context: RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let (cluster, version) = (context.cluster(), context.header.version);
     let mut topics: Vec<TopicRef> =
         request.topic_names.iter().map(|name| TopicRef::Name(name.clone())).collect();
@@ -28,31 +27,23 @@ async fn handle(context: RequestContext, request: DeleteTopicsRequest) -> Delete
             Err(unclear) => refused.push(unclear),
         }
     }
-    topics.retain(|topic| match refusal(&context, topic) {
-        Some(forbidden) => {
-            refused.push(forbidden);
-            false
-        }
-        None => true,
-    });
+    topics.retain(|topic| refusal(&context, topic).map(|forbidden| refused.push(forbidden)).is_none());
     let results = if cluster.config.load().topics.delete_enabled {
-        match cluster.ask_and_load(DeleteTopics { topics: topics.clone() }).await {
-            Ok(results) => results,
-            Err(code) => refuse_all(&topics, code),
-        }
+        let results = cluster.ask_and_load(DeleteTopics { topics: topics.clone() }).await;
+        results.unwrap_or_else(|code| refuse_all(&topics, code))
     } else {
         let code = if version >= 3 { ErrorCode::TopicDeletionDisabled } else { ErrorCode::InvalidRequest };
         refuse_all(&topics, code)
     };
-    let responses = results.iter().chain(&refused).map(|result| answer(version, result)).collect();
-    DeleteTopicsResponse { responses, ..Default::default() }
+    let responses = results.iter().chain(&refused).map(answer).collect();
+    Response { responses, ..Default::default() }
 }
 
 /// Returns an error result if the deletion is unauthorized or exceeds the mutation quota. The topic's name is not
 /// revealed to a user who may not describe it.
 fn refusal(context: &RequestContext, topic: &TopicRef) -> Option<DeletedTopic> {
     let image = context.image();
-    let may_see = |name: &str| context.may(Operation::Describe, ResourceType::Topic, name);
+    let may_see = |name: &str| context.may_describe(name);
     let (name, id) = match topic {
         // The topic does not exist and the user may know that: let the controller report it.
         TopicRef::Name(name) if image.state.topic_named(name).is_none() && may_see(name) => return None,
@@ -96,10 +87,7 @@ fn refuse_all(topics: &[TopicRef], code: ErrorCode) -> Vec<DeletedTopic> {
     topics.iter().map(refused).collect()
 }
 
-fn answer(version: i16, deleted: &DeletedTopic) -> DeletableTopicResult {
-    let (code, message) = outcome(&deleted.result);
-    let answer = DeletableTopicResult { name: deleted.name.clone(), error_code: code, ..Default::default() };
-    let answer =
-        if version >= 5 { DeletableTopicResult { error_message: message, ..answer } } else { answer };
-    if version >= 6 { DeletableTopicResult { topic_id: deleted.id, ..answer } } else { answer }
+fn answer(deleted: &DeletedTopic) -> DeletableTopicResult {
+    let (error_code, error_message) = outcome(&deleted.result);
+    DeletableTopicResult { name: deleted.name.clone(), topic_id: deleted.id, error_code, error_message }
 }

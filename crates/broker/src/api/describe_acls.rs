@@ -5,32 +5,17 @@
 
 use std::collections::BTreeMap;
 
-use chronik_host::controller::outcome;
 use chronik_state::acl::Acl;
 use chronik_state::cluster::CommandError;
 use chronik_types::acl::Operation;
 use chronik_wire::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
-use chronik_wire::messages::{DescribeAclsRequest, DescribeAclsResponse};
 
 use super::acls::{Codes, check, filter};
 use crate::context::RequestContext;
 
-super::serve!(DescribeAclsRequest => handle);
+super::serve!(DescribeAclsRequest => handle, else error_code, error_message);
 
-fn handle(context: &RequestContext, request: DescribeAclsRequest) -> DescribeAclsResponse {
-    match describe(context, &request) {
-        Ok(resources) => DescribeAclsResponse { error_message: None, resources, ..Default::default() },
-        Err(refused) => {
-            let (code, message) = outcome::<()>(&Err(refused));
-            DescribeAclsResponse { error_code: code, error_message: message, ..Default::default() }
-        }
-    }
-}
-
-fn describe(
-    context: &RequestContext,
-    request: &DescribeAclsRequest,
-) -> Result<Vec<DescribeAclsResource>, CommandError> {
+fn handle(context: &RequestContext, request: Request) -> Result<Response, CommandError> {
     check(context, Operation::Describe)?;
     let codes = Codes {
         resource: request.resource_type_filter,
@@ -59,5 +44,5 @@ fn describe(
         pattern_type: pattern.code(),
         acls,
     });
-    Ok(resources.collect())
+    Ok(Response { error_message: None, resources: resources.collect(), ..Default::default() })
 }

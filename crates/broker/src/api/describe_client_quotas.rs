@@ -3,15 +3,14 @@
 //! v1 is flexible. Each filter component matches one entity type: by exact name, the default entity, or either. With
 //! `strict`, entities that have further types do not match.
 
-use chronik_host::controller::outcome;
 use chronik_state::cluster::quota::{CLIENT_ID, IP, USER};
 use chronik_state::cluster::{CommandError, QuotaEntity};
 use chronik_types::ErrorCode;
 use chronik_wire::messages::describe_client_quotas_request::ComponentData;
 use chronik_wire::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
-use chronik_wire::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 
 use crate::context::RequestContext;
+use crate::reply::Refused;
 
 /// The match types of a filter component (`DescribeClientQuotasRequest.MATCH_TYPE_*`).
 const NAMED: i8 = 0;
@@ -20,15 +19,10 @@ const EITHER: i8 = 2;
 
 super::serve!(DescribeClientQuotasRequest => handle);
 
-fn handle(context: &RequestContext, request: DescribeClientQuotasRequest) -> DescribeClientQuotasResponse {
+fn handle(context: &RequestContext, request: Request) -> Response {
     if let Err(refused) = check(&request.components) {
-        let (code, message) = outcome::<()>(&Err(refused));
-        return DescribeClientQuotasResponse {
-            error_code: code,
-            error_message: message,
-            entries: None,
-            ..Default::default()
-        };
+        let Refused { error_code, error_message } = refused.into();
+        return Response { error_code, error_message, entries: None, ..Default::default() };
     }
     let image = context.image();
     let is_meant = |entity: &QuotaEntity| {
@@ -43,11 +37,7 @@ fn handle(context: &RequestContext, request: DescribeClientQuotasRequest) -> Des
         let values = quotas.iter().map(|(key, value)| ValueData { key: key.clone(), value: *value });
         EntryData { entity: entity.collect(), values: values.collect() }
     });
-    DescribeClientQuotasResponse {
-        error_message: None,
-        entries: Some(entries.collect()),
-        ..Default::default()
-    }
+    Response { error_message: None, entries: Some(entries.collect()), ..Default::default() }
 }
 
 fn matches(component: &ComponentData, entity: &QuotaEntity) -> bool {

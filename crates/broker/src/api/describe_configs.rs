@@ -11,7 +11,6 @@ use chronik_config::{
     describe_group, describe_topic,
 };
 use chronik_host::cluster::Cluster;
-use chronik_host::replicas::settings::with_layers;
 use chronik_state::cluster::{CommandError, ConfigResource, ResourceKind};
 use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, Name};
@@ -19,19 +18,10 @@ use chronik_wire::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_wire::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
-use chronik_wire::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
 use super::configs::{authorize, check_broker, log_levels, resource};
 use super::loggers;
 use crate::context::RequestContext;
-
-/// What to return besides the values.
-#[derive(Clone, Copy)]
-struct Detail {
-    synonyms: bool,
-    types: bool,
-    documentation: bool,
-}
 
 /// Limit on non-topic resources per request. Any group name has a configuration, so nothing else bounds the response
 /// size.
@@ -39,13 +29,8 @@ const OTHER_THAN_TOPICS_MAX: usize = 10_000;
 
 super::serve!(DescribeConfigsRequest => handle);
 
-fn handle(context: &RequestContext, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
-    let (cluster, version) = (context.cluster(), context.header.version);
-    let detail = Detail {
-        synonyms: request.include_synonyms,
-        types: version >= 3,
-        documentation: request.include_documentation && version >= 3,
-    };
+fn handle(context: &RequestContext, request: Request) -> Response {
+    let cluster = context.cluster();
     let mut seen = BTreeSet::new();
     // Deduplicate the resources, so that a small request cannot produce a huge response.
     let once = request.resources.iter().filter(|one| seen.insert((one.resource_type, &*one.resource_name)));
@@ -70,7 +55,7 @@ fn handle(context: &RequestContext, request: DescribeConfigsRequest) -> Describe
                 return loggers::describe(cluster, name, keys(wanted).as_deref());
             }
             let described = describe(cluster, wanted)?;
-            Ok(described.into_iter().map(|one| answer(one, detail)).collect())
+            Ok(described.into_iter().map(|one| answer(one, &request)).collect())
         });
         match described {
             Ok(configs) => DescribeConfigsResult { configs, ..result },
@@ -81,7 +66,7 @@ fn handle(context: &RequestContext, request: DescribeConfigsRequest) -> Describe
             },
         }
     });
-    DescribeConfigsResponse { results: results.collect(), ..Default::default() }
+    Response { results: results.collect(), ..Default::default() }
 }
 
 /// Returns the requested keys, or `None` for all. An empty list also means all.
@@ -102,20 +87,20 @@ fn describe(cluster: &Cluster, wanted: &DescribeConfigsResource) -> Result<Vec<D
         ResourceKind::Topic if image.state.topic_named(name).is_none() => {
             Err(CommandError::code(ErrorCode::UnknownTopicOrPartition))
         }
-        ResourceKind::Topic => Ok(with_layers(&image, cluster.node_id(), &cluster.file, |layers| {
-            describe_topic(overrides, layers, names)
-        })),
+        ResourceKind::Topic => {
+            Ok(cluster.with_layers(&image, |layers| describe_topic(overrides, layers, names)))
+        }
         ResourceKind::Broker => {
             check_broker(cluster, name)?;
             let describe = if name.is_empty() { describe_cluster } else { describe_broker };
-            Ok(with_layers(&image, cluster.node_id(), &cluster.file, |layers| describe(layers, names)))
+            Ok(cluster.with_layers(&image, |layers| describe(layers, names)))
         }
         ResourceKind::Group if name.is_empty() => {
             Err(CommandError::new(ErrorCode::InvalidRequest, "Group name must not be empty"))
         }
-        ResourceKind::Group => Ok(with_layers(&image, cluster.node_id(), &cluster.file, |layers| {
-            describe_group(overrides, layers, names)
-        })),
+        ResourceKind::Group => {
+            Ok(cluster.with_layers(&image, |layers| describe_group(overrides, layers, names)))
+        }
         ResourceKind::ClientMetrics if name.is_empty() => Err(CommandError::new(
             ErrorCode::InvalidRequest,
             "Client metrics subscription name must not be empty",
@@ -125,27 +110,21 @@ fn describe(cluster: &Cluster, wanted: &DescribeConfigsResource) -> Result<Vec<D
     }
 }
 
-fn answer(described: Described, detail: Detail) -> DescribeConfigsResourceResult {
-    let mut answer = DescribeConfigsResourceResult {
+fn answer(described: Described, request: &Request) -> DescribeConfigsResourceResult {
+    let synonyms = described.synonyms.iter().filter(|_| request.include_synonyms);
+    let synonyms = synonyms.map(|synonym| DescribeConfigsSynonym {
+        name: synonym.name.as_ref().into(),
+        value: synonym.value.as_deref().map(Name::from),
+        source: synonym.source as i8,
+    });
+    DescribeConfigsResourceResult {
         name: described.name.as_ref().into(),
         value: described.value.as_deref().map(Name::from),
         read_only: described.read_only,
         config_source: described.source as i8,
         is_sensitive: described.key.is_sensitive(),
-        ..Default::default()
-    };
-    if detail.synonyms {
-        let synonyms = described.synonyms.iter().map(|synonym| DescribeConfigsSynonym {
-            name: synonym.name.as_ref().into(),
-            value: synonym.value.as_deref().map(Name::from),
-            source: synonym.source as i8,
-        });
-        answer.synonyms = synonyms.collect();
+        synonyms: synonyms.collect(),
+        config_type: described.key.kind.code(),
+        documentation: request.include_documentation.then(|| described.key.doc.into()),
     }
-    if detail.types {
-        let documentation = detail.documentation.then(|| described.key.doc.into());
-        answer =
-            DescribeConfigsResourceResult { config_type: described.key.kind.code(), documentation, ..answer };
-    }
-    answer
 }

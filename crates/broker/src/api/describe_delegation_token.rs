@@ -13,28 +13,14 @@ use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
-use chronik_wire::messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse};
 
 use super::create_delegation_token::WITH_REQUESTER;
 use crate::api::tokens;
 use crate::context::RequestContext;
 
-super::serve!(DescribeDelegationTokenRequest => handle);
+super::serve!(DescribeDelegationTokenRequest => handle, else error_code);
 
-fn handle(
-    context: &RequestContext,
-    request: DescribeDelegationTokenRequest,
-) -> DescribeDelegationTokenResponse {
-    match describe(context, &request) {
-        Ok(found) => DescribeDelegationTokenResponse { tokens: found, ..Default::default() },
-        Err(code) => DescribeDelegationTokenResponse { error_code: code, ..Default::default() },
-    }
-}
-
-fn describe(
-    context: &RequestContext,
-    request: &DescribeDelegationTokenRequest,
-) -> Result<Vec<DescribedDelegationToken>, ErrorCode> {
+fn handle(context: &RequestContext, request: Request) -> Result<Response, ErrorCode> {
     let config = tokens::settings(context)?;
     let secret = config.secret.as_ref().ok_or(ErrorCode::DelegationTokenAuthDisabled)?;
     let requester = context.principal.to_string();
@@ -61,35 +47,27 @@ fn describe(
         .tokens()
         .filter(|token| is_asked_for(token) && (is_owner_or_renewer(token) || may_see(token)));
     let with_requester = context.header.version >= WITH_REQUESTER;
-    Ok(found.map(|token| described(token, secret.reveal(), with_requester)).collect())
+    let tokens = found.map(|token| described(token, secret.reveal(), with_requester)).collect();
+    Ok(Response { tokens, ..Default::default() })
 }
 
 fn described(token: &DelegationTokenRecord, secret: &str, with_requester: bool) -> DescribedDelegationToken {
-    let ((kind, name), (by_kind, by_name)) =
-        (Principal::parts(&token.owner), Principal::parts(&token.requester));
+    let (kind, name) = Principal::parts(&token.owner);
     let renewers = token.renewers.iter().map(|renewer| {
         let (kind, name) = Principal::parts(renewer);
         DescribedDelegationTokenRenewer { principal_type: kind.into(), principal_name: name.into() }
     });
-    let described = DescribedDelegationToken::default();
-    let described = if with_requester {
-        DescribedDelegationToken {
-            token_requester_principal_type: by_kind.into(),
-            token_requester_principal_name: by_name.into(),
-            ..described
-        }
-    } else {
-        described
-    };
+    let (by_kind, by_name) = if with_requester { Principal::parts(&token.requester) } else { ("", "") };
     DescribedDelegationToken {
         principal_type: kind.into(),
         principal_name: name.into(),
+        token_requester_principal_type: by_kind.into(),
+        token_requester_principal_name: by_name.into(),
         issue_timestamp: token.issue_timestamp,
         expiry_timestamp: token.expiration_timestamp,
         max_timestamp: token.max_timestamp,
         token_id: token.token_id.clone(),
         hmac: token_hmac(secret, &token.token_id).into(),
         renewers: renewers.collect(),
-        ..described
     }
 }

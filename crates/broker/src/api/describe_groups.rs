@@ -7,7 +7,6 @@ use chronik_coordinator::group::{DescribeGroup, GroupError};
 use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
 use chronik_wire::messages::describe_groups_response::DescribedGroup;
-use chronik_wire::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use futures_util::future::join_all;
 
 use super::groups::{ask, operations};
@@ -16,7 +15,7 @@ use crate::context::RequestContext;
 
 super::serve!(DescribeGroupsRequest => async handle);
 
-async fn handle(context: RequestContext, mut request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+async fn handle(context: RequestContext, mut request: Request) -> Response {
     drop_repeats(&mut request.groups);
     let asked =
         request.groups.iter().map(|group| ask(&context, Operation::Describe, DescribeGroup(group.clone())));
@@ -30,7 +29,7 @@ async fn handle(context: RequestContext, mut request: DescribeGroupsRequest) -> 
         }
         DescribedGroup { group_id, ..group }
     });
-    DescribeGroupsResponse { groups: groups.collect(), ..Default::default() }
+    Response { groups: groups.collect(), ..Default::default() }
 }
 
 fn refused(version: i16, error: GroupError) -> DescribedGroup {

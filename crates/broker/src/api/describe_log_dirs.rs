@@ -19,13 +19,12 @@ use chronik_types::ErrorCode;
 use chronik_wire::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic, TierState, UnservedReplica,
 };
-use chronik_wire::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use crate::context::RequestContext;
 
 super::serve!(DescribeLogDirsRequest => handle);
 
-fn handle(context: &RequestContext, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+fn handle(context: &RequestContext, request: Request) -> Response {
     let replicas = context.replicas();
     let partitions: Vec<Arc<Partition>> = match &request.topics {
         None => replicas.partitions.all(),
@@ -50,7 +49,7 @@ fn handle(context: &RequestContext, request: DescribeLogDirsRequest) -> Describe
         Some(tiering) => Some(tiering.describe(&partitions)),
         None => replicas.cluster.image().state.topic_named(METADATA_TOPIC).map(|_| TierState::default()),
     };
-    DescribeLogDirsResponse {
+    Response {
         results: dirs,
         unserved_replicas: unserved.collect(),
         tier: tier.into_iter().collect(),

@@ -5,14 +5,13 @@ use chronik_log::ProducerSummary;
 use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, Offset, PartitionIndex};
 use chronik_wire::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
-use chronik_wire::messages::{DescribeProducersRequest, DescribeProducersResponse};
 
 use super::repeats::limit_repeats;
 use crate::context::RequestContext;
 
 super::serve!(DescribeProducersRequest => handle);
 
-fn handle(context: &RequestContext, request: DescribeProducersRequest) -> DescribeProducersResponse {
+fn handle(context: &RequestContext, request: Request) -> Response {
     let replicas = context.replicas();
     let mut topics = Vec::with_capacity(request.topics.len());
     let mut is_answered = limit_repeats();
@@ -29,7 +28,7 @@ fn handle(context: &RequestContext, request: DescribeProducersRequest) -> Descri
         let partitions = partitions.collect();
         topics.push(TopicResponse { name: topic.name, partitions });
     }
-    DescribeProducersResponse { topics, ..Default::default() }
+    Response { topics, ..Default::default() }
 }
 
 fn producers(

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_coordinator::group::ListSharePartitions;
 use chronik_coordinator::share_state::Summarize;
 use chronik_host::coordinators::groups::check_share_groups_enabled;
-use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::acl::Operation;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, LeaderEpoch, Name, Offset, PartitionIndex, TopicId};
 use chronik_wire::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic as AskedTopic;
@@ -22,7 +22,6 @@ use chronik_wire::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup as Group, DescribeShareGroupOffsetsResponsePartition as Partition,
     DescribeShareGroupOffsetsResponseTopic as Topic,
 };
-use chronik_wire::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
 use futures_util::future::join_all;
 
 use super::groups::ask;
@@ -30,10 +29,7 @@ use crate::context::RequestContext;
 
 super::serve!(DescribeShareGroupOffsetsRequest => async handle);
 
-async fn handle(
-    context: RequestContext,
-    mut request: DescribeShareGroupOffsetsRequest,
-) -> DescribeShareGroupOffsetsResponse {
+async fn handle(context: RequestContext, mut request: Request) -> Response {
     // Each repetition of a group could ask for all of its partitions again.
     let mut seen = BTreeSet::new();
     request.groups.retain(|group| seen.insert(group.group_id.clone()));
@@ -49,7 +45,7 @@ async fn handle(
             Err(error_code) => Group { group_id: asked.group_id, error_code, ..Default::default() },
         }
     });
-    DescribeShareGroupOffsetsResponse { groups: join_all(groups).await, ..Default::default() }
+    Response { groups: join_all(groups).await, ..Default::default() }
 }
 
 async fn describe(
@@ -59,7 +55,7 @@ async fn describe(
 ) -> Result<Vec<Topic>, ErrorCode> {
     check_share_groups_enabled(context.cluster())?;
     let mut known = ask(context, Operation::Describe, ListSharePartitions(group.clone())).await?;
-    known.retain(|(topic, _)| context.may(Operation::Describe, ResourceType::Topic, &topic.name));
+    known.retain(|(topic, _)| context.may_describe(&topic.name));
     let mut topics: Vec<Topic> = match asked {
         Some(asked) => asked.into_iter().map(|topic| named_topic(context, topic)).collect(),
         None => known
@@ -91,7 +87,7 @@ async fn describe_as_leader(
     asked: Vec<AskedTopic>,
 ) -> Result<Vec<Topic>, ErrorCode> {
     check_share_groups_enabled(context.cluster())?;
-    context.authorize(Operation::Describe, ResourceType::Group, group)?;
+    context.authorize_group(Operation::Describe, group)?;
     let mut topics: Vec<Topic> = asked.into_iter().map(|topic| named_topic(context, topic)).collect();
     let (image, mut led) = (context.image(), BTreeMap::new());
     for topic in &mut topics {

@@ -12,17 +12,13 @@ use chronik_wire::messages::describe_topic_partitions_request::TopicRequest;
 use chronik_wire::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
-use chronik_wire::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 
 use super::metadata::View;
 use crate::context::RequestContext;
 
 super::serve!(DescribeTopicPartitionsRequest => handle);
 
-fn handle(
-    context: &RequestContext,
-    request: DescribeTopicPartitionsRequest,
-) -> DescribeTopicPartitionsResponse {
+fn handle(context: &RequestContext, request: Request) -> Response {
     let cluster = context.cluster();
     let image = cluster.image();
     let view = View::new(&image.state, context, true);
@@ -39,7 +35,7 @@ fn handle(
     // The names of all topics are sorted already, and only those of this page are visited.
     let all = request.topics.is_empty().then(|| image.state.topics_from(&from));
     let all = all.into_iter().flatten().map(|topic| &*topic.name).filter(|name| *name != META_TOPIC);
-    let seen = all.filter(|name| context.may(Operation::Describe, ResourceType::Topic, name));
+    let seen = all.filter(|name| context.may_describe(name));
     let mut named: Vec<&str> =
         request.topics.iter().map(|topic| &*topic.name).filter(|name| **name >= *from).collect();
     named.sort_unstable();
@@ -74,26 +70,23 @@ fn handle(
             break;
         }
     }
-    DescribeTopicPartitionsResponse { topics, next_cursor: next, ..Default::default() }
+    Response { topics, next_cursor: next, ..Default::default() }
 }
 
-fn is_valid(request: &DescribeTopicPartitionsRequest) -> bool {
+fn is_valid(request: &Request) -> bool {
     request.cursor.as_ref().is_none_or(|cursor| {
         let is_asked_for = || request.topics.iter().any(|topic| topic.name == cursor.topic_name);
         cursor.partition_index >= PartitionIndex(0) && (request.topics.is_empty() || is_asked_for())
     })
 }
 
-fn refused(request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
+fn refused(request: &Request) -> Response {
     let refuse = |topic: &TopicRequest| DescribeTopicPartitionsResponseTopic {
         error_code: ErrorCode::InvalidRequest,
         name: Some(topic.name.clone()),
         ..Default::default()
     };
-    DescribeTopicPartitionsResponse {
-        topics: request.topics.iter().map(refuse).collect(),
-        ..Default::default()
-    }
+    Response { topics: request.topics.iter().map(refuse).collect(), ..Default::default() }
 }
 
 fn described(

@@ -4,7 +4,6 @@ use chronik_coordinator::transaction::{Transaction, TransactionReply, Transactio
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Name, TopicPartition};
 use chronik_wire::messages::describe_transactions_response::{TopicData, TransactionState};
-use chronik_wire::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 use futures_util::future::join_all;
 
 use super::repeats::drop_repeats;
@@ -12,13 +11,10 @@ use crate::context::RequestContext;
 
 super::serve!(DescribeTransactionsRequest => async handle);
 
-async fn handle(
-    context: RequestContext,
-    mut request: DescribeTransactionsRequest,
-) -> DescribeTransactionsResponse {
+async fn handle(context: RequestContext, mut request: Request) -> Response {
     drop_repeats(&mut request.transactional_ids);
     let described = request.transactional_ids.into_iter().map(|id| describe(&context, id));
-    DescribeTransactionsResponse { transaction_states: join_all(described).await, ..Default::default() }
+    Response { transaction_states: join_all(described).await, ..Default::default() }
 }
 
 async fn describe(context: &RequestContext, id: Name) -> TransactionState {
@@ -28,8 +24,7 @@ async fn describe(context: &RequestContext, id: Name) -> TransactionState {
         Err(code) => TransactionState { error_code: code, ..answer },
         Ok(transaction) => {
             let mut topics: Vec<TopicData> = Vec::new();
-            let may_see =
-                |at: &&TopicPartition| context.may(Operation::Describe, ResourceType::Topic, &at.topic);
+            let may_see = |at: &&TopicPartition| context.may_describe(&at.topic);
             for at in transaction.partitions.iter().filter(may_see) {
                 match topics.last_mut().filter(|last| *last.topic == *at.topic) {
                     Some(last) => last.partitions.push(at.partition),

@@ -10,21 +10,17 @@ use chronik_types::acl::Operation;
 use chronik_wire::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResult,
 };
-use chronik_wire::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
 
 use crate::context::RequestContext;
 
 super::serve!(DescribeUserScramCredentialsRequest => handle);
 
-fn handle(
-    context: &RequestContext,
-    request: DescribeUserScramCredentialsRequest,
-) -> DescribeUserScramCredentialsResponse {
+fn handle(context: &RequestContext, request: Request) -> Response {
     if let Err(code) = context.authorize_cluster(Operation::Describe) {
         let users = request.users.unwrap_or_default().into_iter();
         let refused =
             |user| DescribeUserScramCredentialsResult { user, error_code: code, ..Default::default() };
-        return DescribeUserScramCredentialsResponse {
+        return Response {
             error_code: code,
             results: users.map(|user| refused(user.name)).collect(),
             ..Default::default()
@@ -65,5 +61,5 @@ fn handle(
             Some(infos) => DescribeUserScramCredentialsResult { credential_infos: infos.clone(), ..result },
         }
     });
-    DescribeUserScramCredentialsResponse { results: results.collect(), ..Default::default() }
+    Response { results: results.collect(), ..Default::default() }
 }

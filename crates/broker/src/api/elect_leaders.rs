@@ -4,13 +4,12 @@
 //! has committed the change. A null list means all partitions, and the response then omits those that needed no
 //! election. An unknown election type gets INVALID_REQUEST, both at the top level and per partition.
 
-use chronik_host::controller::outcome;
+use chronik_host::controller::{outcome, refuse_all};
 use chronik_state::cluster::{CommandError, ElectLeaders, Election, ElectionResults};
 use chronik_state::records::Name;
 use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, PartitionIndex};
 use chronik_wire::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
-use chronik_wire::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
 use crate::context::RequestContext;
 
@@ -18,15 +17,10 @@ type Partitions = Vec<(Name, Vec<PartitionIndex>)>;
 
 super::serve!(ElectLeadersRequest => async handle);
 
-async fn handle(context: RequestContext, request: ElectLeadersRequest) -> ElectLeadersResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let (cluster, version) = (context.cluster(), context.header.version);
-    let partitions: Option<Partitions> = request.topic_partitions.map(|topics| {
-        let topics = topics.into_iter().map(|topic| {
-            let indexes = topic.partitions.into_iter();
-            (topic.topic.clone(), indexes.collect())
-        });
-        topics.collect()
-    });
+    let partitions: Option<Partitions> =
+        request.topic_partitions.map(|all| all.into_iter().map(|one| (one.topic, one.partitions)).collect());
     if let Err(code) = context.authorize_cluster(Operation::Alter) {
         return refused(version, partitions, &CommandError::code(code));
     }
@@ -39,31 +33,24 @@ async fn handle(context: RequestContext, request: ElectLeadersRequest) -> ElectL
         }
     };
     match cluster.ask_and_load(ElectLeaders { election, partitions: partitions.clone() }).await {
-        Ok(results) => {
-            ElectLeadersResponse { replica_election_results: answered(&results), ..Default::default() }
-        }
+        Ok(results) => Response { replica_election_results: answered(&results), ..Default::default() },
         Err(code) => refused(version, partitions, &CommandError::code(code)),
     }
 }
 
 /// Builds an error response. The error is repeated per partition, because version 0 has no top-level error.
-fn refused(version: i16, partitions: Option<Partitions>, refused: &CommandError) -> ElectLeadersResponse {
-    let partitions = partitions.unwrap_or_default().into_iter().map(|(name, indexes)| {
-        let results = indexes.into_iter().map(|index| (index, Err(refused.clone())));
-        (name, results.collect())
-    });
-    let response = ElectLeadersResponse {
-        replica_election_results: answered(&partitions.collect()),
-        ..Default::default()
-    };
-    if version >= 1 { ElectLeadersResponse { error_code: refused.code, ..response } } else { response }
+fn refused(version: i16, partitions: Option<Partitions>, refused: &CommandError) -> Response {
+    let topics = partitions.into_iter().flatten();
+    let results = topics.map(|(name, indexes)| (name, refuse_all(indexes, refused.clone()))).collect();
+    let error_code = if version >= 1 { refused.code } else { ErrorCode::None };
+    Response { error_code, replica_election_results: answered(&results), ..Default::default() }
 }
 
 fn answered(results: &ElectionResults) -> Vec<ReplicaElectionResult> {
     let topics = results.iter().map(|(name, partitions)| {
         let partitions = partitions.iter().map(|(index, result)| {
-            let (code, message) = outcome(result);
-            PartitionResult { partition_id: *index, error_code: code, error_message: message }
+            let (error_code, error_message) = outcome(result);
+            PartitionResult { partition_id: *index, error_code, error_message }
         });
         ReplicaElectionResult { topic: name.clone(), partition_result: partitions.collect() }
     });

@@ -9,14 +9,13 @@ use chronik_coordinator::Producer;
 use chronik_coordinator::transaction::{EndTransaction, TransactionRequest};
 use chronik_host::coordinators::transactions::map_producer_fenced;
 use chronik_types::acl::{Operation, ResourceType};
-use chronik_wire::messages::{EndTxnRequest, EndTxnResponse};
 
 use crate::context::RequestContext;
 use crate::reply::{Reply, Started, parked};
 
 super::serve!(EndTxnRequest => start);
 
-fn start(context: &RequestContext, request: EndTxnRequest) -> Started {
+fn start(context: &RequestContext, request: Request) -> Started {
     let (id, own) = (&*request.transactional_id, context.client.number());
     if context.header.version < 5
         && context.may(Operation::Write, ResourceType::TransactionalId, id)
@@ -28,7 +27,7 @@ fn start(context: &RequestContext, request: EndTxnRequest) -> Started {
     parked(handle(context.clone(), request))
 }
 
-async fn handle(context: RequestContext, request: EndTxnRequest) -> EndTxnResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let version = context.header.version;
     let raises_epoch = version >= 5;
     let id = request.transactional_id.clone();
@@ -49,10 +48,7 @@ async fn handle(context: RequestContext, request: EndTxnRequest) -> EndTxnRespon
         Err(code) => Err(code),
     };
     match ended {
-        Err(code) => EndTxnResponse { error_code: map_producer_fenced(version, code), ..Default::default() },
-        Ok(next) if raises_epoch => {
-            EndTxnResponse { producer_id: next.id, producer_epoch: next.epoch, ..Default::default() }
-        }
-        Ok(_) => EndTxnResponse::default(),
+        Err(code) => Response { error_code: map_producer_fenced(version, code), ..Default::default() },
+        Ok(next) => Response { producer_id: next.id, producer_epoch: next.epoch, ..Default::default() },
     }
 }

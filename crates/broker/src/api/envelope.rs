@@ -12,7 +12,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_security::Principal;
 use chronik_types::ErrorCode;
-use chronik_wire::messages::{EnvelopeRequest, EnvelopeResponse};
 use chronik_wire::{Listener, RequestHeader, decode_request, encode_response};
 
 use crate::context::RequestContext;
@@ -22,21 +21,21 @@ use crate::reply::Reply;
 
 super::serve!(EnvelopeRequest => async handle);
 
-async fn handle(context: RequestContext, request: EnvelopeRequest) -> EnvelopeResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     match open(context, request).await {
-        Ok(answer) => EnvelopeResponse { response_data: Some(answer), ..Default::default() },
-        Err(code) => EnvelopeResponse { error_code: code, response_data: None },
+        Ok(answer) => Response { response_data: Some(answer), ..Default::default() },
+        Err(code) => Response { error_code: code, response_data: None },
     }
 }
 
-async fn open(context: RequestContext, envelope: EnvelopeRequest) -> Result<Bytes, ErrorCode> {
+async fn open(context: RequestContext, envelope: Request) -> Result<Bytes, ErrorCode> {
     let principal = Principal::read(&envelope.request_principal.unwrap_or_default())
         .map_err(|_| ErrorCode::PrincipalDeserializationFailure)?;
     let address = address(&envelope.client_host_address).ok_or(ErrorCode::InvalidRequest)?;
     if context.client.peer.listener == Listener::Broker {
         let registry = context.shared.registry.clone().ok_or(ErrorCode::InvalidRequest)?;
         let context = RequestContext { principal: Arc::new(principal), address, is_http: true, ..context };
-        return registry.serve_forwarded(&context, &envelope.request_data).await;
+        return registry.serve_forwarded(Arc::new(context), &envelope.request_data).await;
     }
     let (header, body) =
         RequestHeader::parse(envelope.request_data).map_err(|_| ErrorCode::InvalidRequest)?;

@@ -12,7 +12,6 @@ use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, Name, NodeId};
 use chronik_wire::messages::find_coordinator_response::Coordinator;
-use chronik_wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 
 use crate::client::Client;
 use crate::context::RequestContext;
@@ -20,13 +19,6 @@ use crate::context::RequestContext;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
-
-/// A coordinator's id and address.
-struct Found {
-    id: NodeId,
-    host: Name,
-    port: i32,
-}
 
 /// The error for a key that has no coordinator.
 #[derive(Clone, Copy)]
@@ -37,7 +29,7 @@ struct Missing {
 
 super::serve!(FindCoordinatorRequest => async handle);
 
-async fn handle(context: RequestContext, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let (cluster, version) = (context.cluster(), context.header.version);
     let keys = if version >= 4 { request.coordinator_keys } else { vec![request.key] };
     let permitted: Vec<_> = keys.iter().map(|key| authorize(&context, request.key_type, key)).collect();
@@ -52,21 +44,11 @@ async fn handle(context: RequestContext, request: FindCoordinatorRequest) -> Fin
         coordinator(key, found, if version >= 4 { "" } else { "NONE" })
     });
     if version >= 4 {
-        return FindCoordinatorResponse { coordinators: coordinators.collect(), ..Default::default() };
+        return Response { coordinators: coordinators.collect(), ..Default::default() };
     }
     let one = coordinators.next().expect("older versions have one key");
-    let response = FindCoordinatorResponse {
-        error_code: one.error_code,
-        node_id: one.node_id,
-        host: one.host,
-        port: one.port,
-        ..Default::default()
-    };
-    if version >= 1 {
-        FindCoordinatorResponse { error_message: one.error_message, ..response }
-    } else {
-        response
-    }
+    let Coordinator { node_id, host, port, error_code, error_message, .. } = one;
+    Response { error_code, error_message, node_id, host, port, ..Default::default() }
 }
 
 /// Authorizes the lookup and returns the internal topic for the key's type.
@@ -92,33 +74,32 @@ fn authorize(context: &RequestContext, kind: i8, key: &str) -> Result<Coordinato
 
 const UNAVAILABLE: &str = "The coordinator is not available.";
 
-fn find(cluster: &Cluster, client: &Client, topic: CoordinatorTopic, key: &str) -> Result<Found, Missing> {
+fn find(
+    cluster: &Cluster,
+    client: &Client,
+    topic: CoordinatorTopic,
+    key: &str,
+) -> Result<Coordinator, Missing> {
     let image = cluster.image();
     let unavailable = || Missing { code: ErrorCode::CoordinatorNotAvailable, why: UNAVAILABLE };
     let leader = topic.leader(&image.state, key).ok_or_else(unavailable)?;
     let broker = image.state.broker(leader).filter(|broker| !broker.fenced).ok_or_else(unavailable)?;
     let (host, port) = client.address_of(cluster, &image.state, broker).ok_or_else(unavailable)?;
-    Ok(Found { id: leader, host, port: i32::from(port) })
+    Ok(Coordinator { node_id: leader, host, port: port.into(), ..Default::default() })
 }
 
 /// Builds one key's result. `no_error` is the message on success, which in Kafka differs between batched and single-key
 /// versions.
-fn coordinator(key: Name, found: Result<Found, Missing>, no_error: &str) -> Coordinator {
-    let answer = Coordinator { key, ..Default::default() };
+fn coordinator(key: Name, found: Result<Coordinator, Missing>, no_error: &str) -> Coordinator {
     match found {
-        Ok(found) => Coordinator {
-            node_id: found.id,
-            host: found.host,
-            port: found.port,
-            error_message: Some(no_error.into()),
-            ..answer
-        },
+        Ok(found) => Coordinator { key, error_message: Some(no_error.into()), ..found },
         Err(missing) => Coordinator {
-            node_id: NodeId(-1),
+            key,
+            node_id: NodeId::NONE,
+            host: Name::default(),
             port: -1,
             error_code: missing.code,
             error_message: Some(missing.why.into()),
-            ..answer
         },
     }
 }

@@ -5,19 +5,16 @@
 //! subscriptions have changed or a push was refused for its subscription id or codec. No ACL is needed, as in Kafka.
 
 use chronik_records::batch::Codec;
-use chronik_wire::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
+use chronik_types::ErrorCode;
 
 use crate::context::RequestContext;
 
 /// In the order of preference.
 const CODECS: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
 
-super::serve!(GetTelemetrySubscriptionsRequest => handle);
+super::serve!(GetTelemetrySubscriptionsRequest => handle, else error_code);
 
-fn handle(
-    context: &RequestContext,
-    request: GetTelemetrySubscriptionsRequest,
-) -> GetTelemetrySubscriptionsResponse {
+fn handle(context: &RequestContext, request: Request) -> Result<Response, ErrorCode> {
     let cluster = context.cluster();
     let mut id = request.client_instance_id;
     if id.is_nil() {
@@ -25,10 +22,8 @@ fn handle(
     }
     let mut instances = context.client.telemetry.lock();
     let instance = context.shared.telemetry.instance(&mut instances, &context.origin(id));
-    if let Err(error_code) = instance.ask(cluster.env.elapsed()) {
-        return GetTelemetrySubscriptionsResponse { error_code, ..Default::default() };
-    }
-    GetTelemetrySubscriptionsResponse {
+    instance.ask(cluster.env.elapsed())?;
+    Ok(Response {
         client_instance_id: id,
         subscription_id: instance.selection.id,
         accepted_compression_types: CODECS.map(|codec| codec as i8).to_vec(),
@@ -37,5 +32,5 @@ fn handle(
         delta_temporality: true,
         requested_metrics: instance.selection.metrics.clone(),
         ..Default::default()
-    }
+    })
 }

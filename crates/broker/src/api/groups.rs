@@ -20,7 +20,7 @@ pub(super) fn authorize_described<'a>(
     topics: impl Iterator<Item = &'a Name>,
 ) -> Result<(), GroupError> {
     let topics: BTreeSet<_> = topics.collect();
-    if topics.iter().all(|topic| context.may(Operation::Describe, ResourceType::Topic, topic)) {
+    if topics.iter().all(|topic| context.may_describe(topic)) {
         return Ok(());
     }
     let message = "The group has described topic(s) that the client is not authorized to describe.";
@@ -38,7 +38,7 @@ pub(super) fn ask<R: GroupCall>(
 ) -> impl Future<Output = Result<R::Reply, ErrorCode>> + Send + use<R> {
     let request = request.into();
     let group = request.group_id().expect("a request of one group");
-    let permitted = context.authorize(operation, ResourceType::Group, group);
+    let permitted = context.authorize_group(operation, group);
     let asked = permitted.map(|()| context.coordinators().ask_group(&context.client.writes, request));
     async move { R::reply(asked?.await?) }
 }
@@ -54,3 +54,35 @@ pub(super) fn from_member<R>(context: &RequestContext, body: R) -> FromMember<R>
         visible: None,
     }
 }
+
+/// Answers a request that describes the groups of one protocol, whose three APIs have the same shape but no types in
+/// common. `$call` makes the call for a group id, and `$authorize` checks the topics of a described group.
+macro_rules! describe_groups {
+    ($context:ident, $request:ident, $enabled:path, $call:expr, $authorize:path) => {{
+        let mut ids = $request.group_ids;
+        super::repeats::drop_repeats(&mut ids);
+        let enabled = $enabled($context.cluster());
+        let asked = ids.iter().cloned().map($call).map(|call| {
+            let described = enabled.map(|()| super::groups::ask(&$context, Operation::Describe, call));
+            async { described?.await? }
+        });
+        let described = futures_util::future::join_all(asked).await;
+        let groups = ids.into_iter().zip(described).map(|(group_id, described)| {
+            match described.and_then(|group| $authorize(&$context, &group).map(|()| group)) {
+                Ok(group) => {
+                    let is_asked = $request.include_authorized_operations;
+                    let authorized_operations = super::groups::operations(&$context, &group_id, is_asked);
+                    DescribedGroup { group_id, authorized_operations, ..group }
+                }
+                Err(GroupError { code, message }) => DescribedGroup {
+                    group_id,
+                    error_code: code,
+                    error_message: message,
+                    ..Default::default()
+                },
+            }
+        });
+        Response { groups: groups.collect(), ..Default::default() }
+    }};
+}
+pub(super) use describe_groups;

@@ -5,17 +5,16 @@
 
 use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
-use chronik_wire::messages::{HeartbeatRequest, HeartbeatResponse};
 
 use super::groups::ask;
 use crate::context::RequestContext;
 
 super::serve!(HeartbeatRequest => async handle);
 
-async fn handle(context: RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let error_code = match ask(&context, Operation::Read, request).await {
         Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,
         Ok(code) | Err(code) => code,
     };
-    HeartbeatResponse { error_code, ..Default::default() }
+    Response { error_code, ..Default::default() }
 }

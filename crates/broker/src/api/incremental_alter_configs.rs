@@ -11,7 +11,6 @@ use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
 use chronik_wire::messages::incremental_alter_configs_request::AlterConfigsResource;
 use chronik_wire::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
-use chronik_wire::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
 use super::configs::{alter, authorize, authorize_dead_letters};
 use super::loggers::{self, is_logger};
@@ -19,10 +18,7 @@ use crate::context::RequestContext;
 
 super::serve!(IncrementalAlterConfigsRequest => async handle);
 
-async fn handle(
-    context: RequestContext,
-    request: IncrementalAlterConfigsRequest,
-) -> IncrementalAlterConfigsResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let resources = &request.resources;
     let names: Vec<(i8, &str)> =
         resources.iter().map(|wanted| (wanted.resource_type, &*wanted.resource_name)).collect();
@@ -43,15 +39,15 @@ async fn handle(
             }
             result => result,
         };
-        let (code, message) = outcome(&result);
+        let (error_code, error_message) = outcome(&result);
         AlterConfigsResourceResponse {
-            error_code: code,
-            error_message: message,
+            error_code,
+            error_message,
             resource_type: wanted.resource_type,
             resource_name: wanted.resource_name.clone(),
         }
     });
-    IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() }
+    Response { responses: responses.collect(), ..Default::default() }
 }
 
 fn changes(

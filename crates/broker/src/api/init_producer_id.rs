@@ -8,24 +8,21 @@ use chronik_coordinator::Producer;
 use chronik_coordinator::transaction::{InitProducerId, TransactionRequest};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, ProducerEpoch, ProducerId};
-use chronik_wire::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
 use crate::context::RequestContext;
 
 super::serve!(InitProducerIdRequest => async handle);
 
-async fn handle(context: RequestContext, request: InitProducerIdRequest) -> InitProducerIdResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let version = context.header.version;
     match producer(&context, &request).await {
-        Ok(producer) => InitProducerIdResponse {
-            producer_id: producer.id,
-            producer_epoch: producer.epoch,
-            ..Default::default()
-        },
+        Ok(producer) => {
+            Response { producer_id: producer.id, producer_epoch: producer.epoch, ..Default::default() }
+        }
         Err(code) => {
             let is_older = code == ErrorCode::ProducerFenced && version < 4;
             let code = if is_older { ErrorCode::InvalidProducerEpoch } else { code };
-            InitProducerIdResponse {
+            Response {
                 error_code: code,
                 producer_id: ProducerId(-1),
                 producer_epoch: ProducerEpoch::NONE,
@@ -35,7 +32,7 @@ async fn handle(context: RequestContext, request: InitProducerIdRequest) -> Init
     }
 }
 
-async fn producer(context: &RequestContext, request: &InitProducerIdRequest) -> Result<Producer, ErrorCode> {
+async fn producer(context: &RequestContext, request: &Request) -> Result<Producer, ErrorCode> {
     let (id, epoch) = (request.producer_id.0, request.producer_epoch);
     if (id == -1) != (epoch == ProducerEpoch::NONE) {
         return Err(ErrorCode::InvalidRequest);

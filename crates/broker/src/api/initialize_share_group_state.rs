@@ -6,20 +6,16 @@
 use chronik_coordinator::share_state::Initialize;
 use chronik_wire::messages::initialize_share_group_state_request::PartitionData;
 use chronik_wire::messages::initialize_share_group_state_response::{InitializeStateResult, PartitionResult};
-use chronik_wire::messages::{InitializeShareGroupStateRequest, InitializeShareGroupStateResponse};
 
 use super::share_state::answer;
 use crate::context::RequestContext;
 
 super::serve!(InitializeShareGroupStateRequest => async handle);
 
-async fn handle(
-    context: RequestContext,
-    request: InitializeShareGroupStateRequest,
-) -> InitializeShareGroupStateResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let call = |data: &PartitionData| {
         Some(Initialize { state_epoch: data.state_epoch, start_offset: data.start_offset })
     };
     let results = answer!(context, request, InitializeStateResult, call, |(), result| result);
-    InitializeShareGroupStateResponse { results }
+    Response { results }
 }

@@ -5,21 +5,19 @@
 //! skip the assignment (KIP-814). The response is sent when all members have joined or the rebalance times out.
 
 use chronik_types::acl::Operation;
-use chronik_wire::messages::{JoinGroupRequest, JoinGroupResponse};
 
 use super::groups::{ask, from_member};
 use crate::context::RequestContext;
 
 super::serve!(JoinGroupRequest => async handle);
 
-async fn handle(context: RequestContext, mut request: JoinGroupRequest) -> JoinGroupResponse {
+async fn handle(context: RequestContext, mut request: Request) -> Response {
     let version = context.header.version;
     if version == 0 {
         request.rebalance_timeout_ms = request.session_timeout_ms;
     }
     let member_id = request.member_id.clone();
-    let refused =
-        |error_code| JoinGroupResponse { error_code, member_id, protocol_name: None, ..Default::default() };
+    let refused = |error_code| Response { error_code, member_id, protocol_name: None, ..Default::default() };
     let mut response =
         ask(&context, Operation::Read, from_member(&context, request)).await.unwrap_or_else(refused);
     if version < 7 {

@@ -5,19 +5,18 @@
 
 use chronik_types::acl::Operation;
 use chronik_wire::messages::leave_group_request::MemberIdentity;
-use chronik_wire::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
 use super::groups::ask;
 use crate::context::RequestContext;
 
 super::serve!(LeaveGroupRequest => async handle);
 
-async fn handle(context: RequestContext, mut request: LeaveGroupRequest) -> LeaveGroupResponse {
+async fn handle(context: RequestContext, mut request: Request) -> Response {
     let has_one_member = context.header.version < 3;
     if has_one_member {
         request.members = vec![MemberIdentity { member_id: request.member_id.clone(), ..Default::default() }];
     }
-    let refused = |error_code| LeaveGroupResponse { error_code, ..Default::default() };
+    let refused = |error_code| Response { error_code, ..Default::default() };
     let mut response = ask(&context, Operation::Read, request).await.unwrap_or_else(refused);
     if has_one_member && let Some(member) = response.members.pop() {
         response.error_code = member.error_code;

@@ -7,7 +7,6 @@
 use chronik_state::cluster::{ClusterState, ResourceKind};
 use chronik_types::ErrorCode;
 use chronik_wire::messages::list_config_resources_response::ConfigResource;
-use chronik_wire::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
 use super::topics::listed;
 use crate::context::RequestContext;
@@ -20,9 +19,9 @@ const ALL: [ResourceKind; 5] = [
     ResourceKind::Group,
 ];
 
-super::serve!(ListConfigResourcesRequest => handle);
+super::serve!(ListConfigResourcesRequest => handle, else error_code);
 
-fn handle(context: &RequestContext, request: ListConfigResourcesRequest) -> ListConfigResourcesResponse {
+fn handle(context: &RequestContext, request: Request) -> Result<Response, ErrorCode> {
     let (cluster, version) = (context.cluster(), context.header.version);
     let kinds: Vec<ResourceKind> = match version {
         0 => vec![ResourceKind::ClientMetrics],
@@ -30,24 +29,15 @@ fn handle(context: &RequestContext, request: ListConfigResourcesRequest) -> List
         _ => request.resource_types.iter().map(|&code| ResourceKind::from_code(code)).collect(),
     };
     if kinds.iter().any(|kind| matches!(kind, ResourceKind::Other(_))) {
-        return ListConfigResourcesResponse {
-            error_code: ErrorCode::UnsupportedVersion,
-            ..Default::default()
-        };
+        return Err(ErrorCode::UnsupportedVersion);
     }
     let image = cluster.image();
-    let mut resources = Vec::new();
-    for kind in ALL.into_iter().filter(|kind| kinds.contains(kind)) {
-        for name in names(&image.state, kind) {
-            let resource = ConfigResource { resource_name: name.as_str().into(), ..Default::default() };
-            resources.push(if version == 0 {
-                resource
-            } else {
-                ConfigResource { resource_type: kind.code(), ..resource }
-            });
-        }
-    }
-    ListConfigResourcesResponse { config_resources: resources, ..Default::default() }
+    let resources = ALL.into_iter().filter(|kind| kinds.contains(kind)).flat_map(|kind| {
+        let resource =
+            move |name: String| ConfigResource { resource_name: name.into(), resource_type: kind.code() };
+        names(&image.state, kind).into_iter().map(resource)
+    });
+    Ok(Response { config_resources: resources.collect(), ..Default::default() })
 }
 
 fn names(state: &ClusterState, kind: ResourceKind) -> Vec<String> {

@@ -8,7 +8,6 @@ use chronik_coordinator::group::GroupCall;
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
-use chronik_wire::messages::{ListGroupsRequest, ListGroupsResponse};
 use futures_util::future::join_all;
 
 use crate::context::RequestContext;
@@ -16,25 +15,24 @@ use crate::context::RequestContext;
 /// Limit on the entries of a filter. Few states and types exist, and every group is compared with every entry.
 const FILTERS_MAX: usize = 100;
 
-super::serve!(ListGroupsRequest => async handle);
+super::serve!(ListGroupsRequest => async handle, else error_code);
 
-async fn handle(context: RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
-    let refused = |error_code| ListGroupsResponse { error_code, ..Default::default() };
+async fn handle(context: &RequestContext, request: Request) -> Result<Response, ErrorCode> {
     if request.states_filter.len().max(request.types_filter.len()) > FILTERS_MAX {
-        return refused(ErrorCode::InvalidRequest);
+        return Err(ErrorCode::InvalidRequest);
     }
     let shards = context.coordinators().ask_every_shard(&context.client.writes, &request.into());
     let mut groups = Vec::new();
     for answered in join_all(shards).await {
-        match answered.and_then(ListGroupsRequest::reply) {
+        match answered.and_then(Request::reply) {
             Ok(listed) => groups.extend(listed),
             // The groups have moved to another broker, which will list them.
             Err(ErrorCode::NotCoordinator) => {}
-            Err(code) => return refused(code),
+            Err(code) => return Err(code),
         }
     }
     if !context.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
         groups.retain(|group| context.may(Operation::Describe, ResourceType::Group, &group.group_id));
     }
-    ListGroupsResponse { groups, ..Default::default() }
+    Ok(Response { groups, ..Default::default() })
 }

@@ -33,7 +33,6 @@ use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, Millis, Name, NodeId, Offset, PartitionIndex};
 use chronik_wire::messages::list_offsets_request::ListOffsetsPartition;
 use chronik_wire::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
-use chronik_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use futures_util::{StreamExt, stream};
 
 use crate::context::RequestContext;
@@ -43,7 +42,7 @@ const REMOTE_SEARCHES_MAX: usize = 16;
 
 super::serve!(ListOffsetsRequest => async handle);
 
-async fn handle(context: RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let version = context.header.version;
     let mut repeated = repeated(&request);
     let mut topics = Vec::with_capacity(request.topics.len());
@@ -93,7 +92,7 @@ async fn handle(context: RequestContext, request: ListOffsetsRequest) -> ListOff
             *partition = answer(version, partition.partition_index, found);
         }
     }
-    ListOffsetsResponse { topics, ..Default::default() }
+    Response { topics, ..Default::default() }
 }
 
 /// Whether the lookup may have to wait for the object store.
@@ -110,7 +109,7 @@ fn searches_remote(replicas: &Replicas, topic: &str, wanted: &ListOffsetsPartiti
 
 /// Returns the partitions that are named more than once, which is ambiguous. Each has a flag for whether its error is
 /// already in the response.
-fn repeated(request: &ListOffsetsRequest) -> BTreeMap<Name, BTreeMap<i32, bool>> {
+fn repeated(request: &Request) -> BTreeMap<Name, BTreeMap<i32, bool>> {
     let mut seen = BTreeSet::new();
     let mut repeated: BTreeMap<_, BTreeMap<i32, bool>> = BTreeMap::new();
     for topic in &request.topics {
@@ -130,17 +129,11 @@ fn answer(
 ) -> ListOffsetsPartitionResponse {
     let answer = ListOffsetsPartitionResponse { partition_index: index, ..Default::default() };
     match found {
-        Err(code) => {
-            ListOffsetsPartitionResponse { error_code: code, offset: Offset::NONE, timestamp: -1, ..answer }
-        }
-        Ok(None) => ListOffsetsPartitionResponse { offset: Offset::NONE, timestamp: -1, ..answer },
-        Ok(Some(found)) => {
-            let answer =
-                ListOffsetsPartitionResponse { offset: found.offset, timestamp: found.timestamp.0, ..answer };
-            match found.leader_epoch {
-                Some(epoch) if version >= 4 => ListOffsetsPartitionResponse { leader_epoch: epoch, ..answer },
-                _ => answer,
-            }
+        Err(error_code) => ListOffsetsPartitionResponse { error_code, ..answer },
+        Ok(None) => answer,
+        Ok(Some(Located { offset, timestamp, leader_epoch })) => {
+            let leader_epoch = leader_epoch.filter(|_| version >= 4).unwrap_or(answer.leader_epoch);
+            ListOffsetsPartitionResponse { timestamp: timestamp.0, offset, leader_epoch, ..answer }
         }
     }
 }
@@ -199,14 +192,8 @@ async fn locate(
         timestamp => TimestampQuery::AtOrAfter(Millis(timestamp)),
     };
     let found = if let TimestampQuery::MaxTimestamp | TimestampQuery::AtOrAfter(_) = query {
-        replicas
-            .search_by_time(
-                (&partition, epoch),
-                query,
-                &Client::Connection(context.client.number()),
-                &context.owner(),
-            )
-            .await?
+        let client = Client::Connection(context.client.number());
+        replicas.search_by_time(&partition, epoch, query, &client, &context.owner()).await?
     } else {
         let planned = partition.with_log(|log, _| (log.lookup(query), log.is_tiered()));
         let (lookup, is_tiered) = planned.ok_or(ErrorCode::NotLeaderOrFollower)?;

@@ -9,16 +9,12 @@ use chronik_wire::messages::list_partition_reassignments_request::ListPartitionR
 use chronik_wire::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
-use chronik_wire::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
 use crate::context::RequestContext;
 
 super::serve!(ListPartitionReassignmentsRequest => handle);
 
-fn handle(
-    context: &RequestContext,
-    request: ListPartitionReassignmentsRequest,
-) -> ListPartitionReassignmentsResponse {
+fn handle(context: &RequestContext, request: Request) -> Response {
     let cluster = context.cluster();
     let image = cluster.image();
     if let Err(code) = context.authorize_cluster(Operation::Describe) {
@@ -28,31 +24,27 @@ fn handle(
         None => all(&image.state),
         Some(topics) => topics.into_iter().filter_map(|topic| named(&image.state, topic)).collect(),
     };
-    ListPartitionReassignmentsResponse { error_message: None, topics, ..Default::default() }
+    Response { error_message: None, topics, ..Default::default() }
 }
 
 /// Builds an error response that echoes the requested partitions.
-fn refused(
-    request: ListPartitionReassignmentsRequest,
-    code: ErrorCode,
-) -> ListPartitionReassignmentsResponse {
+fn refused(request: Request, code: ErrorCode) -> Response {
     let topics = request.topics.unwrap_or_default().into_iter().map(|asked| {
         let partition = |index| OngoingPartitionReassignment { partition_index: index, ..Default::default() };
         let partitions = asked.partition_indexes.into_iter().map(partition).collect();
         OngoingTopicReassignment { name: asked.name, partitions }
     });
-    ListPartitionReassignmentsResponse { error_code: code, topics: topics.collect(), ..Default::default() }
+    Response { error_code: code, topics: topics.collect(), ..Default::default() }
 }
 
 fn all(state: &ClusterState) -> Vec<OngoingTopicReassignment> {
     let mut topics: Vec<OngoingTopicReassignment> = Vec::new();
     // The partitions are sorted by topic id, so those of one topic are adjacent.
     for (topic, index, partition) in state.reassigning() {
-        if topics.last().is_none_or(|last| *last.name != *topic.name) {
-            topics.push(OngoingTopicReassignment { name: topic.name.clone(), ..Default::default() });
-        }
-        if let Some(last) = topics.last_mut() {
-            last.partitions.push(moving(index, partition));
+        let moving = moving(index, partition);
+        match topics.last_mut() {
+            Some(last) if last.name == topic.name => last.partitions.push(moving),
+            _ => topics.push(OngoingTopicReassignment { name: topic.name.clone(), partitions: vec![moving] }),
         }
     }
     topics
@@ -65,8 +57,8 @@ fn named(state: &ClusterState, asked: ListPartitionReassignmentsTopics) -> Optio
         Some(moving(index, partition))
     });
     let partitions: Vec<_> = partitions.collect();
-    let found = OngoingTopicReassignment { name: asked.name, ..Default::default() };
-    (!partitions.is_empty()).then_some(OngoingTopicReassignment { partitions, ..found })
+
+    (!partitions.is_empty()).then_some(OngoingTopicReassignment { name: asked.name, partitions })
 }
 
 fn moving(index: PartitionIndex, partition: &Partition) -> OngoingPartitionReassignment {

@@ -10,7 +10,6 @@ use chronik_coordinator::transaction::{List, Listed, Status, TransactionReply, T
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Name, ProducerId};
 use chronik_wire::messages::list_transactions_response::TransactionState;
-use chronik_wire::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use futures_util::future::join_all;
 
 use crate::context::RequestContext;
@@ -20,15 +19,15 @@ const UNWRITTEN: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 super::serve!(ListTransactionsRequest => async handle);
 
-async fn handle(context: RequestContext, request: ListTransactionsRequest) -> ListTransactionsResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let status = |name: &str| Status::ALL.into_iter().find(|status| status.name() == name);
     let statuses: BTreeSet<Status> = request.state_filters.iter().filter_map(|name| status(name)).collect();
     let is_unknown = |name: &&Name| status(name).is_none() && !UNWRITTEN.contains(&&***name);
     let unknown = request.state_filters.iter().filter(is_unknown).cloned().collect();
-    let answer = ListTransactionsResponse { unknown_state_filters: unknown, ..Default::default() };
+    let answer = Response { unknown_state_filters: unknown, ..Default::default() };
     let pattern = request.transactional_id_pattern.as_ref().filter(|pattern| !pattern.is_empty());
     let Ok(mut pattern) = pattern.map(|pattern| Pattern::new(pattern)).transpose() else {
-        return ListTransactionsResponse { error_code: ErrorCode::InvalidRegularExpression, ..answer };
+        return Response { error_code: ErrorCode::InvalidRegularExpression, ..answer };
     };
     let asked = List {
         statuses: (!request.state_filters.is_empty()).then_some(statuses),
@@ -47,7 +46,7 @@ async fn handle(context: RequestContext, request: ListTransactionsRequest) -> Li
             Ok(other) => unreachable!("a shard answers what it was asked, not {other:?}"),
             // The shard has moved to another broker, which will list its transactions.
             Err(ErrorCode::NotCoordinator) => {}
-            Err(code) => return ListTransactionsResponse { error_code: code, ..answer },
+            Err(code) => return Response { error_code: code, ..answer },
         }
     }
     let producers: BTreeSet<ProducerId> = request.producer_id_filters.iter().copied().collect();
@@ -61,10 +60,7 @@ async fn handle(context: RequestContext, request: ListTransactionsRequest) -> Li
             Ok(true) => matching.push(listed),
             Ok(false) => {}
             Err(_) => {
-                return ListTransactionsResponse {
-                    error_code: ErrorCode::InvalidRegularExpression,
-                    ..answer
-                };
+                return Response { error_code: ErrorCode::InvalidRegularExpression, ..answer };
             }
         }
     }
@@ -73,5 +69,5 @@ async fn handle(context: RequestContext, request: ListTransactionsRequest) -> Li
         producer_id: listed.producer,
         transaction_state: listed.status.name().into(),
     });
-    ListTransactionsResponse { transaction_states: states.collect(), ..answer }
+    Response { transaction_states: states.collect(), ..answer }
 }

@@ -21,8 +21,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_client::suspects::Address;
-use chronik_config::TopicCreation;
 use chronik_host::cluster::Cluster;
+use chronik_host::controller::create_topics::with_defaults;
 use chronik_host::coordinators::topics::CoordinatorTopic;
 use chronik_host::replicas::recently_fenced::serves_at;
 use chronik_runtime::wait::WaitOrDeadline;
@@ -31,12 +31,12 @@ use chronik_state::cluster::{Broker, ClusterState, Partition, Topic, check_topic
 use chronik_state::image::MetadataImage;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
+use chronik_wire::messages::CreateTopicsRequest;
 use chronik_wire::messages::create_topics_request::CreatableTopic;
 use chronik_wire::messages::metadata_request::MetadataRequestTopic;
 use chronik_wire::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use chronik_wire::messages::{CreateTopicsRequest, MetadataRequest, MetadataResponse};
 use chronik_wire::metadata::EncodedTopics;
 use futures_util::future::select;
 
@@ -52,7 +52,7 @@ const INLINE_PARTITIONS_MAX: usize = 2048;
 
 super::serve!(MetadataRequest => async handle);
 
-async fn handle(context: RequestContext, request: MetadataRequest) -> Reply {
+async fn handle(context: RequestContext, request: Request) -> Reply {
     let (cluster, version) = (context.cluster(), context.header.version);
     // Versions 10 and 11 have a topic id field, but their responses require topic names.
     let has_name_only =
@@ -95,19 +95,11 @@ async fn handle(context: RequestContext, request: MetadataRequest) -> Reply {
     let now = cluster.env.elapsed();
     let active = brokers(&Broker::is_active);
     let brokers = brokers(&|broker| context.replicas().recently_fenced.is_listed(broker, now));
-    let controller = active.first().map_or(NodeId(-1), |broker| broker.node_id);
-    let mut response = MetadataResponse { brokers, ..Default::default() };
-    if version >= 1 {
-        response.controller_id = controller;
-    }
-    if version >= 2 {
-        response.cluster_id = Some(cluster.cluster_id.clone());
-    }
+    let controller_id = active.first().map_or(NodeId::NONE, |broker| broker.node_id);
+    let cluster_id = Some(cluster.cluster_id.clone());
+    let mut response = Response { brokers, cluster_id, controller_id, ..Default::default() };
     if (8..=10).contains(&version) && request.include_cluster_authorized_operations {
-        response = MetadataResponse {
-            cluster_authorized_operations: context.permitted(ResourceType::Cluster, CLUSTER_NAME),
-            ..response
-        };
+        response.cluster_authorized_operations = context.permitted(ResourceType::Cluster, CLUSTER_NAME);
     }
     Reply::Metadata(Box::new((response, topics)))
 }
@@ -144,14 +136,14 @@ fn may_create_missing(context: &RequestContext, wanted: &MetadataRequestTopic) -
 }
 
 /// Builds a response with `INVALID_REQUEST` for every topic and no brokers (`MetadataRequest.getErrorResponse`).
-fn invalid(topics: Vec<MetadataRequestTopic>) -> MetadataResponse {
+fn invalid(topics: Vec<MetadataRequestTopic>) -> Response {
     let topic = |topic: MetadataRequestTopic| MetadataResponseTopic {
         error_code: ErrorCode::InvalidRequest,
         name: Some(topic.name.unwrap_or_default()),
         topic_id: topic.topic_id,
         ..Default::default()
     };
-    MetadataResponse { topics: topics.into_iter().map(topic).collect(), ..Default::default() }
+    Response { topics: topics.into_iter().map(topic).collect(), ..Default::default() }
 }
 
 /// Deduplicates the requested topics, so that a small request cannot produce a huge response.
@@ -177,17 +169,7 @@ fn to_create(context: &RequestContext, name: &str) -> Option<CreatableTopic> {
         return Some(context.coordinators().topics.wanted(topic));
     }
     let cluster = context.cluster();
-    cluster.internal_topic(name).is_none().then(|| plain(name, &cluster.config.load().topics))
-}
-
-/// Uses this broker's defaults where they are set, and otherwise -1 for the controller's, as Kafka does.
-fn plain(name: &str, defaults: &TopicCreation) -> CreatableTopic {
-    CreatableTopic {
-        name: name.into(),
-        num_partitions: defaults.num_partitions.map_or(-1, |count| count as i32),
-        replication_factor: defaults.default_replication_factor.map_or(-1, |count| count as i16),
-        ..Default::default()
-    }
+    cluster.internal_topic(name).is_none().then(|| with_defaults(cluster, name))
 }
 
 /// Asks the controller to create the missing topics. The caller reads the outcome from the image.
@@ -218,17 +200,7 @@ async fn create_missing(context: &RequestContext, wanted: &[MetadataRequestTopic
         }
     }
     // The response is built from this broker's image, so wait until that has the new topics.
-    let mut deadline = cluster.env.sleep(CREATION_TIMEOUT);
-    loop {
-        let changed = cluster.quorum.image_changed();
-        let image = cluster.image();
-        if created.iter().all(|name| image.state.topic_named(name).is_some()) {
-            return cluster.images.reached(image.end).await;
-        }
-        if (WaitOrDeadline { wait: &changed, deadline: &mut deadline }).await != ErrorCode::None {
-            return;
-        }
-    }
+    cluster.await_topics(&created, CREATION_TIMEOUT).await;
 }
 
 /// Returns the leaders of the requested topics' partitions, or every broker if `wanted` is `None`.
@@ -330,17 +302,13 @@ impl<'a> View<'a> {
     ) -> EncodedTopics {
         let mut out = EncodedTopics::new(self.context.header.version);
         if wanted.is_none() {
-            let is_seen =
-                |topic: &&Arc<Topic>| self.context.may(Operation::Describe, ResourceType::Topic, &topic.name);
+            let is_seen = |topic: &&Arc<Topic>| self.context.may_describe(&topic.name);
             listed(self.state).filter(is_seen).for_each(|topic| self.topic(&mut out, topic));
         }
         for wanted in wanted.unwrap_or_default() {
             match found(self.state, wanted) {
                 // An id may have been unknown when the request was authorized.
-                Some(topic)
-                    if wanted.name.is_none()
-                        && !self.context.may(Operation::Describe, ResourceType::Topic, &topic.name) =>
-                {
+                Some(topic) if wanted.name.is_none() && !self.context.may_describe(&topic.name) => {
                     let error_code = ErrorCode::TopicAuthorizationFailed;
                     out.push(&MetadataResponseTopic { error_code, ..self.missing(wanted) }, 0, |_| {});
                 }

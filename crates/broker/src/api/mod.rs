@@ -94,25 +94,53 @@ mod update_features;
 mod write_share_group_state;
 mod write_txn_markers;
 
-/// Declares the handler of an API: `serve!(Request => handle)`, with `async` before a handler that may wait.
+/// Declares a file's API and its handler, as `serve!(HeartbeatRequest => async handle)`. The file then knows the API's
+/// messages as `Request` and `Response`. What follows the arrow is as in [`route`].
 macro_rules! serve {
-    ($request:ty => async $handle:path) => {
-        impl chronik_wire::Serve<$request> for crate::context::RequestContext {
-            type Outcome = crate::reply::Started;
-
-            fn serve(self, request: $request) -> crate::reply::Started {
-                crate::reply::parked($handle(self, request))
-            }
-        }
-    };
-    ($request:ty => $handle:path) => {
-        impl chronik_wire::Serve<$request> for crate::context::RequestContext {
-            type Outcome = crate::reply::Started;
-
-            fn serve(self, request: $request) -> crate::reply::Started {
-                $handle(&self, request).into()
-            }
-        }
+    ($request:ident => $($handler:tt)+) => {
+        type Request = chronik_wire::messages::$request;
+        type Response = <Request as chronik_wire::messages::RequestMessage>::Response;
+        crate::api::route!(Request => $($handler)+);
     };
 }
 use serve;
+
+/// Routes a type of request to its handler, which has `async` before it if it may wait.
+///
+/// With `, else error_code` or `, else error_code, error_message` the handler returns a `Result`. An error is answered
+/// with an empty `Response` that has these fields set.
+macro_rules! route {
+    (@refused $($field:ident),+) => {
+        |error| {
+            let refused = crate::reply::Refused::from(error);
+            Response { $($field: refused.$field,)+ ..Default::default() }
+        }
+    };
+    (@serve $request:ty, |$context:ident, $body:ident| $started:expr) => {
+        impl chronik_wire::Serve<$request> for crate::context::RequestContext {
+            type Outcome = crate::reply::Started;
+
+            fn serve(self, $body: $request) -> crate::reply::Started {
+                let $context = self;
+                $started
+            }
+        }
+    };
+    ($request:ty => async $handle:path, else $($field:ident),+) => {
+        crate::api::route!(@serve $request, |context, request| crate::reply::parked(async move {
+            $handle(&context, request).await.unwrap_or_else(crate::api::route!(@refused $($field),+))
+        }));
+    };
+    ($request:ty => async $handle:path) => {
+        crate::api::route!(@serve $request, |context, request| crate::reply::parked($handle(context, request)));
+    };
+    ($request:ty => $handle:path, else $($field:ident),+) => {
+        crate::api::route!(@serve $request, |context, request| {
+            $handle(&context, request).unwrap_or_else(crate::api::route!(@refused $($field),+)).into()
+        });
+    };
+    ($request:ty => $handle:path) => {
+        crate::api::route!(@serve $request, |context, request| $handle(&context, request).into());
+    };
+}
+use route;

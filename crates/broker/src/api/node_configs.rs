@@ -19,7 +19,6 @@ use chronik_config::{
 use chronik_host::cluster::Cluster;
 use chronik_host::controller::outcome;
 use chronik_host::replicas::Replicas;
-use chronik_host::replicas::settings::with_layers;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_state::cluster::{CommandError, ConfigResource, ResourceKind};
@@ -254,7 +253,7 @@ fn validate(cluster: &Cluster, listener: Listener, change: &Change) -> Result<()
         return Ok(());
     }
     let after = apply(resource, &before, change).map_err(refused)?;
-    with_layers(&image, cluster.node_id(), &cluster.file, |now| {
+    cluster.with_layers(&image, |now| {
         let next = match resource {
             Resource::AllBrokers => Layers { cluster: &after, ..*now },
             _ => Layers { broker: &after, ..*now },

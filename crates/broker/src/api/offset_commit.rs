@@ -7,12 +7,11 @@
 
 use chronik_coordinator::group::OffsetCommit;
 use chronik_types::ErrorCode;
-use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::acl::Operation;
 use chronik_wire::TopicKey;
 use chronik_wire::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use chronik_wire::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use futures_util::FutureExt;
 
 use super::groups::ask;
@@ -22,17 +21,17 @@ use crate::reply::{Started, parked};
 super::serve!(OffsetCommitRequest => handle);
 
 /// Not `async`, so that only the response is kept in memory while waiting: thousands of commits may wait at once.
-fn handle(context: &RequestContext, mut request: OffsetCommitRequest) -> Started {
+fn handle(context: &RequestContext, mut request: Request) -> Started {
     let version = context.header.version;
-    let permitted = context.authorize(Operation::Read, ResourceType::Group, &request.group_id);
+    let permitted = context.authorize_group(Operation::Read, &request.group_id);
     let mut topics = resolve(context, &mut request, version >= 10, permitted);
     if request.topics.is_empty() {
-        return OffsetCommitResponse { topics, ..Default::default() }.into();
+        return Response { topics, ..Default::default() }.into();
     }
     let commit = OffsetCommit { body: request, version, producer: None, verification: None };
     parked(ask(context, Operation::Read, commit).map(|codes| {
         complete(&mut topics, codes);
-        OffsetCommitResponse { topics, ..Default::default() }
+        Response { topics, ..Default::default() }
     }))
 }
 
@@ -40,7 +39,7 @@ fn handle(context: &RequestContext, mut request: OffsetCommitRequest) -> Started
 /// topics. Returns the topics of the response, with the errors of the removed partitions.
 pub(super) fn resolve(
     context: &RequestContext,
-    request: &mut OffsetCommitRequest,
+    request: &mut Request,
     by_id: bool,
     permitted: Result<(), ErrorCode>,
 ) -> Vec<OffsetCommitResponseTopic> {

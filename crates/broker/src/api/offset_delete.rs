@@ -4,30 +4,19 @@
 //! group error fails the whole request.
 
 use chronik_types::ErrorCode;
-use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::acl::Operation;
 use chronik_wire::TopicKey;
 use chronik_wire::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
-use chronik_wire::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::groups::ask;
 use crate::context::RequestContext;
 
-super::serve!(OffsetDeleteRequest => async handle);
+super::serve!(OffsetDeleteRequest => async handle, else error_code);
 
-async fn handle(context: RequestContext, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
-    match delete(&context, request).await {
-        Ok(topics) => OffsetDeleteResponse { topics, ..Default::default() },
-        Err(error_code) => OffsetDeleteResponse { error_code, ..Default::default() },
-    }
-}
-
-async fn delete(
-    context: &RequestContext,
-    mut request: OffsetDeleteRequest,
-) -> Result<Vec<OffsetDeleteResponseTopic>, ErrorCode> {
-    context.authorize(Operation::Delete, ResourceType::Group, &request.group_id)?;
+async fn handle(context: &RequestContext, mut request: Request) -> Result<Response, ErrorCode> {
+    context.authorize_group(Operation::Delete, &request.group_id)?;
     let image = context.image();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &mut request.topics {
@@ -50,5 +39,5 @@ async fn delete(
     for (partition, code) in partitions.filter(|partition| partition.error_code.is_none()).zip(codes) {
         partition.error_code = code;
     }
-    Ok(topics)
+    Ok(Response { topics, ..Default::default() })
 }

@@ -6,14 +6,13 @@
 
 use chronik_coordinator::group::{OffsetFetch, no_offset};
 use chronik_state::cluster::ClusterState;
-use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, TopicId};
 use chronik_wire::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use chronik_wire::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponseTopic,
     OffsetFetchResponseTopics,
 };
-use chronik_wire::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use futures_util::future::join_all;
 
 use super::groups::ask;
@@ -22,7 +21,7 @@ use crate::context::RequestContext;
 
 super::serve!(OffsetFetchRequest => async handle);
 
-async fn handle(context: RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let (version, require_stable) = (context.header.version, request.require_stable);
     let mut wanted = if version >= 8 { request.groups } else { vec![only_group(request)] };
     drop_repeats(&mut wanted);
@@ -36,12 +35,12 @@ async fn handle(context: RequestContext, request: OffsetFetchRequest) -> OffsetF
     let mut groups = join_all(answers).await;
     match groups.pop_if(|_| version < 8) {
         Some(group) => of_one_group(version, group, &wanted[0]),
-        None => OffsetFetchResponse { groups, ..Default::default() },
+        None => Response { groups, ..Default::default() },
     }
 }
 
 /// Converts a request before version 8, which names one group.
-fn only_group(request: OffsetFetchRequest) -> OffsetFetchRequestGroup {
+fn only_group(request: Request) -> OffsetFetchRequestGroup {
     let topics = request.topics.map(|topics| {
         let topics = topics.into_iter().map(|topic| OffsetFetchRequestTopics {
             name: topic.name,
@@ -83,7 +82,7 @@ async fn fetch(
     let Some(topics) = &wanted.topics else {
         // From version 10 on the response identifies topics by id, so deleted topics are omitted.
         fetched.retain(|topic| {
-            context.may(Operation::Describe, ResourceType::Topic, &topic.name)
+            context.may_describe(&topic.name)
                 && (context.header.version < 10 || topic.topic_id != TopicId::ZERO)
         });
         return Ok(fetched);
@@ -117,14 +116,10 @@ fn refused(topic: &OffsetFetchRequestTopics, code: ErrorCode) -> OffsetFetchResp
 }
 
 /// Converts the answer for versions before 8. Version 1 has error codes only for partitions.
-fn of_one_group(
-    version: i16,
-    group: OffsetFetchResponseGroup,
-    wanted: &OffsetFetchRequestGroup,
-) -> OffsetFetchResponse {
+fn of_one_group(version: i16, group: OffsetFetchResponseGroup, wanted: &OffsetFetchRequestGroup) -> Response {
     let topics = match group.error_code {
         ErrorCode::None => group.topics,
-        error_code if version >= 2 => return OffsetFetchResponse { error_code, ..Default::default() },
+        error_code if version >= 2 => return Response { error_code, ..Default::default() },
         code => wanted.topics.iter().flatten().map(|topic| refused(topic, code)).collect(),
     };
     let topics = topics.into_iter().map(|topic| {
@@ -137,5 +132,5 @@ fn of_one_group(
         });
         OffsetFetchResponseTopic { name: topic.name, partitions: partitions.collect() }
     });
-    OffsetFetchResponse { topics: topics.collect(), ..Default::default() }
+    Response { topics: topics.collect(), ..Default::default() }
 }

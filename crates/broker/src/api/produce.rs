@@ -19,6 +19,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_config::Writer;
 use chronik_coordinator::Producer;
 use chronik_host::coordinators::membership;
 use chronik_records::batch::{
@@ -28,8 +29,7 @@ use chronik_registry_service::validate::{self, Produced};
 use chronik_replica::partition::{AppendOptions, AppendOutcome, Partition, Refusal, Verified};
 use chronik_runtime::heavy::Meter;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
-use chronik_state::acl::CLUSTER_NAME;
-use chronik_state::cluster::{META_TOPIC, Topic, is_internal_topic};
+use chronik_state::cluster::Topic;
 use chronik_state::image::MetadataImage;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Millis, Name, Offset, PartitionIndex, TopicPartition};
@@ -72,7 +72,7 @@ struct ResponseOptions {
     timeout: Duration,
 }
 
-super::serve!(ProduceRequest => start);
+super::route!(ProduceRequest => start);
 
 fn start(context: &RequestContext, request: ProduceRequest) -> Started {
     let header = &context.header;
@@ -86,8 +86,7 @@ fn start(context: &RequestContext, request: ProduceRequest) -> Started {
     let check = Check {
         context,
         acks_valid: (-1..=1).contains(&request.acks),
-        may_write_internal: &*header.client_id == "__admin_client"
-            && context.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME),
+
         may_be_zstd: header.version >= 7,
         compressed: Cell::new(0),
         has_schemas: Cell::new(false),
@@ -309,9 +308,7 @@ enum Failure {
 struct Check<'a> {
     context: &'a RequestContext,
     acks_valid: bool,
-    /// Whether internal topics may be written. Requires ClusterAction; Kafka only checks the client id, which any
-    /// client can choose.
-    may_write_internal: bool,
+
     /// Whether the request version allows zstd (v7 and later, KIP-110). Clients older than that cannot read it.
     may_be_zstd: bool,
     /// How many compressed batches the request has had so far.
@@ -325,13 +322,18 @@ impl Check<'_> {
     fn all(&self, topics: SmallVec<[ProduceTopic; 1]>) -> Vec<Checked> {
         let image = self.context.image();
         let of_topic = |topic: ProduceTopic| {
-            let found = self.context.topic(&image.state, &topic.topic, Operation::Write);
+            let found = match self.context.topic_to_write(&image.state, &topic.topic) {
+                Ok(_) | Err(ErrorCode::InvalidTopicException) if !self.acks_valid => {
+                    Err(ErrorCode::InvalidRequiredAcks)
+                }
+                found => found,
+            };
             let partitions = topic.partitions.into_iter().map(|partition| {
                 let index = partition.index;
                 let sequence = partition.records.as_deref().and_then(Sequence::of);
                 let checked = found
                     .map_err(Failure::Code)
-                    .and_then(|found| self.check_partition((&image, found), &topic.topic, partition));
+                    .and_then(|found| self.check_partition(&image, found, partition));
                 (index, sequence, checked.unwrap_or_else(Stage::Refused))
             });
             Checked { partitions: partitions.collect(), topic: topic.topic }
@@ -341,28 +343,19 @@ impl Check<'_> {
 
     fn check_partition(
         &self,
-        (image, topic): (&MetadataImage, &Topic),
-        key: &TopicKey,
+        image: &MetadataImage,
+        topic: &Topic,
         wanted: ProducePartition,
     ) -> Result<Stage, Failure> {
-        if !self.acks_valid {
-            return Err(Failure::Code(ErrorCode::InvalidRequiredAcks));
-        }
-        if *topic.name == *META_TOPIC || (is_internal_topic(&topic.name) && !self.may_write_internal) {
-            return Err(Failure::Code(ErrorCode::InvalidTopicException));
-        }
-        let partition = match key {
-            TopicKey::Name(_) => self.context.replicas().led_partition(image, &topic.name, wanted.index),
-            TopicKey::Id(id) => self.context.replicas().led_by_id(image, *id, wanted.index),
-        };
-        let partition = partition.map_err(Failure::Code)?;
+        let partition =
+            self.context.replicas().led_by_id(image, topic.id, wanted.index).map_err(Failure::Code)?;
         let records = wanted.records.unwrap_or_default();
         let codec = Header::parse(&records).and_then(Header::codec);
         if !self.may_be_zstd && codec == Ok(Codec::Zstd) {
             return Err(Failure::Code(ErrorCode::UnsupportedCompressionType));
         }
         let settings = partition.settings();
-        if settings.topic.is_read_only() {
+        if settings.topic.writer != Writer::Clients {
             return Err(Failure::Policy(READ_ONLY));
         }
         self.has_schemas.set(self.has_schemas.get() || settings.topic.validation.is_some());
@@ -600,11 +593,7 @@ fn with_leaders(context: &RequestContext, mut response: ProduceResponse) -> Repl
             leaders.insert(partition.leader);
         }
     }
-    let endpoints = endpoints(context, leaders).map(|at| NodeEndpoint {
-        node_id: at.node_id,
-        host: at.host,
-        port: at.port,
-        rack: at.rack,
-    });
-    ProduceResponse { node_endpoints: endpoints.collect(), ..response }.into()
+    let node_endpoints =
+        endpoints(context, leaders, |node_id, host, port, rack| NodeEndpoint { node_id, host, port, rack });
+    ProduceResponse { node_endpoints, ..response }.into()
 }

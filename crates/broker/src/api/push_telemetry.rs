@@ -9,18 +9,12 @@ use std::sync::Arc;
 use chronik_records::batch::Codec;
 use chronik_runtime::heavy::Meter;
 use chronik_types::ErrorCode;
-use chronik_wire::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
 use crate::context::RequestContext;
 
-super::serve!(PushTelemetryRequest => async handle);
+super::serve!(PushTelemetryRequest => async handle, else error_code);
 
-async fn handle(context: RequestContext, request: PushTelemetryRequest) -> PushTelemetryResponse {
-    let error_code = push(&context, request).await.err().unwrap_or(ErrorCode::None);
-    PushTelemetryResponse { error_code, ..Default::default() }
-}
-
-async fn push(context: &RequestContext, request: PushTelemetryRequest) -> Result<(), ErrorCode> {
+async fn handle(context: &RequestContext, request: Request) -> Result<Response, ErrorCode> {
     // `Uuid.RESERVED`.
     if request.client_instance_id.as_u128() <= 1 {
         return Err(ErrorCode::InvalidRequest);
@@ -44,10 +38,10 @@ async fn push(context: &RequestContext, request: PushTelemetryRequest) -> Result
         return Err(ErrorCode::TelemetryTooLarge);
     }
     if selection.metrics.is_empty() {
-        return Ok(());
+        return Ok(Response::default());
     }
     let receive = move |_: &Meter<'_>| telemetry.receive(&origin, &selection, codec, &request);
-    context.compute(receive).await.map_err(|reason| {
+    context.compute(receive).await.map(|()| Response::default()).map_err(|reason| {
         tracing::debug!(address = %context.address, reason, "the metrics that a client pushed are refused");
         ErrorCode::InvalidRecord
     })

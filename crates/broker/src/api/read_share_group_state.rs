@@ -6,17 +6,16 @@
 use chronik_coordinator::share_state::{Read, StoredState};
 use chronik_wire::messages::read_share_group_state_request::PartitionData;
 use chronik_wire::messages::read_share_group_state_response::{self, PartitionResult, ReadStateResult};
-use chronik_wire::messages::{ReadShareGroupStateRequest, ReadShareGroupStateResponse};
 
 use super::share_state::answer;
 use crate::context::RequestContext;
 
 super::serve!(ReadShareGroupStateRequest => async handle);
 
-async fn handle(context: RequestContext, request: ReadShareGroupStateRequest) -> ReadShareGroupStateResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let call = |data: &PartitionData| Some(Read { leader_epoch: data.leader_epoch });
     let results = answer!(context, request, ReadStateResult, call, fill);
-    ReadShareGroupStateResponse { results }
+    Response { results }
 }
 
 fn fill(stored: StoredState, result: PartitionResult) -> PartitionResult {

@@ -8,20 +8,16 @@ use chronik_wire::messages::read_share_group_state_summary_request::PartitionDat
 use chronik_wire::messages::read_share_group_state_summary_response::{
     PartitionResult, ReadStateSummaryResult,
 };
-use chronik_wire::messages::{ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse};
 
 use super::share_state::answer;
 use crate::context::RequestContext;
 
 super::serve!(ReadShareGroupStateSummaryRequest => async handle);
 
-async fn handle(
-    context: RequestContext,
-    request: ReadShareGroupStateSummaryRequest,
-) -> ReadShareGroupStateSummaryResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let call = |_: &PartitionData| Some(Summarize);
     let results = answer!(context, request, ReadStateSummaryResult, call, fill);
-    ReadShareGroupStateSummaryResponse { results }
+    Response { results }
 }
 
 fn fill(summary: Summary, result: PartitionResult) -> PartitionResult {

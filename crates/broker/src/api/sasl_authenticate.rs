@@ -10,7 +10,6 @@ use chronik_config::ListenerSecurity;
 use chronik_runtime::audit::{AuditEvent, Outcome as Event};
 use chronik_security::Principal;
 use chronik_types::ErrorCode;
-use chronik_wire::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
 use crate::auth::login::Outcome;
 use crate::context::RequestContext;
@@ -18,8 +17,8 @@ use crate::reply::Reply;
 
 super::serve!(SaslAuthenticateRequest => async handle);
 
-async fn handle(context: RequestContext, request: SaslAuthenticateRequest) -> Reply {
-    let refused = |code: ErrorCode, message: String| SaslAuthenticateResponse {
+async fn handle(context: RequestContext, request: Request) -> Reply {
+    let refused = |code: ErrorCode, message: String| Response {
         error_code: code,
         error_message: Some(message.into()),
         ..Default::default()
@@ -38,8 +37,8 @@ async fn handle(context: RequestContext, request: SaslAuthenticateRequest) -> Re
     }
     let logins = &context.shared.logins;
     let acceptor = if login.expects_ticket() {
-        let listener = (&*client.peer.listener_name, &security.sasl);
-        logins.keytabs.acceptor(context.cluster(), listener, &request.auth_bytes).await
+        let listener = &client.peer.listener_name;
+        logins.keytabs.acceptor(context.cluster(), listener, &security.sasl, &request.auth_bytes).await
     } else {
         None
     };
@@ -48,12 +47,10 @@ async fn handle(context: RequestContext, request: SaslAuthenticateRequest) -> Re
         if is_bare {
             return Reply::Raw(bytes.into());
         }
-        let response = SaslAuthenticateResponse { auth_bytes: bytes.into(), ..Default::default() };
         // Version 0 has no lifetime field, but the session still expires.
-        let lifetime_ms = if context.header.version == 0 { 0 } else { lifetime_ms };
-        SaslAuthenticateResponse { session_lifetime_ms: lifetime_ms, ..response }.into()
+        Response { auth_bytes: bytes.into(), session_lifetime_ms: lifetime_ms, ..Default::default() }.into()
     };
-    match login.step((context.cluster(), logins), &security, acceptor.as_deref(), &request.auth_bytes) {
+    match login.step(context.cluster(), logins, &security, acceptor.as_deref(), &request.auth_bytes) {
         Outcome::Answer(bytes) => answer(bytes, 0),
         Outcome::Done { principal, answer: bytes, lifetime_ms } => {
             tracing::debug!(%principal, address = %context.address, "logged in");

@@ -5,24 +5,23 @@
 //! listener, or a second one without re-authentication, gets ILLEGAL_SASL_STATE.
 
 use chronik_types::ErrorCode;
-use chronik_wire::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 
 use crate::context::RequestContext;
 use crate::reply::{Reply, Started};
 
 super::serve!(SaslHandshakeRequest => handle);
 
-fn handle(context: &RequestContext, request: SaslHandshakeRequest) -> Started {
+fn handle(context: &RequestContext, request: Request) -> Started {
     let client = &context.client;
     let config = context.cluster().config();
     let security = config.security.listener(&client.peer.listener_name);
     let Some((login, security)) = client.login.as_ref().zip(security) else {
         let code = ErrorCode::IllegalSaslState;
-        return SaslHandshakeResponse { error_code: code, ..Default::default() }.into();
+        return Response { error_code: code, ..Default::default() }.into();
     };
     let code = login.begin(context.cluster(), security, &request.mechanism, context.header.version);
     let enabled = security.sasl.mechanisms.iter().cloned();
-    let response = SaslHandshakeResponse { error_code: code, mechanisms: enabled.collect() };
+    let response = Response { error_code: code, mechanisms: enabled.collect() };
     match code {
         ErrorCode::UnsupportedSaslMechanism => Started::Done(Reply::Last(
             response.into(),

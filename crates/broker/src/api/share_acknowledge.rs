@@ -13,7 +13,6 @@ use chronik_types::ErrorCode;
 use chronik_wire::messages::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
 };
-use chronik_wire::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 
 use super::shares::{acknowledge, admit, leader, lock_timeout_ms, outcome};
 use super::topics::endpoints;
@@ -22,14 +21,14 @@ use crate::reply::{Started, parked};
 
 super::serve!(ShareAcknowledgeRequest => start);
 
-fn start(context: &RequestContext, request: ShareAcknowledgeRequest) -> Started {
+fn start(context: &RequestContext, request: Request) -> Started {
     begin(context, &request).unwrap_or_else(|refusal| {
         let (error_code, error_message) = outcome(Err(refusal));
-        ShareAcknowledgeResponse { error_code, error_message, ..Default::default() }.into()
+        Response { error_code, error_message, ..Default::default() }.into()
     })
 }
 
-fn begin(context: &RequestContext, request: &ShareAcknowledgeRequest) -> Result<Started, Refusal> {
+fn begin(context: &RequestContext, request: &Request) -> Result<Started, Refusal> {
     let sender = admit(context, request.group_id.as_ref(), request.member_id.as_ref())?;
     let sessions = &context.shared.shares.sessions;
     let session = sessions.resume(&sender, request.share_session_epoch).map_err(refusal)?;
@@ -41,7 +40,7 @@ fn begin(context: &RequestContext, request: &ShareAcknowledgeRequest) -> Result<
             batches.map(move |it| (id, it.first_offset, it.last_offset, &it.acknowledge_types[..]))
         })
     });
-    let acknowledged = acknowledge((context, &session), batches, request.is_renew_ack, rules);
+    let acknowledged = acknowledge(context, &session, batches, request.is_renew_ack, rules);
     if request.share_session_epoch == FINAL_EPOCH {
         sessions.close(&session);
     }
@@ -49,17 +48,11 @@ fn begin(context: &RequestContext, request: &ShareAcknowledgeRequest) -> Result<
     Ok(parked(async move {
         let mut results = Vec::new();
         acknowledged.finish(|id, result| results.push((id, result))).await;
-        ShareAcknowledgeResponse {
-            acquisition_lock_timeout_ms: lock_timeout_ms(&rules),
-            ..answer(&context, results)
-        }
+        Response { acquisition_lock_timeout_ms: lock_timeout_ms(&rules), ..answer(&context, results) }
     }))
 }
 
-fn answer(
-    context: &RequestContext,
-    results: Vec<(PartitionId, Result<(), Refusal>)>,
-) -> ShareAcknowledgeResponse {
+fn answer(context: &RequestContext, results: Vec<(PartitionId, Result<(), Refusal>)>) -> Response {
     let (mut responses, mut leaders) = (Vec::<ShareAcknowledgeTopicResponse>::new(), BTreeSet::new());
     for (id @ (topic_id, partition_index), result) in results {
         let (error_code, error_message) = outcome(result);
@@ -75,11 +68,7 @@ fn answer(
             _ => responses.push(ShareAcknowledgeTopicResponse { topic_id, partitions: vec![partition] }),
         }
     }
-    let node_endpoints = endpoints(context, leaders).map(|it| NodeEndpoint {
-        node_id: it.node_id,
-        host: it.host,
-        port: it.port,
-        rack: it.rack,
-    });
-    ShareAcknowledgeResponse { responses, node_endpoints: node_endpoints.collect(), ..Default::default() }
+    let node_endpoints =
+        endpoints(context, leaders, |node_id, host, port, rack| NodeEndpoint { node_id, host, port, rack });
+    Response { responses, node_endpoints, ..Default::default() }
 }

@@ -25,7 +25,6 @@ use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::messages::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
 };
-use chronik_wire::messages::{ShareFetchRequest, ShareFetchResponse};
 
 use super::shares::{Acknowledged, acknowledge, admit, authorize, invalid, leader, lock_timeout_ms, outcome};
 use super::topics::endpoints;
@@ -52,14 +51,14 @@ struct Fetch {
     has_error: bool,
 }
 
-fn start(context: &RequestContext, request: ShareFetchRequest) -> Started {
+fn start(context: &RequestContext, request: Request) -> Started {
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let refusal = match begin(context, &request, max_wait) {
         Ok((fetch, acknowledged)) => return parked(fetch.run(acknowledged)),
         Err(refusal) => refusal,
     };
     let (error_code, error_message) = outcome(Err(refusal));
-    let response = ShareFetchResponse { error_code, error_message, ..Default::default() };
+    let response = Response { error_code, error_message, ..Default::default() };
     if error_code != ErrorCode::ShareSessionLimitReached {
         return response.into();
     }
@@ -73,7 +72,7 @@ fn start(context: &RequestContext, request: ShareFetchRequest) -> Started {
 
 fn begin(
     context: &RequestContext,
-    request: &ShareFetchRequest,
+    request: &Request,
     max_wait: Duration,
 ) -> Result<(Fetch, Acknowledged), Refusal> {
     let sender = admit(context, request.group_id.as_ref(), request.member_id.as_ref())?;
@@ -108,14 +107,14 @@ fn begin(
     let added = if is_final {
         Vec::new()
     } else {
-        let named = (partitions.map(|(id, _)| id), |id| is_readable(context, id));
+        let named = partitions.map(|(id, _)| id);
         let forgotten = request.forgotten_topics_data.iter();
         let forgotten =
             forgotten.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)));
-        sessions.update(&session, named, forgotten).map_err(refusal)?
+        sessions.update(&session, named, |id| is_readable(context, id), forgotten).map_err(refusal)?
     };
     let rules = rules(context.cluster(), &session.group);
-    let acknowledged = acknowledge((context, &session), batches, request.is_renew_ack, rules);
+    let acknowledged = acknowledge(context, &session, batches, request.is_renew_ack, rules);
     if is_final {
         sessions.close(&session);
     }
@@ -152,7 +151,7 @@ fn empty((_, partition_index): PartitionId) -> PartitionData {
 }
 
 impl Fetch {
-    async fn run(mut self, acknowledged: Acknowledged) -> ShareFetchResponse {
+    async fn run(mut self, acknowledged: Acknowledged) -> Response {
         acknowledged
             .finish(|id, result| {
                 let answer = self.answers.entry(id).or_insert_with(|| empty(id));
@@ -235,7 +234,7 @@ impl Fetch {
         for id in session.inbox.pass() {
             let fetched = match self.queue(id) {
                 Ok(Some(queue)) => {
-                    let fetched = queue.fetch((&context.shared.shares, &session), &left, self.rules).await;
+                    let fetched = queue.fetch(&context.shared.shares, &session, &left, self.rules).await;
                     fetched.map(|delivery| self.deliver(id, &queue, delivery, &mut left))
                 }
                 other => other.map(drop),
@@ -279,7 +278,7 @@ impl Fetch {
         (answer.error_code, answer.error_message) = outcome(Err(refusal));
     }
 
-    fn answer(self) -> ShareFetchResponse {
+    fn answer(self) -> Response {
         let (mut responses, mut leaders) = (Vec::<ShareFetchableTopicResponse>::new(), BTreeSet::new());
         let mut bytes = 0;
         for (id @ (topic_id, _), mut partition) in self.answers {
@@ -296,16 +295,16 @@ impl Fetch {
             }
         }
         self.context.charge_bytes(bytes);
-        let node_endpoints = endpoints(&self.context, leaders).map(|it| NodeEndpoint {
-            node_id: it.node_id,
-            host: it.host,
-            port: it.port,
-            rack: it.rack,
+        let node_endpoints = endpoints(&self.context, leaders, |node_id, host, port, rack| NodeEndpoint {
+            node_id,
+            host,
+            port,
+            rack,
         });
-        ShareFetchResponse {
+        Response {
             acquisition_lock_timeout_ms: lock_timeout_ms(&self.rules),
             responses,
-            node_endpoints: node_endpoints.collect(),
+            node_endpoints,
             ..Default::default()
         }
     }

@@ -6,8 +6,7 @@
 use chronik_coordinator::group::GroupError;
 use chronik_host::coordinators::groups::check_share_groups_enabled;
 use chronik_types::ErrorCode;
-use chronik_types::acl::{Operation, ResourceType};
-use chronik_wire::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use chronik_types::acl::Operation;
 
 use super::groups::{ask, from_member};
 use crate::context::RequestContext;
@@ -15,20 +14,11 @@ use crate::context::RequestContext;
 /// The length of a UUID as text.
 const MEMBER_ID_MAX: usize = 36;
 
-super::serve!(ShareGroupHeartbeatRequest => async handle);
+super::serve!(ShareGroupHeartbeatRequest => async handle, else error_code, error_message);
 
-async fn handle(context: RequestContext, request: ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
-    heartbeat(&context, request).await.unwrap_or_else(|GroupError { code, message }| {
-        ShareGroupHeartbeatResponse { error_code: code, error_message: message, ..Default::default() }
-    })
-}
-
-async fn heartbeat(
-    context: &RequestContext,
-    request: ShareGroupHeartbeatRequest,
-) -> Result<ShareGroupHeartbeatResponse, GroupError> {
+async fn handle(context: &RequestContext, request: Request) -> Result<Response, GroupError> {
     check_share_groups_enabled(context.cluster())?;
-    context.authorize(Operation::Read, ResourceType::Group, &request.group_id)?;
+    context.authorize_group(Operation::Read, &request.group_id)?;
     if !(1..=MEMBER_ID_MAX).contains(&request.member_id.encode_utf16().count()) {
         return Err(ErrorCode::InvalidRequest.into());
     }

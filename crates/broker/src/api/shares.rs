@@ -7,7 +7,7 @@ use chronik_replica::share::{Acknowledgements, Refusal, Rules};
 use chronik_shares::session::Session;
 use chronik_shares::write::Pending;
 use chronik_shares::{PartitionId, refusal};
-use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset};
 use chronik_wire::TopicKey;
 
@@ -49,7 +49,7 @@ pub(super) fn admit(
     let message = "Share groups are switched off. Raise the feature share.version to 1 or more.";
     check_share_groups_enabled(context.cluster()).map_err(|code| Refusal { code, message })?;
     let group = group.ok_or(invalid("The group id is null."))?;
-    context.authorize(Operation::Read, ResourceType::Group, group).map_err(refusal)?;
+    context.authorize_group(Operation::Read, group).map_err(refusal)?;
     let member = member.filter(|member| (1..=MEMBER_ID_CHARS_MAX).contains(&member.chars().count()));
     Ok((group.clone(), member.ok_or(invalid("A member id has 1 to 36 characters."))?.clone()))
 }
@@ -75,7 +75,8 @@ pub(super) fn leader(context: &RequestContext, id: PartitionId, code: ErrorCode)
 
 /// Applies the acknowledgements of a request that is being started.
 pub(super) fn acknowledge<'a>(
-    (context, session): (&RequestContext, &Session),
+    context: &RequestContext,
+    session: &Session,
     batches: impl Iterator<Item = Batch<'a>>,
     may_renew: bool,
     rules: Rules,
@@ -91,7 +92,7 @@ pub(super) fn acknowledge<'a>(
         authorize(context, id).map_err(refusal)?;
         let parsed = parsed?;
         if let Some(queue) = context.shared.shares.queue(&session.key(id)) {
-            return queue.acknowledge((&context.client.writes, session), &parsed, rules);
+            return queue.acknowledge(&context.client.writes, session, &parsed, rules);
         }
         let partition = context.replicas().partitions.get(id.0, id.1);
         let leads = partition.is_some_and(|partition| partition.check_leads(LeaderEpoch::NONE).is_ok());

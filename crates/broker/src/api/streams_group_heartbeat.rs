@@ -13,13 +13,11 @@ use std::time::Duration;
 use chronik_coordinator::group::{GroupError, StreamsHeartbeatReply, StreamsStatus, summarize};
 use chronik_host::coordinators::groups;
 use chronik_state::cluster::{META_TOPIC, PARTITIONS_MAX, check_topic_name, is_internal_topic};
-use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, Name};
+use chronik_wire::messages::CreateTopicsRequest;
 use chronik_wire::messages::create_topics_request::CreatableTopic;
 use chronik_wire::messages::streams_group_heartbeat_request::Topology;
-use chronik_wire::messages::{
-    CreateTopicsRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
-};
 
 use super::groups::{ask, from_member};
 use crate::context::RequestContext;
@@ -28,25 +26,11 @@ use crate::forward;
 /// How long a heartbeat waits for the controller. It is well below any session timeout.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
 
-super::serve!(StreamsGroupHeartbeatRequest => async handle);
+super::serve!(StreamsGroupHeartbeatRequest => async handle, else error_code, error_message);
 
-async fn handle(
-    context: RequestContext,
-    request: StreamsGroupHeartbeatRequest,
-) -> StreamsGroupHeartbeatResponse {
-    heartbeat(&context, request).await.unwrap_or_else(|GroupError { code, message }| {
-        StreamsGroupHeartbeatResponse { error_code: code, error_message: message, ..Default::default() }
-    })
-}
-
-async fn heartbeat(
-    context: &RequestContext,
-    request: StreamsGroupHeartbeatRequest,
-) -> Result<StreamsGroupHeartbeatResponse, GroupError> {
-    if !groups::serves_streams_protocol(context.cluster()) {
-        return Err(ErrorCode::UnsupportedVersion.into());
-    }
-    context.authorize(Operation::Read, ResourceType::Group, &request.group_id)?;
+async fn handle(context: &RequestContext, request: Request) -> Result<Response, GroupError> {
+    groups::check_streams_groups_enabled(context.cluster())?;
+    context.authorize_group(Operation::Read, &request.group_id)?;
     if let Some(topology) = &request.topology {
         check_topics(context, topology)?;
     }

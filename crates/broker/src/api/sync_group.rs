@@ -5,15 +5,14 @@
 
 use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
-use chronik_wire::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use super::groups::ask;
 use crate::context::RequestContext;
 
 super::serve!(SyncGroupRequest => async handle);
 
-async fn handle(context: RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
-    let refused = |error_code| SyncGroupResponse { error_code, ..Default::default() };
+async fn handle(context: RequestContext, request: Request) -> Response {
+    let refused = |error_code| Response { error_code, ..Default::default() };
     if context.header.version >= 5 && (request.protocol_type.is_none() || request.protocol_name.is_none()) {
         return refused(ErrorCode::InconsistentGroupProtocol);
     }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use chronik_state::cluster::{ClusterState, META_TOPIC, Topic};
 use chronik_types::{ErrorCode, Name, NodeId, TopicId};
 use chronik_wire::TopicKey;
-use chronik_wire::fetch::NodeEndpoint;
 
 use crate::context::RequestContext;
 
@@ -34,15 +33,17 @@ pub(super) fn listed(state: &ClusterState) -> impl Iterator<Item = &Arc<Topic>> 
 }
 
 /// Returns the addresses of the leaders named in error responses (KIP-951). Without an address, clients may ignore the
-/// leader and refresh their metadata instead.
-pub(super) fn endpoints(
+/// leader and refresh their metadata instead. Each API has its own type for them, which `endpoint` makes.
+pub(super) fn endpoints<E>(
     context: &RequestContext,
     leaders: BTreeSet<NodeId>,
-) -> impl Iterator<Item = NodeEndpoint> {
-    leaders.into_iter().filter_map(move |node_id| {
+    endpoint: fn(NodeId, Name, i32, Option<Name>) -> E,
+) -> Vec<E> {
+    let found = leaders.into_iter().filter_map(|node_id| {
         let image = context.image();
         let broker = image.state.broker(node_id)?;
         let (host, port) = context.client.address_of(context.cluster(), &image.state, broker)?;
-        Some(NodeEndpoint { node_id, host, port: port.into(), rack: broker.rack.clone() })
-    })
+        Some(endpoint(node_id, host, port.into(), broker.rack.clone()))
+    });
+    found.collect()
 }

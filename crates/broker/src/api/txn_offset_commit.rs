@@ -13,27 +13,27 @@ use chronik_host::coordinators::{Coordinators, membership};
 use chronik_replica::partition::Verification;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Name};
+use chronik_wire::messages::OffsetCommitRequest;
 use chronik_wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use chronik_wire::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
-use chronik_wire::messages::{OffsetCommitRequest, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::offset_commit::{complete, resolve};
 use crate::context::RequestContext;
 
 super::serve!(TxnOffsetCommitRequest => async handle);
 
-async fn handle(context: RequestContext, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let id = request.transactional_id.clone();
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let permitted = context
         .authorize(Operation::Write, ResourceType::TransactionalId, &id)
-        .and_then(|()| context.authorize(Operation::Read, ResourceType::Group, &request.group_id));
+        .and_then(|()| context.authorize_group(Operation::Read, &request.group_id));
     let mut request = offset_commit(request);
     let mut topics = resolve(&context, &mut request, context.header.version >= 6, permitted);
     if !request.topics.is_empty() {
-        complete(&mut topics, commit(&context, (&id, producer), request).await);
+        complete(&mut topics, commit(&context, &id, producer, request).await);
     }
     let topics = topics.into_iter().map(|topic| {
         let partitions = topic.partitions.into_iter().map(|each| TxnOffsetCommitResponsePartition {
@@ -46,10 +46,10 @@ async fn handle(context: RequestContext, request: TxnOffsetCommitRequest) -> Txn
             partitions: partitions.collect(),
         }
     });
-    TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() }
+    Response { topics: topics.collect(), ..Default::default() }
 }
 
-fn offset_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest {
+fn offset_commit(request: Request) -> OffsetCommitRequest {
     let topics = request.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.into_iter().map(|each| OffsetCommitRequestPartition {
             partition_index: each.partition_index,
@@ -75,11 +75,12 @@ fn offset_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest {
 
 async fn commit(
     context: &RequestContext,
-    (id, producer): (&Name, Producer),
+    id: &Name,
+    producer: Producer,
     body: OffsetCommitRequest,
 ) -> Result<Vec<ErrorCode>, ErrorCode> {
     let version = context.header.version;
-    let verification = verify(context.coordinators(), &body.group_id, (id, producer), version).await?;
+    let verification = verify(context.coordinators(), &body.group_id, id, producer, version).await?;
     if version < 5 {
         *context.coordinators().last_txn_offset_commit.lock() = Some(context.cluster().env.elapsed());
     }
@@ -92,7 +93,8 @@ async fn commit(
 async fn verify(
     coordinators: &Arc<Coordinators>,
     group: &Name,
-    (id, producer): (&Name, Producer),
+    id: &Name,
+    producer: Producer,
     version: i16,
 ) -> Result<Option<Verification>, ErrorCode> {
     let image = coordinators.cluster.image();

@@ -3,21 +3,14 @@
 //! The response is sent once the change is committed. An unknown controller gets CONTROLLER_ID_NOT_REGISTERED, and the
 //! active one INVALID_REQUEST.
 
-use chronik_host::controller::outcome;
 use chronik_state::cluster::{CommandError, UnregisterController};
-use chronik_wire::messages::{UnregisterControllerRequest, UnregisterControllerResponse};
 
 use crate::context::RequestContext;
 
-super::serve!(UnregisterControllerRequest => async handle);
+super::serve!(UnregisterControllerRequest => async handle, else error_code, error_message);
 
-async fn handle(
-    context: RequestContext,
-    request: UnregisterControllerRequest,
-) -> UnregisterControllerResponse {
+async fn handle(context: &RequestContext, request: Request) -> Result<Response, CommandError> {
     let cluster = context.cluster();
-    let result =
-        cluster.ask(UnregisterController { id: request.controller_id, active: cluster.node_id() }).await;
-    let (code, message) = outcome(&result.unwrap_or_else(|code| Err(CommandError::code(code))));
-    UnregisterControllerResponse { error_code: code, error_message: message, ..Default::default() }
+    cluster.ask(UnregisterController { id: request.controller_id, active: cluster.node_id() }).await??;
+    Ok(Response { error_message: None, ..Default::default() })
 }

@@ -10,18 +10,17 @@ use chronik_state::cluster::{CommandError, FeatureUpdate, FeatureUpgrade, KRAFT_
 use chronik_types::ErrorCode;
 use chronik_wire::messages::update_features_request::FeatureUpdateKey;
 use chronik_wire::messages::update_features_response::UpdatableFeatureResult;
-use chronik_wire::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use crate::context::RequestContext;
 
 super::serve!(UpdateFeaturesRequest => async handle);
 
-async fn handle(context: RequestContext, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let (cluster, version) = (context.cluster(), context.header.version);
     let names: Vec<_> = request.feature_updates.iter().map(|update| update.feature.clone()).collect();
     let result = update(cluster, version, request).await;
-    let (code, message) = outcome(&result);
-    let response = UpdateFeaturesResponse { error_code: code, error_message: message, ..Default::default() };
+    let (error_code, error_message) = outcome(&result);
+    let response = Response { error_code, error_message, ..Default::default() };
     if version >= 2 || result.is_err() {
         return response;
     }
@@ -30,10 +29,10 @@ async fn handle(context: RequestContext, request: UpdateFeaturesRequest) -> Upda
         error_message: Some("NONE".into()),
         ..Default::default()
     });
-    UpdateFeaturesResponse { results: results.collect(), ..response }
+    Response { results: results.collect(), ..response }
 }
 
-async fn update(cluster: &Cluster, version: i16, request: UpdateFeaturesRequest) -> Result<(), CommandError> {
+async fn update(cluster: &Cluster, version: i16, request: Request) -> Result<(), CommandError> {
     let updates = request.feature_updates.iter().map(|update| wanted(version, update));
     let updates = updates.collect::<Result<Vec<_>, _>>()?;
     let kraft_version =
@@ -44,14 +43,11 @@ async fn update(cluster: &Cluster, version: i16, request: UpdateFeaturesRequest)
         controller: cluster.node_id(),
     };
     if let Some(level) = kraft_version.filter(|_| !request.validate_only) {
-        cluster.ask_and_load(command(true)).await.unwrap_or_else(|code| Err(CommandError::code(code)))?;
+        cluster.ask_and_load(command(true)).await??;
         let raised = cluster.quorum.upgrade_kraft_version(level).await;
         raised.map_err(|(code, message)| CommandError { code, message })?;
     }
-    cluster
-        .ask_and_load(command(request.validate_only))
-        .await
-        .unwrap_or_else(|code| Err(CommandError::code(code)))
+    cluster.ask_and_load(command(request.validate_only)).await?
 }
 
 fn wanted(version: i16, update: &FeatureUpdateKey) -> Result<FeatureUpdate, CommandError> {

@@ -8,19 +8,15 @@ use chronik_coordinator::share_state::Write;
 use chronik_types::share::{DeliveryState, StateBatch};
 use chronik_wire::messages::write_share_group_state_request::{self, PartitionData};
 use chronik_wire::messages::write_share_group_state_response::{PartitionResult, WriteStateResult};
-use chronik_wire::messages::{WriteShareGroupStateRequest, WriteShareGroupStateResponse};
 
 use super::share_state::answer;
 use crate::context::RequestContext;
 
 super::serve!(WriteShareGroupStateRequest => async handle);
 
-async fn handle(
-    context: RequestContext,
-    request: WriteShareGroupStateRequest,
-) -> WriteShareGroupStateResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     let results = answer!(context, request, WriteStateResult, call, |(), result| result);
-    WriteShareGroupStateResponse { results }
+    Response { results }
 }
 
 fn call(data: &PartitionData) -> Option<Write> {

@@ -7,29 +7,27 @@
 use chronik_coordinator::{Producer, TransactionResult};
 use chronik_host::coordinators::markers;
 use chronik_records::batch::EndTxnMarker;
-use chronik_state::acl::CLUSTER_NAME;
-use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, TopicPartition};
 use chronik_wire::messages::write_txn_markers_request::WritableTxnMarker;
 use chronik_wire::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
-use chronik_wire::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use futures_util::future::join_all;
 
 use crate::context::RequestContext;
 
 super::serve!(WriteTxnMarkersRequest => async handle);
 
-async fn handle(context: RequestContext, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
+async fn handle(context: RequestContext, request: Request) -> Response {
     // Brokers have ClusterAction, administrators have Alter.
-    let is_permitted = context.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
+    let is_permitted = context.may_act_as_broker();
     if let Err(code) = if is_permitted { Ok(()) } else { context.authorize_cluster(Operation::Alter) } {
         let refused = request.markers.into_iter().map(|marker| answer(marker, std::iter::repeat(code)));
-        return WriteTxnMarkersResponse { markers: refused.collect() };
+        return Response { markers: refused.collect() };
     }
     let written = request.markers.into_iter().map(|marker| write(&context, marker));
-    WriteTxnMarkersResponse { markers: join_all(written).await }
+    Response { markers: join_all(written).await }
 }
 
 /// Builds a marker's result from `codes`, which has one error code per partition, in request order.

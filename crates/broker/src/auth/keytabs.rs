@@ -39,14 +39,15 @@ impl Keytabs {
     pub(crate) async fn acceptor(
         &self,
         cluster: &Cluster,
-        (listener, sasl): (&str, &SaslConfig),
+        listener: &str,
+        sasl: &SaslConfig,
         token: &[u8],
     ) -> Option<Arc<Acceptor>> {
         let source = self.source(cluster, listener, sasl);
         let read = source.read.next();
         if source.acceptor.load().as_ref().is_none_or(|known| known.lacks_key_for(token)) {
             source.missed.notify();
-            WaitOrDeadline { wait: &read, deadline: &mut cluster.env.sleep(WAIT_MAX) }.await;
+            cluster.wait_for(&read, WAIT_MAX).await;
         }
         source.acceptor.load_full()
     }

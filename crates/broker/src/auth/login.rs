@@ -181,7 +181,8 @@ impl Login {
     /// Processes the client's next SASL message. A ticket is checked by `acceptor`.
     pub(crate) fn step(
         &self,
-        (cluster, logins): (&Cluster, &Logins),
+        cluster: &Cluster,
+        logins: &Logins,
         security: &ListenerSecurity,
         acceptor: Option<&Acceptor>,
         message: &[u8],

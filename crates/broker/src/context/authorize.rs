@@ -8,7 +8,7 @@ use chronik_config::AuthorizerConfig;
 use chronik_runtime::audit::{AuditEvent, AuditedAction, Outcome};
 use chronik_security::acl::{self, Action, Reason, Requester, Verdict};
 use chronik_state::acl::CLUSTER_NAME;
-use chronik_state::cluster::{ClusterState, Topic};
+use chronik_state::cluster::{ClusterState, META_TOPIC, Topic, is_internal_topic};
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::TopicKey;
@@ -136,6 +136,42 @@ impl RequestContext {
         self.authorize(operation, ResourceType::Topic, name)
     }
 
+    /// Authorizes an operation on a group.
+    ///
+    /// Errors: `GROUP_AUTHORIZATION_FAILED`.
+    pub(crate) fn authorize_group(&self, operation: Operation, id: &str) -> Result<(), ErrorCode> {
+        self.authorize(operation, ResourceType::Group, id)
+    }
+
+    /// Whether the client may see a topic. Logs no denial.
+    pub(crate) fn may_describe(&self, topic: &str) -> bool {
+        self.may(Operation::Describe, ResourceType::Topic, topic)
+    }
+
+    /// Whether the client has the rights of a broker. Logs no denial.
+    pub(crate) fn may_act_as_broker(&self) -> bool {
+        self.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
+    /// Looks up a topic that the client wants to append to. This alone decides whether a principal may, for Produce and
+    /// for HTTP. What the topic takes from anybody, by its writer and its schemas, its leader decides.
+    ///
+    /// An internal topic needs ClusterAction. Kafka only checks the client id, which any client can choose.
+    ///
+    /// Errors: those of [`RequestContext::topic`]; `INVALID_TOPIC_EXCEPTION` for an internal topic.
+    pub(crate) fn topic_to_write<'a>(
+        &self,
+        state: &'a ClusterState,
+        key: &TopicKey,
+    ) -> Result<&'a Topic, ErrorCode> {
+        let topic = self.topic(state, key, Operation::Write)?;
+        let may_write_internal = || &*self.header.client_id == "__admin_client" && self.may_act_as_broker();
+        if *topic.name == *META_TOPIC || (is_internal_topic(&topic.name) && !may_write_internal()) {
+            return Err(ErrorCode::InvalidTopicException);
+        }
+        Ok(topic)
+    }
+
     /// Authorizes the creation of a topic, which needs Create on the cluster or on the topic. Either way, the audit log
     /// names the topic.
     ///
@@ -144,8 +180,8 @@ impl RequestContext {
         let (operation, resource) = (Operation::Create, ResourceType::Topic);
         let is_guarded =
             |rules| acl::is_guarded(rules, &self.image().state, Action { operation, resource, name });
-        let needs_own_acl = self.cluster().options.authorizer.as_ref().is_some_and(is_guarded)
-            && !self.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
+        let needs_own_acl =
+            self.cluster().options.authorizer.as_ref().is_some_and(is_guarded) && !self.may_act_as_broker();
         if needs_own_acl || !self.may(operation, ResourceType::Cluster, CLUSTER_NAME) {
             return self.authorize(operation, resource, name);
         }

@@ -20,7 +20,7 @@ use chronik_security::Principal;
 use chronik_state::image::MetadataImage;
 use chronik_telemetry::Origin;
 use chronik_wire::messages::EnvelopeRequest;
-use chronik_wire::{Request, RequestHeader, Response};
+use chronik_wire::{ApiKey, Request, RequestHeader, Response};
 use uuid::Uuid;
 
 use crate::client::Client;
@@ -65,6 +65,11 @@ impl RequestContext {
             throttle: Arc::clone(throttle),
             is_http: false,
         }
+    }
+
+    /// Returns the same context with the quotas of another API.
+    pub(crate) fn with_api(&self, api: ApiKey) -> RequestContext {
+        RequestContext { header: RequestHeader { api, ..self.header.clone() }, ..self.clone() }
     }
 
     /// Returns the name of the API, for the log and the audit log.

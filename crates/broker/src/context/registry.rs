@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_registry::api::{Access, Right};
-use chronik_registry_service::{Compute, Requester};
-use chronik_runtime::heavy::{Meter, Party};
+use chronik_registry_service::{Compute, HeavyWork, Requester};
+use chronik_runtime::heavy::Party;
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_types::acl::{Operation, ResourceType};
+use chronik_wire::ApiKey;
 use chronik_wire::messages::EnvelopeRequest;
-use chronik_wire::{ApiKey, RequestHeader};
+use futures_util::future::BoxFuture;
 
 use super::RequestContext;
 
@@ -52,8 +53,7 @@ impl Requester for RequestContext {
     }
 
     fn charge_write(&self, bytes: usize, wait_max: Duration) -> Result<(), Duration> {
-        let header = RequestHeader { api: ApiKey::Produce, ..self.header.clone() };
-        let producer = RequestContext { header, throttle: Arc::default(), ..self.clone() };
+        let producer = RequestContext { throttle: Arc::default(), ..self.with_api(ApiKey::Produce) };
         // A short debt is no reason to refuse: the user's producers may always have one.
         if let Some(debt) = producer.byte_debt().filter(|debt| *debt > wait_max) {
             return Err(debt);
@@ -65,7 +65,7 @@ impl Requester for RequestContext {
 }
 
 impl Compute for RequestContext {
-    async fn compute<T: Send + 'static>(&self, work: impl FnOnce(&Meter<'_>) -> T + Send + 'static) -> T {
-        RequestContext::compute(self, work).await
+    fn run(&self, work: HeavyWork) -> BoxFuture<'_, ()> {
+        Box::pin(self.compute(work))
     }
 }

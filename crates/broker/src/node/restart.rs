@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use chronik_config::{Lookup, NoOverrides, TopicConfig};
 use chronik_host::lifecycle::readiness::Stage;
-use chronik_host::replicas::settings::with_layers;
 use chronik_state::cluster::ConfigResource;
 use chronik_state::stop::{Obstacles, Voter};
 use chronik_types::NodeId;
@@ -59,7 +58,7 @@ impl Node {
         let (cluster, mut obstacles) = (&self.shared.cluster, Obstacles::new(self.id()));
         obstacles.check_quorum(voters);
         let image = cluster.image();
-        with_layers(&image, self.id(), &cluster.file, |layers| {
+        cluster.with_layers(&image, |layers| {
             let min_isr =
                 |overrides: &dyn Lookup| TopicConfig::resolve(overrides, layers).min_insync_replicas as usize;
             let (usual, mut last) = (min_isr(&NoOverrides), None);

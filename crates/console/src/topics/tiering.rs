@@ -1,6 +1,6 @@
 //! The part of `/topic` about tiered storage: what is local, remote and waiting for its upload.
 
-use chronik_admin::admin::tier::{ENABLE_KEY, READ_ONLY_KEY, Status, TieredPartition};
+use chronik_admin::admin::tier::{ENABLE_KEY, READ_ONLY_KEY, Status, TieredPartition, is_read_only};
 use chronik_admin::text::time;
 use chronik_admin::{Client, Partition, Setting, Topic};
 use chronik_types::Millis;
@@ -15,9 +15,8 @@ pub(super) fn section(
     settings: &[Setting],
     shown: &[&Partition],
 ) -> Markup {
-    let is_set =
-        |key, value| settings.iter().any(|one| one.name == key && one.value.as_deref() == Some(value));
-    if !is_set(ENABLE_KEY, "true") {
+    let value = |key| settings.iter().find(|one| one.name == key).and_then(|one| one.value.as_deref());
+    if value(ENABLE_KEY) != Some("true") {
         return html! {};
     }
     let status = Status::ask(client, std::slice::from_ref(topic)).unwrap_or_default();
@@ -25,7 +24,7 @@ pub(super) fn section(
     let sum = |of: fn(&TieredPartition) -> i64| all().map(of).fold(0, i64::saturating_add);
     let states = status.brokers.iter().filter_map(|(id, answer)| Some((id, answer.as_ref().ok()?.as_ref()?)));
     html! { section { h2 { "Tiered storage" }
-        @if is_set(READ_ONLY_KEY, "0") { p { (badge(State::Warning, "read-only")) " This topic follows a bucket, or is being restored." } }
+        @if is_read_only(value(READ_ONLY_KEY)) { p { (badge(State::Warning, "read-only")) " This topic follows a bucket, or is being restored." } }
         @for (id, state) in states.filter(|(_, state)| !state.failure.is_empty()) {
             p { (badge(State::Bad, "store failing")) " Broker " (id) ": " (&*state.failure) }
         }

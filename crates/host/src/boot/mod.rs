@@ -146,14 +146,8 @@ impl Host {
         let reserve =
             Arc::new(Reserve::new(files.disk(), &dirs[metadata_dir].data.path, options.reserve_bytes));
         reserve.fill();
-        let of_quorum = scan::of_quorum(
-            &*env,
-            (&files.preferred(), &reserve),
-            &options,
-            &dirs[metadata_dir],
-            &cluster_id,
-            &metadata,
-        );
+        let of_quorum =
+            scan::of_quorum(&*env, &files, &reserve, &options, &dirs[metadata_dir], &cluster_id, &metadata);
         let name = format!("chronik-{}", options.config.node_id);
         let peers = Peers::new(Arc::clone(&env), Arc::clone(&tasks), name, Arc::clone(&suspects));
         let reconcile = Arc::new(Critical::new(reconcile));

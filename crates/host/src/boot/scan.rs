@@ -178,7 +178,8 @@ pub(super) fn remote(env: &Arc<dyn Env>, options: &NodeOptions) -> Result<Option
 /// Builds the inputs for starting the quorum.
 pub(super) fn of_quorum(
     env: &dyn Env,
-    (files, reserve): (&Arc<Files>, &Arc<Reserve>),
+    files: &Arc<Files>,
+    reserve: &Arc<Reserve>,
     options: &NodeOptions,
     dir: &Dir,
     cluster_id: &str,
@@ -188,7 +189,7 @@ pub(super) fn of_quorum(
     let creation = BrokerConfig::resolve(&layers).topics;
     let config = &options.config;
     Boot {
-        files: Arc::clone(files),
+        files: files.preferred(),
         dir: dir.log_dir.path().join(storage::METADATA_LOG),
         clean: metadata.clean,
         recovery_point: metadata.recovery_point,

@@ -5,20 +5,18 @@ use std::sync::Arc;
 use chronik_state::cluster::AllocateProducerIds;
 use chronik_wire::messages::{AllocateProducerIdsRequest, AllocateProducerIdsResponse};
 
+use super::code_of;
 use crate::cluster::{Cluster, ControllerRequest};
 
 impl ControllerRequest for AllocateProducerIdsRequest {
     async fn decide(self, cluster: Arc<Cluster>) -> AllocateProducerIdsResponse {
         let command = AllocateProducerIds { broker: self.broker_id, broker_epoch: self.broker_epoch };
-        match cluster.ask(command).await {
-            Ok(Ok(block)) => AllocateProducerIdsResponse {
+        match code_of(cluster.ask(command).await) {
+            Ok(block) => AllocateProducerIdsResponse {
                 producer_id_start: block.first,
                 producer_id_len: block.count,
                 ..Default::default()
             },
-            Ok(Err(refused)) => {
-                AllocateProducerIdsResponse { error_code: refused.code, ..Default::default() }
-            }
             Err(code) => AllocateProducerIdsResponse { error_code: code, ..Default::default() },
         }
     }

@@ -11,6 +11,7 @@ use chronik_wire::messages::alter_partition_request::PartitionData;
 use chronik_wire::messages::alter_partition_response as answer;
 use chronik_wire::messages::{AlterPartitionRequest, AlterPartitionResponse};
 
+use super::code_of;
 use crate::cluster::{Cluster, ControllerRequest};
 
 impl ControllerRequest for AlterPartitionRequest {
@@ -21,9 +22,8 @@ impl ControllerRequest for AlterPartitionRequest {
             partitions.extend(topic.partitions.into_iter().map(|partition| proposal(id, partition)));
         }
         let command = AlterPartition { broker: self.broker_id, broker_epoch: self.broker_epoch, partitions };
-        match cluster.ask(command).await {
-            Ok(Ok(states)) => AlterPartitionResponse { topics: by_topic(states), ..Default::default() },
-            Ok(Err(refused)) => AlterPartitionResponse { error_code: refused.code, ..Default::default() },
+        match code_of(cluster.ask(command).await) {
+            Ok(states) => AlterPartitionResponse { topics: by_topic(states), ..Default::default() },
             Err(code) => AlterPartitionResponse { error_code: code, ..Default::default() },
         }
     }
@@ -48,9 +48,6 @@ fn proposal(topic: TopicId, partition: PartitionData) -> ProposedIsr {
 fn by_topic(states: Vec<PartitionState>) -> Vec<answer::TopicData> {
     let mut topics: Vec<answer::TopicData> = Vec::new();
     for state in states {
-        if topics.last().is_none_or(|topic| topic.topic_id != state.topic) {
-            topics.push(answer::TopicData { topic_id: state.topic, ..Default::default() });
-        }
         let data = answer::PartitionData { partition_index: state.partition, ..Default::default() };
         let data = match state.result {
             Ok(partition) => answer::PartitionData {
@@ -63,8 +60,9 @@ fn by_topic(states: Vec<PartitionState>) -> Vec<answer::TopicData> {
             },
             Err(code) => answer::PartitionData { error_code: code, ..data },
         };
-        if let Some(topic) = topics.last_mut() {
-            topic.partitions.push(data);
+        match topics.last_mut() {
+            Some(last) if last.topic_id == state.topic => last.partitions.push(data),
+            _ => topics.push(answer::TopicData { topic_id: state.topic, partitions: vec![data] }),
         }
     }
     topics

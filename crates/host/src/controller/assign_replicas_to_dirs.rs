@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use chronik_state::cluster::{AssignReplicasToDirs, TopicReplicas, TopicResults};
-use chronik_types::ErrorCode;
 use chronik_wire::messages::assign_replicas_to_dirs_request::DirectoryData as RequestedDirectory;
 use chronik_wire::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
 use chronik_wire::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 use uuid::Uuid;
 
+use super::code_of;
 use crate::cluster::{Cluster, ControllerRequest};
 
 impl ControllerRequest for AssignReplicasToDirsRequest {
@@ -21,14 +21,11 @@ impl ControllerRequest for AssignReplicasToDirsRequest {
             broker_epoch: self.broker_epoch,
             directories: self.directories.into_iter().map(replicas).collect(),
         };
-        match cluster.ask(command).await {
-            Ok(Ok(results)) => AssignReplicasToDirsResponse {
-                directories: results.into_iter().map(answered).collect(),
+        match code_of(cluster.ask(command).await) {
+            Ok(results) => AssignReplicasToDirsResponse {
+                directories: results.into_iter().map(|(id, topics)| answered(id, topics)).collect(),
                 ..Default::default()
             },
-            Ok(Err(refused)) => {
-                AssignReplicasToDirsResponse { error_code: refused.code, ..Default::default() }
-            }
             Err(code) => AssignReplicasToDirsResponse { error_code: code, ..Default::default() },
         }
     }
@@ -42,13 +39,13 @@ fn replicas(directory: RequestedDirectory) -> (Uuid, Vec<TopicReplicas>) {
     (directory.id, topics.collect())
 }
 
-fn answered((directory, topics): (Uuid, Vec<TopicResults>)) -> DirectoryData {
-    let topics = topics.into_iter().map(|(topic, partitions)| {
-        let partitions = partitions.into_iter().map(|(index, result)| {
-            let code = result.err().unwrap_or(ErrorCode::None);
-            PartitionData { partition_index: index, error_code: code }
+fn answered(id: Uuid, topics: Vec<TopicResults>) -> DirectoryData {
+    let topics = topics.into_iter().map(|(topic_id, partitions)| {
+        let partitions = partitions.into_iter().map(|(partition_index, result)| PartitionData {
+            partition_index,
+            error_code: result.err().unwrap_or_default(),
         });
-        TopicData { topic_id: topic, partitions: partitions.collect() }
+        TopicData { topic_id, partitions: partitions.collect() }
     });
-    DirectoryData { id: directory, topics: topics.collect() }
+    DirectoryData { id, topics: topics.collect() }
 }

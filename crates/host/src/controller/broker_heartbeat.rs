@@ -15,6 +15,7 @@ use chronik_state::cluster::Heartbeat;
 use chronik_types::{Millis, Offset};
 use chronik_wire::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
+use super::code_of;
 use crate::cluster::{Cluster, ControllerRequest};
 
 impl ControllerRequest for BrokerHeartbeatRequest {
@@ -33,8 +34,8 @@ impl ControllerRequest for BrokerHeartbeatRequest {
             cordoned_log_dirs: self.cordoned_log_dirs,
             shutdown_is_known: false,
         };
-        match cluster.quorum.heartbeat(command, failure_timeout).await {
-            Ok(Ok(status)) => BrokerHeartbeatResponse {
+        match code_of(cluster.quorum.heartbeat(command, failure_timeout).await) {
+            Ok(status) => BrokerHeartbeatResponse {
                 is_caught_up: status.is_caught_up,
                 is_fenced: status.is_fenced,
                 should_shut_down: status.should_shut_down,
@@ -47,7 +48,6 @@ impl ControllerRequest for BrokerHeartbeatRequest {
                 clock_ms: clock.map_or(0, |clock| clock.0),
                 ..Default::default()
             },
-            Ok(Err(refused)) => BrokerHeartbeatResponse { error_code: refused.code, ..Default::default() },
             Err(code) => BrokerHeartbeatResponse { error_code: code, ..Default::default() },
         }
     }

@@ -6,92 +6,67 @@ use std::sync::Arc;
 use chronik_config::describe_new_topic;
 use chronik_state::cluster::{CommandError, CreateTopics, CreatedTopic, NewTopic, Seed};
 use chronik_state::records::Name;
-use chronik_types::ErrorCode;
 use chronik_wire::messages::create_topics_request::CreatableTopic;
 use chronik_wire::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use chronik_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
-use super::outcome;
+use super::{outcome, refuse_all};
 use crate::cluster::{Cluster, ControllerRequest};
-use crate::replicas::settings::with_layers;
 
-/// Creates the topics, and answers in the shape of `version`.
-pub async fn create(
-    cluster: Arc<Cluster>,
-    version: i16,
-    request: CreateTopicsRequest,
-) -> CreateTopicsResponse {
-    let names: Vec<Name> = request.topics.iter().map(|topic| topic.name.clone()).collect();
+/// Has the local controller create the topics.
+pub async fn create(cluster: Arc<Cluster>, request: CreateTopicsRequest) -> CreateTopicsResponse {
+    let names = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let topics = request.topics.into_iter().map(new_topic).collect();
     let command =
         CreateTopics { topics, validate_only: request.validate_only, seed: Seed(cluster.env.random()) };
-    let results = match cluster.ask_and_await_brokers(command).await {
-        Ok(results) => results,
-        Err(code) => names.into_iter().map(|name| (name, Err(CommandError::code(code)))).collect(),
-    };
-    let topics = results.iter().map(|(name, result)| answer(&cluster, version, name, result));
+    let results = cluster.ask_and_await_brokers(command).await.unwrap_or_else(|code| refuse_all(names, code));
+    let topics = results.iter().map(|(name, result)| answer(&cluster, name, result));
     CreateTopicsResponse { topics: topics.collect(), ..Default::default() }
 }
 
+/// Returns a topic with this broker's defaults where they are set, and otherwise -1 for the controller's, as in Kafka.
+pub fn with_defaults(cluster: &Cluster, name: &str) -> CreatableTopic {
+    let defaults = &cluster.config.load().topics;
+    CreatableTopic {
+        name: name.into(),
+        num_partitions: defaults.num_partitions.map_or(-1, |count| count as i32),
+        replication_factor: defaults.default_replication_factor.map_or(-1, |count| count as i16),
+        ..Default::default()
+    }
+}
+
 fn new_topic(topic: CreatableTopic) -> NewTopic {
-    let assignments = topic.assignments.into_iter().map(|assignment| {
-        let nodes = assignment.broker_ids.clone();
-        (assignment.partition_index, nodes)
-    });
-    let configs = topic.configs.into_iter().map(|config| {
-        let value = config.value;
-        (config.name.clone(), value)
-    });
     NewTopic {
-        name: topic.name.clone(),
+        name: topic.name,
         partitions: topic.num_partitions,
         replication_factor: topic.replication_factor,
-        assignments: assignments.collect(),
-        configs: configs.collect(),
+        assignments: topic.assignments.into_iter().map(|one| (one.partition_index, one.broker_ids)).collect(),
+        configs: topic.configs.into_iter().map(|config| (config.name, config.value)).collect(),
     }
 }
 
 /// Returns a topic's part of the response.
 pub fn answer(
     cluster: &Cluster,
-    version: i16,
     name: &str,
     result: &Result<CreatedTopic, CommandError>,
 ) -> CreatableTopicResult {
-    let (code, message) = outcome(result);
-    let answer = CreatableTopicResult {
-        name: name.into(),
-        error_code: code,
-        error_message: message,
-        ..Default::default()
-    };
-    match result {
-        Ok(created) if version >= 5 => {
-            let answer = CreatableTopicResult {
-                num_partitions: created.partitions,
-                replication_factor: created.replication_factor,
-                configs: Some(configs(cluster, created)),
-                ..answer
-            };
-            if version >= 7 { CreatableTopicResult { topic_id: created.id, ..answer } } else { answer }
-        }
-        Err(_) if version >= 5 => CreatableTopicResult {
-            num_partitions: -1,
-            replication_factor: -1,
-            configs: Some(Vec::new()),
-            topic_config_error_code: ErrorCode::None,
-            ..answer
-        },
-        _ => answer,
+    let (error_code, error_message) = outcome(result);
+    let answer = CreatableTopicResult { name: name.into(), error_code, error_message, ..Default::default() };
+    let Ok(created) = result else { return answer };
+    CreatableTopicResult {
+        topic_id: created.id,
+        num_partitions: created.partitions,
+        replication_factor: created.replication_factor,
+        configs: Some(configs(cluster, created)),
+        ..answer
     }
 }
 
 fn configs(cluster: &Cluster, created: &CreatedTopic) -> Vec<CreatableTopicConfigs> {
     let overrides: BTreeMap<Name, Name> = created.configs.iter().cloned().collect();
     let image = cluster.image();
-    let described = with_layers(&image, cluster.node_id(), &cluster.file, |layers| {
-        describe_new_topic(&overrides, layers)
-    });
+    let described = cluster.with_layers(&image, |layers| describe_new_topic(&overrides, layers));
     let config = |described: chronik_config::Described| CreatableTopicConfigs {
         name: described.key.name.into(),
         value: described.value.as_deref().map(Name::from),
@@ -104,6 +79,6 @@ fn configs(cluster: &Cluster, created: &CreatedTopic) -> Vec<CreatableTopicConfi
 
 impl ControllerRequest for CreateTopicsRequest {
     fn decide(self, cluster: Arc<Cluster>) -> impl Future<Output = CreateTopicsResponse> + Send {
-        create(cluster, 7, self)
+        create(cluster, self)
     }
 }

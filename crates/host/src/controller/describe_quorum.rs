@@ -76,27 +76,13 @@ fn describe(cluster: &Cluster, version: i16, quorum: &QuorumDescription) -> Part
     let wall = cluster.env.now().0;
     let at =
         |time: Option<Duration>| time.map_or(-1, |at| wall - elapsed.saturating_sub(at).as_millis() as i64);
-    let state = |replica: &ReplicaDescription| {
-        let state = ReplicaState {
-            replica_id: replica.key.id,
-            log_end_offset: replica.log_end,
-            ..Default::default()
-        };
-        if version == 0 {
-            return state;
-        }
+    let state = |replica: &ReplicaDescription| ReplicaState {
+        replica_id: replica.key.id,
+        replica_directory_id: if version >= 2 { replica.key.directory.0 } else { Default::default() },
+        log_end_offset: replica.log_end,
         // The leader does not fetch, so report the current time for it.
-        let fetched = if replica.key.id == quorum.leader { wall } else { at(replica.last_fetch) };
-        let state = ReplicaState {
-            last_fetch_timestamp: fetched,
-            last_caught_up_timestamp: at(replica.last_caught_up),
-            ..state
-        };
-        if version == 1 {
-            state
-        } else {
-            ReplicaState { replica_directory_id: replica.key.directory.0, ..state }
-        }
+        last_fetch_timestamp: if replica.key.id == quorum.leader { wall } else { at(replica.last_fetch) },
+        last_caught_up_timestamp: at(replica.last_caught_up),
     };
     PartitionData {
         leader_id: quorum.leader,

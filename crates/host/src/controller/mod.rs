@@ -20,3 +20,37 @@ pub fn outcome<T>(result: &Result<T, CommandError>) -> (ErrorCode, Option<Name>)
         Err(refused) => (refused.code, refused.message.as_deref().map(Name::from)),
     }
 }
+
+/// Returns a command's answer, or the code of its refusal or of the failure to decide it.
+pub fn code_of<T>(answer: Result<Result<T, CommandError>, ErrorCode>) -> Result<T, ErrorCode> {
+    answer?.map_err(|refused| refused.code)
+}
+
+/// Returns the same error as the result for each of `keys`.
+pub fn refuse_all<K, T>(keys: Vec<K>, error: impl Into<CommandError>) -> Vec<(K, Result<T, CommandError>)> {
+    let error = error.into();
+    keys.into_iter().map(|key| (key, Err(error.clone()))).collect()
+}
+
+/// Takes the endpoints and the features of a broker's or a controller's registration, as metadata records have them.
+macro_rules! registered {
+    ($request:ident) => {{
+        let endpoints =
+            $request.listeners.into_iter().map(|listener| chronik_state::records::EndpointRecord {
+                name: listener.name,
+                host: listener.host,
+                port: listener.port,
+                security_protocol: listener.security_protocol,
+                ..Default::default()
+            });
+        let features =
+            $request.features.into_iter().map(|feature| chronik_state::records::FeatureRangeRecord {
+                name: feature.name,
+                min_supported_version: feature.min_supported_version,
+                max_supported_version: feature.max_supported_version,
+                ..Default::default()
+            });
+        (endpoints.collect(), features.collect())
+    }};
+}
+use registered;

@@ -25,27 +25,26 @@ impl Hosted for Groups {
     }
 }
 
-/// Whether the consumer group protocol (KIP-848) is enabled by both `group.version` and
-/// `group.coordinator.rebalance.protocols`.
-pub fn serves_consumer_protocol(cluster: &Cluster) -> bool {
-    cluster.image().state.feature_level(GROUP_VERSION) >= 1
-        && cluster.config.load().groups.serves_consumer_protocol
+/// Fails with `UNSUPPORTED_VERSION` unless both `group.version` and `group.coordinator.rebalance.protocols` enable the
+/// consumer group protocol (KIP-848).
+pub fn check_consumer_groups_enabled(cluster: &Cluster) -> Result<(), ErrorCode> {
+    check_enabled(cluster, GROUP_VERSION, cluster.config.load().groups.serves_consumer_protocol)
 }
 
 /// Fails with `UNSUPPORTED_VERSION` unless `share.version` enables share groups (KIP-932).
 pub fn check_share_groups_enabled(cluster: &Cluster) -> Result<(), ErrorCode> {
-    if cluster.image().state.feature_level(SHARE_VERSION) >= 1 {
-        Ok(())
-    } else {
-        Err(ErrorCode::UnsupportedVersion)
-    }
+    check_enabled(cluster, SHARE_VERSION, true)
 }
 
-/// Whether streams groups (KIP-1071) are enabled by both `streams.version` and
-/// `group.coordinator.rebalance.protocols`.
-pub fn serves_streams_protocol(cluster: &Cluster) -> bool {
-    cluster.image().state.feature_level(STREAMS_VERSION) >= 1
-        && cluster.config.load().groups.serves_streams_protocol
+/// Fails with `UNSUPPORTED_VERSION` unless both `streams.version` and `group.coordinator.rebalance.protocols` enable
+/// streams groups (KIP-1071).
+pub fn check_streams_groups_enabled(cluster: &Cluster) -> Result<(), ErrorCode> {
+    check_enabled(cluster, STREAMS_VERSION, cluster.config.load().groups.serves_streams_protocol)
+}
+
+fn check_enabled(cluster: &Cluster, feature: &str, is_configured: bool) -> Result<(), ErrorCode> {
+    let is_enabled = is_configured && cluster.image().state.feature_level(feature) >= 1;
+    is_enabled.then_some(()).ok_or(ErrorCode::UnsupportedVersion)
 }
 
 impl Coordinators {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_client::peers::Purpose;
+use chronik_config::Writer;
 use chronik_coordinator::TransactionResult;
 use chronik_coordinator::engine::{Shard, marker_batch};
 use chronik_coordinator::group::{GroupCall, Groups};
@@ -209,7 +210,7 @@ fn append(
         coordinators.replicas.led_partition(&coordinators.cluster.image(), &at.topic, at.partition)?;
     // A coordinator's transaction has no records in a read-only topic, and its marker would take an offset that
     // belongs to the other cluster. Only a restore, which is no coordinator, ends transactions there.
-    if ending.marker.coordinator_epoch >= 0 && partition.settings().topic.is_read_only() {
+    if ending.marker.coordinator_epoch >= 0 && partition.settings().topic.writer != Writer::Clients {
         return Ok(None);
     }
     let now = coordinators.cluster.clocks.now(&*coordinators.cluster.env);

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use chronik_client::peers::Purpose;
 use chronik_config::{BrokerConfig, NoOverrides, NodeConfig};
-use chronik_runtime::wait::WaitOrDeadline;
 use chronik_state::cluster::{ClusterState, InternalTopic};
 use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicPartition};
 use chronik_wire::messages::CreateTopicsRequest;
@@ -175,19 +174,8 @@ impl CoordinatorTopics {
                 return Err(ErrorCode::CoordinatorNotAvailable);
             }
         }
-        // The controller has committed the topic; wait until it is in this broker's image.
-        let mut deadline = self.cluster.env.sleep(CREATION_TIMEOUT);
-        loop {
-            let changed = self.cluster.quorum.image_changed();
-            let image = self.cluster.image();
-            if image.state.topic_named(name).is_some() {
-                self.cluster.images.reached(image.end).await;
-                return Ok(());
-            }
-            if (WaitOrDeadline { wait: &changed, deadline: &mut deadline }).await != ErrorCode::None {
-                return Err(ErrorCode::CoordinatorNotAvailable);
-            }
-        }
+        let is_loaded = self.cluster.await_topics(&[name.into()], CREATION_TIMEOUT).await;
+        is_loaded.then_some(()).ok_or(ErrorCode::CoordinatorNotAvailable)
     }
 
     /// Returns the replication factor to create the topic with. Unless set explicitly, it is lowered to the number of

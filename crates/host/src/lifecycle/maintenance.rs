@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use chronik_config::BrokerConfig;
 use chronik_log::{Journal, LogError, Offload, RetentionBlock};
 use chronik_replica::partition::{Partition, persist_starts, sync_together};
 use chronik_replica::removal::remove_later;
@@ -35,29 +36,17 @@ const LATE_TRANSACTION_BUFFER: Duration = Duration::from_mins(5);
 /// Starts all maintenance tasks. They end when the node stops.
 pub(crate) fn start(lifecycle: &Arc<Lifecycle>) {
     let replicas = &lifecycle.replicas;
+    every(replicas, |config| config.maintenance.retention_check_interval_ms, retention);
+    every(replicas, |config| config.maintenance.flush_check_interval_ms.min(1000), flush);
     every(
         replicas,
-        |replicas| replicas.cluster.config.load().maintenance.retention_check_interval_ms,
-        retention,
-    );
-    every(
-        replicas,
-        |replicas| replicas.cluster.config.load().maintenance.flush_check_interval_ms.min(1000),
-        flush,
-    );
-    every(
-        replicas,
-        |replicas| replicas.cluster.config.load().maintenance.recovery_point_checkpoint_interval_ms,
+        |config| config.maintenance.recovery_point_checkpoint_interval_ms,
         |replicas| replicas.checkpoints.take(),
     );
+    every(replicas, |config| config.requests.producer_id_check_interval_ms, expire_producers);
     every(
         replicas,
-        |replicas| replicas.cluster.config.load().requests.producer_id_check_interval_ms,
-        expire_producers,
-    );
-    every(
-        replicas,
-        |replicas| replicas.cluster.config.load().replication.checkpoint_interval_ms,
+        |config| config.replication.checkpoint_interval_ms,
         |replicas| replicas.checkpoints.write(),
     );
     every(replicas, |_| TRANSACTIONS_INTERVAL_MS, measure_transactions);
@@ -67,11 +56,12 @@ pub(crate) fn start(lifecycle: &Arc<Lifecycle>) {
     watch_dirs(lifecycle);
 }
 
-fn every(replicas: &Arc<Replicas>, interval_ms: fn(&Replicas) -> u64, work: fn(&Arc<Replicas>)) {
+fn every(replicas: &Arc<Replicas>, interval_ms: fn(&BrokerConfig) -> u64, work: fn(&Arc<Replicas>)) {
     let here = Arc::clone(replicas);
     replicas.cluster.tasks.spawn(async move {
         loop {
-            here.cluster.env.sleep(Duration::from_millis(interval_ms(&here).max(1))).await;
+            let interval = Duration::from_millis(interval_ms(&here.cluster.config()).max(1));
+            here.cluster.env.sleep(interval).await;
             let replicas = Arc::clone(&here);
             here.cluster.env.block(Urgency::Maintenance, Box::new(move || work(&replicas)));
         }
@@ -252,7 +242,7 @@ fn watch_dirs(lifecycle: &Arc<Lifecycle>) {
         dir.data.on_failure(&failure);
         let lifecycle = Arc::clone(lifecycle);
         replicas.cluster.tasks.spawn(async move {
-            std::future::poll_fn(|cx| failure.poll(cx)).await;
+            failure.over().await;
             let replicas = &lifecycle.replicas;
             let gone = Arc::clone(&replicas.dirs[at].data);
             let partitions = Arc::clone(&replicas.partitions);

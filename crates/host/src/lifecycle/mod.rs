@@ -17,7 +17,7 @@ use chronik_client::peers::Purpose;
 use chronik_config::Endpoint;
 use chronik_runtime::blocking;
 use chronik_runtime::health::{Assessment, tick_interval};
-use chronik_runtime::wait::{Wait, WaitOrDeadline};
+use chronik_runtime::wait::Wait;
 use chronik_state::cluster::{Broker, SUPPORTED_FEATURES, TIER_FEATURE};
 use chronik_state::image::MetadataImage;
 use chronik_types::{BrokerEpoch, ErrorCode, Millis, Offset};
@@ -103,7 +103,7 @@ impl Lifecycle {
                 let why = self.waits_for().unwrap_or_default();
                 return Err(StartError::NoController { waited_ms, why });
             }
-            self.pause(&changed, BACKOFF).await;
+            self.cluster.wait_for(&changed, BACKOFF).await;
         }
         self.readiness.reached(Stage::CatchingUp);
         self.catch_up().await;
@@ -126,16 +126,18 @@ impl Lifecycle {
                 break;
             }
             self.send_heartbeat(DesiredState::StayFenced).await;
-            self.pause(&settled, Duration::from_millis(self.cluster.options.heartbeat_interval_ms)).await;
+            self.cluster
+                .wait_for(&settled, Duration::from_millis(self.cluster.options.heartbeat_interval_ms))
+                .await;
         }
         while self.send_heartbeat(DesiredState::Serve).await.is_none_or(|answer| answer.is_fenced) {
             let loaded = self.cluster.images.next();
-            self.pause(&loaded, BACKOFF).await;
+            self.cluster.wait_for(&loaded, BACKOFF).await;
         }
     }
 
     async fn register(&self) -> Result<(), Attempt> {
-        let timeout = self.request_timeout();
+        let timeout = self.cluster.controller_timeout();
         let answer = self.cluster.ask_controller(Purpose::Lifecycle, timeout, self.registration()).await;
         let answer = answer.map_err(|code| Attempt::Again(code.to_string()))?;
         match answer.error_code {
@@ -228,7 +230,7 @@ impl Lifecycle {
             if self.cluster.images.end().0 > self.cluster.broker_epoch().0 {
                 return;
             }
-            self.pause(&loaded, BACKOFF).await;
+            self.cluster.wait_for(&loaded, BACKOFF).await;
         }
     }
 
@@ -243,7 +245,7 @@ impl Lifecycle {
             if env.elapsed() >= deadline {
                 return env.halt("a log directory has failed, and no controller could be told within log.dir.failure.timeout.ms");
             }
-            self.pause(&self.cluster.quorum.leader_changed(), BACKOFF).await;
+            self.cluster.wait_for(&self.cluster.quorum.leader_changed(), BACKOFF).await;
         }
     }
 
@@ -277,8 +279,11 @@ impl Lifecycle {
             unreachable_brokers: report.unreachable.iter().copied().collect(),
         };
         let sent = self.cluster.env.elapsed();
-        let answer =
-            self.cluster.ask_controller(Purpose::Lifecycle, self.request_timeout(), request).await.ok()?;
+        let answer = self
+            .cluster
+            .ask_controller(Purpose::Lifecycle, self.cluster.controller_timeout(), request)
+            .await
+            .ok()?;
         match answer.error_code {
             ErrorCode::None => {
                 if !answer.is_fenced {
@@ -321,7 +326,7 @@ impl Lifecycle {
         }
     }
 
-    /// Like [`Lifecycle::pause`], but ends early if metadata beyond `reported` is loaded during another broker's
+    /// Like [`Cluster::wait_for`], but ends early if metadata beyond `reported` is loaded during another broker's
     /// controlled shutdown. That broker may stop only when all others have reported that they know the new leaders. It
     /// also ends early if this broker's cordons have changed.
     async fn until_next_heartbeat(&self, changed: &Wait, most: Duration, reported: Offset) {
@@ -378,7 +383,7 @@ impl Lifecycle {
                     self.cluster.set_caught_up();
                     changed.over().await;
                 } else {
-                    self.pause(&changed, BACKOFF).await;
+                    self.cluster.wait_for(&changed, BACKOFF).await;
                 }
                 continue;
             }
@@ -390,11 +395,13 @@ impl Lifecycle {
                 continue;
             }
             // Wait for the record, but not for ever: it may have been undone before this task saw an image with it.
-            if accepted_at.is_some_and(|at| self.cluster.env.elapsed() < at + self.request_timeout()) {
-                self.pause(&changed, self.request_timeout()).await;
+            if accepted_at
+                .is_some_and(|at| self.cluster.env.elapsed() < at + self.cluster.controller_timeout())
+            {
+                self.cluster.wait_for(&changed, self.cluster.controller_timeout()).await;
                 continue;
             }
-            let (timeout, request) = (self.request_timeout(), self.controller_registration());
+            let (timeout, request) = (self.cluster.controller_timeout(), self.controller_registration());
             match self.cluster.ask_controller(Purpose::Lifecycle, timeout, request).await {
                 Ok(answer) if answer.error_code == ErrorCode::None => {
                     accepted_at = Some(self.cluster.env.elapsed());
@@ -405,7 +412,7 @@ impl Lifecycle {
                 }
                 Err(code) => tracing::debug!(%code, "the controller is not registered yet"),
             }
-            self.pause(&changed, BACKOFF).await;
+            self.cluster.wait_for(&changed, BACKOFF).await;
         }
     }
 
@@ -461,16 +468,6 @@ impl Lifecycle {
             }
         }
         self.cluster.quorum.resign().await;
-    }
-
-    /// Waits for a change, but not longer than `most`.
-    async fn pause(&self, changed: &Wait, most: Duration) {
-        let mut deadline = self.cluster.env.sleep(most);
-        WaitOrDeadline { wait: changed, deadline: &mut deadline }.await;
-    }
-
-    fn request_timeout(&self) -> Duration {
-        Duration::from_millis(self.cluster.options.session_timeout_ms / 2).max(Duration::from_millis(100))
     }
 
     /// Describes what the node is waiting for; `None` when it is ready.

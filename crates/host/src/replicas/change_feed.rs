@@ -16,9 +16,6 @@ use chronik_records::batch::{
     BatchBuilder, BatchIter, Compression, NewRecord, Records, ValidateOptions, decompress, validate,
 };
 use chronik_replica::partition::{AppendOptions, Fence, Partition};
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
-use chronik_runtime::wait::WaitOrDeadline;
 use chronik_state::cluster::META_TOPIC;
 use chronik_state::image::MetadataImage;
 use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
@@ -70,10 +67,7 @@ pub(crate) fn start(replicas: &Arc<Replicas>) {
                 None => Ok(None),
                 Some(_) => {
                     let (writer, from) = (Arc::clone(&replicas), position.take());
-                    blocking::run_as(&*replicas.cluster.env, Urgency::Maintenance, move || {
-                        write(&writer, from)
-                    })
-                    .await
+                    replicas.cluster.run_maintenance(move || write(&writer, from)).await
                 }
             };
             match written {
@@ -85,13 +79,12 @@ pub(crate) fn start(replicas: &Arc<Replicas>) {
                     }
                     position = reached;
                     if position.is_none_or(|at| at.next >= replicas.cluster.image().end) {
-                        std::future::poll_fn(|cx| changed.poll(cx)).await;
+                        changed.over().await;
                     }
                 }
                 Err(error) => {
                     tracing::debug!(%error, "the change feed is waiting");
-                    let mut deadline = replicas.cluster.env.sleep(RETRY);
-                    WaitOrDeadline { wait: &changed, deadline: &mut deadline }.await;
+                    replicas.cluster.wait_for(&changed, RETRY).await;
                 }
             }
             replicas.cluster.env.sleep(pause).await;

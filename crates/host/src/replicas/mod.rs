@@ -17,7 +17,7 @@ pub(crate) mod reconcile;
 pub(crate) mod remote_reads;
 pub mod replication;
 mod service;
-pub mod settings;
+mod settings;
 pub mod special_offsets;
 pub mod unserved;
 
@@ -32,9 +32,7 @@ use chronik_replica::dirs::Dir;
 use chronik_replica::fetch_sessions::FetchSessions;
 use chronik_replica::partition::Partition;
 use chronik_replica::partitions::Partitions;
-use chronik_runtime::blocking;
 use chronik_runtime::critical::Critical;
-use chronik_runtime::env::Urgency;
 use chronik_runtime::metrics::Metrics;
 use chronik_state::image::MetadataImage;
 use chronik_tier::Remote;
@@ -108,7 +106,7 @@ impl Replicas {
         let opening = found.into_iter().enumerate().filter(|(_, logs)| !logs.is_empty()).map(|(at, logs)| {
             let dirs = Arc::clone(&self.dirs);
             let open = move || open_logs(&dirs[at], logs);
-            (at, blocking::run_as(&*self.cluster.env, Urgency::Maintenance, open))
+            (at, self.cluster.run_maintenance(open))
         });
         let opening: Vec<_> = opening.collect();
         let mut opened = Opened::default();

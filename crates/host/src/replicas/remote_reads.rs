@@ -71,7 +71,8 @@ impl Replicas {
     /// watermark. `epoch` is the partition's leader epoch.
     pub async fn search_by_time(
         &self,
-        (partition, epoch): (&Arc<Partition>, LeaderEpoch),
+        partition: &Arc<Partition>,
+        epoch: LeaderEpoch,
         query: TimestampQuery,
         client: &Client,
         owner: &Owner,

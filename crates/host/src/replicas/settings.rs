@@ -1,7 +1,6 @@
 //! Resolves partition settings from the configuration layers: topic overrides, broker overrides, cluster defaults and
 //! the static file.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,9 +8,10 @@ use chronik_config::{BrokerConfig, Layers, Lookup, NoOverrides, Occasion, TopicC
 use chronik_replica::settings::Settings;
 use chronik_state::cluster::{ConfigResource, Topic, can_be_tiered};
 use chronik_state::image::MetadataImage;
-use chronik_types::{NodeId, TopicId};
+use chronik_types::TopicId;
 
 use super::reconcile::Reconcile;
+use crate::cluster::with_layers;
 
 impl Reconcile {
     pub(crate) fn settings_of(&mut self, image: &MetadataImage, topic: &Topic) -> Arc<Settings> {
@@ -123,18 +123,4 @@ impl Reconcile {
             self.reconfigure_topic(image, id);
         }
     }
-}
-
-/// Calls `work` with this broker's configuration layers: its overrides, the cluster defaults and the static file.
-pub fn with_layers<T>(
-    image: &MetadataImage,
-    node: NodeId,
-    file: &BTreeMap<String, String>,
-    work: impl FnOnce(&Layers<'_>) -> T,
-) -> T {
-    let broker = image.state.config(&ConfigResource::broker(node));
-    let cluster = image.state.config(&ConfigResource::all_brokers());
-    let broker: &dyn Lookup = broker.map_or(&NoOverrides, |overrides| overrides);
-    let cluster: &dyn Lookup = cluster.map_or(&NoOverrides, |overrides| overrides);
-    work(&Layers { broker, cluster, file })
 }

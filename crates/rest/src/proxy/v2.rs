@@ -44,8 +44,8 @@ pub(super) async fn produce(
         memory.resize(json.memory()).map(|()| json)
     };
     let body = call.client.run(parse).await?;
-    let key = encoding(call, embedded, &body, (name, Part::Key)).await?;
-    let value = encoding(call, embedded, &body, (name, Part::Value)).await?;
+    let key = encoding(call, embedded, &body, name, Part::Key).await?;
+    let value = encoding(call, embedded, &body, name, Part::Value).await?;
     let ids = [&key, &value].map(|encoding| Json::from(encoding.version().map(|version| version.id.0)));
     let target = topic.clone();
     let client = call.client.clone();
@@ -91,7 +91,8 @@ async fn encoding(
     call: &Call<'_>,
     embedded: &str,
     body: &Json,
-    (topic, part): (&str, Part),
+    topic: &str,
+    part: Part,
 ) -> Result<Encoding, Reply> {
     let Some(format) = format_named(embedded) else {
         return Ok(if embedded == "json" { Encoding::Json } else { Encoding::Binary });

@@ -72,7 +72,7 @@ pub(super) async fn produce(
     let unknown = super::unknown_members(call);
     let mut schemas: Vec<(Wanted, Encoding)> = Vec::new();
     for (record, part) in records.iter().flat_map(|record| [(record, Part::Key), (record, Part::Value)]) {
-        let Ok(Some(Err(wanted))) = encoding(record, (name, part), unknown) else { continue };
+        let Ok(Some(Err(wanted))) = encoding(record, name, part, unknown) else { continue };
         if schemas.iter().all(|(known, _)| *known != wanted) {
             if schemas.len() == SCHEMAS_MAX {
                 return Err(invalid("A request may name at most 16 schemas."));
@@ -100,8 +100,9 @@ pub(super) async fn produce(
         Ok::<_, Reply>((prepared, batches))
     };
     let (prepared, batches) = call.client.run(encode).await?;
-    let (sent, place) = (batches.send(call, &topic).await, (own.to_owned(), name.to_owned()));
-    Ok(call.client.run(move |_| respond(&place, prepared, sent)).await)
+    let sent = batches.send(call, &topic).await;
+    let cluster = own.to_owned();
+    Ok(call.client.run(move |_| respond(&cluster, &topic.name, prepared, sent)).await)
 }
 
 fn parse(mut rest: &str) -> Result<Vec<Json>, Reply> {
@@ -121,7 +122,8 @@ fn parse(mut rest: &str) -> Result<Vec<Json>, Reply> {
 /// Returns the encoding that a key or a value asks for, or its schema; `None` if the record has no such part.
 fn encoding(
     record: &Json,
-    (topic, part): (&str, Part),
+    topic: &str,
+    part: Part,
     unknown: UnknownMembers,
 ) -> Result<Option<Result<Encoding, Wanted>>, Reply> {
     let Some(described) = Members::of_v3(record).get(part.name()).map(Members::of_v3) else {
@@ -175,7 +177,7 @@ fn prepare(
         timestamp.ok_or_else(|| invalid("'timestamp' must be a time like 2026-01-31T12:00:00Z."))?;
     let mut members = vec![("timestamp", timestamp.to_string().into())];
     let mut encode = |part: Part| {
-        let Some(encoding) = encoding(record, (&topic.name, part), unknown)? else { return Ok(None) };
+        let Some(encoding) = encoding(record, &topic.name, part, unknown)? else { return Ok(None) };
         let resolved =
             |wanted| schemas.iter().find(|(known, _)| *known == wanted).expect("it was resolved").1.clone();
         let encoding = encoding.unwrap_or_else(resolved);
@@ -229,7 +231,7 @@ fn headers(given: &Json, unknown: UnknownMembers) -> Result<Vec<Header>, Reply> 
 }
 
 /// The status is that of the only record, and 200 for several.
-fn respond((cluster, topic): &(String, String), prepared: Vec<Prepared>, sent: Vec<Sent>) -> Reply {
+fn respond(cluster: &str, topic: &str, prepared: Vec<Prepared>, sent: Vec<Sent>) -> Reply {
     let mut sent = sent.into_iter();
     let one = |prepared: Prepared| {
         let members = prepared?;
@@ -239,8 +241,8 @@ fn respond((cluster, topic): &(String, String), prepared: Vec<Prepared>, sent: V
             })?;
         let head = [
             ("error_code", 200.into()),
-            ("cluster_id", (**cluster).into()),
-            ("topic_name", (**topic).into()),
+            ("cluster_id", cluster.into()),
+            ("topic_name", topic.into()),
             ("partition_id", index.0.into()),
             ("offset", offset.0.into()),
         ];

@@ -8,17 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client::peers::Purpose;
-use chronik_config::{Lookup, NoOverrides, TopicConfig};
 use chronik_host::SchemaValidator;
 use chronik_host::cluster::Cluster;
+use chronik_host::controller::create_topics::with_defaults;
 use chronik_host::replicas::Replicas;
-use chronik_host::replicas::settings::with_layers;
 use chronik_records::batch::{validate, validate_if_quick};
 use chronik_replica::partition::AppendOptions;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
-use chronik_runtime::wait::WaitOrDeadline;
-use chronik_state::cluster::ConfigResource;
 use chronik_types::{ErrorCode, Name, NodeId, PartitionIndex, TopicId};
 use chronik_wire::messages::CreateTopicsRequest;
 use chronik_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -51,11 +48,7 @@ impl Destination {
         let missing =
             || Obstacle::Missing("errors.deadletterqueue.auto.create.topics.enable is false".to_owned());
         let topic = image.state.topic_named(name).ok_or_else(missing)?;
-        let overrides = image.state.config(&ConfigResource::topic(name.clone()));
-        let overrides: &dyn Lookup = overrides.map_or(&NoOverrides, |overrides| overrides);
-        let config = with_layers(&image, cluster.node_id(), &cluster.file, |layers| {
-            TopicConfig::resolve(overrides, layers)
-        });
+        let config = cluster.topic_config(&image, name);
         if !config.dead_letter_enabled {
             return Err(Obstacle::NotEnabled);
         }
@@ -141,8 +134,7 @@ impl Destination {
             drop(partition.make_durable(env, false));
         }
         let Some(wait) = placed.committed else { return Ok(()) };
-        let deadline = &mut env.sleep(APPEND_MAX);
-        match (WaitOrDeadline { wait: &wait, deadline }).await {
+        match replicas.cluster.wait_for(&wait, APPEND_MAX).await {
             ErrorCode::None => Ok(()),
             code => Err(code),
         }
@@ -154,14 +146,7 @@ async fn create(cluster: &Arc<Cluster>, name: &Name) -> Result<(), String> {
     let configs = [("errors.deadletterqueue.group.enable", "true"), ("message.timestamp.type", "CreateTime")];
     let configs =
         configs.map(|(key, value)| CreatableTopicConfig { name: key.into(), value: Some(value.into()) });
-    let defaults = cluster.config.load().topics.clone();
-    let topic = CreatableTopic {
-        name: name.clone(),
-        num_partitions: defaults.num_partitions.map_or(-1, |count| count as i32),
-        replication_factor: defaults.default_replication_factor.map_or(-1, |count| count as i16),
-        configs: configs.into(),
-        ..Default::default()
-    };
+    let topic = CreatableTopic { configs: configs.into(), ..with_defaults(cluster, name) };
     let timeout_ms = CREATION_TIMEOUT.as_millis() as i32;
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms, ..Default::default() };
     let answer = cluster.ask_controller(Purpose::Forwarding, CREATION_TIMEOUT, request).await;

@@ -12,7 +12,6 @@ mod destination;
 mod letters;
 mod obstacle;
 mod source;
-mod turns;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,6 +19,7 @@ use std::time::Duration;
 
 use chronik_config::ShareGroupConfig;
 use chronik_host::SchemaValidator;
+use chronik_host::limits::semaphore::Semaphore;
 use chronik_host::replicas::Replicas;
 use chronik_replica::partition::Partition;
 use chronik_replica::share::DeadRange;
@@ -31,7 +31,6 @@ use chronik_types::{ErrorCode, LeaderEpoch, Name, Offset};
 use destination::Destination;
 use letters::{Form, Letters};
 use obstacle::{Blocked, Obstacle, Warnings};
-use turns::Turns;
 
 /// The most rounds at a time, and the most of writers whose previous round failed only after [`SLOW_ROUND`]. They are
 /// counted apart, so that a topic that does not answer delays no other.
@@ -50,8 +49,8 @@ const PAUSES_PER_READ: u32 = 12;
 pub(crate) struct DeadLetters {
     replicas: Arc<Replicas>,
     registry: Option<Arc<dyn SchemaValidator>>,
-    rounds: Turns,
-    retries: Turns,
+    rounds: Semaphore,
+    retries: Semaphore,
     warnings: Warnings,
 }
 
@@ -73,8 +72,8 @@ impl DeadLetters {
         DeadLetters {
             replicas: Arc::clone(replicas),
             registry,
-            rounds: Turns::new(ROUNDS_MAX),
-            retries: Turns::new(RETRIES_MAX),
+            rounds: Semaphore::new(ROUNDS_MAX),
+            retries: Semaphore::new(RETRIES_MAX),
             warnings: Warnings::default(),
         }
     }
@@ -98,7 +97,8 @@ impl DeadLetters {
         let (cluster, metrics) = (&replicas.cluster, &*replicas.metrics.share_state);
         let (mut blocked, mut pause, mut was_slow) = (None, PAUSE_MIN, false);
         while let Some(last) = writer.left.back().map(|range| range.last) {
-            let turn = if blocked.is_some() && was_slow { &self.retries } else { &self.rounds }.take().await;
+            let permit =
+                if blocked.is_some() && was_slow { &self.retries } else { &self.rounds }.acquire().await;
             source.check_leads(epoch)?;
             let group = cluster.share_group_config(&key.group);
             // A record of the dead-letter topic itself is there already, and its letter would be delivered in turn.
@@ -112,7 +112,7 @@ impl DeadLetters {
                 (blocked, pause) = (None, PAUSE_MIN);
                 continue;
             };
-            drop(turn);
+            drop(permit);
             was_slow = cluster.env.elapsed().saturating_sub(began) > SLOW_ROUND;
             source.check_leads(epoch)?;
             metrics.dead_letter_failures.inc();
@@ -140,8 +140,9 @@ impl<F: FnMut(Offset, Offset) + Send> Writer<'_, F> {
         let destination = Destination::find_or_create(&replicas.cluster, topic, self.key.partition).await?;
         let ranges = Vec::from(self.left.clone());
         let offsets = ranges[0].first..=ranges[ranges.len() - 1].last;
-        let reader = (&self.key.group, group.read_committed);
-        let piece = source::read(replicas, (self.source, self.epoch), offsets, reader).await?;
+        let piece =
+            source::read(replicas, self.source, self.epoch, offsets, &self.key.group, group.read_committed)
+                .await?;
         let form = Form {
             group: self.key.group.clone(),
             source: self.source.name.clone(),

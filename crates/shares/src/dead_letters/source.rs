@@ -38,9 +38,11 @@ pub(super) enum Piece {
 /// Reads from the first of `offsets` on, for a group.
 pub(super) async fn read(
     replicas: &Replicas,
-    (source, epoch): (&Arc<Partition>, LeaderEpoch),
+    source: &Arc<Partition>,
+    epoch: LeaderEpoch,
     offsets: RangeInclusive<Offset>,
-    (group, read_committed): (&Name, bool),
+    group: &Name,
+    read_committed: bool,
 ) -> Result<Piece, Obstacle> {
     let (from, last) = offsets.into_inner();
     let unreadable = |why: &dyn ToString| Obstacle::Unreadable { offset: from, why: why.to_string() };
@@ -75,12 +77,13 @@ pub(super) async fn read(
         };
     }
     let source = Arc::clone(source);
-    blocking::run(env, move || read_local((&source, epoch), from..=last, max_bytes, read_committed)).await
+    blocking::run(env, move || read_local(&source, epoch, from..=last, max_bytes, read_committed)).await
 }
 
 /// Blocks.
 fn read_local(
-    (source, epoch): (&Partition, LeaderEpoch),
+    source: &Partition,
+    epoch: LeaderEpoch,
     offsets: RangeInclusive<Offset>,
     bytes_max: usize,
     read_committed: bool,

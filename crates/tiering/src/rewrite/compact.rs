@@ -15,7 +15,7 @@ use chronik_wire::messages::ListOffsetsRequest;
 use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
 use super::stream::Blocking;
-use crate::turn::Turn;
+use crate::job::Job;
 use crate::{Failure, Tiering};
 
 const ASK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,7 +36,7 @@ impl Tiering {
     }
 }
 
-impl Turn {
+impl Job {
     /// Makes a pass if enough is dirty. `spans` are the whole remote part, none of which has replaced other segments.
     pub(super) async fn compact(&mut self, lineage: &Lineage, spans: &[Span]) -> Result<(), Failure> {
         let (settings, cleaner) =
@@ -52,7 +52,7 @@ impl Turn {
             return Ok(());
         }
         if !self.may_rewrite {
-            self.wish.rewrites = true;
+            self.wish.has_long_work = true;
             return Ok(());
         }
         let tiering = Arc::clone(&self.tiering);

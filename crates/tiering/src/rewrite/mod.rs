@@ -1,6 +1,6 @@
 //! The work that reads remote segments back: merging, compaction and recall (docs/design/tier-rewrites.md).
 //!
-//! Any turn finds out whether there is such work. Only one that may rewrite does it.
+//! Any job finds out whether there is such work. Only one that may rewrite does it.
 
 mod compact;
 mod recall;
@@ -9,18 +9,16 @@ mod stream;
 use std::sync::Arc;
 
 use chronik_log::{LogError, Staging};
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
 use chronik_tier::bucket::{Content, Error, OpenSegment};
 use chronik_tier::rewrite::{self, Merge, MergeLimits};
 use chronik_tier::{RemoteSegment, SegmentId, Segments, Span};
 use chronik_types::Millis;
 
 use self::stream::Blocking;
-use super::turn::Turn;
+use super::job::Job;
 use super::{Failure, are_all_chronik};
 
-impl Turn {
+impl Job {
     /// Deletes the segments that were replaced long enough ago, and then merges or compacts.
     pub(super) async fn rewrite(&mut self) -> Result<(), Failure> {
         let (settings, (lineage, _)) = (self.partition.settings(), self.lineage().await?);
@@ -39,8 +37,7 @@ impl Turn {
                 (spans, replaced)
             })
         };
-        let (spans, replaced) =
-            blocking::run_as(self.tiering.env(), Urgency::Maintenance, list).await.ok_or(Failure::Stale)?;
+        let (spans, replaced) = self.tiering.cluster.run_maintenance(list).await.ok_or(Failure::Stale)?;
         let (now, mut due) = (self.tiering.env().now(), Vec::new());
         for (segment, since) in &replaced {
             match Millis(since.0.saturating_add_unsigned(delay_ms)) {
@@ -64,7 +61,7 @@ impl Turn {
         let spans = &spans[spans.partition_point(|span| span.end <= self.memory.merged_from)..];
         match MergeLimits::new(merge_bytes, topic.retention_bytes, topic.retention_ms).plan(spans, now) {
             Merge::Now(run) if self.may_rewrite => self.merge(&spans[run]).await?,
-            Merge::Now(_) => self.wish.rewrites = true,
+            Merge::Now(_) => self.wish.has_long_work = true,
             Merge::Later(deadline) => self.wake_at(deadline),
         }
         Ok(())
@@ -95,6 +92,7 @@ impl Turn {
         last: &OpenSegment,
         is_wanted: impl FnOnce(&Segments, SegmentId) -> bool,
     ) -> Result<Option<SegmentId>, Failure> {
+        assert!(self.may_rewrite, "a rewrite never takes the place of an upload");
         let mut indexes = last.indexes().await?;
         let finish = move |staging: Staging| staging.finish(&mut indexes).map(|staged| (staged, indexes));
         let (staged, indexes) = staging.finish(finish).await?;

@@ -4,7 +4,7 @@ use chronik_config::TopicConfig;
 use chronik_tier::{Lineage, Span};
 use chronik_types::TopicId;
 
-use crate::turn::Turn;
+use crate::job::Job;
 use crate::{Failure, Tiering};
 
 impl Tiering {
@@ -15,12 +15,12 @@ impl Tiering {
     }
 }
 
-impl Turn {
+impl Job {
     /// Recalls one segment, if any is left.
     pub(crate) async fn recall(&mut self) -> Result<(), Failure> {
         let (lineage, end) = self.with_log(|log, _| Ok((Lineage::of(log), log.recall_end()))).await?;
         let Some(end) = end else { return Ok(()) };
-        self.wish.rewrites = true;
+        self.wish.has_long_work = true;
         if !self.may_rewrite {
             return Ok(());
         }

@@ -13,7 +13,7 @@ use chronik_types::Offset;
 use futures_util::future::join;
 
 use crate::Failure;
-use crate::turn::Turn;
+use crate::job::Job;
 
 const RANGE_BYTES: u64 = 8 << 20;
 
@@ -34,14 +34,14 @@ impl<T: Send + 'static> Blocking<T> {
         work: impl FnOnce(&mut T) -> R + Send + 'static,
     ) -> R {
         let mut value = Blocking { env: Arc::clone(&self.env), value: self.value.take() };
-        let run = move || (work(value.value.as_mut().expect("a dropped call ends its turn")), value);
+        let run = move || (work(value.value.as_mut().expect("a dropped call ends its job")), value);
         let (done, mut value) = blocking::run_as(&*self.env, Urgency::Maintenance, run).await;
         self.value = value.value.take();
         done
     }
 
     pub(super) async fn finish<R: Send + 'static>(mut self, work: impl FnOnce(T) -> R + Send + 'static) -> R {
-        let value = self.value.take().expect("a dropped call ends its turn");
+        let value = self.value.take().expect("a dropped call ends its job");
         blocking::run_as(&*self.env, Urgency::Maintenance, move || work(value)).await
     }
 }
@@ -108,7 +108,7 @@ impl Source {
     }
 }
 
-impl Turn {
+impl Job {
     pub(super) async fn open(&self, span: &Span) -> Result<Source, Failure> {
         let (segment, open) = (&span.segment, self.tiering.remote.bucket.open(&span.segment).await?);
         // A restored segment's objects may go on with another lineage.
@@ -130,7 +130,7 @@ impl Turn {
         let (offsets, size_bytes) = (spans[0].start..spans[spans.len() - 1].end, rewrite::size_bytes(spans));
         let begin =
             move || Ok(Blocking::new(&env, area.begin(offsets, size_bytes, env.random() as u64, env.now())?));
-        blocking::run_as(self.tiering.env(), Urgency::Maintenance, begin).await
+        self.tiering.cluster.run_maintenance(begin).await
     }
 
     /// Copies the batches of `spans`, which are adjacent, into scratch files. Also returns the last span's segment.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use chronik_config::{NoOverrides, RegistryConfig, TimestampType, TopicConfig, TransactionConfig};
 use chronik_host::cluster::Cluster;
 use chronik_host::coordinators::topics::CoordinatorTopic;
-use chronik_host::replicas::settings::with_layers;
 use chronik_state::cluster::{ClusterState, ConfigResource, ResourceKind, Topic, can_be_tiered};
 use chronik_state::image::MetadataImage;
 use chronik_tier::restore::{Id, SavedTopic, Topics, Unsaved};
@@ -20,7 +19,7 @@ const PRODUCER_IDS_STEP: i64 = 1 << 36;
 
 pub(super) fn describe(cluster: &Cluster, image: &MetadataImage) -> Topics {
     let state = &image.state;
-    let (plain, producer_id_min) = with_layers(image, cluster.node_id(), &cluster.file, |layers| {
+    let (plain, producer_id_min) = cluster.with_layers(image, |layers| {
         (TopicConfig::resolve(&NoOverrides, layers), TransactionConfig::producer_id_min(layers))
     });
     let next_producer_id = state.next_producer_id().max(producer_id_min).0;

@@ -13,8 +13,6 @@ use chronik_coordinator::group::Groups;
 use chronik_coordinator::share_state::ShareStates;
 use chronik_replica::partition::Partition;
 use chronik_replica::schedule::{Next, Work};
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
 use chronik_state::image::MetadataImage;
 use chronik_tier::Segments;
 use chronik_tier::bucket::Error;
@@ -61,7 +59,7 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
             (saver.has_changed.then(|| saver.saved.encode()), saver)
         };
         let encoded;
-        (encoded, saver) = blocking::run_as(tiering.env(), Urgency::Maintenance, collect).await;
+        (encoded, saver) = tiering.cluster.run_maintenance(collect).await;
         if let Err(failure) = saver.write(&tiering, encoded).await.and(adopted.map_err(Failure::Store)) {
             tiering.warn(format_args!("saving the state for a restore"), &failure);
         }

@@ -7,8 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_client::topic_client::Read;
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
 use chronik_tier::restore::{SavedSchemas, SchemasVersion};
 use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
 
@@ -86,7 +84,7 @@ async fn save(tiering: &Tiering, extent: &Extent, image_end: Offset) -> Result<(
             }
             schemas
         };
-        schemas = blocking::run_as(tiering.env(), Urgency::Maintenance, add).await;
+        schemas = tiering.cluster.run_maintenance(add).await;
     }
     tiering.confirm_store().await?;
     let version = SchemasVersion { image_end, log_end: from, topic: extent.topic };

@@ -53,7 +53,7 @@ const REST_PER_PARTITION: Duration = Duration::from_micros(4);
 /// A shorter rest is below the resolution of timers, and is left out.
 const REST_MIN: Duration = Duration::from_millis(1);
 
-super::serve!(FetchRequest => start);
+super::route!(FetchRequest => start);
 
 fn start(context: &RequestContext, request: FetchRequest) -> Started {
     if context.client.peer.listener == Listener::Controller {
@@ -205,10 +205,18 @@ struct Limits {
 }
 
 impl Limits {
+    fn is_follower(&self) -> bool {
+        matches!(self.who, ReaderKind::Follower(_))
+    }
+
+    fn reads_committed(&self) -> bool {
+        matches!(&self.who, ReaderKind::Consumer(consumer) if consumer.read_committed)
+    }
+
     /// Checks that a consumer may read the partition. A follower was authorized for its whole request.
     fn authorize(&self, image: &MetadataImage, key: &PartitionKey) -> Result<(), ErrorCode> {
         let context = &self.requester;
-        if context.cluster().options.authorizer.is_none() || matches!(self.who, ReaderKind::Follower(_)) {
+        if context.cluster().options.authorizer.is_none() || self.is_follower() {
             return Ok(());
         }
         context.topic(&image.state, &topic_key(key), Operation::Read).map(|_| ())

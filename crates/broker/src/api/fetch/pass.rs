@@ -10,20 +10,20 @@ use chronik_log::ReadSlice;
 use chronik_replica::fetch_sessions::{
     FetchContext, PartitionKey, ReportedState, Session, SessionTopic, Turn,
 };
-use chronik_replica::partition::{Partition, Reader, ReaderKind};
+use chronik_replica::partition::{Partition, Readable, Reader, ReaderKind};
 use chronik_replica::watch::{PartitionEvent, PartitionFetch};
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::wait::Wait;
 use chronik_state::image::MetadataImage;
 use chronik_tier::reader::{self, Request, Taken, Waiter};
-use chronik_types::{ErrorCode, LeaderEpoch, NodeId};
-use chronik_wire::fetch::{FetchResponse, FetchedPartition, FetchedTopic};
+use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
+use chronik_wire::fetch::{FetchResponse, FetchedPartition, FetchedTopic, NodeEndpoint};
 use smallvec::SmallVec;
 
 use super::found::{Downloaded, Found, Read};
 use super::read_ahead::read_ahead;
-use super::{Limits, response, topic_key};
+use super::{ConsumerRack, Limits, response, topic_key};
 use crate::api::topics::endpoints;
 use crate::client::Client;
 
@@ -81,6 +81,29 @@ struct Scan<'a> {
     limits: &'a Limits,
 }
 
+/// Where the records are that a fetch wants of a partition.
+enum Location {
+    Local,
+    Remote,
+    /// The client must ask for another offset, or ask elsewhere. The answer says where.
+    Redirect,
+}
+
+/// A partition that is being examined, and its answer so far.
+struct Visit<'a> {
+    slot: u32,
+    partition: &'a Arc<Partition>,
+    /// The leader epoch before the log was read.
+    epoch: LeaderEpoch,
+    max_bytes: usize,
+    /// Whether `max_bytes` is all that the response has room for.
+    is_last_room: bool,
+    is_throttled: bool,
+    answer: FetchedPartition,
+    /// Whether the next request must read the partition even without a change.
+    read_again: bool,
+}
+
 impl Pass {
     pub(super) fn scan(replicas: &Arc<Replicas>, context: &FetchContext, limits: &Limits) -> Pass {
         let mut pass = Pass::default();
@@ -117,28 +140,25 @@ impl Pass {
         let Some((key, wanted)) = session.slot(at).map(|slot| (slot.key.clone(), slot.wanted)) else {
             return;
         };
-        let scanned = scan.find(session, at, &key).and_then(|partition| {
-            match self.scan_partition(scan, (session, at), &partition, &wanted) {
-                // The follower has seen the new leader epoch first. The partition notifies the session when it has too,
-                // which is sooner than the follower would retry.
+        let found = scan.find(session, at, &key);
+        let partition = found.as_ref().map_err(|code| *code);
+        let (answer, read_again) =
+            match partition.and_then(|partition| self.visit(scan, session, at, partition, wanted)) {
+                Ok(visit) => (visit.answer, visit.read_again),
+                // The follower has seen the new leader epoch first. The partition notifies the session when it has too, which
+                // is sooner than the follower would retry.
                 Err(ErrorCode::UnknownLeaderEpoch)
                     if scan.context.incremental
-                        && matches!(scan.limits.who, ReaderKind::Follower(_))
-                        && partition.leader_epoch() < wanted.current_leader_epoch =>
+                        && scan.limits.is_follower()
+                        && partition.is_ok_and(|it| it.leader_epoch() < wanted.current_leader_epoch) =>
                 {
-                    Ok(None)
+                    return;
                 }
-                scanned => scanned.map(Some),
-            }
-        });
-        let (answer, read_again) = match scanned {
-            Ok(None) => return,
-            Ok(Some(scanned)) => scanned,
-            Err(code) => {
-                self.is_urgent = true;
-                (refused(scan.image, &key, code), true)
-            }
-        };
+                Err(code) => {
+                    self.is_urgent = true;
+                    (refused(scan.image, &key, code), true)
+                }
+            };
         let has_changed = session.slot(at).is_some_and(|slot| slot.has_changed(reported_state(&answer)));
         if !scan.context.incremental || read_again || has_changed {
             session.keep(at);
@@ -146,130 +166,135 @@ impl Pass {
         }
     }
 
-    fn scan_partition(
+    fn visit<'a>(
         &mut self,
-        scan @ &Scan { replicas, image, context, limits }: &Scan<'_>,
-        (session, slot): (&mut Session, u32),
-        partition: &Arc<Partition>,
-        wanted: &PartitionFetch,
-    ) -> Result<(FetchedPartition, bool), ErrorCode> {
-        let has_room = context.session_id == 0 || self.found.len() + self.downloaded.len() < WITH_RECORDS_MAX;
-        let left = if has_room { limits.max_bytes.saturating_sub(self.bytes) } else { 0 };
+        scan: &Scan<'_>,
+        session: &mut Session,
+        slot: u32,
+        partition: &'a Arc<Partition>,
+        mut wanted: PartitionFetch,
+    ) -> Result<Visit<'a>, ErrorCode> {
+        let has_room =
+            scan.context.session_id == 0 || self.found.len() + self.downloaded.len() < WITH_RECORDS_MAX;
+        let left = if has_room { scan.limits.max_bytes.saturating_sub(self.bytes) } else { 0 };
         let max_bytes = usize::try_from(wanted.max_bytes).unwrap_or(0).min(left);
-        let at_least_one = self.bytes == 0;
-        let throttled = self.quota.is_some() && replication::is_throttled(replicas, partition);
-        let held_back = throttled && self.quota == Some(true);
-        let epoch = partition.leader_epoch();
-        let reader = Reader { who: &limits.who, max_bytes, at_least_one, held_back };
-        let readable = partition.read(wanted, reader).map_err(|code| match code {
-            // If this broker is fenced, the log may have grown under another leader, and a consumer that reset its
-            // offset on OFFSET_OUT_OF_RANGE would skip or repeat records.
-            ErrorCode::OffsetOutOfRange if replicas.cluster.may_be_fenced() => ErrorCode::NotLeaderOrFollower,
-            code => code,
-        })?;
-        if readable.may_expand {
-            replicas.replication.check_isr(partition);
-        }
-        session.set_catching_up(slot, readable.is_catching_up);
-        if readable.is_held_back {
-            session.throttle(slot);
-        }
-        let mut answer = FetchedPartition::refused(partition.name.partition, ErrorCode::None);
-        answer.high_watermark = readable.offsets.high_watermark;
-        answer.last_stable_offset = readable.offsets.last_stable;
-        answer.log_start_offset = readable.offsets.log_start;
-        if let Some(diverging) = readable.diverging {
-            answer.diverging_epoch = Some((diverging.epoch, diverging.end_offset));
-            self.is_urgent = true;
-            return Ok((answer, true));
-        }
-        if readable.is_remote && matches!(limits.who, ReaderKind::Follower(_)) {
-            // Kafka's followers take their log start offset from this answer.
-            answer.error = ErrorCode::OffsetMovedToTieredStorage;
-            self.is_urgent = true;
-            return Ok((answer, true));
-        }
-        let nearest = limits.consumer_rack.as_ref().and_then(|consumer_rack| {
-            partition
-                .nearest(wanted.fetch_offset, replicas.cluster.node_id(), |id| consumer_rack.has(image, id))
-        });
-        if let Some(nearest) = nearest {
-            answer.preferred_read_replica = nearest;
-            self.is_urgent = true;
-            return Ok((answer, true));
-        }
-        let read_committed = matches!(&limits.who, ReaderKind::Consumer(consumer) if consumer.read_committed);
-        answer.aborted_transactions = read_committed.then(Vec::new);
-        if readable.is_remote {
-            let request = Request {
-                client: &reader::Client::Connection(limits.requester.client.number()),
-                offset: wanted.fetch_offset,
-                upper: if read_committed { answer.last_stable_offset } else { answer.high_watermark },
-                min_bytes: limits.min_bytes.saturating_sub(self.bytes),
-                max_bytes,
-                at_least_one,
-                read_committed,
-            };
-            let (readers, source) = replicas.remote_log(partition)?;
-            let wake = || Waiter::new(&context.watch, move |it| it.note(slot, PartitionEvent::Committed));
-            match readers.take(&source, request, wake) {
-                Taken::Batches(batches) => {
-                    self.bytes += batches.size_bytes;
-                    self.is_full |= !batches.will_grow;
-                    let (at, partition) = (self.partitions.len(), Arc::clone(partition));
-                    self.downloaded.push(Downloaded { at, batches, partition, read_committed });
-                }
-                Taken::TooLarge => {
-                    self.is_full = true;
-                    self.is_cut_short |= max_bytes == left;
-                }
-                // The slot is set aside, so that any number of them leave the others their turn.
-                Taken::Pending => {
-                    self.awaits_remote = true;
-                    return Ok((answer, false));
-                }
-                Taken::Nothing => return Ok((answer, false)),
-                Taken::Local(fetch_offset) => {
-                    let wanted =
-                        PartitionFetch { fetch_offset, last_fetched_epoch: LeaderEpoch::NONE, ..*wanted };
-                    return self.scan_partition(scan, (session, slot), partition, &wanted);
-                }
-                #[cfg(debug_assertions)]
-                Taken::Failed(_)
-                    if replicas.cluster.env.planted_fault()
-                        == Some(chronik_runtime::PlantedFault::HideMissingObjects) =>
-                {
-                    return Err(ErrorCode::UnknownServerError);
-                }
-                Taken::Failed(code) => answer = FetchedPartition::refused(answer.index, code),
+        let is_throttled = self.quota.is_some() && replication::is_throttled(scan.replicas, partition);
+        let held_back = is_throttled && self.quota == Some(true);
+        loop {
+            let epoch = partition.leader_epoch();
+            let reader =
+                Reader { who: &scan.limits.who, max_bytes, at_least_one: self.bytes == 0, held_back };
+            let readable = scan.read(partition, &wanted, reader)?;
+            session.set_catching_up(slot, readable.is_catching_up);
+            if readable.is_held_back {
+                session.throttle(slot);
             }
-            return Ok((answer, true));
-        }
-        let is_consumer = matches!(limits.who, ReaderKind::Consumer(_));
-        let is_partial = !readable.is_held_back && readable.slice.as_ref().is_some_and(ReadSlice::is_partial);
-        self.is_full |= is_consumer && is_partial;
-        let slice = readable.slice.filter(|slice| !slice.is_empty());
-        self.is_cut_short |= is_partial && slice.is_none() && max_bytes == left && self.bytes > 0;
-        if slice.is_none() && limits.syncs_acknowledged && is_consumer {
-            self.pending_syncs.extend(partition.sync_acknowledged(&replicas.cluster.env));
-        }
-        if let Some(slice) = slice {
-            // Count at least one byte, since one batch is returned whatever the limits.
-            self.bytes += slice.size_hint().max(1);
-            // A partition with records is always part of the response, and the caller pushes it at this index.
-            let (at, partition) = (self.partitions.len(), Arc::clone(partition));
-            self.found.push(Found {
-                at,
-                slice,
+            let mut answer = FetchedPartition::refused(partition.name.partition, ErrorCode::None);
+            let location = scan.locate(partition, &wanted, &readable, &mut answer);
+            let is_last_room = max_bytes == left;
+            let mut visit = Visit {
+                slot,
                 partition,
                 epoch,
-                high_watermark: answer.high_watermark,
-                throttled,
-                for_consumer: is_consumer,
-                read_committed,
-            });
+                max_bytes,
+                is_last_room,
+                is_throttled,
+                answer,
+                read_again: true,
+            };
+            match location {
+                Location::Redirect => self.is_urgent = true,
+                Location::Local => self.add_local(scan, &mut visit, readable),
+                Location::Remote => {
+                    if let Some(offset) = self.add_remote(scan, &mut visit, wanted.fetch_offset)? {
+                        (wanted.fetch_offset, wanted.last_fetched_epoch) = (offset, LeaderEpoch::NONE);
+                        continue;
+                    }
+                }
+            }
+            return Ok(visit);
         }
-        Ok((answer, readable.read_again && !readable.is_held_back))
+    }
+
+    /// Adds the records of the local log.
+    fn add_local(&mut self, scan: &Scan<'_>, visit: &mut Visit<'_>, readable: Readable) {
+        let for_consumer = !scan.limits.is_follower();
+        let is_partial = !readable.is_held_back && readable.slice.as_ref().is_some_and(ReadSlice::is_partial);
+        self.is_full |= for_consumer && is_partial;
+        visit.read_again = readable.read_again && !readable.is_held_back;
+        let Some(slice) = readable.slice.filter(|slice| !slice.is_empty()) else {
+            self.is_cut_short |= is_partial && visit.is_last_room && self.bytes > 0;
+            if scan.limits.syncs_acknowledged && for_consumer {
+                self.pending_syncs.extend(visit.partition.sync_acknowledged(&scan.replicas.cluster.env));
+            }
+            return;
+        };
+        // Count at least one byte, since one batch is returned whatever the limits.
+        self.bytes += slice.size_hint().max(1);
+        self.found.push(Found {
+            // A partition with records is always part of the response, and the caller pushes it at this index.
+            at: self.partitions.len(),
+            slice,
+            partition: Arc::clone(visit.partition),
+            epoch: visit.epoch,
+            high_watermark: visit.answer.high_watermark,
+            throttled: visit.is_throttled,
+            for_consumer,
+            read_committed: scan.limits.reads_committed(),
+        });
+    }
+
+    /// Adds the records from `offset` on that have been downloaded. Returns where to go on in the local log, if the
+    /// remote part has no more.
+    fn add_remote(
+        &mut self,
+        scan: &Scan<'_>,
+        visit: &mut Visit<'_>,
+        offset: Offset,
+    ) -> Result<Option<Offset>, ErrorCode> {
+        let read_committed = scan.limits.reads_committed();
+        let request = Request {
+            client: &reader::Client::Connection(scan.limits.requester.client.number()),
+            offset,
+            upper: if read_committed { visit.answer.last_stable_offset } else { visit.answer.high_watermark },
+            min_bytes: scan.limits.min_bytes.saturating_sub(self.bytes),
+            max_bytes: visit.max_bytes,
+            at_least_one: self.bytes == 0,
+            read_committed,
+        };
+        let (readers, source) = scan.replicas.remote_log(visit.partition)?;
+        let slot = visit.slot;
+        let wake = || Waiter::new(&scan.context.watch, move |it| it.note(slot, PartitionEvent::Committed));
+        match readers.take(&source, request, wake) {
+            Taken::Batches(batches) => {
+                self.bytes += batches.size_bytes;
+                self.is_full |= !batches.will_grow;
+                let partition = Arc::clone(visit.partition);
+                self.downloaded.push(Downloaded {
+                    at: self.partitions.len(),
+                    batches,
+                    partition,
+                    read_committed,
+                });
+            }
+            Taken::TooLarge => {
+                self.is_full = true;
+                self.is_cut_short |= visit.is_last_room;
+            }
+            // The slot is set aside, so that any number of them leave the others their turn.
+            Taken::Pending => (self.awaits_remote, visit.read_again) = (true, false),
+            Taken::Nothing => visit.read_again = false,
+            Taken::Local(offset) => return Ok(Some(offset)),
+            #[cfg(debug_assertions)]
+            Taken::Failed(_)
+                if scan.replicas.cluster.env.planted_fault()
+                    == Some(chronik_runtime::PlantedFault::HideMissingObjects) =>
+            {
+                return Err(ErrorCode::UnknownServerError);
+            }
+            Taken::Failed(code) => visit.answer = FetchedPartition::refused(visit.answer.index, code),
+        }
+        Ok(None)
     }
 
     /// Whether the read is cheap enough for the thread that serves connections.
@@ -403,7 +428,12 @@ impl Pass {
         }
         let answers = topics.iter().flat_map(|topic| &topic.partitions);
         let leaders = answers.filter_map(|answer| Some(answer.current_leader?.0)).collect();
-        let node_endpoints = endpoints(requester, leaders).collect();
+        let node_endpoints = endpoints(requester, leaders, |node_id, host, port, rack| NodeEndpoint {
+            node_id,
+            host,
+            port,
+            rack,
+        });
         let response =
             FetchResponse { topics, node_endpoints, ..response(ErrorCode::None, context.session_id) };
         if is_consumer {
@@ -431,6 +461,56 @@ impl Scan<'_> {
             session.watch(at, &partition);
         }
         Ok(partition)
+    }
+
+    /// Finds what the replica has for the client, without reading it.
+    fn read(
+        &self,
+        partition: &Arc<Partition>,
+        wanted: &PartitionFetch,
+        reader: Reader<'_>,
+    ) -> Result<Readable, ErrorCode> {
+        let readable = partition.read(wanted, reader).map_err(|code| match code {
+            // If this broker is fenced, the log may have grown under another leader, and a consumer that reset its
+            // offset on OFFSET_OUT_OF_RANGE would skip or repeat records.
+            ErrorCode::OffsetOutOfRange if self.replicas.cluster.may_be_fenced() => {
+                ErrorCode::NotLeaderOrFollower
+            }
+            code => code,
+        })?;
+        if readable.may_expand {
+            self.replicas.replication.check_isr(partition);
+        }
+        Ok(readable)
+    }
+
+    /// Decides where the records come from, and fills in all of the answer that does not depend on them.
+    fn locate(
+        &self,
+        partition: &Partition,
+        wanted: &PartitionFetch,
+        readable: &Readable,
+        answer: &mut FetchedPartition,
+    ) -> Location {
+        answer.high_watermark = readable.offsets.high_watermark;
+        answer.last_stable_offset = readable.offsets.last_stable;
+        answer.log_start_offset = readable.offsets.log_start;
+        let nearest = |rack: &ConsumerRack| {
+            partition
+                .nearest(wanted.fetch_offset, self.replicas.cluster.node_id(), |id| rack.has(self.image, id))
+        };
+        if let Some(diverging) = readable.diverging {
+            answer.diverging_epoch = Some((diverging.epoch, diverging.end_offset));
+        } else if readable.is_remote && self.limits.is_follower() {
+            // Kafka's followers take their log start offset from this answer.
+            answer.error = ErrorCode::OffsetMovedToTieredStorage;
+        } else if let Some(nearest) = self.limits.consumer_rack.as_ref().and_then(nearest) {
+            answer.preferred_read_replica = nearest;
+        } else {
+            answer.aborted_transactions = self.limits.reads_committed().then(Vec::new);
+            return if readable.is_remote { Location::Remote } else { Location::Local };
+        }
+        Location::Redirect
     }
 }
 

@@ -7,9 +7,6 @@ use std::time::Duration;
 use chronik_log::{DirKind, DirName, FutureLog};
 use chronik_replica::moves::Move;
 use chronik_replica::partition::Partition;
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
-use chronik_runtime::wait::WaitOrDeadline;
 use chronik_state::image::MetadataImage;
 use chronik_types::{ErrorCode, TopicPartition};
 use uuid::Uuid;
@@ -25,7 +22,7 @@ type Wanted = BTreeMap<TopicPartition, usize>;
 /// Moves each replica to its directory. Returns the errors; the other moves have durably begun, or are not needed.
 pub async fn alter(replicas: &Arc<Replicas>, wanted: Wanted) -> BTreeMap<TopicPartition, ErrorCode> {
     let env = &replicas.cluster.env;
-    let mut deadline = env.sleep(ASSIGNMENT_WAIT);
+
     let began = env.elapsed();
     let wanted = Arc::new(wanted);
     loop {
@@ -40,11 +37,10 @@ pub async fn alter(replicas: &Arc<Replicas>, wanted: Wanted) -> BTreeMap<TopicPa
             };
             (!may_wait || !wanted.iter().any(is_early)).then(|| carry_out(&here, &wanted))
         };
-        if let Some(errors) = blocking::run_as(&**env, Urgency::Maintenance, work).await {
+        if let Some(errors) = replicas.cluster.run_maintenance(work).await {
             return errors;
         }
-        WaitOrDeadline { wait: &loaded, deadline: &mut deadline }.await;
-        deadline = env.sleep((began + ASSIGNMENT_WAIT).saturating_sub(env.elapsed()));
+        replicas.cluster.wait_for(&loaded, (began + ASSIGNMENT_WAIT).saturating_sub(env.elapsed())).await;
     }
 }
 

@@ -73,7 +73,7 @@ async fn run(replicas: &Arc<Replicas>, one: &Arc<Move>) {
                     let folder = one.discard(Uuid::from_u128(here.cluster.env.random()));
                     here.reconcile.lock().forget_move(&one, 0, (one.to, folder));
                 };
-                return blocking::run_as(&**env, Urgency::Maintenance, discard).await;
+                return replicas.cluster.run_maintenance(discard).await;
             }
             Next::Stop => return,
         };
@@ -97,7 +97,7 @@ async fn copy(replicas: &Arc<Replicas>, one: &Arc<Move>) -> (Next, u64) {
     }
     let bytes_max = step_bytes(replicas.cluster.config.load().log_dirs.move_rate_max);
     let (checkpoints, one) = (Arc::clone(&replicas.checkpoints), Arc::clone(one));
-    blocking::run_as(&**env, Urgency::Maintenance, move || one.step(&checkpoints, bytes_max)).await
+    replicas.cluster.run_maintenance(move || one.step(&checkpoints, bytes_max)).await
 }
 
 /// Pauses the partition, and switches it to the copy.

@@ -115,8 +115,7 @@ pub(super) async fn run(replicas: Arc<Replicas>) {
             continue;
         }
         let changed = replicas.cluster.quorum.leader_changed();
-        let timeout = Duration::from_millis(replicas.cluster.options.session_timeout_ms / 2)
-            .max(Duration::from_millis(100));
+        let timeout = replicas.cluster.controller_timeout();
         let request = request(replicas.cluster.node_id(), replicas.cluster.broker_epoch().0, &placed);
         let taken = match replicas.cluster.ask_controller(Purpose::Forwarding, timeout, request).await {
             Ok(answer) => taken(&answer),

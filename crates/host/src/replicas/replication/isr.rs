@@ -96,8 +96,7 @@ async fn once(
     replicas: &Arc<Replicas>,
     proposed: ByKey<(Arc<Partition>, Proposal)>,
 ) -> ByKey<(Arc<Partition>, Proposal)> {
-    let timeout = Duration::from_millis(replicas.cluster.options.session_timeout_ms / 2)
-        .max(Duration::from_millis(100));
+    let timeout = replicas.cluster.controller_timeout();
     let answer =
         replicas.cluster.ask_controller(Purpose::InSync, timeout, request(replicas, &proposed)).await;
     let mut answers = match answer {

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client::peers::Purpose;
+use chronik_config::Writer;
 use chronik_log::RemotePart;
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
@@ -115,7 +116,8 @@ impl Fetcher {
             remote,
             partition: Arc::clone(&one.partition),
             leader: (self.leader(), one.epoch),
-            goes_far: self.prefers_to_skip() && (!topic.remote_copy_disabled || topic.is_read_only()),
+            goes_far: self.prefers_to_skip()
+                && (!topic.remote_copy_disabled || topic.writer == Writer::Restore),
             skip,
         };
         let lookup = self.offset_lookup(&one.partition, one.epoch, EARLIEST_LOCAL);

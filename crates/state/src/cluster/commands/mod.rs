@@ -135,6 +135,12 @@ pub struct CommandError {
     pub message: Option<String>,
 }
 
+impl From<ErrorCode> for CommandError {
+    fn from(code: ErrorCode) -> CommandError {
+        CommandError::code(code)
+    }
+}
+
 impl CommandError {
     /// Creates an error with a message.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {

@@ -1,6 +1,6 @@
-//! One turn of a tiered replica: a bounded amount of the work that it has to do.
+//! One job of a tiered replica: a bounded amount of the work that it has to do.
 //!
-//! A leader plans only when its catalog has everything that was committed before it began to lead, and its turn is
+//! A leader plans only when its catalog has everything that was committed before it began to lead, and its job is
 //! dropped when it stops leading. Nothing depends on that for safety: a deposed leader's records are valid too, since
 //! only committed offsets are uploaded and segments are looked up by leader epoch.
 
@@ -9,10 +9,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_config::Writer;
+use chronik_host::jobs::{Lane, Role, Wish};
 use chronik_log::{Log, LogError};
 use chronik_replica::partition::Partition;
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
 use chronik_tier::{
     Lineage, PartitionId, Record, RemoteSegment, SegmentId, SegmentState, Segments, TopicMetrics,
 };
@@ -22,24 +22,24 @@ use futures_util::future::{Either, select};
 use super::catalogs::RECORDS_MAX;
 use super::{Failure, Tiering};
 
-/// A replica's turn.
-pub(super) struct Turn {
+/// A replica's job.
+pub(super) struct Job {
     pub(super) tiering: Arc<Tiering>,
     pub(super) partition: Arc<Partition>,
     pub(super) id: PartitionId,
     /// The leader epoch, if the replica leads.
     pub(super) leads: Option<LeaderEpoch>,
     pub(super) memory: Box<Memory>,
-    pub(super) metrics: Arc<TopicMetrics>,
     /// Whether it may merge, compact or recall.
     pub(super) may_rewrite: bool,
     pub(super) wish: Wish,
 }
 
-/// What a replica keeps between its turns, for as long as its role lasts.
+/// What a replica keeps between its jobs, for as long as its role lasts.
 pub(super) struct Memory {
     /// The elapsed time at which the role was noticed.
     since: Duration,
+    pub(super) metrics: Arc<TopicMetrics>,
     /// The base offset of the active segment, if it has records, and when it was first seen with them. `None` before
     /// the first look.
     pub(super) active: Option<(Option<Offset>, Millis)>,
@@ -51,19 +51,11 @@ pub(super) struct Memory {
     pub(super) clean: (Offset, Vec<SegmentId>),
 }
 
-/// When a replica wants its next turn. A change gives it one in any case.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Wish {
-    pub(super) goes_on: bool,
-    /// It has something to rewrite.
-    pub(super) rewrites: bool,
-    pub(super) deadline: Option<Millis>,
-}
-
 impl Memory {
-    pub(super) fn new(since: Duration) -> Memory {
+    pub(super) fn new(since: Duration, metrics: Arc<TopicMetrics>) -> Memory {
         Memory {
             since,
+            metrics,
             active: None,
             unfinished: BTreeMap::new(),
             merged_from: Offset::ZERO,
@@ -72,36 +64,24 @@ impl Memory {
     }
 }
 
-impl Turn {
-    pub(super) fn new(
-        tiering: &Arc<Tiering>,
-        (partition, leads): (Arc<Partition>, Option<LeaderEpoch>),
-        memory: Box<Memory>,
-        metrics: Arc<TopicMetrics>,
-        may_rewrite: bool,
-    ) -> Turn {
-        let (topic, index) = (Arc::clone(&partition.name.topic), partition.name.partition);
-        let (tiering, id) = (Arc::clone(tiering), PartitionId { topic, topic_id: partition.topic_id, index });
-        Turn { tiering, partition, id, leads, memory, metrics, may_rewrite, wish: Wish::default() }
+impl Job {
+    pub(super) fn new(tiering: &Arc<Tiering>, role: &Role, lane: Lane, memory: Box<Memory>) -> Job {
+        let Role { partition, leads } = role.clone();
+        let (topic_id, index) = role.key();
+        let id = PartitionId { topic: Arc::clone(&partition.name.topic), topic_id, index };
+        let may_rewrite = lane == Lane::Long;
+        Job { tiering: Arc::clone(tiering), partition, id, leads, memory, may_rewrite, wish: Wish::default() }
     }
 
     /// Does the work, unless the partition's leader changes first.
     pub(super) async fn run(&mut self) -> Result<Wish, Failure> {
-        let (cluster, id, leads) = (Arc::clone(&self.tiering.cluster), self.id.clone(), self.leads);
-        let deposed = async move {
-            loop {
-                let changed = cluster.quorum.image_changed();
-                let image = cluster.image();
-                let registered = image.state.topic(id.topic_id).and_then(|topic| topic.partition(id.index));
-                if registered
-                    .is_none_or(|registered| leads.is_some_and(|epoch| registered.leader_epoch > epoch))
-                {
-                    return;
-                }
-                drop(image);
-                changed.over().await;
-            }
-        };
+        let cluster = Arc::clone(&self.tiering.cluster);
+        let PartitionId { topic_id, index, .. } = self.id;
+        let leads = self.leads;
+        let deposed = cluster.image_where(move |image| {
+            let registered = image.state.topic(topic_id).and_then(|topic| topic.partition(index));
+            registered.is_none_or(|registered| leads.is_some_and(|epoch| registered.leader_epoch > epoch))
+        });
         match select(pin!(deposed), pin!(self.steps())).await {
             Either::Left(_) => Err(Failure::Stale),
             Either::Right((outcome, _)) => outcome,
@@ -112,7 +92,7 @@ impl Turn {
         self.tiering.catch_up(&self.id, self.memory.since).await?;
         let settings = self.partition.settings();
         if let Some(epoch) = self.leads {
-            if settings.topic.is_read_only() {
+            if settings.topic.writer == Writer::Restore {
                 self.take_over_restored(epoch).await?;
                 return Ok(self.wish);
             }
@@ -128,12 +108,12 @@ impl Turn {
         Ok(self.wish)
     }
 
-    /// Asks for a turn at `deadline`, unless there is an earlier one.
+    /// Asks for a job at `deadline`, unless there is an earlier one.
     pub(super) fn wake_at(&mut self, deadline: Option<Millis>) {
         self.wish.deadline = self.wish.deadline.into_iter().chain(deadline).min();
     }
 
-    /// Asks for a turn after `pause`.
+    /// Asks for a job after `pause`.
     pub(super) fn wake_after(&mut self, pause: Duration) {
         let pause_ms = i64::try_from(pause.as_millis()).unwrap_or(i64::MAX);
         self.wake_at(Some(Millis(self.tiering.env().now().0.saturating_add(pause_ms))));
@@ -152,7 +132,7 @@ impl Turn {
                 partition.with_log(|log, high_watermark| log.is_tiered().then(|| work(log, high_watermark)));
             Ok(done.flatten().ok_or(Failure::Stale)?.inspect_err(|error| partition.dir().failed(error))?)
         };
-        blocking::run_as(self.tiering.env(), Urgency::Maintenance, run).await
+        self.tiering.cluster.run_maintenance(run).await
     }
 
     /// Returns the log's lineage and its local start.
@@ -160,9 +140,9 @@ impl Turn {
         self.with_log(|log, _| Ok((Lineage::of(log), log.local_start_offset()))).await
     }
 
-    /// Calls `look` with the partition's remote segments.
-    pub(super) fn segments<T>(&self, look: impl FnOnce(&Segments) -> T) -> Result<T, Failure> {
-        self.tiering.remote.with(self.id.topic_id, self.id.index, look).ok_or(Failure::Stale)
+    /// Calls `read` with the partition's remote segments.
+    pub(super) fn segments<T>(&self, read: impl FnOnce(&Segments) -> T) -> Result<T, Failure> {
+        self.tiering.remote.with(self.id.topic_id, self.id.index, read).ok_or(Failure::Stale)
     }
 
     /// Begins the deletion of segments. [`super::cleanup`] removes their objects.

@@ -7,35 +7,35 @@ use chronik_runtime::wait::Wait;
 use chronik_types::ErrorCode;
 use parking_lot::Mutex;
 
-/// A fair semaphore.
-pub(super) struct Turns(Mutex<State>);
+/// The permits, and the tasks that wait for one.
+pub struct Semaphore(Mutex<State>);
 
 struct State {
     free: usize,
     waiting: VecDeque<Arc<Wait>>,
 }
 
-/// A turn, or the place in the line for one. Dropping it gives up either.
-pub(super) struct Turn<'a> {
-    turns: &'a Turns,
+/// A permit, or the place in the line for one. Dropping it gives up either.
+pub struct Permit<'a> {
+    semaphore: &'a Semaphore,
     granted: Arc<Wait>,
 }
 
-impl Turns {
-    pub(super) fn new(count: usize) -> Turns {
-        Turns(Mutex::new(State { free: count, waiting: VecDeque::new() }))
+impl Semaphore {
+    pub fn new(count: usize) -> Semaphore {
+        Semaphore(Mutex::new(State { free: count, waiting: VecDeque::new() }))
     }
 
-    /// Waits for a turn.
-    pub(super) async fn take(&self) -> Turn<'_> {
-        let turn = Turn { turns: self, granted: Wait::new() };
+    /// Waits for a permit.
+    pub async fn acquire(&self) -> Permit<'_> {
+        let permit = Permit { semaphore: self, granted: Wait::new() };
         {
             let mut state = self.0.lock();
-            state.waiting.push_back(Arc::clone(&turn.granted));
+            state.waiting.push_back(Arc::clone(&permit.granted));
             state.grant();
         }
-        turn.granted.over().await;
-        turn
+        permit.granted.over().await;
+        permit
     }
 }
 
@@ -52,9 +52,9 @@ impl State {
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        let mut state = self.turns.0.lock();
+        let mut state = self.semaphore.0.lock();
         if self.granted.outcome().is_some() {
             state.free += 1;
             state.grant();
@@ -71,9 +71,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_turn_passes_on_in_order_and_none_is_lost_when_a_task_is_dropped() {
-        let (turns, mut cx) = (Turns::new(1), Context::from_waker(Waker::noop()));
-        let [mut first, mut left, mut unaware, mut last] = [(); 4].map(|()| Box::pin(turns.take()));
+    fn a_permit_passes_on_in_order_and_none_is_lost_when_a_task_is_dropped() {
+        let (semaphore, mut cx) = (Semaphore::new(1), Context::from_waker(Waker::noop()));
+        let [mut first, mut left, mut unaware, mut last] = [(); 4].map(|()| Box::pin(semaphore.acquire()));
         let held = first.as_mut().poll(&mut cx);
         assert!(held.is_ready());
         for waiting in [&mut left, &mut unaware, &mut last] {
@@ -83,6 +83,6 @@ mod tests {
         assert!(last.as_mut().poll(&mut cx).is_pending());
         drop(unaware);
         assert!(last.as_mut().poll(&mut cx).is_ready());
-        assert_eq!(turns.0.lock().free, 1);
+        assert_eq!(semaphore.0.lock().free, 1);
     }
 }

@@ -1,0 +1,290 @@
+//! The scheduler of a service's background work on partitions. It performs no I/O: the service reports the partitions
+//! that have changed, takes the jobs that may start, runs them, and reports how they ended.
+//!
+//! A replica has one job at a time. It gets one when it has changed or a deadline has passed; appends alone give it one
+//! in each interval. Long jobs, and those of topics whose jobs fail, wait in lanes of their own, so that they never
+//! delay the others.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_replica::partition::Partition;
+use chronik_replica::schedule::{Next, Work};
+use chronik_runtime::env::Env;
+use chronik_types::{LeaderEpoch, Millis, Offset, PartitionIndex};
+
+use crate::replicas::replication::Key;
+
+/// What a service decides about its jobs.
+pub trait Policy {
+    /// The kind of visit with which the service looks at partitions that have changed.
+    const WORK: Work;
+
+    /// The most jobs at a time in a lane.
+    fn places(&self, lane: Lane) -> u32;
+
+    /// The pause after `failures` failures in a row.
+    fn backoff(&self, failures: u32) -> Duration;
+
+    /// The partition of the service's own topic that the jobs of this replica cannot do without.
+    fn dependency(&self, key: Key) -> PartitionIndex;
+}
+
+/// The kinds of jobs, each of which has its own places.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Lane {
+    Ordinary,
+    /// An ordinary job in a topic that has a troubled partition. It may keep its place until a time-out.
+    Retry,
+    Long,
+}
+
+/// A replica in one role. The scheduler forgets all about it when that ends.
+#[derive(Clone)]
+pub struct Role {
+    pub partition: Arc<Partition>,
+    /// The leader epoch, if the replica leads.
+    pub leads: Option<LeaderEpoch>,
+}
+
+/// A job that has a place. It must be given back to [`Scheduler::finish`].
+pub struct Assignment<M> {
+    pub role: Role,
+    pub lane: Lane,
+    /// What the replica keeps between its jobs.
+    pub memory: M,
+}
+
+/// What a service has found when it visited a replica.
+pub struct Visit {
+    pub now: Millis,
+    /// Whether something that its jobs depend on has changed, besides the log's end.
+    pub has_changed: bool,
+    pub end: Offset,
+    /// The time from one job to the next if only `end` moves.
+    pub interval_ms: u64,
+}
+
+/// When a replica wants its next job. A change gives it one in any case.
+#[derive(Clone, Copy, Default)]
+pub struct Wish {
+    pub goes_on: bool,
+    pub has_long_work: bool,
+    pub deadline: Option<Millis>,
+}
+
+/// Why a job has failed. The replica gets the next after a backoff.
+pub struct Failed {
+    pub cause: Cause,
+    pub reason: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Cause {
+    /// The partition is troubled, and others of its topic are likely to be.
+    Partition,
+    /// Its [`Policy::dependency`] does not answer.
+    Dependency,
+    Other,
+}
+
+/// The replicas that get jobs. The service has notes `N` on each at any time, and lends each job a memory `M`.
+pub struct Scheduler<N, M> {
+    replicas: BTreeMap<Key, Entry<N, M>>,
+    /// By [`Lane`].
+    lanes: [Line; 3],
+    troubled: BTreeSet<Key>,
+    /// For each dependency that does not answer: the failures in a row, and the elapsed time before which no job that
+    /// needs it begins.
+    stalled: BTreeMap<PartitionIndex, (u32, Duration)>,
+}
+
+#[derive(Default)]
+struct Line {
+    waiting: VecDeque<Key>,
+    running: u32,
+}
+
+struct Entry<N, M> {
+    role: Role,
+    notes: N,
+    /// `None` during a job.
+    memory: Option<M>,
+    is_due: bool,
+    /// Whether it waits for an ordinary job or a retry, and for a long job.
+    waits: [bool; 2],
+    deadline: Option<Millis>,
+    /// When the last job was due, and the log's end then.
+    last_due: Millis,
+    last_end: Offset,
+    /// The failures in a row, and the latest.
+    failure: Option<(u32, String)>,
+    /// The elapsed time at which the backoff after a failure ends.
+    resumes: Duration,
+}
+
+impl Role {
+    pub fn key(&self) -> Key {
+        (self.partition.topic_id, self.partition.name.partition)
+    }
+
+    fn is(&self, other: &Role) -> bool {
+        self.leads == other.leads && Arc::ptr_eq(&self.partition, &other.partition)
+    }
+}
+
+impl<N, M> Default for Scheduler<N, M> {
+    fn default() -> Self {
+        Scheduler {
+            replicas: BTreeMap::new(),
+            lanes: Default::default(),
+            troubled: BTreeSet::new(),
+            stalled: BTreeMap::new(),
+        }
+    }
+}
+
+impl<N, M> Scheduler<N, M> {
+    /// Returns the notes on a replica, whatever its role.
+    pub fn notes(&mut self, key: Key) -> Option<&mut N> {
+        Some(&mut self.replicas.get_mut(&key)?.notes)
+    }
+
+    /// Whether the replica is known in this role.
+    pub fn has(&self, role: &Role) -> bool {
+        self.replicas.get(&role.key()).is_some_and(|entry| entry.role.is(role))
+    }
+
+    /// Returns why a replica's jobs fail, if at least `failures_min` in a row have.
+    pub fn failure(&self, key: Key, failures_min: u32) -> Option<String> {
+        let (failures, reason) = self.replicas.get(&key)?.failure.as_ref()?;
+        (*failures >= failures_min).then(|| reason.clone())
+    }
+
+    /// Adds a replica, in place of what is known of its former role. Its first job is due.
+    pub fn insert(&mut self, role: Role, notes: N, memory: M) {
+        let entry = Entry {
+            role,
+            notes,
+            memory: Some(memory),
+            is_due: true,
+            waits: [false; 2],
+            deadline: None,
+            last_due: Millis::default(),
+            last_end: Offset::default(),
+            failure: None,
+            resumes: Duration::ZERO,
+        };
+        self.replicas.insert(entry.role.key(), entry);
+    }
+
+    pub fn remove(&mut self, key: Key) {
+        self.replicas.remove(&key);
+        self.troubled.remove(&key);
+    }
+
+    /// Puts a replica in line if a job is due. Returns when to visit it again.
+    pub fn visit(&mut self, key: Key, seen: Visit, env: &dyn Env) -> Next {
+        let Visit { now, has_changed, end, interval_ms } = seen;
+        let Some(entry) = self.replicas.get_mut(&key) else { return Next::Idle };
+        let after_appends =
+            (entry.last_end != end).then(|| Millis(entry.last_due.0.saturating_add_unsigned(interval_ms)));
+        let deadline = entry.deadline.into_iter().chain(after_appends).min();
+        entry.is_due |= has_changed || deadline.is_some_and(|deadline| deadline <= now);
+        if !entry.is_due {
+            return deadline.into();
+        }
+        if let Some(pause) = entry.resumes.checked_sub(env.elapsed()) {
+            return Next::At(Millis(now.0.saturating_add(pause.as_millis() as i64)));
+        }
+        (entry.deadline, entry.last_due, entry.last_end) = (None, now, end);
+        if entry.memory.is_some() && !std::mem::replace(&mut entry.waits[0], true) {
+            self.lanes[Lane::Ordinary as usize].waiting.push_back(key);
+        }
+        Next::Idle
+    }
+
+    /// Takes the next job that may start.
+    pub fn take<P: Policy>(&mut self, policy: &P, elapsed: Duration) -> Option<Assignment<M>> {
+        let Scheduler { replicas, lanes, troubled, stalled } = self;
+        for lane in [Lane::Ordinary, Lane::Retry, Lane::Long] {
+            while lanes[lane as usize].running < policy.places(lane)
+                && let Some(key @ (topic, _)) = lanes[lane as usize].waiting.pop_front()
+            {
+                let Some(entry) = replicas.get_mut(&key) else { continue };
+                let first_troubled = troubled.range((topic, PartitionIndex(0))..).next();
+                if lane == Lane::Ordinary && first_troubled.is_some_and(|(of, _)| *of == topic) {
+                    lanes[Lane::Retry as usize].waiting.push_back(key);
+                    continue;
+                }
+                if let Some((_, until)) = stalled.get_mut(&policy.dependency(key)) {
+                    if elapsed < *until {
+                        (entry.is_due, entry.waits, entry.resumes) = (true, [false; 2], *until);
+                        entry.role.partition.mark(P::WORK);
+                        continue;
+                    }
+                    // This job finds out for all.
+                    *until = elapsed + policy.backoff(u32::MAX);
+                }
+                // If a job is running, its end puts the replica back in line.
+                if std::mem::take(&mut entry.waits[usize::from(lane == Lane::Long)])
+                    && let Some(memory) = entry.memory.take()
+                {
+                    entry.is_due = false;
+                    lanes[lane as usize].running += 1;
+                    return Some(Assignment { role: entry.role.clone(), lane, memory });
+                }
+            }
+        }
+        None
+    }
+
+    /// Frees a job's place, and puts its replica in line as it wishes, or has it back off.
+    pub fn finish<P: Policy>(
+        &mut self,
+        policy: &P,
+        job: Assignment<M>,
+        outcome: Result<Wish, Failed>,
+        elapsed: Duration,
+    ) {
+        let Scheduler { replicas, lanes, troubled, stalled } = self;
+        let Assignment { role, lane, memory } = job;
+        let key = role.key();
+        assert!(lanes[lane as usize].running > 0, "a job has a place in its lane until it ends");
+        lanes[lane as usize].running -= 1;
+        let cause = outcome.as_ref().err().map(|failed| failed.cause);
+        let dependency = policy.dependency(key);
+        if cause == Some(Cause::Dependency) {
+            let failures = stalled.get(&dependency).map_or(1, |(failures, _)| failures.saturating_add(1));
+            stalled.insert(dependency, (failures, elapsed + policy.backoff(failures)));
+        } else {
+            stalled.remove(&dependency);
+        }
+        let entry = replicas.get_mut(&key).filter(|entry| entry.role.is(&role) && entry.memory.is_none());
+        let Some(entry) = entry else { return };
+        entry.memory = Some(memory);
+        match outcome {
+            Ok(wish) => {
+                troubled.remove(&key);
+                entry.failure.take_if(|_| !wish.has_long_work);
+                entry.deadline = wish.deadline;
+                if (wish.goes_on || entry.is_due) && !std::mem::replace(&mut entry.waits[0], true) {
+                    lanes[Lane::Ordinary as usize].waiting.push_back(key);
+                }
+                if wish.has_long_work && !std::mem::replace(&mut entry.waits[1], true) {
+                    lanes[Lane::Long as usize].waiting.push_back(key);
+                }
+            }
+            Err(Failed { cause, reason }) => {
+                if cause == Cause::Partition && lane != Lane::Long {
+                    troubled.insert(key);
+                }
+                let failures = entry.failure.as_ref().map_or(1, |(failures, _)| failures.saturating_add(1));
+                (entry.is_due, entry.resumes) = (true, elapsed + policy.backoff(failures));
+                (entry.failure, entry.waits) = (Some((failures, reason)), [false; 2]);
+            }
+        }
+        role.partition.mark(P::WORK);
+    }
+}
