@@ -4,6 +4,7 @@
 //! are set up by hand, and for choosing the cluster id, the initial voters or the feature levels.
 
 use anyhow::{Context, Result, anyhow, bail};
+use chronik_admin::view::View;
 use chronik_broker::storage::{Format, FormatOutcome, InitialVoters, format_directories, new_id};
 use chronik_commands::Printer;
 use chronik_commands::options::feature_level::FeatureLevel;
@@ -54,10 +55,7 @@ pub struct Arguments {
 
 impl Arguments {
     fn level_of(&self, feature: &str) -> Option<i16> {
-        self.feature
-            .iter()
-            .rfind(|FeatureLevel(name, _)| name == feature)
-            .map(|FeatureLevel(_, level)| *level)
+        self.feature.iter().rfind(|one| one.name == feature).map(|one| one.level)
     }
 }
 
@@ -95,7 +93,8 @@ fn format(arguments: &Arguments) -> Result<(FormatOutcome, MetadataVersion)> {
 /// The output cannot be written.
 pub fn random_uuid(printer: &mut Printer) -> Result<()> {
     let id = uuid_to_text(new_id(&mut rand::random));
-    if printer.is_json() { printer.document(&json!({ "uuid": id })) } else { printer.line(id) }
+    printer.document(&json!({ "uuid": id }))?;
+    printer.line(id)
 }
 
 /// Returns the levels of the release, changed by `--feature`.
@@ -119,7 +118,7 @@ fn levels(arguments: &Arguments) -> Result<InitialLevels> {
         bail!("--add-scram needs --release-version 3.5 or newer");
     }
     let mut levels = InitialLevels::of(version);
-    for FeatureLevel(name, level) in &arguments.feature {
+    for FeatureLevel { name, level } in &arguments.feature {
         if ![METADATA_VERSION, KRAFT_VERSION].contains(&name.as_str()) {
             levels.set(name, *level).map_err(|why| anyhow!("--feature {name}={level}: {why}"))?;
         }
@@ -186,16 +185,13 @@ fn cluster_id(arguments: &Arguments, node: &NodeConfig) -> Result<Option<String>
 
 fn report(outcome: &FormatOutcome, version: MetadataVersion, printer: &mut Printer) -> Result<()> {
     let cluster_id = &outcome.cluster_id;
-    if printer.is_json() {
-        let formatted: Vec<_> = outcome
-            .formatted
-            .iter()
-            .map(|(path, id)| json!({ "directory": path, "directory_id": uuid_to_text(*id) }))
-            .collect();
-        return printer.document(&json!({
-            "cluster_id": cluster_id, "formatted": formatted, "already_formatted": outcome.left_alone,
-        }));
-    }
+    let formatted = View::of(&outcome.formatted)
+        .json("directory", |(path, _)| path)
+        .json("directory_id", |(_, id)| uuid_to_text(*id));
+    let already = &outcome.left_alone;
+    printer.document(
+        &json!({ "cluster_id": cluster_id, "formatted": formatted, "already_formatted": already }),
+    )?;
     for path in &outcome.left_alone {
         printer.line(format!("{} is already formatted.", path.display()))?;
     }

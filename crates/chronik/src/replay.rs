@@ -25,16 +25,12 @@ pub fn run(configuration: &loader::Arguments, printer: &mut Printer) -> Result<(
         if replayed.damage.is_empty() && replayed.torn_writes.is_empty() {
             locked.bounds().forget_all()?;
         }
-        if !printer.is_json() {
-            let (bytes, logs) = (HumanBytes(replayed.bytes), counted(replayed.logs, "log"));
-            printer.line(format!("{dir}: {bytes} replayed into {logs}; no journal is left"))?;
-        }
+        let (bytes, logs) = (HumanBytes(replayed.bytes), counted(replayed.logs, "log"));
+        printer.line(format!("{dir}: {bytes} replayed into {logs}; no journal is left"))?;
         documents.push(json!({ "directory": path, "logs": replayed.logs, "bytes": replayed.bytes, "damage": replayed.damage }));
         damage.extend(replayed.damage);
     }
-    if printer.is_json() {
-        printer.document(&json!(documents))?;
-    }
+    printer.document(&json!(documents))?;
     ensure!(
         damage.is_empty(),
         "{}. The rest was replayed. After a power failure, the last records of some logs may be missing: start the other \

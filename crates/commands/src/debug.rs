@@ -12,19 +12,18 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use chronik_admin::admin::facts::Facts;
 use chronik_admin::text::{counted, format_error, time};
+use chronik_admin::view;
 use chronik_admin::{Address, Client, Owner, Source};
 use chronik_config::NoOverrides;
 use chronik_net::clock;
 use chronik_net::url::{self, Body};
 use chronik_types::NodeId;
-use clap::Subcommand;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::json;
 
 use crate::Printer;
 use crate::options::connect::Connect;
-use crate::status;
 
 /// The pages of each node's HTTP port, with their files.
 const PAGES: [(&str, &str); 5] = [
@@ -35,16 +34,9 @@ const PAGES: [(&str, &str); 5] = [
     ("can-stop", "can-stop.txt"),
 ];
 
-#[derive(clap::Args)]
-pub struct Arguments {
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(Subcommand)]
-enum Command {
+crate::subcommands! {
     /// Collect settings without secrets, recent logs, metrics, and the state of the quorum and of all partitions
-    Bundle(Bundle),
+    Bundle(Bundle) => bundle,
 }
 
 #[derive(clap::Args)]
@@ -59,16 +51,16 @@ struct Bundle {
 /// Each file's name and its content, or why it is missing.
 type Files = Vec<(String, Result<Vec<u8>>)>;
 
-pub fn run(
-    Arguments { command: Command::Bundle(arguments) }: &Arguments,
-    printer: &mut Printer,
-) -> Result<()> {
+fn bundle(arguments: &Bundle, printer: &mut Printer) -> Result<()> {
     let facts = arguments.connect.facts()?;
     let mut client = arguments.connect.client();
     let about = format!("chronik {}\n{}\n", env!("CARGO_PKG_VERSION"), time::format(clock::now()));
     let mut files: Files = vec![
         ("about.txt".to_owned(), Ok(about.into())),
-        ("status.json".to_owned(), serde_json::to_vec_pretty(&status::json(&facts)).map_err(Into::into)),
+        (
+            "status.json".to_owned(),
+            serde_json::to_vec_pretty(&view::cluster::document(&facts)).map_err(Into::into),
+        ),
     ];
     let topics: Vec<Owner> = facts.topics.iter().map(|topic| Owner::Topic(topic.name.clone())).collect();
     files.push(("topics.txt".to_owned(), settings(&mut client, &topics)));
@@ -93,10 +85,8 @@ pub fn run(
     }
     let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&arguments.file);
     file.and_then(|mut file| file.write_all(&archive)).with_context(|| format!("write {path}"))?;
-    if printer.is_json() {
-        return printer.document(&json!({ "file": arguments.file, "missing": missing }));
-    }
-    if !missing.is_empty() {
+    printer.document(&json!({ "file": arguments.file, "missing": missing }))?;
+    if !missing.is_empty() && !printer.is_json() {
         eprintln!(
             "note: {} could not be collected; see missing.txt in the archive",
             counted(missing.len(), "file")

@@ -74,10 +74,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             asked => break asked?,
         }
     };
-    if printer.is_json() {
-        let value = json!({ "healthy": true, "clusterId": cluster, "controller": controller, "nodes": nodes, "warnings": problems });
-        return printer.document(&value);
-    }
+    let value = json!({ "healthy": true, "clusterId": cluster, "controller": controller, "nodes": nodes, "warnings": problems });
+    printer.document(&value)?;
     printer.line(format!("{address} serves cluster {cluster}: controller {controller}, nodes {nodes:?}"))?;
     problems.iter().try_for_each(|trouble| printer.line(format!("warning: {trouble}")))
 }

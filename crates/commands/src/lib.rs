@@ -25,7 +25,6 @@ pub mod produce;
 pub mod quota;
 pub mod recover;
 pub mod schema;
-mod status;
 pub mod strimzi;
 mod terminal;
 pub mod tier;
@@ -35,3 +34,27 @@ pub mod transaction;
 pub mod user;
 
 pub use output::print::Printer;
+
+/// Declares a command from the table of its subcommands: each with its help, its arguments, and the function that runs
+/// it. Defines `Arguments` and `run`.
+#[macro_export]
+macro_rules! subcommands {
+    ($($(#[$help:meta])* $name:ident($arguments:ty) => $run:path,)*) => {
+        #[derive(clap::Args)]
+        pub struct Arguments {
+            #[command(subcommand)]
+            command: Command,
+        }
+
+        #[derive(clap::Subcommand)]
+        enum Command {
+            $($(#[$help])* $name($arguments),)*
+        }
+
+        pub fn run(arguments: &Arguments, printer: &mut $crate::Printer) -> anyhow::Result<()> {
+            match &arguments.command {
+                $(Command::$name(arguments) => $run(arguments, printer),)*
+            }
+        }
+    };
+}

@@ -10,10 +10,10 @@ use anyhow::{Result, bail};
 use chronik_admin::admin::group::{self, Totals};
 use chronik_admin::admin::sizes::sizes;
 use chronik_admin::text::{size, time};
+use chronik_admin::view::{Cell, View};
 use chronik_admin::{Client, Topic};
 use chronik_types::NodeId;
 use rustix::termios::tcgetwinsize;
-use serde_json::json;
 
 use crate::Printer;
 use crate::options::connect::Connect;
@@ -81,7 +81,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         let now = sample(&mut client)?;
         let rows = rows(&earlier[0], &earlier[earlier.len() - 1], &now);
         if printer.is_json() {
-            printer.item(&rows.iter().map(json).collect::<Vec<_>>())?;
+            printer.item(&view_of(&rows))?;
         } else {
             let (lines, columns) = window();
             if is_watched {
@@ -170,41 +170,29 @@ fn screen(now: &Sample, rows: &[Row<'_>]) -> String {
         rows.len(),
         leads.join(", ")
     );
-    let row = |row: &Row<'_>| {
-        vec![
-            row.topic.name.clone(),
-            format!("{:.0}", row.records_per_second),
-            format!("{}/s", size(row.bytes_per_second as u64)),
-            format!("{:.0}", row.reads_per_second),
-            row.lag.map_or_else(|| "-".to_owned(), |lag| lag.to_string()),
-            row.bytes.map_or_else(|| "-".to_owned(), size),
-            row.topic.partitions.len().to_string(),
-            under_replicated(row.topic).to_string(),
-        ]
-    };
-    let headings =
-        ["TOPIC", "RECORDS/S", "WRITTEN", "READ/S", "MAX LAG", "SIZE", "PARTITIONS", "UNDER-REPLICATED"];
-    head + &print::table(&headings, rows.iter().map(row).collect())
+    let view = view_of(rows);
+    head + &print::table(&print::headings(&view), view.lines())
 }
 
-fn under_replicated(topic: &Topic) -> usize {
-    topic.partitions.iter().filter(|partition| partition.isr.len() < partition.replicas.len()).count()
+fn view_of<'a>(rows: &'a [Row<'a>]) -> View<'a, Row<'a>> {
+    View::of(rows)
+        .field("topic", "Topic", Cell::Topic, |row| &row.topic.name)
+        .json("recordsPerSecond", |row| row.records_per_second)
+        .json("bytesPerSecond", |row| row.bytes_per_second)
+        .json("readsPerSecond", |row| row.reads_per_second)
+        .column("Records/s", Cell::Count, |row| format!("{:.0}", row.records_per_second))
+        .column("Written", Cell::Bytes, |row| format!("{}/s", size(row.bytes_per_second as u64)))
+        .column("Read/s", Cell::Count, |row| format!("{:.0}", row.reads_per_second))
+        .field("maxLag", "Max lag", Cell::Count, |row| row.lag)
+        .field("bytes", "Size", Cell::Bytes, |row| row.bytes)
+        .column("Partitions", Cell::Count, |row| row.topic.partitions.len())
+        .field("underReplicated", "Under-replicated", Cell::Count, |row| {
+            row.topic.partitions.iter().filter(|partition| partition.is_under_replicated()).count()
+        })
 }
 
 /// Returns the terminal's size as (lines, columns).
 fn window() -> (usize, usize) {
     let size = tcgetwinsize(std::io::stdout()).ok().filter(|size| size.ws_row > 0 && size.ws_col > 0);
     size.map_or((LINES, COLUMNS), |size| (size.ws_row.into(), size.ws_col.into()))
-}
-
-fn json(row: &Row<'_>) -> serde_json::Value {
-    json!({
-        "topic": row.topic.name,
-        "recordsPerSecond": row.records_per_second,
-        "bytesPerSecond": row.bytes_per_second,
-        "readsPerSecond": row.reads_per_second,
-        "maxLag": row.lag,
-        "bytes": row.bytes,
-        "underReplicated": under_replicated(row.topic),
-    })
 }

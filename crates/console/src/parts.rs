@@ -8,6 +8,8 @@ use maud::{Markup, html};
 
 use super::visit::{Visit, link};
 
+pub(crate) use chronik_admin::text::quoted;
+
 /// The shortest time between two reloads of a live part.
 const RELOAD_MIN: Duration = Duration::from_secs(5);
 /// A live part waits at least this many times as long as it took to render, so that an open page costs little.
@@ -21,11 +23,6 @@ pub(crate) fn bytes(count: i64) -> String {
 /// Returns what stands for an unknown value.
 pub(crate) fn unknown() -> String {
     "–".to_owned()
-}
-
-/// Formats a number, or a dash if it is unknown.
-pub(crate) fn count_if_known(number: Option<i64>) -> String {
-    number.map_or_else(unknown, count)
 }
 
 /// Formats a number as `1 234 567`, with non-breaking spaces.
@@ -106,18 +103,9 @@ pub(crate) fn confirm_by_name(visit: &Visit, path: &str, name: &str, label: &str
     }
 }
 
-/// Quotes `text` for a shell, if necessary.
-pub(crate) fn quoted(text: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.:=,/@".contains(letter);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
-
-/// Formats node ids as `1, 2, 3`.
-pub(crate) fn ids(ids: &[i32]) -> String {
-    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+/// Renders a remark in place of a value.
+pub(crate) fn quiet(text: &str) -> Markup {
+    html! { span.quiet { (text) } }
 }
 
 pub(crate) fn topic_link(name: &str) -> Markup {

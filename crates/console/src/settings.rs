@@ -1,8 +1,10 @@
 //! The settings of a topic or a broker, each with the place where it was set.
 
+use chronik_admin::view::{Cell, View};
 use chronik_admin::{Setting, Source};
 use maud::{Markup, html};
 
+use super::parts::quiet;
 use super::table::Table;
 use super::visit::{Visit, link};
 
@@ -26,27 +28,23 @@ pub(crate) fn section(visit: &Visit, settings: Option<&[Setting]>, topic: Option
 }
 
 fn table(visit: &Visit, prefix: &'static str, settings: Vec<&Setting>, topic: Option<&str>) -> Markup {
-    let table = Table::new(visit, prefix)
-        .text("Setting", |setting: &&Setting| setting.name.clone())
-        .text("Value", |setting| setting.value.clone().unwrap_or_default())
-        .text("Source", |setting| source(setting.source).to_owned())
-        .plain("")
-        .sorted_by("setting")
-        .page(settings);
+    let table = Table::new(visit, prefix, View::of(&settings))
+        .column("Setting", Cell::Code, |setting| &setting.name)
+        .column("Value", Cell::Code, |setting| &setting.value)
+        .draw("Value", |setting| match setting.value.as_deref() {
+            Some("") => quiet("empty"),
+            Some(value) => html! { code { (value) } },
+            None => quiet("not set, or secret"),
+        })
+        .column("Source", Cell::Text, |setting| source(setting.source))
+        .draw("Source", |setting| html! { span.whole { (source(setting.source)) } })
+        .plain("", Cell::Text, |setting| html! { @if let Some(topic) = topic {
+            a href=(link("/topic/set", &[("name", topic), ("key", &setting.name)])) aria-label={ "Change " (setting.name) } { "Change" }
+        } })
+        .page("setting");
     html! {
         (table.filter("Setting or value"))
-        (table.render(|setting| html! {
-            th scope="row" { code { (setting.name) } }
-            td { @match setting.value.as_deref() {
-                Some("") => { span.quiet { "empty" } }
-                Some(value) => { code { (value) } }
-                None => { span.quiet { "not set, or secret" } }
-            } }
-            td.whole { (source(setting.source)) }
-            td { @if let Some(topic) = topic {
-                a href=(link("/topic/set", &[("name", topic), ("key", &setting.name)])) aria-label={ "Change " (setting.name) } { "Change" }
-            } }
-        }))
+        (table.render())
     }
 }
 

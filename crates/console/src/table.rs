@@ -2,12 +2,18 @@
 //!
 //! A table's state is in the URL: `sort` (a column's name, after `-` for descending), `q` and `page`. Further tables
 //! of a page put a prefix before these names. The filter matches the text columns.
+//!
+//! A table starts from a view, which the commands may print too, and adds what only a browser has: links and badges.
 
 use std::cmp::Reverse;
 
+use chronik_admin::view::{Cell, Field, Grid, Values, View, values};
+use chronik_types::NodeId;
 use maud::{Markup, html};
+use serde::Serialize;
+use serde_json::Value;
 
-use super::parts::count;
+use super::parts::{broker_link, count, group_link, topic_link, unknown};
 use super::visit::Visit;
 
 /// The number of rows per page.
@@ -15,93 +21,192 @@ const PAGE_ROWS: usize = 50;
 /// A table within a page gets its filter only if it has more rows than this.
 const UNFILTERED_ROWS_MAX: usize = 12;
 
-/// Computes a value from a row.
-type OfRow<'a, T, V> = Box<dyn Fn(&T) -> V + 'a>;
-
-/// What a column is sorted by.
-enum Key<'a, T> {
-    None,
-    Text(OfRow<'a, T, String>),
-    /// Rows without a number come last in either direction.
-    Number(OfRow<'a, T, Option<i64>>),
-}
-
-struct Column<'a, T> {
+struct Column<'a> {
     heading: &'static str,
-    is_right_aligned: bool,
-    key: Key<'a, T>,
+    cell: Cell,
+    /// What the column is sorted and filtered by; `None` if it does not sort.
+    values: Option<Values<'a>>,
+    /// Renders the cell of the row with this index, if its value alone is not enough.
+    draw: Option<Box<dyn Fn(usize) -> Markup + 'a>>,
 }
 
-impl<T> Column<'_, T> {
+impl Column<'_> {
     /// Returns the column's name in URLs.
     fn name(&self) -> String {
         self.heading.to_lowercase().replace(' ', "-")
     }
+
+    fn value(&self, at: usize) -> Value {
+        self.values.as_ref().map_or(Value::Null, |values| values(at))
+    }
+
+    /// Returns what the filter searches, and what a column of text is sorted by.
+    fn text(&self, at: usize) -> String {
+        Some(self.value(at))
+            .filter(|value| !value.is_null())
+            .map_or_else(String::new, |value| text(self.cell, &value))
+    }
+
+    /// Rows without a number come last in either direction.
+    fn sort(&self, rows: &mut [usize], is_descending: bool) {
+        if self.cell.is_number() {
+            rows.sort_by_cached_key(|at| {
+                let value = self.value(*at);
+                let number = value.as_i64().or(value.as_f64().map(|number| number as i64));
+                number.map_or((true, 0), |number| (false, if is_descending { !number } else { number }))
+            });
+        } else if is_descending {
+            rows.sort_by_cached_key(|at| Reverse(self.text(*at)));
+        } else {
+            rows.sort_by_cached_key(|at| self.text(*at));
+        }
+    }
+
+    fn render(&self, at: usize, is_first: bool) -> Markup {
+        let content =
+            self.draw.as_ref().map_or_else(|| render_value(self.cell, &self.value(at)), |draw| draw(at));
+        let class = self.cell.is_number().then_some("number");
+        html! { @if is_first { th class=[class] scope="row" { (content) } } @else { td class=[class] { (content) } } }
+    }
 }
 
-/// The columns of a table, and its state in the request.
+fn text(cell: Cell, value: &Value) -> String {
+    match (cell, value.as_i64()) {
+        (Cell::Count, Some(number)) => count(number),
+        (Cell::Nodes, _) => cell.text(value).replace(',', ", "),
+        _ if value.is_null() && cell != Cell::Broker => unknown(),
+        _ => cell.text(value),
+    }
+}
+
+/// Renders a value of a view, as a link if it has a page.
+pub(crate) fn render_value(cell: Cell, value: &Value) -> Markup {
+    let text = text(cell, value);
+    match (cell, value.as_i64()) {
+        (Cell::Broker, Some(id)) => broker_link(NodeId(id as i32)),
+        (Cell::Topic, _) => topic_link(&text),
+        (Cell::Group, _) => group_link(&text),
+        (Cell::Code, _) => html! { code { (text) } },
+        (Cell::Time, _) => html! { time { (text) } },
+        _ => html! { (text) },
+    }
+}
+
+/// Rows, and the columns in which a page shows them.
 pub(crate) struct Table<'a, T> {
+    rows: &'a [T],
+    page: TablePage<'a>,
+}
+
+/// The rows that a request asks for. It does not know their type, so that it is compiled once.
+pub(crate) struct TablePage<'a> {
     visit: &'a Visit,
     prefix: &'static str,
-    columns: Vec<Column<'a, T>>,
+    columns: Vec<Column<'a>>,
     default_sort: &'static str,
     rows_per_page: usize,
-}
-
-/// The rows that a request asks for.
-pub(crate) struct TablePage<'a, T> {
-    table: Table<'a, T>,
-    pub rows: Vec<T>,
+    /// The indexes of the rows on this page.
+    pub shown: Vec<usize>,
     /// The number of rows that match the filter, on all pages.
     pub found: usize,
-    unfiltered: usize,
+    pub unfiltered: usize,
     /// Counted from 0.
     page: usize,
 }
 
 impl<'a, T> Table<'a, T> {
-    /// Starts a table whose URL parameters begin with `prefix`.
-    pub(crate) fn new(visit: &'a Visit, prefix: &'static str) -> Self {
-        Table { visit, prefix, columns: Vec::new(), default_sort: "", rows_per_page: PAGE_ROWS }
+    /// Starts a table with the columns of `view`. Its URL parameters begin with `prefix`.
+    pub(crate) fn new(visit: &'a Visit, prefix: &'static str, view: View<'a, T>) -> Self {
+        Table { rows: view.rows, page: TablePage::new(visit, prefix, view.grid) }
     }
 
-    fn column(mut self, heading: &'static str, is_right_aligned: bool, key: Key<'a, T>) -> Self {
-        self.columns.push(Column { heading, is_right_aligned, key });
+    /// Adds a column that sorts. The filter searches it unless it holds numbers.
+    pub(crate) fn column<V: Serialize>(
+        mut self,
+        heading: &'static str,
+        cell: Cell,
+        of: impl Fn(&'a T) -> V + 'a,
+    ) -> Self {
+        self.page.columns.push(Column { heading, cell, values: Some(values(self.rows, of)), draw: None });
         self
     }
 
-    /// Adds a column that sorts by text, and that the filter searches.
-    pub(crate) fn text(self, heading: &'static str, key: impl Fn(&T) -> String + 'a) -> Self {
-        self.column(heading, false, Key::Text(Box::new(key)))
-    }
-
-    /// Adds a column that sorts by a number.
-    pub(crate) fn number<N: Into<Option<i64>>>(
-        self,
+    /// Adds a column that does not sort. `draw` is called only for the rows that are shown.
+    pub(crate) fn plain(
+        mut self,
         heading: &'static str,
-        key: impl Fn(&T) -> N + 'a,
+        cell: Cell,
+        draw: impl Fn(&'a T) -> Markup + 'a,
     ) -> Self {
-        self.column(heading, true, Key::Number(Box::new(move |row| key(row).into())))
+        self.page.columns.push(Column { heading, cell, values: None, draw: None });
+        self.draw(heading, draw)
     }
 
-    /// Adds a column that does not sort.
-    pub(crate) fn plain(self, heading: &'static str) -> Self {
-        self.column(heading, false, Key::None)
+    /// Renders the cells of a column with `draw`. It still sorts by its values.
+    pub(crate) fn draw(mut self, heading: &str, draw: impl Fn(&'a T) -> Markup + 'a) -> Self {
+        let rows = self.rows;
+        let column = self.page.position(heading);
+        self.page.columns[column].draw = Some(Box::new(move |at| draw(&rows[at])));
+        self
     }
 
-    /// Adds a column of numbers that does not sort, because they are known only for the rows that are shown.
-    pub(crate) fn plain_number(self, heading: &'static str) -> Self {
-        self.column(heading, true, Key::None)
+    /// Gives a column another heading.
+    pub(crate) fn rename(mut self, heading: &str, new: &'static str) -> Self {
+        let column = self.page.position(heading);
+        self.page.columns[column].heading = new;
+        self
     }
 
-    /// Sets the order for a URL that names none, such as `-lag`. Equal rows keep the order in which they are given.
-    pub(crate) fn sorted_by(self, default_sort: &'static str) -> Self {
-        Table { default_sort, ..self }
+    pub(crate) fn without(mut self, heading: &str) -> Self {
+        self.page.columns.retain(|column| column.heading != heading);
+        self
+    }
+
+    /// Moves a column behind all others.
+    pub(crate) fn last(mut self, heading: &str) -> Self {
+        let column = self.page.position(heading);
+        self.page.columns[column..].rotate_left(1);
+        self
     }
 
     /// Shortens the pages, for a table that others follow.
-    pub(crate) fn short(self) -> Self {
-        Table { rows_per_page: UNFILTERED_ROWS_MAX, ..self }
+    pub(crate) fn short(mut self) -> Self {
+        self.page.rows_per_page = UNFILTERED_ROWS_MAX;
+        self
+    }
+
+    /// Filters and sorts the rows, and keeps those of the requested page. `default_sort`, such as `-lag`, is the order
+    /// for a URL that names none. Equal rows keep the order in which they are given.
+    pub(crate) fn page(mut self, default_sort: &'static str) -> TablePage<'a> {
+        self.page.default_sort = default_sort;
+        self.page.select();
+        self.page
+    }
+}
+
+impl<'a> TablePage<'a> {
+    fn new(visit: &'a Visit, prefix: &'static str, grid: Grid<'a>) -> Self {
+        let columns = grid.fields.into_iter().filter_map(|Field { heading, cell, values, .. }| {
+            Some(Column { heading: heading?, cell, values: Some(values), draw: None })
+        });
+        TablePage {
+            visit,
+            prefix,
+            columns: columns.collect(),
+            default_sort: "",
+            rows_per_page: PAGE_ROWS,
+            shown: Vec::new(),
+            found: 0,
+            unfiltered: grid.len,
+            page: 0,
+        }
+    }
+
+    fn position(&self, heading: &str) -> usize {
+        self.columns
+            .iter()
+            .position(|column| column.heading == heading)
+            .expect("a page names only its own columns")
     }
 
     fn parameter(&self, name: &str) -> String {
@@ -115,72 +220,62 @@ impl<'a, T> Table<'a, T> {
         sort.strip_prefix('-').map_or((sort, false), |name| (name, true))
     }
 
-    /// Filters and sorts `rows`, and keeps those of the requested page.
-    pub(crate) fn page(self, mut rows: Vec<T>) -> TablePage<'a, T> {
-        let unfiltered = rows.len();
+    fn select(&mut self) {
         let search = self.visit.field(&self.parameter("q")).to_lowercase();
-        if !search.is_empty() {
-            rows.retain(|row| {
-                let has = |key: &Key<'_, T>| matches!(key, Key::Text(of) if of(row).to_lowercase().contains(&search));
-                self.columns.iter().any(|column| has(&column.key))
-            });
-        }
+        let matches = |at: &usize| {
+            let mut searched = self.columns.iter().filter(|column| !column.cell.is_number());
+            search.is_empty() || searched.any(|column| column.text(*at).to_lowercase().contains(&search))
+        };
+        let mut rows: Vec<usize> = (0..self.unfiltered).filter(matches).collect();
         let (name, is_descending) = self.order();
         if let Some(column) = self.columns.iter().find(|column| column.name() == name) {
-            sort(&mut rows, &column.key, is_descending);
+            column.sort(&mut rows, is_descending);
         }
-        let found = rows.len();
+        self.found = rows.len();
         let asked = self.visit.field(&self.parameter("page")).parse().unwrap_or(0);
-        let page = (found.saturating_sub(1) / self.rows_per_page).min(asked);
-        let rows = rows.into_iter().skip(page * self.rows_per_page).take(self.rows_per_page).collect();
-        TablePage { table: self, rows, found, unfiltered, page }
+        self.page = (self.found.saturating_sub(1) / self.rows_per_page).min(asked);
+        self.shown = rows.into_iter().skip(self.page * self.rows_per_page).take(self.rows_per_page).collect();
     }
 
-    fn heading(&self, column: &Column<'_, T>) -> Markup {
-        let (name, (sorted, is_descending)) = (column.name(), self.order());
-        let direction = (sorted == name).then_some(if is_descending { "descending" } else { "ascending" });
+    fn heading(&self, column: &Column<'_>) -> Markup {
+        let name = column.name();
+        let (sorted, is_descending) = self.order();
+        let is_sorted = sorted == name && column.values.is_some();
+        let direction = is_sorted.then_some(if is_descending { "descending" } else { "ascending" });
         // The first click on a column of numbers brings the largest to the top.
-        let descends = if sorted == name { !is_descending } else { column.is_right_aligned };
+        let descends = if is_sorted { !is_descending } else { column.cell.is_number() };
         let next = if descends { format!("-{name}") } else { name };
         let target = self.visit.here_with(&[(&self.parameter("sort"), &next), (&self.parameter("page"), "")]);
-        html! { th class=[column.is_right_aligned.then_some("number")] scope="col" aria-sort=[direction] {
-            @if let Key::None = column.key { (column.heading) } @else { a href=(target) { (column.heading) } }
+        html! { th class=[column.cell.is_number().then_some("number")] scope="col" aria-sort=[direction] {
+            @if column.values.is_none() { (column.heading) } @else { a href=(target) { (column.heading) } }
         } }
     }
-}
 
-fn sort<T>(rows: &mut [T], key: &Key<'_, T>, is_descending: bool) {
-    match key {
-        Key::None => {}
-        Key::Text(of) if is_descending => rows.sort_by_cached_key(|row| Reverse(of(row))),
-        Key::Text(of) => rows.sort_by_cached_key(of),
-        Key::Number(of) => rows.sort_by_cached_key(|row| {
-            of(row).map_or((true, 0), |number| (false, if is_descending { !number } else { number }))
-        }),
-    }
-}
-
-impl<T> TablePage<'_, T> {
-    /// Renders the table and the links to its other pages. `cells` renders the cells of one row.
-    pub(crate) fn render(&self, mut cells: impl FnMut(&T) -> Markup) -> Markup {
+    /// Renders the table and the links to its other pages.
+    pub(crate) fn render(&self) -> Markup {
         html! {
             div.scroll { table {
-                thead { tr { @for column in &self.table.columns { (self.table.heading(column)) } } }
+                thead { tr { @for column in &self.columns { (self.heading(column)) } } }
                 tbody {
-                    @for row in &self.rows { tr { (cells(row)) } }
-                    @if self.rows.is_empty() { tr { td.quiet colspan=(self.table.columns.len()) { "Nothing matches the filter." } } }
+                    @for at in &self.shown { tr { (self.cells(*at)) } }
+                    @if self.shown.is_empty() { tr { td.quiet colspan=(self.columns.len()) { "Nothing matches the filter." } } }
                 }
             } }
             (self.links())
         }
     }
 
+    /// Renders the cells of the row with this index.
+    pub(crate) fn cells(&self, at: usize) -> Markup {
+        html! { @for (place, column) in self.columns.iter().enumerate() { (column.render(at, place == 0)) } }
+    }
+
     /// Renders the filter of a table within a page, if the table is long. It is sent with Enter.
     pub(crate) fn filter(&self, label: &str) -> Markup {
-        let (visit, name) = (self.table.visit, self.table.parameter("q"));
+        let (visit, name) = (self.visit, self.parameter("q"));
         html! { @if self.unfiltered > UNFILTERED_ROWS_MAX {
             form.filter action=(visit.path()) role="search" {
-                (hidden_fields(visit, &[&name, &self.table.parameter("page")]))
+                (hidden_fields(visit, &[&name, &self.parameter("page")]))
                 input type="search" name=(name) value=(visit.field(&name)) placeholder=(label) aria-label=(label) size="28";
                 button { "Filter" }
             }
@@ -188,11 +283,10 @@ impl<T> TablePage<'_, T> {
     }
 
     fn links(&self) -> Markup {
-        let to =
-            |page: usize| self.table.visit.here_with(&[(&self.table.parameter("page"), &page.to_string())]);
-        let first = self.page * self.table.rows_per_page;
-        let end = first + self.rows.len();
-        html! { @if self.found > self.table.rows_per_page {
+        let to = |page: usize| self.visit.here_with(&[(&self.parameter("page"), &page.to_string())]);
+        let first = self.page * self.rows_per_page;
+        let end = first + self.shown.len();
+        html! { @if self.found > self.rows_per_page {
             nav.pages aria-label="Pages" {
                 @if self.page > 0 { a href=(to(self.page - 1)) rel="prev" { "← Previous" } }
                 span { (count(first as i64 + 1)) "–" (count(end as i64)) " of " (count(self.found as i64)) }
@@ -231,11 +325,13 @@ mod tests {
 
     #[test]
     fn unknown_numbers_come_last_in_both_directions() {
-        let key = Key::Number(Box::new(|row: &Option<i64>| *row));
-        let mut rows = [Some(2), None, Some(i64::MIN), Some(10)];
-        sort(&mut rows, &key, true);
-        assert_eq!(rows, [Some(10), Some(2), Some(i64::MIN), None]);
-        sort(&mut rows, &key, false);
-        assert_eq!(rows, [Some(i64::MIN), Some(2), Some(10), None]);
+        let numbers = [Some(2), None, Some(i64::MIN), Some(10)];
+        let column =
+            Column { heading: "", cell: Cell::Count, values: Some(values(&numbers, |row| row)), draw: None };
+        let mut rows = [0, 1, 2, 3];
+        column.sort(&mut rows, true);
+        assert_eq!(rows, [3, 0, 2, 1]);
+        column.sort(&mut rows, false);
+        assert_eq!(rows, [2, 0, 3, 1]);
     }
 }

@@ -5,37 +5,26 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use chronik_admin::Client;
 use chronik_admin::admin::transactions::{self, Listed, ONGOING, TransactionState};
-use chronik_admin::text::{named, time};
+use chronik_admin::text::named;
+use chronik_admin::view::{self, Cell};
 use chronik_net::clock;
-use chronik_types::{Millis, NodeId};
-use maud::{Markup, html};
+use chronik_types::NodeId;
+use maud::html;
 
 use super::page;
-use super::parts::{State, badge, broker_link, command, counted, live, unknown};
+use super::parts::{State, badge, command, counted, live};
 use super::table::{Table, search};
 use super::visit::{Answer, Visit};
 
 /// The most unfinished transactions of one coordinator whose details are fetched.
 const DESCRIBED_MAX: usize = 2000;
 
-struct Row {
-    listed: Listed,
-    /// Only for an unfinished transaction.
-    state: Option<TransactionState>,
-}
-
-impl Row {
-    fn open_ms(&self, now: Millis) -> Option<i64> {
-        let began = self.state.as_ref()?.transaction_start_time_ms;
-        (began >= 0).then(|| (now.0 - began).max(0))
-    }
-}
-
 fn is_unfinished(listed: &Listed) -> bool {
     listed.state == ONGOING || listed.state.starts_with("Prepare")
 }
 
-fn rows(client: &mut Client, all: Vec<Listed>) -> Vec<Row> {
+/// Returns the details of the unfinished transactions, by id.
+fn describe(client: &mut Client, all: &[Listed]) -> BTreeMap<String, TransactionState> {
     let mut by_coordinator: BTreeMap<NodeId, Vec<&str>> = BTreeMap::new();
     for listed in all.iter().filter(|listed| is_unfinished(listed)) {
         by_coordinator.entry(listed.coordinator).or_default().push(&listed.id);
@@ -46,7 +35,7 @@ fn rows(client: &mut Client, all: Vec<Listed>) -> Vec<Row> {
         let known = described.unwrap_or_default().into_iter().filter(|state| state.error_code.is_none());
         states.extend(known.map(|state| (state.transactional_id.to_string(), state)));
     }
-    all.into_iter().map(|listed| Row { state: states.remove(&listed.id), listed }).collect()
+    states
 }
 
 /// Renders the list of transactions.
@@ -55,21 +44,24 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
     let mut all = client.retry(transactions::list)?;
     all.retain(|listed| visit.field("open").is_empty() || listed.state == ONGOING);
     let now = clock::now();
-    let table = Table::new(visit, "")
-        .text("Transactional id", |row: &Row| row.listed.id.clone())
-        .text("State", |row| row.listed.state.clone())
-        .number("Open for", |row| row.open_ms(now))
-        .number("Timeout", |row| row.state.as_ref().map(|state| i64::from(state.transaction_timeout_ms)))
-        .text("Partitions", |row| {
-            row.state.as_ref().map(transactions::partitions).unwrap_or_default().join(" ")
+    let states = describe(&mut client, &all);
+    let began =
+        |listed: &Listed| Some(states.get(&listed.id)?.transaction_start_time_ms).filter(|at| *at >= 0);
+    let partitions = |listed: &Listed| states.get(&listed.id).map(transactions::partitions);
+    let table = Table::new(visit, "", view::cluster::transactions(&all))
+        .draw("State", |listed| {
+            badge(if is_unfinished(listed) { State::Warning } else { State::Neutral }, &listed.state)
         })
-        .number("Producer id", |row| row.listed.producer)
-        .number("Coordinator", |row| i64::from(row.listed.coordinator.0))
-        .sorted_by("-open-for")
-        .page(rows(&mut client, all));
+        .column("Open for", Cell::Age, |listed| Some((now.0 - began(listed)?).max(0)))
+        .column("Timeout", Cell::Age, |listed| Some(states.get(&listed.id)?.transaction_timeout_ms))
+        .column("Partitions", Cell::Text, partitions)
+        .draw("Partitions", |listed| html! { (named(&partitions(listed).unwrap_or_default())) })
+        .last("Producer id")
+        .last("Coordinator")
+        .page("-open-for");
     let found = html! {
         p.quiet { (counted(table.found, "transactional id")) }
-        @if table.found > 0 { (table.render(|row| cells(row, now))) }
+        @if table.found > 0 { (table.render()) }
     };
     let body = html! {
         div.title { h1 { "Transactions" } }
@@ -83,18 +75,4 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
         (command(visit, "transaction list"))
     };
     Ok(Answer::Page(page::frame(visit, "Transactions", &body)))
-}
-
-fn cells(row: &Row, now: Millis) -> Markup {
-    let Row { listed, state } = row;
-    let duration = |ms: Option<i64>| ms.map_or_else(unknown, |ms| time::age(Millis(0), Millis(ms)));
-    html! {
-        th scope="row" { (listed.id) }
-        td { (badge(if is_unfinished(listed) { State::Warning } else { State::Neutral }, &listed.state)) }
-        td.number { (duration(row.open_ms(now))) }
-        td.number { (duration(state.as_ref().map(|state| state.transaction_timeout_ms.into()))) }
-        td { @if let Some(state) = state { (named(&transactions::partitions(state))) } }
-        td.number { (listed.producer) }
-        td.number { (broker_link(listed.coordinator)) }
-    }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use chronik_types::NodeId;
 use chronik_wire::messages::DescribeClusterRequest;
 
-use super::quorum::{Quorum, describe};
+use super::quorum::{Member, Quorum, describe};
 use crate::{Address, Client, Error, LogDir, Topic, Unserved};
 
 const VERSION_MAX: i16 = 2;
@@ -60,6 +60,23 @@ pub struct Facts {
     pub is_all_allowed: bool,
 }
 
+/// A broker, a member of the quorum, or both.
+pub struct Node<'a> {
+    pub id: NodeId,
+    pub broker: Option<&'a Broker>,
+    pub member: Option<&'a Member>,
+    /// Its role in the quorum.
+    pub role: Option<&'static str>,
+}
+
+/// What a broker hosts. As in every count, internal topics are kept apart.
+#[derive(Clone, Copy, Default)]
+pub struct Load {
+    pub leaders: usize,
+    pub replicas: usize,
+    pub internal_replicas: usize,
+}
+
 impl Facts {
     /// Fetches the cluster state. `quorum_client` has a short timeout and is used for the quorum only: brokers and
     /// partitions come from the broker's own metadata, and matter most when no controller responds.
@@ -96,6 +113,22 @@ impl Facts {
             QuorumStatus::Quorum(quorum) => Some(quorum),
             QuorumStatus::Unavailable | QuorumStatus::Hidden => None,
         }
+    }
+
+    /// Returns all known nodes by id. A voter that also observes, with another directory, is listed twice.
+    pub fn nodes(&self) -> Vec<Node<'_>> {
+        let mut nodes = Vec::new();
+        for (role, member) in self.quorum().into_iter().flat_map(Quorum::members) {
+            let broker = self.brokers.get(&member.id);
+            nodes.push(Node { id: member.id, broker, member: Some(member), role: Some(role) });
+        }
+        for (id, broker) in &self.brokers {
+            if nodes.iter().all(|node| node.id != *id) {
+                nodes.push(Node { id: *id, broker: Some(broker), member: None, role: None });
+            }
+        }
+        nodes.sort_unstable_by_key(|node| (node.id, node.role));
+        nodes
     }
 
     /// Returns the log directories that could be fetched, each with its broker.
@@ -150,4 +183,23 @@ pub fn brokers(client: &mut Client) -> Result<Brokers, Error> {
         all: brokers.collect(),
         is_all_allowed: allowed == OPERATIONS_OMITTED || allowed & ALL_OPERATIONS == ALL_OPERATIONS,
     })
+}
+
+/// Returns what each broker hosts of `topics`.
+pub fn loads(topics: &[Topic]) -> BTreeMap<NodeId, Load> {
+    let mut loads: BTreeMap<NodeId, Load> = BTreeMap::new();
+    for topic in topics {
+        for partition in &topic.partitions {
+            for id in partition.replicas.iter().copied().map(NodeId) {
+                let load = loads.entry(id).or_default();
+                if topic.is_internal {
+                    load.internal_replicas += 1;
+                } else {
+                    load.replicas += 1;
+                    load.leaders += usize::from(partition.leader == Some(id));
+                }
+            }
+        }
+    }
+    loads
 }

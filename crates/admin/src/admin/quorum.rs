@@ -39,6 +39,20 @@ pub struct Member {
 }
 
 impl Quorum {
+    /// Returns the voters and then the observers, each with its role.
+    pub fn members(&self) -> impl Iterator<Item = (&'static str, &Member)> {
+        let voters = self
+            .voters
+            .iter()
+            .map(|voter| (if voter.id == self.leader { "leader" } else { "follower" }, voter));
+        voters.chain(self.observers.iter().map(|member| ("observer", member)))
+    }
+
+    /// Returns the leader's time: the newest last-caught-up timestamp, which is at most one fetch interval old.
+    pub fn now(&self) -> i64 {
+        self.members().map(|(_, member)| member.last_caught_up).max().unwrap_or(0)
+    }
+
     /// Returns how many records the member is behind the leader, or `None` if the leader has not heard from it.
     pub fn lag(&self, member: &Member) -> Option<i64> {
         let leader = self.voters.iter().find(|voter| voter.id == self.leader)?;

@@ -40,6 +40,7 @@ pub enum Dead {
 }
 
 /// One partition of a share group.
+#[derive(Default)]
 pub struct Row {
     pub topic: String,
     pub partition: i32,

@@ -21,7 +21,8 @@ pub struct Feature {
     /// The cluster's finalized level; 0 means disabled.
     pub level: i16,
     /// The lowest and highest level that the broker supports.
-    pub range: (i16, i16),
+    pub min: i16,
+    pub max: i16,
 }
 
 impl Client {
@@ -37,7 +38,8 @@ impl Client {
             let known = response.supported_features.iter().map(|feature| Feature {
                 name: feature.name.to_string(),
                 level: level(&feature.name),
-                range: (feature.min_version, feature.max_version),
+                min: feature.min_version,
+                max: feature.max_version,
             });
             let mut known: Vec<Feature> = known.collect();
             known.sort_by(|one, other| one.name.cmp(&other.name));

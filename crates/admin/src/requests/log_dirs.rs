@@ -31,11 +31,24 @@ pub struct LogDir {
     pub path: String,
     pub is_offline: bool,
     pub is_cordoned: bool,
-    /// The disk's (total, free) bytes; `None` if the broker does not report them.
-    pub bytes: Option<(u64, u64)>,
+    /// `None` if the broker does not report it.
+    pub space: Option<Space>,
     pub replicas: Vec<Replica>,
     /// The unfinished copies of replicas that are moving here from another of the broker's directories.
     pub arriving: Vec<Replica>,
+}
+
+/// The size of a disk and what is free of it, in bytes.
+#[derive(Debug, Clone, Copy)]
+pub struct Space {
+    pub total: u64,
+    pub free: u64,
+}
+
+impl Space {
+    pub fn is_full(self) -> bool {
+        self.free < FREE_BYTES_MIN
+    }
 }
 
 /// A replica in a log directory.
@@ -51,7 +64,7 @@ impl LogDir {
     pub fn trouble(&self) -> Option<&'static str> {
         if self.is_offline {
             Some("is offline: its disk failed, see the broker's log")
-        } else if self.bytes.is_some_and(|(_, free)| free < FREE_BYTES_MIN) {
+        } else if self.space.is_some_and(Space::is_full) {
             Some("is full: writes are rejected, reads still work. Free disk space or reduce retention")
         } else {
             None
@@ -127,11 +140,12 @@ fn log_dirs(answer: DescribeLogDirsResponse) -> Result<Vec<LogDir>, Error> {
     }
     Error::check("log directories", answer.error_code, None)?;
     let dirs = answer.results.into_iter().map(|dir| {
+        let bytes = u64::try_from(dir.total_bytes).ok().zip(u64::try_from(dir.usable_bytes).ok());
         let mut found = LogDir {
             path: dir.log_dir.to_string(),
             is_offline: dir.error_code != ErrorCode::None,
             is_cordoned: dir.is_cordoned,
-            bytes: u64::try_from(dir.total_bytes).ok().zip(u64::try_from(dir.usable_bytes).ok()),
+            space: bytes.map(|(total, free)| Space { total, free }),
             ..LogDir::default()
         };
         for (topic, one) in
@@ -148,15 +162,17 @@ fn log_dirs(answer: DescribeLogDirsResponse) -> Result<Vec<LogDir>, Error> {
 
 #[cfg(test)]
 mod tests {
-    use super::LogDir;
+    use super::{LogDir, Space};
 
     #[test]
     fn a_directory_is_in_trouble_without_room_or_without_its_disk() {
         let dir =
-            |is_offline, bytes| LogDir { path: "/data".to_owned(), is_offline, bytes, ..LogDir::default() };
-        assert_eq!(dir(false, Some((1 << 40, 1 << 30))).trouble(), None);
+            |is_offline, space| LogDir { path: "/data".to_owned(), is_offline, space, ..LogDir::default() };
+        assert_eq!(dir(false, Some(Space { total: 1 << 40, free: 1 << 30 })).trouble(), None);
         assert_eq!(dir(false, None).trouble(), None);
-        assert!(dir(false, Some((1 << 40, 4096))).trouble().unwrap().contains("is full"));
+        assert!(
+            dir(false, Some(Space { total: 1 << 40, free: 4096 })).trouble().unwrap().contains("is full")
+        );
         assert!(dir(true, None).trouble().unwrap().contains("is offline"));
     }
 }

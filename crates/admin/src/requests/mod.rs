@@ -41,7 +41,7 @@ pub use coordinator::CoordinatorType;
 pub use ends::FoundOffsets;
 pub use error::Error;
 pub use features::Feature;
-pub use log_dirs::{LogDir, Replica, Storage, Unserved};
+pub use log_dirs::{LogDir, Replica, Space, Storage, Unserved};
 pub use metadata::{Partition, Topic};
 pub use offsets::{At, FoundOffset, Isolation};
 pub use partitions::{OpenTransaction, PartitionProducer};

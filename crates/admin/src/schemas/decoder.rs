@@ -35,14 +35,15 @@ impl Decoder {
     pub fn schema(
         &mut self,
         registry: &mut Registry,
-        place: (&str, Part),
+        topic: &str,
+        part: Part,
         identifier: Identifier,
     ) -> Result<Option<&Schema>> {
-        let known = self.schemas.entry(place.0.to_owned()).or_default();
+        let known = self.schemas.entry(topic.to_owned()).or_default();
         if !known.contains_key(&identifier) && self.misses < MISSES_MAX {
             known.insert(identifier, None);
             self.misses += 1;
-            if let Some(stored) = registry.of_record(place, identifier)? {
+            if let Some(stored) = registry.of_record(topic, part, identifier)? {
                 self.misses -= 1;
                 known.insert(identifier, Some(registry.parse(&stored.subject, &stored.content)?));
             }
@@ -57,11 +58,12 @@ impl Decoder {
     pub fn decode(
         &mut self,
         registry: &mut Registry,
-        place: (&str, Part),
+        topic: &str,
+        part: Part,
         record: &Record<'_>,
     ) -> Result<Option<Decoded>> {
-        let Some(framed) = framed(record, place.1) else { return Ok(None) };
-        let schema = self.schema(registry, place, framed.identifier)?;
+        let Some(framed) = framed(record, part) else { return Ok(None) };
+        let schema = self.schema(registry, topic, part, framed.identifier)?;
         let reading = schema.and_then(|schema| framed.decode(schema).ok());
         Ok(reading.map(|reading| Decoded {
             identifier: framed.identifier,

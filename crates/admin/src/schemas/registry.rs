@@ -134,31 +134,27 @@ impl Registry {
         Ok(json)
     }
 
-    /// Sends a GET. `None` stands for 404.
+    /// Sends a GET.
+    pub fn get(&mut self, target: &str) -> Result<Json> {
+        self.call("GET", target, None)
+    }
+
+    /// Like [`Registry::get`]; `None` stands for 404.
     pub fn find(&mut self, target: &str) -> Result<Option<Json>> {
-        match self.call("GET", target, None) {
-            Err(error) if error.downcast_ref().is_some_and(|refusal: &Refusal| refusal.status == 404) => {
-                Ok(None)
-            }
+        match self.get(target) {
+            Err(error) if has_status(&error, 404) => Ok(None),
             other => other.map(Some),
         }
     }
 
     /// Returns a version, even a soft-deleted one. `version` is a number or `latest`.
     pub fn version(&mut self, subject: &str, version: &str) -> Result<Stored> {
-        Stored::new(self.call(
-            "GET",
-            &format!("/subjects/{}/versions/{}?deleted=true", escape(subject), escape(version)),
-            None,
-        )?)
+        let target = format!("/subjects/{}/versions/{}?deleted=true", escape(subject), escape(version));
+        Stored::new(self.get(&target)?)
     }
 
     /// Returns the schema that a record of `topic` names, if the registry has it.
-    pub fn of_record(
-        &mut self,
-        (topic, part): (&str, Part),
-        identifier: Identifier,
-    ) -> Result<Option<Stored>> {
+    pub fn of_record(&mut self, topic: &str, part: Part, identifier: Identifier) -> Result<Option<Stored>> {
         let target = match identifier {
             Identifier::Id(id) => format!("/schemas/ids/{id}?subject={}", escape(&part.subject(topic))),
             Identifier::Guid(guid) => format!("/schemas/guids/{guid}"),
@@ -170,20 +166,13 @@ impl Registry {
     pub fn list(&mut self, query: &str) -> Result<Vec<Stored>> {
         let (mut all, mut limit) = (Vec::new(), PAGE);
         loop {
-            let page =
-                match self.call("GET", &format!("/schemas?{query}&limit={limit}&offset={}", all.len()), None)
-                {
-                    Err(error)
-                        if limit > 1
-                            && error
-                                .downcast_ref()
-                                .is_some_and(|refusal: &Refusal| refusal.status == 413) =>
-                    {
-                        limit = limit.div_ceil(10);
-                        continue;
-                    }
-                    answer => answer?,
-                };
+            let page = match self.get(&format!("/schemas?{query}&limit={limit}&offset={}", all.len())) {
+                Err(error) if limit > 1 && has_status(&error, 413) => {
+                    limit = limit.div_ceil(10);
+                    continue;
+                }
+                answer => answer?,
+            };
             let Json::Array(page) = page else { bail!("{} answers /schemas with no list", self.url) };
             let is_last = page.len() != limit;
             all.extend(page.into_iter().map(Stored::new).collect::<Result<Vec<_>>>()?);
@@ -220,4 +209,8 @@ impl Registry {
         }
         Ok(())
     }
+}
+
+fn has_status(error: &anyhow::Error, status: u16) -> bool {
+    error.downcast_ref().is_some_and(|refusal: &Refusal| refusal.status == status)
 }

@@ -6,6 +6,8 @@ use chronik_state::acl::{Acl, CLUSTER_NAME, WILDCARD};
 use chronik_types::Network;
 use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
 
+use super::quoted;
+
 /// A user argument: `alice`, `User:alice`, or `*` for all users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User(pub String);
@@ -121,12 +123,6 @@ pub fn command(verb: &str, acl: &Acl) -> String {
     let from = if &*acl.host == WILDCARD { String::new() } else { format!(" --from {}", acl.host) };
     let operation = word(acl.operation.word());
     format!("chronik acl {verb} {} {operation} {}{deny}{from}", quoted(user), quoted(&resource(acl)))
-}
-
-/// Quotes `text` for a shell, if necessary.
-fn quoted(text: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.:=,/@".contains(letter);
-    if text.chars().all(is_plain) { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 #[cfg(test)]

@@ -70,6 +70,20 @@ pub fn size(bytes: u64) -> String {
     format!("{value:.places$} {}", UNITS[unit])
 }
 
+/// Formats each item, with `separator` between them.
+pub fn joined<T: ToString>(items: impl IntoIterator<Item = T>, separator: &str) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
+}
+
+/// Quotes `text` for a shell, if necessary.
+pub fn quoted(text: &str) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.:=,/@".contains(letter);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
 /// Formats the first few of `names`, and the number of the others: `a, b, c and 2 more`.
 pub fn named(names: &[String]) -> String {
     const NAMED_MAX: usize = 3;

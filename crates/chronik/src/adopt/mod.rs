@@ -50,21 +50,18 @@ impl Report {
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let report = examine(&arguments.config)?;
-    if printer.is_json() {
-        printer.document(&report)?;
-    } else {
-        let sections = [
-            ("Runs as it is", &report.unchanged),
-            ("Different", &report.different),
-            ("Missing; the node runs without it", &report.missing),
-            ("Warnings", &report.warnings),
-            ("To resolve first", &report.blockers),
-            ("To migrate this node", &report.migrate),
-            ("To go back", &report.back),
-        ];
-        for (heading, lines) in sections.iter().filter(|(_, lines)| !lines.is_empty()) {
-            printer.line(format!("{heading}:\n  {}\n", lines.join("\n  ")))?;
-        }
+    printer.document(&report)?;
+    let sections = [
+        ("Runs as it is", &report.unchanged),
+        ("Different", &report.different),
+        ("Missing; the node runs without it", &report.missing),
+        ("Warnings", &report.warnings),
+        ("To resolve first", &report.blockers),
+        ("To migrate this node", &report.migrate),
+        ("To go back", &report.back),
+    ];
+    for (heading, lines) in sections.iter().filter(|(_, lines)| !lines.is_empty()) {
+        printer.line(format!("{heading}:\n  {}\n", lines.join("\n  ")))?;
     }
     let blockers = report.blockers.len();
     ensure!(blockers == 0, "this node cannot be migrated yet: {} to resolve", counted(blockers, "problem"));

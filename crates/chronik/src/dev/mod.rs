@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
-use chronik_admin::text::counted;
+use chronik_admin::text::{counted, joined};
 use chronik_broker::Node;
 use chronik_broker::storage::{Format, InitialVoters, format_directories, new_id};
 use chronik_commands::Printer;
@@ -104,12 +104,18 @@ pub struct Arguments {
     command: Vec<OsString>,
 }
 
+/// The ports of a node's listeners.
+#[derive(Clone, Copy)]
+struct Ports {
+    broker: u16,
+    controller: u16,
+}
+
 /// The cluster's addresses and files, as reported to the user.
 struct ClusterInfo {
     root: PathBuf,
     is_temporary: bool,
-    /// The (broker, controller) listener ports of each node.
-    ports: Vec<(u16, u16)>,
+    ports: Vec<Ports>,
     /// The port of the console, which the first node serves for the whole cluster. `None` when a command is run.
     console: Option<u16>,
     /// The URL of the first node's schema registry.
@@ -234,7 +240,7 @@ fn new_cluster_id(root: &Path, nodes: u16) -> Result<Option<String>> {
 }
 
 /// Reserves a port for each listener: the requested ones for brokers, and ephemeral ones for controllers.
-fn hold_ports(arguments: &Arguments, held: &mut Vec<Held>) -> Result<Vec<(u16, u16)>> {
+fn hold_ports(arguments: &Arguments, held: &mut Vec<Held>) -> Result<Vec<Ports>> {
     let layers = Layers { broker: &NoOverrides, cluster: &NoOverrides, file: &NoOverrides };
     let network = BrokerConfig::resolve(&layers).network;
     let mut next = match arguments.port {
@@ -257,9 +263,9 @@ fn hold_ports(arguments: &Arguments, held: &mut Vec<Held>) -> Result<Vec<(u16, u
             }
         };
         let controller = hold(0, &network).context("find a free port")?;
-        let both = (broker.local_addr()?.port(), controller.local_addr()?.port());
+        let both = Ports { broker: broker.local_addr()?.port(), controller: controller.local_addr()?.port() };
         ports.push(both);
-        held.push(Held::from([(both.0, broker), (both.1, controller)]));
+        held.push(Held::from([(both.broker, broker), (both.controller, controller)]));
     }
     Ok(ports)
 }
@@ -294,14 +300,17 @@ fn first_free(ports: &mut Range<u16>, network: &NetworkConfig) -> Result<std::ne
 fn settings(
     arguments: &Arguments,
     root: &Path,
-    ports: &[(u16, u16)],
+    ports: &[Ports],
     at: usize,
     cluster_id: Option<&str>,
 ) -> Vec<(&'static str, String)> {
-    let voters: Vec<String> =
-        ports.iter().enumerate().map(|(at, (_, port))| format!("{}@localhost:{port}", at + 1)).collect();
+    let voters: Vec<String> = ports
+        .iter()
+        .enumerate()
+        .map(|(at, node)| format!("{}@localhost:{}", at + 1, node.controller))
+        .collect();
     let replicas = arguments.nodes.min(REPLICAS);
-    let (broker, controller) = ports[at];
+    let Ports { broker, controller } = ports[at];
     let protocol = if arguments.secure { "SASL_SSL" } else { "PLAINTEXT" };
     let mut settings = vec![
         ("node.id", (at + 1).to_string()),
@@ -325,8 +334,7 @@ fn settings(
 
 impl ClusterInfo {
     fn bootstrap(&self) -> String {
-        let brokers = self.ports.iter().map(|(port, _)| format!("localhost:{port}"));
-        brokers.collect::<Vec<_>>().join(",")
+        joined(self.ports.iter().map(|node| format!("localhost:{}", node.broker)), ",")
     }
 
     /// Returns the environment variables through which the command finds the cluster. `None` unsets a variable that
@@ -346,40 +354,36 @@ fn announce(place: &ClusterInfo, nodes: &[Arc<Node>], output: Output) -> Result<
     let bootstrap = place.bootstrap();
     let millis = place.began.elapsed().as_millis() as u64;
     let mut printer = Printer::stdout(output);
-    if printer.is_json() {
-        let each = place.ports.iter().enumerate().map(|(at, (broker, controller))| {
-            json!({
-                "id": at + 1,
-                "broker": format!("localhost:{broker}"),
-                "controller": format!("localhost:{controller}"),
-                "dataDir": node_dir(&place.root, at),
-            })
-        });
-        printer.item(&json!({
-            "bootstrapServers": bootstrap,
-            "clusterId": nodes.first().map(|node| node.cluster_id().to_string()),
-            "nodes": each.collect::<Vec<_>>(),
-            "console": place.console.map(|port| format!("http://localhost:{port}")),
-            "schemaRegistry": place.registry,
-            "dataDir": place.root,
-            "commandConfig": place.client_file,
-            "temporary": place.is_temporary,
-            "millis": millis,
-        }))?;
-    } else {
-        let kept = if place.is_temporary { "removed at the end" } else { "kept" };
-        printer
-            .line(format!("{} ready after {millis} ms; Ctrl-C stops them", counted(nodes.len(), "node")))?;
-        printer.line(format!("data in {}, {kept}", place.root.display()))?;
-        printer.line(format!("bootstrap servers: {bootstrap}"))?;
-        printer.line(format!("schema registry: {}", place.registry))?;
-        if let Some(port) = place.console {
-            printer.line(format!("console: http://localhost:{port}"))?;
-        }
-        if let Some(file) = &place.client_file {
-            let (user, file) = (secure::USER, file.display());
-            printer.line(format!("log in as {user} with -b {bootstrap} --command-config {file}"))?;
-        }
+    let each = place.ports.iter().enumerate().map(|(at, Ports { broker, controller })| {
+        json!({
+            "id": at + 1,
+            "broker": format!("localhost:{broker}"),
+            "controller": format!("localhost:{controller}"),
+            "dataDir": node_dir(&place.root, at),
+        })
+    });
+    printer.item(&json!({
+        "bootstrapServers": bootstrap,
+        "clusterId": nodes.first().map(|node| node.cluster_id().to_string()),
+        "nodes": each.collect::<Vec<_>>(),
+        "console": place.console.map(|port| format!("http://localhost:{port}")),
+        "schemaRegistry": place.registry,
+        "dataDir": place.root,
+        "commandConfig": place.client_file,
+        "temporary": place.is_temporary,
+        "millis": millis,
+    }))?;
+    let kept = if place.is_temporary { "removed at the end" } else { "kept" };
+    printer.line(format!("{} ready after {millis} ms; Ctrl-C stops them", counted(nodes.len(), "node")))?;
+    printer.line(format!("data in {}, {kept}", place.root.display()))?;
+    printer.line(format!("bootstrap servers: {bootstrap}"))?;
+    printer.line(format!("schema registry: {}", place.registry))?;
+    if let Some(port) = place.console {
+        printer.line(format!("console: http://localhost:{port}"))?;
+    }
+    if let Some(file) = &place.client_file {
+        let (user, file) = (secure::USER, file.display());
+        printer.line(format!("log in as {user} with -b {bootstrap} --command-config {file}"))?;
     }
     printer.flush()
 }

@@ -55,9 +55,7 @@ pub fn add(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut client = arguments.connect.client();
     for acl in &acls {
         client.add_acl(acl)?;
-        if !printer.is_json() {
-            printer.line(sentence(acl))?;
-        }
+        printer.line(sentence(acl))?;
     }
     for note in unknown_names(&mut client, arguments) {
         eprintln!("note: {}", printable(&note));
@@ -69,7 +67,7 @@ pub fn add(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         }
     }
     let added: Vec<String> = acls.iter().map(ToString::to_string).collect();
-    if printer.is_json() { printer.document(&json!({ "added": added })) } else { Ok(()) }
+    printer.document(&json!({ "added": added }))
 }
 
 /// Returns a sentence for a user and for a topic that the cluster does not know, which is often a typing mistake.
@@ -107,10 +105,8 @@ pub fn delete(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         if !client.delete_acl(acl)? {
             bail!("there is no ACL \"{}\"; see `chronik acl list`", sentence(acl));
         }
-        if !printer.is_json() {
-            printer.line(format!("deleted: {}", sentence(acl)))?;
-        }
+        printer.line(format!("deleted: {}", sentence(acl)))?;
     }
     let deleted: Vec<String> = acls.iter().map(ToString::to_string).collect();
-    if printer.is_json() { printer.document(&json!({ "deleted": deleted })) } else { Ok(()) }
+    printer.document(&json!({ "deleted": deleted }))
 }

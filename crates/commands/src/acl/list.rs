@@ -1,10 +1,10 @@
 //! `chronik acl list`.
 
 use anyhow::Result;
-use chronik_admin::text::acl::{Resource, User, resource, word};
+use chronik_admin::text::acl::{Resource, User};
+use chronik_admin::view;
 use chronik_state::acl::{Acl, AclFilter, PatternFilter, WILDCARD_PRINCIPAL};
 use chronik_types::acl::PatternType;
-use serde_json::json;
 
 use crate::Printer;
 use crate::options::connect::Connect;
@@ -52,26 +52,5 @@ fn applies_to(acl: &Acl, wanted: &Resource) -> bool {
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut acls = arguments.connect.client().acls()?;
     acls.retain(|acl| arguments.is_wanted(acl));
-    acls.sort_by(|a, b| {
-        (&a.principal, resource(a), a.operation).cmp(&(&b.principal, resource(b), b.operation))
-    });
-    let words = |acl: &Acl| (word(acl.permission.word()), word(acl.operation.word()), resource(acl));
-    if printer.is_json() {
-        let acls = acls.iter().map(|acl| {
-            let (permission, operation, resource) = words(acl);
-            json!({
-                "principal": &*acl.principal, "permission": permission, "operation": operation,
-                "resource": resource, "host": &*acl.host,
-            })
-        });
-        return printer.document(&acls.collect::<Vec<_>>());
-    }
-    if acls.is_empty() {
-        return printer.line("no ACLs");
-    }
-    let rows = acls.iter().map(|acl| {
-        let (permission, operation, resource) = words(acl);
-        vec![acl.principal.to_string(), permission, operation, resource, acl.host.to_string()]
-    });
-    printer.table(&["PRINCIPAL", "RULE", "OPERATION", "RESOURCE", "FROM"], rows.collect())
+    printer.list(&view::access::acls(&mut acls), "no ACLs")
 }

@@ -76,11 +76,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         then = authorize(&rules, &state_of(&acls), requester, action);
     }
     let change = (!changes.is_empty()).then(|| changes.join(" && "));
-    if printer.is_json() {
-        let because = verdict.because.to_string();
-        return printer
-            .document(&json!({ "allowed": verdict.is_allowed, "because": because, "toAllow": change }));
-    }
+    let because = verdict.because.to_string();
+    printer.document(&json!({ "allowed": verdict.is_allowed, "because": because, "toAllow": change }))?;
     let may = if verdict.is_allowed { "may" } else { "may not" };
     let what = format!("{} {}", word(arguments.operation.word()), resource(&wanted));
     printer.line(format!("{} {may} {what}: {}", arguments.user.0, verdict.because))?;

@@ -68,14 +68,12 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         if !arguments.dry_run {
             execute(&mut client, change)?;
         }
-        if !printer.is_json() && !line.is_empty() {
+        if !line.is_empty() {
             printer.line(printable(line))?;
         }
     }
     let changes: Vec<&String> = plan.iter().map(|(line, _)| line).filter(|line| !line.is_empty()).collect();
-    if printer.is_json() {
-        return printer.document(&json!({ "executed": !arguments.dry_run, "changes": changes }));
-    }
+    printer.document(&json!({ "executed": !arguments.dry_run, "changes": changes }))?;
     match (changes.is_empty(), arguments.dry_run) {
         (true, _) => printer.line("nothing to change"),
         (false, true) => printer.line("nothing was changed; run this without --dry-run to do it"),

@@ -4,15 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use chronik_admin::Client;
-use chronik_admin::text::{byte_count, counted};
-use serde_json::{Value, json};
+use chronik_admin::text::{counted, joined};
+use chronik_admin::view::{Cell, View};
+use serde_json::json;
 
+use super::execute::{self, Execution};
 use super::observe::{Observed, observe};
-use super::plan::{self, Brokers, Move, Name, Placed};
-use super::{cordon, disks, execute, throttle};
+use super::plan::{self, Brokers, Move, Placed};
+use super::{cordon, disks, throttle};
 use crate::Printer;
-use crate::options::connect::Connect;
 use crate::options::partition_name::PartitionName;
+use crate::output::print::headings;
 use crate::terminal::interrupt;
 
 #[derive(clap::Args)]
@@ -46,37 +48,22 @@ pub struct MoveOne {
     execution: Execution,
 }
 
-#[derive(clap::Args)]
-pub struct Execution {
-    /// Execute the plan instead of only showing it. Safe to interrupt: run the same command again to resume
-    #[arg(long)]
-    pub execute: bool,
-    /// Throttle for the moves, per second and broker, such as 50MB [default: no limit]
-    #[arg(long, value_name = "SIZE", value_parser = byte_count)]
-    pub throttle: Option<u64>,
-    /// Maximum number of partitions to move at a time
-    #[arg(long, value_name = "PARTITIONS", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
-    pub at_once: u16,
-    #[command(flatten)]
-    pub connect: Connect,
-}
-
 /// A plan's steps: leader changes that copy no data, moves that copy data, and reassignments already in progress.
 struct Plan {
     hand_over: Vec<Move>,
     moves: Vec<Move>,
-    in_progress: BTreeSet<Name>,
+    in_progress: BTreeSet<PartitionName>,
     /// Moves that are skipped because the partition has no leader to copy from.
     left_out: Vec<Move>,
     /// Set if the plan is for one partition. The leaders of others are then left as they are.
-    only: Option<Name>,
+    only: Option<PartitionName>,
 }
 
 impl Plan {
     fn new(observed: &Observed, hand_over: Vec<Move>, moves: Vec<Move>) -> Plan {
         let names = |is_so: fn(&Placed) -> bool| {
             let found = observed.partitions.iter().filter(|partition| is_so(partition));
-            found.map(|partition| partition.name.clone()).collect::<BTreeSet<Name>>()
+            found.map(|partition| partition.name.clone()).collect::<BTreeSet<PartitionName>>()
         };
         let leaderless = names(|partition| partition.leader.is_none());
         let (left_out, moves) = moves.into_iter().partition(|one| leaderless.contains(&one.name));
@@ -97,12 +84,12 @@ pub fn drain_node(node: i32, leaving: &[i32], execution: &Execution, printer: &m
     let observed = observe(&mut client)?;
     check_known(&observed, node)?;
     let mut open = open_brokers(&mut client, &observed);
-    open.0.retain(|id, _| *id == node || !leaving.contains(id));
+    open.rack_of.retain(|id, _| *id == node || !leaving.contains(id));
     let plan = plan_drain(node, &observed, &open)?;
     let mut is_cordoned = false;
     // Kafka's controller does not reorder a replica list that has a cordoned broker, so the leaderships go first.
     let cordon = |client: &mut Client| is_cordoned = cordon::cordon(client, node, None);
-    run(execution, &mut client, printer, (&observed, &plan), cordon)?;
+    run(execution, &mut client, printer, &observed, &plan, cordon)?;
     if !execution.execute {
         return Ok(());
     }
@@ -119,20 +106,19 @@ pub fn drain_node(node: i32, leaving: &[i32], execution: &Execution, printer: &m
             left.len() - leaderless
         );
     }
-    if !printer.is_json() {
-        printer.line(if is_cordoned {
-            format!("node {node} is empty and cordoned; `chronik cluster uncordon {node}` lets it take replicas again")
-        } else {
-            format!("node {node} is empty; stop it before new topics are placed on it")
-        })?;
-    }
+    printer.line(if is_cordoned {
+        format!(
+            "node {node} is empty and cordoned; `chronik cluster uncordon {node}` lets it take replicas again"
+        )
+    } else {
+        format!("node {node} is empty; stop it before new topics are placed on it")
+    })?;
     Ok(())
 }
 
 fn check_known(observed: &Observed, node: i32) -> Result<()> {
     if !observed.known.contains(&node) {
-        let known: Vec<String> = observed.known.iter().map(ToString::to_string).collect();
-        bail!("there is no broker {node}; the brokers are {}", known.join(", "));
+        bail!("there is no broker {node}; the brokers are {}", joined(&observed.known, ", "));
     }
     Ok(())
 }
@@ -141,7 +127,7 @@ pub fn move_one(arguments: &MoveOne, printer: &mut Printer) -> Result<()> {
     let MoveOne { partition, to, execution } = arguments;
     let mut client = execution.connect.client();
     let observed = observe(&mut client)?;
-    let name = (partition.topic.clone(), partition.index);
+    let name = partition.clone();
     let Some(placed) = observed.partitions.iter().find(|placed| placed.name == name) else {
         bail!("there is no partition {partition}; see `chronik topic describe {}`", partition.topic);
     };
@@ -150,7 +136,7 @@ pub fn move_one(arguments: &MoveOne, printer: &mut Printer) -> Result<()> {
         if to[..at].contains(id) {
             bail!("--to names broker {id} twice");
         }
-        if !placed.replicas.contains(id) && !observed.brokers.0.contains_key(id) {
+        if !placed.replicas.contains(id) && !observed.brokers.is_live(*id) {
             bail!("broker {id} is down, so nothing can be copied to it");
         }
     }
@@ -166,7 +152,7 @@ pub fn move_one(arguments: &MoveOne, printer: &mut Printer) -> Result<()> {
     }
     plan.in_progress.retain(|other| *other == name);
     plan.only = Some(name);
-    let is_done = run(execution, &mut client, printer, (&observed, &plan), |_| ())?;
+    let is_done = run(execution, &mut client, printer, &observed, &plan, |_| ())?;
     if execution.execute && !is_done {
         bail!("{partition} is not yet on the brokers that were asked for, or not led by the first");
     }
@@ -176,17 +162,18 @@ pub fn move_one(arguments: &MoveOne, printer: &mut Printer) -> Result<()> {
 /// Returns the live brokers that are not cordoned.
 fn open_brokers(client: &mut Client, observed: &Observed) -> Brokers {
     let mut open = observed.brokers.clone();
-    open.0.retain(|id, _| !cordon::is_cordoned(client, *id));
+    open.rack_of.retain(|id, _| !cordon::is_cordoned(client, *id));
     open
 }
 
 fn plan_drain(node: i32, observed: &Observed, brokers: &Brokers) -> Result<Plan> {
     let partitions = &observed.partitions;
-    let is_cordoned = |id: &i32| observed.brokers.0.contains_key(id) && !brokers.0.contains_key(id);
+    let is_cordoned = |id: &i32| observed.brokers.is_live(*id) && !brokers.is_live(*id);
     let mut hand_over = plan::hand_over(node, brokers, partitions);
     hand_over.retain(|one| !one.to.iter().any(is_cordoned));
     let mut after = partitions.clone();
-    let targets: BTreeMap<&Name, &Vec<i32>> = hand_over.iter().map(|one| (&one.name, &one.to)).collect();
+    let targets: BTreeMap<&PartitionName, &Vec<i32>> =
+        hand_over.iter().map(|one| (&one.name, &one.to)).collect();
     for partition in &mut after {
         if let Some(target) = targets.get(&partition.name) {
             partition.replicas.clone_from(target);
@@ -208,7 +195,7 @@ pub fn spread(execution: &Execution, printer: &mut Printer) -> Result<()> {
     let mut client = execution.connect.client();
     let observed = observe(&mut client)?;
     let open = open_brokers(&mut client, &observed);
-    for id in observed.brokers.0.keys().filter(|id| !open.0.contains_key(id)) {
+    for id in observed.brokers.rack_of.keys().filter(|id| !open.is_live(**id)) {
         eprintln!(
             "left out: node {id}, which is cordoned; `chronik cluster uncordon {id}` lets it take replicas"
         );
@@ -216,8 +203,8 @@ pub fn spread(execution: &Execution, printer: &mut Printer) -> Result<()> {
     let planned = plan::rebalance(&open, &observed.partitions);
     let (moves, hand_over) = planned.into_iter().partition(|one| one.added().next().is_some());
     let plan = Plan::new(&observed, hand_over, moves);
-    let is_done = run(execution, &mut client, printer, (&observed, &plan), |_| ())?;
-    if is_done && !printer.is_json() {
+    let is_done = run(execution, &mut client, printer, &observed, &plan, |_| ())?;
+    if is_done {
         printer.line("replicas and leaderships are spread evenly")?;
     }
     Ok(())
@@ -230,7 +217,8 @@ fn run(
     execution: &Execution,
     client: &mut Client,
     printer: &mut Printer,
-    (observed, plan): (&Observed, &Plan),
+    observed: &Observed,
+    plan: &Plan,
     before_copying: impl FnOnce(&mut Client),
 ) -> Result<bool> {
     show(plan, execution.execute, printer)?;
@@ -263,15 +251,15 @@ fn run(
     // Elect preferred leaders for all partitions that need it, not only the moved ones: an earlier run may have been
     // interrupted before this step.
     let partitions = after?.partitions;
-    let moved: BTreeSet<&Name> = plan.moves.iter().map(|one| &one.name).collect();
+    let moved: BTreeSet<&PartitionName> = plan.moves.iter().map(|one| &one.name).collect();
     let to_elect = partitions.iter().filter(|partition| {
         partition.leader != partition.replicas.first().copied() || moved.contains(&partition.name)
     });
     let to_elect = to_elect.filter(|partition| plan.only.as_ref().is_none_or(|only| *only == partition.name));
     let unable = execute::elect(client, to_elect.map(|partition| &partition.name))?;
-    if let Some((topic, index)) = unable.first() {
+    if let Some(name) = unable.first() {
         eprintln!(
-            "left out: {}, such as {topic}-{index}, not led by the preferred leader, which is down or not in sync; run this \
+            "left out: {}, such as {name}, not led by the preferred leader, which is down or not in sync; run this \
              again when it is",
             counted(unable.len(), "partition")
         );
@@ -290,21 +278,18 @@ fn leftovers_message(throttle: Option<u64>) -> String {
 
 fn show(plan: &Plan, executes: bool, printer: &mut Printer) -> Result<()> {
     let added: usize = plan.moves.iter().map(|one| one.added().count()).sum();
-    if printer.is_json() {
-        let all = |moves: &[Move]| moves.iter().map(in_json).collect::<Vec<_>>();
-        return printer.document(&json!({
-            "executes": executes,
-            "handOver": all(&plan.hand_over),
-            "moves": all(&plan.moves),
-            "replicasToCopy": added,
-            "underWay": plan.in_progress.len(),
-            "withoutLeader": all(&plan.left_out),
-        }));
-    }
-    if !plan.hand_over.is_empty() || !plan.moves.is_empty() {
-        let rows = plan.hand_over.iter().map(|one| row(one, "hand over"));
-        let rows = rows.chain(plan.moves.iter().map(|one| row(one, "move")));
-        printer.table(&["PARTITION", "REPLICAS", "TARGET", "STEP"], rows.collect())?;
+    let hand_over = view_of(&plan.hand_over, "hand over");
+    let moves = view_of(&plan.moves, "move");
+    printer.document(&json!({
+        "executes": executes,
+        "handOver": hand_over,
+        "moves": moves,
+        "replicasToCopy": added,
+        "underWay": plan.in_progress.len(),
+        "withoutLeader": view_of(&plan.left_out, ""),
+    }))?;
+    if hand_over.len + moves.len > 0 {
+        printer.table(&headings(&moves), [hand_over.lines(), moves.lines()].concat())?;
     }
     printer.line(format!(
         "{} to hand over, {} to move (new replicas: {added}), {} already in progress",
@@ -312,9 +297,9 @@ fn show(plan: &Plan, executes: bool, printer: &mut Printer) -> Result<()> {
         counted(plan.moves.len(), "partition"),
         plan.in_progress.len(),
     ))?;
-    if let Some(Move { name: (topic, index), .. }) = plan.left_out.first() {
+    if let Some(Move { name, .. }) = plan.left_out.first() {
         printer.line(format!(
-            "left out: {}, such as {topic}-{index}, without a leader to copy from",
+            "left out: {}, such as {name}, without a leader to copy from",
             counted(plan.left_out.len(), "partition")
         ))?;
     }
@@ -324,11 +309,12 @@ fn show(plan: &Plan, executes: bool, printer: &mut Printer) -> Result<()> {
     Ok(())
 }
 
-fn in_json(one: &Move) -> Value {
-    json!({ "topic": one.name.0, "partition": one.name.1, "from": one.from, "to": one.to })
-}
-
-fn row(one: &Move, step: &str) -> Vec<String> {
-    let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    vec![format!("{}-{}", one.name.0, one.name.1), ids(&one.from), ids(&one.to), step.to_owned()]
+fn view_of<'a>(moves: &'a [Move], step: &'a str) -> View<'a, Move> {
+    View::of(moves)
+        .json("topic", |one| &one.name.topic)
+        .json("partition", |one| one.name.index)
+        .column("Partition", Cell::Text, |one| one.name.to_string())
+        .field("from", "Replicas", Cell::Nodes, |one| &one.from)
+        .field("to", "Target", Cell::Nodes, |one| &one.to)
+        .column("Step", Cell::Text, move |_| step)
 }

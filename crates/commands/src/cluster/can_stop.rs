@@ -51,10 +51,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         std::thread::sleep(PAUSE);
     };
     let sentences = obstacles.sentences(true);
-    if printer.is_json() {
-        printer
-            .document(&json!({ "node": node.0, "canStop": obstacles.is_empty(), "obstacles": sentences }))?;
-    } else if obstacles.is_empty() {
+    printer.document(&json!({ "node": node.0, "canStop": obstacles.is_empty(), "obstacles": sentences }))?;
+    if obstacles.is_empty() {
         printer.line(format!("node {node} can be stopped"))?;
     }
     printer.flush()?;

@@ -10,7 +10,7 @@ use chronik_admin::{Client, LogDir, Owner, Source, Wanted};
 use chronik_types::NodeId;
 
 use super::execute::POLL_INTERVAL;
-use super::observe::brokers;
+use super::observe::{Registered, brokers};
 use crate::Printer;
 use crate::options::connect::Connect;
 
@@ -34,7 +34,7 @@ pub fn uncordon(arguments: &Uncordon, printer: &mut Printer) -> Result<()> {
 
 /// Lets all of a broker's directories take replicas again, or only `dir`.
 pub fn lift(client: &mut Client, node: i32, dir: Option<&str>, printer: &mut Printer) -> Result<()> {
-    let (known, live) = client.retry(brokers)?;
+    let Registered { known, live } = client.retry(brokers)?;
     if !known.contains(&node) {
         bail!("there is no broker {node}");
     }
@@ -45,21 +45,17 @@ pub fn lift(client: &mut Client, node: i32, dir: Option<&str>, printer: &mut Pri
         kept = paths(&dirs, |at, dir| dir.is_cordoned && at != lifted);
     }
     set(client, node, (!kept.is_empty()).then(|| kept.join(",")))?;
-    if kept.is_empty() && live.0.contains_key(&node) && is_cordoned_by_file(client, node)? {
+    if kept.is_empty() && live.is_live(node) && is_cordoned_by_file(client, node)? {
         set(client, node, Some(String::new()))?;
     }
     let deadline = client.deadline();
-    while live.0.contains_key(&node)
-        && paths(&dirs_of(client, node)?, |_, dir| dir.is_cordoned).len() > kept.len()
-    {
+    while live.is_live(node) && paths(&dirs_of(client, node)?, |_, dir| dir.is_cordoned).len() > kept.len() {
         if Instant::now() >= deadline {
             bail!("broker {node} has not applied the change yet: see its log");
         }
         std::thread::sleep(POLL_INTERVAL);
     }
-    if printer.is_json() {
-        return printer.document(&serde_json::json!({ "node": node, "cordoned": kept }));
-    }
+    printer.document(&serde_json::json!({ "node": node, "cordoned": kept }))?;
     let subject = dir.map_or(String::new(), |path| format!("{path} of "));
     printer.line(format!("{subject}node {node} takes new replicas again"))
 }

@@ -8,17 +8,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, anyhow, bail};
 use chronik_admin::text::{counted, named, size};
-use chronik_admin::{Client, LogDir, Owner, Replica, Wanted};
+use chronik_admin::view::{Cell, View};
+use chronik_admin::{Client, LogDir, Owner, Replica, Space, Wanted};
 use chronik_types::NodeId;
 use serde_json::json;
 
-use super::balance::Execution;
 use super::cordon;
-use super::execute::POLL_INTERVAL;
+use super::execute::{Execution, POLL_INTERVAL};
 use super::observe::brokers;
-use super::plan::Name;
 use super::plan::disks::{self, Disk, DiskMove};
 use crate::Printer;
+use crate::options::partition_name::PartitionName;
 use crate::terminal::interrupt;
 
 const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
@@ -29,7 +29,7 @@ struct Plan {
     dirs: Vec<LogDir>,
     waiting: VecDeque<DiskMove>,
     /// The moves in progress, each with the index of its destination.
-    running: BTreeMap<Name, usize>,
+    running: BTreeMap<PartitionName, usize>,
 }
 
 impl Plan {
@@ -43,9 +43,10 @@ impl Plan {
     /// Returns the directories as they will be. A replica on its way may move again only to leave `emptied`.
     fn disks(&self, emptied: Option<usize>) -> Vec<Disk> {
         let disks = self.dirs.iter().map(|dir| {
-            let (total_bytes, free_bytes) = dir.bytes.unwrap_or((u64::MAX / 2, u64::MAX / 2));
-            let free_bytes = free_bytes + dir.arriving.iter().map(|one| one.bytes).sum::<u64>();
-            Disk { total_bytes, free_bytes, is_open: !dir.is_offline && !dir.is_cordoned, ..Disk::default() }
+            let space = dir.space.unwrap_or(Space { total: u64::MAX / 2, free: u64::MAX / 2 });
+            let free_bytes = space.free + dir.arriving.iter().map(|one| one.bytes).sum::<u64>();
+            let is_open = !dir.is_offline && !dir.is_cordoned;
+            Disk { total_bytes: space.total, free_bytes, is_open, ..Disk::default() }
         });
         let mut disks: Vec<Disk> = disks.collect();
         for (at, replica) in
@@ -67,7 +68,7 @@ impl Plan {
         let count = at_once.saturating_sub(self.running.len()).min(self.waiting.len());
         let mut wanted: BTreeMap<usize, Wanted> = BTreeMap::new();
         for DiskMove { name, to, .. } in self.waiting.drain(..count) {
-            wanted.entry(to).or_default().entry(name.0.clone()).or_default().push(name.1);
+            wanted.entry(to).or_default().entry(name.topic.clone()).or_default().push(name.index);
             self.running.insert(name, to);
         }
         for (to, replicas) in wanted {
@@ -77,9 +78,9 @@ impl Plan {
     }
 
     /// Forgets the moves that have ended. Returns those that have not arrived.
-    fn poll(&mut self, client: &mut Client) -> Result<Vec<Name>> {
+    fn poll(&mut self, client: &mut Client) -> Result<Vec<PartitionName>> {
         let mut wanted = Wanted::new();
-        for (topic, index) in self.running.keys() {
+        for PartitionName { topic, index } in self.running.keys() {
             wanted.entry(topic.clone()).or_default().push(*index);
         }
         let dirs = client.retry(|client| client.log_dirs_with(NodeId(self.node), &wanted))?;
@@ -113,14 +114,14 @@ impl Plan {
     }
 }
 
-fn name(replica: &Replica) -> Name {
-    (replica.topic.clone(), replica.partition)
+fn name(replica: &Replica) -> PartitionName {
+    PartitionName { topic: replica.topic.clone(), index: replica.partition }
 }
 
 /// Cordons a log directory, and moves its replicas to the broker's others.
 pub fn drain(node: i32, path: &str, execution: &Execution, printer: &mut Printer) -> Result<()> {
     let client = &mut execution.connect.client();
-    if !client.retry(brokers)?.1.0.contains_key(&node) {
+    if !client.retry(brokers)?.live.is_live(node) {
         bail!("there is no live broker {node}");
     }
     let (plan, from) = plan_drain(client, node, path)?;
@@ -140,10 +141,8 @@ pub fn drain(node: i32, path: &str, execution: &Execution, printer: &mut Printer
             named(names)
         );
     }
-    if !printer.is_json() {
-        let rest = if is_cordoned { "and cordoned" } else { "but may get new ones" };
-        printer.line(format!("{path} of node {node} is without replicas, {rest}"))?;
-    }
+    let rest = if is_cordoned { "and cordoned" } else { "but may get new ones" };
+    printer.line(format!("{path} of node {node} is without replicas, {rest}"))?;
     Ok(())
 }
 
@@ -156,10 +155,10 @@ fn plan_drain(client: &mut Client, node: i32, path: &str) -> Result<(Plan, usize
             "{path} is offline, so nothing can be copied from it: replace its disk, and restart node {node}"
         );
     }
-    let moves = disks::empty(&plan.disks(Some(from)), from).map_err(|(bytes, (topic, index))| {
+    let moves = disks::empty(&plan.disks(Some(from)), from).map_err(|(bytes, name)| {
         anyhow!(
             "{path} cannot be emptied: no other log directory of node {node} that is online and not cordoned has room \
-             for {topic}-{index} ({}). Add one, or drain the whole node",
+             for {name} ({}). Add one, or drain the whole node",
             size(bytes)
         )
     })?;
@@ -172,13 +171,13 @@ fn plan_drain(client: &mut Client, node: i32, path: &str) -> Result<(Plan, usize
 pub fn rebalance(execution: &Execution, printer: &mut Printer) -> Result<()> {
     let client = &mut execution.connect.client();
     let mut plans = Vec::new();
-    for node in client.retry(brokers)?.1.0.into_keys() {
+    for node in client.retry(brokers)?.live.rack_of.into_keys() {
         let mut plan = Plan::observe(client, node)?;
         plan.waiting = disks::even(&plan.disks(None)).into();
         plans.push(plan);
     }
     run(plans, execution, client, printer)?;
-    if execution.execute && !printer.is_json() {
+    if execution.execute {
         printer.line("the log directories of each broker are as even as their replicas allow")?;
     }
     Ok(())
@@ -213,9 +212,9 @@ fn run(
         }
     })?;
     throttle(client, None)?;
-    if let Some((node, (topic, index))) = failed.first() {
+    if let Some((node, name)) = failed.first() {
         bail!(
-            "{} did not move, such as {topic}-{index} of node {node}: the broker's log has the reason",
+            "{} did not move, such as {name} of node {node}: the broker's log has the reason",
             counted(failed.len(), "replica")
         );
     }
@@ -228,7 +227,7 @@ fn run_moves(
     client: &mut Client,
     at_once: usize,
     interrupted: &AtomicBool,
-) -> Result<Vec<(i32, Name)>> {
+) -> Result<Vec<(i32, PartitionName)>> {
     let left = |plans: &[Plan]| plans.iter().map(Plan::left).sum::<usize>();
     let (total, mut reported, mut failed) = (left(plans), None, Vec::new());
     while left(plans) > 0 {
@@ -251,29 +250,24 @@ fn run_moves(
 }
 
 fn show(plans: &[Plan], executes: bool, printer: &mut Printer) -> Result<()> {
-    let moves = || plans.iter().flat_map(|plan| plan.waiting.iter().map(move |one| (plan, one)));
-    let bytes: u64 = moves().map(|(_, one)| one.bytes).sum();
+    let moves: Vec<_> =
+        plans.iter().flat_map(|plan| plan.waiting.iter().map(move |one| (plan, one))).collect();
+    let bytes: u64 = moves.iter().map(|(_, one)| one.bytes).sum();
     let running: usize = plans.iter().map(|plan| plan.running.len()).sum();
-    if printer.is_json() {
-        let moves = moves().map(|(plan, one)| {
-            json!({
-                "node": plan.node, "topic": one.name.0, "partition": one.name.1, "bytes": one.bytes,
-                "from": plan.dirs[one.from].path, "to": plan.dirs[one.to].path,
-            })
-        });
-        let moves: Vec<_> = moves.collect();
-        return printer.document(
-            &json!({ "executes": executes, "moves": moves, "bytesToCopy": bytes, "underWay": running }),
-        );
-    }
-    let rows = moves().map(|(plan, DiskMove { name: (topic, index), bytes, from, to })| {
-        let [from, to] = [from, to].map(|at| plan.dirs[*at].path.clone());
-        vec![plan.node.to_string(), format!("{topic}-{index}"), size(*bytes), from, to]
-    });
-    let rows: Vec<_> = rows.collect();
-    let count = rows.len();
+    let view = View::of(&moves)
+        .field("node", "Node", Cell::Id, |(plan, _)| plan.node)
+        .json("topic", |(_, one)| &one.name.topic)
+        .json("partition", |(_, one)| one.name.index)
+        .column("Partition", Cell::Text, |(_, one)| one.name.to_string())
+        .field("bytes", "Size", Cell::Bytes, |(_, one)| one.bytes)
+        .field("from", "From", Cell::Code, |(plan, one)| &plan.dirs[one.from].path)
+        .field("to", "To", Cell::Code, |(plan, one)| &plan.dirs[one.to].path);
+    printer.document(
+        &json!({ "executes": executes, "moves": view, "bytesToCopy": bytes, "underWay": running }),
+    )?;
+    let count = moves.len();
     if count > 0 {
-        printer.table(&["NODE", "PARTITION", "SIZE", "FROM", "TO"], rows)?;
+        printer.rows(&view)?;
     }
     printer.line(format!(
         "{} to move ({}), {running} already in progress",

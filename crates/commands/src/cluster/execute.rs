@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use chronik_admin::text::counted;
+use chronik_admin::text::{byte_count, counted};
 use chronik_admin::{Client, Error};
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 use chronik_wire::messages::alter_partition_reassignments_request::{
@@ -17,8 +17,10 @@ use chronik_wire::messages::alter_partition_reassignments_request::{
 use chronik_wire::messages::elect_leaders_request::TopicPartitions;
 use chronik_wire::messages::{AlterPartitionReassignmentsRequest, ElectLeadersRequest};
 
-use super::observe::{brokers, in_progress};
-use super::plan::{Move, Name};
+use super::observe::{Registered, brokers, in_progress};
+use super::plan::Move;
+use crate::options::connect::Connect;
+use crate::options::partition_name::PartitionName;
 
 const TIMEOUT_MS: i32 = 30_000;
 /// How often the progress is polled.
@@ -26,6 +28,21 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const PREFERRED: i8 = 0;
 /// The most partitions in one request to the controller, which writes a record for each in one batch.
 const CHANGED_MAX: usize = 1000;
+
+#[derive(clap::Args)]
+pub struct Execution {
+    /// Execute the plan instead of only showing it. Safe to interrupt: run the same command again to resume
+    #[arg(long)]
+    pub execute: bool,
+    /// Throttle for the moves, per second and broker, such as 50MB [default: no limit]
+    #[arg(long, value_name = "SIZE", value_parser = byte_count)]
+    pub throttle: Option<u64>,
+    /// Maximum number of partitions to move at a time
+    #[arg(long, value_name = "PARTITIONS", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
+    pub at_once: u16,
+    #[command(flatten)]
+    pub connect: Connect,
+}
 
 /// Reorders replica lists, which copies no data, and elects the new preferred leaders. Elections that fail now are
 /// retried at the end of the run.
@@ -47,12 +64,12 @@ pub fn hand_over(client: &mut Client, moves: &[Move]) -> Result<()> {
 pub fn run_moves(
     client: &mut Client,
     moves: &[Move],
-    awaited: &BTreeSet<Name>,
+    awaited: &BTreeSet<PartitionName>,
     at_once: usize,
     interrupted: &AtomicBool,
 ) -> Result<()> {
     let mut rest = moves;
-    let mut open: BTreeSet<Name> = awaited.clone();
+    let mut open: BTreeSet<PartitionName> = awaited.clone();
     let total = moves.len() + open.len();
     let (mut reported, mut stuck, mut stuck_deadline) = (None, 0, None);
     while !rest.is_empty() || !open.is_empty() {
@@ -69,7 +86,8 @@ pub fn run_moves(
             open.extend(next.iter().map(|one| one.name.clone()));
             rest = later;
         }
-        let (still, (_, live)) = client.retry(|client| Ok((in_progress(client)?, brokers(client)?)))?;
+        let (still, Registered { live, .. }) =
+            client.retry(|client| Ok((in_progress(client)?, brokers(client)?)))?;
         open.retain(|name| still.contains_key(name));
         stuck = open.iter().filter(|name| still[*name].is_stuck(&live)).count();
         let goes_on = open.is_empty() || stuck < open.len() || !rest.is_empty();
@@ -116,9 +134,9 @@ fn reassign(client: &mut Client, moves: &[Move]) -> Result<()> {
     for Move { name, to, .. } in moves {
         let replicas = to.iter().map(|id| NodeId(*id)).collect();
         let partition =
-            ReassignablePartition { partition_index: PartitionIndex(name.1), ..Default::default() };
+            ReassignablePartition { partition_index: PartitionIndex(name.index), ..Default::default() };
         topics
-            .entry(&name.0)
+            .entry(&name.topic)
             .or_default()
             .push(ReassignablePartition { replicas: Some(replicas), ..partition });
     }
@@ -154,7 +172,10 @@ fn reassign(client: &mut Client, moves: &[Move]) -> Result<()> {
 
 /// Runs a preferred leader election for each partition. Returns the partitions whose preferred leader is down or not in
 /// sync.
-pub fn elect<'a>(client: &mut Client, names: impl Iterator<Item = &'a Name>) -> Result<Vec<Name>> {
+pub fn elect<'a>(
+    client: &mut Client,
+    names: impl Iterator<Item = &'a PartitionName>,
+) -> Result<Vec<PartitionName>> {
     let mut unable = Vec::new();
     for part in names.collect::<Vec<_>>().chunks(CHANGED_MAX) {
         unable.extend(elect_at_once(client, part)?);
@@ -162,10 +183,10 @@ pub fn elect<'a>(client: &mut Client, names: impl Iterator<Item = &'a Name>) -> 
     Ok(unable)
 }
 
-fn elect_at_once(client: &mut Client, names: &[&Name]) -> Result<Vec<Name>> {
+fn elect_at_once(client: &mut Client, names: &[&PartitionName]) -> Result<Vec<PartitionName>> {
     let mut topics: BTreeMap<&str, Vec<PartitionIndex>> = BTreeMap::new();
-    for (name, index) in names {
-        topics.entry(name).or_default().push(PartitionIndex(*index));
+    for PartitionName { topic, index } in names {
+        topics.entry(topic).or_default().push(PartitionIndex(*index));
     }
     let topics: Vec<TopicPartitions> = topics
         .into_iter()
@@ -186,12 +207,12 @@ fn elect_at_once(client: &mut Client, names: &[&Name]) -> Result<Vec<Name>> {
     let mut unable = Vec::new();
     for answered in response.replica_election_results {
         for partition in answered.partition_result {
-            let name = (answered.topic.to_string(), partition.partition_id.0);
+            let name = PartitionName { topic: answered.topic.to_string(), index: partition.partition_id.0 };
             match partition.error_code {
                 ErrorCode::None | ErrorCode::ElectionNotNeeded => {}
                 ErrorCode::PreferredLeaderNotAvailable => unable.push(name),
                 _ => {
-                    let subject = format!("the leadership of {}-{}", name.0, name.1);
+                    let subject = format!("the leadership of {name}");
                     Error::check(subject, partition.error_code, partition.error_message.as_deref())?;
                 }
             }

@@ -3,6 +3,7 @@
 
 use anyhow::{Result, bail};
 use chronik_admin::Feature;
+use chronik_admin::view::{Cell, View};
 use chronik_state::cluster::{KRAFT_VERSION, METADATA_VERSION, MetadataVersion};
 use serde_json::json;
 
@@ -40,30 +41,21 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
     let to_be =
         |feature: &Feature| levels.iter().find(|(name, _)| *name == feature.name).map(|(_, level)| *level);
-    if printer.is_json() {
-        let rows = features.iter().map(|feature| {
-            let (level, (min, max)) = (feature.level, feature.range);
-            json!({ "name": feature.name, "level": level, "min": min, "max": max, "toBe": to_be(feature) })
-        });
-        return printer
-            .document(&json!({ "features": rows.collect::<Vec<_>>(), "changed": arguments.execute }));
-    }
-    let row = |feature: &Feature| {
-        let (name, (min, max)) = (&*feature.name, feature.range);
-        let mut row = vec![name.to_owned(), shown(name, feature.level)];
-        if !levels.is_empty() {
-            row.push(to_be(feature).map_or_else(String::new, |level| shown(name, level)));
-        }
-        row.push(format!("{min} to {max}"));
-        row
-    };
-    let after = if arguments.execute { "NEW LEVEL" } else { "TARGET" };
-    let headings = if levels.is_empty() {
-        vec!["FEATURE", "LEVEL", "SUPPORTED"]
-    } else {
-        vec!["FEATURE", "LEVEL", after, "SUPPORTED"]
-    };
-    printer.table(&headings, features.iter().map(row).collect())?;
+    let after = if arguments.execute { "New level" } else { "Target" };
+    let target =
+        |feature: &Feature| to_be(feature).map_or_else(String::new, |level| shown(&feature.name, level));
+    let view = View::of(&features)
+        .field("name", "Feature", Cell::Text, |feature| &feature.name)
+        .json("level", |feature| feature.level)
+        .json("toBe", to_be)
+        .json("min", |feature| feature.min)
+        .json("max", |feature| feature.max)
+        .column("Level", Cell::Text, |feature| shown(&feature.name, feature.level))
+        .column(after, Cell::Text, target)
+        .column("Supported", Cell::Text, |feature| format!("{} to {}", feature.min, feature.max))
+        .shown_if(!levels.is_empty(), &[after]);
+    printer.document(&json!({ "features": view, "changed": arguments.execute }))?;
+    printer.rows(&view)?;
     if let Some(kraft) = features.iter().find(|feature| feature.name == KRAFT_VERSION && feature.level == 0) {
         if to_be(kraft).is_some_and(|level| level > 0) {
             printer.line(
@@ -86,7 +78,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 /// Returns the features to change, with their target levels.
 fn wanted(arguments: &Arguments, features: &[Feature]) -> Result<Vec<(String, i16)>> {
     let named = arguments.upgrade.iter().flatten().chain(&arguments.downgrade);
-    let named: Vec<(String, i16)> = named.map(|FeatureLevel(name, level)| (name.clone(), *level)).collect();
+    let named: Vec<(String, i16)> = named.map(|one| (one.name.clone(), one.level)).collect();
     if let Some((unknown, _)) =
         named.iter().find(|(name, _)| features.iter().all(|known| known.name != *name))
     {
@@ -95,10 +87,9 @@ fn wanted(arguments: &Arguments, features: &[Feature]) -> Result<Vec<(String, i1
     }
     if arguments.upgrade.as_ref().is_some_and(Vec::is_empty) {
         // Raising kraft.version changes how the quorum is operated, so it must be asked for by name.
-        let lower = features
-            .iter()
-            .filter(|feature| feature.level < feature.range.1 && feature.name != KRAFT_VERSION);
-        return Ok(lower.map(|feature| (feature.name.clone(), feature.range.1)).collect());
+        let lower =
+            features.iter().filter(|feature| feature.level < feature.max && feature.name != KRAFT_VERSION);
+        return Ok(lower.map(|feature| (feature.name.clone(), feature.max)).collect());
     }
     Ok(named)
 }
@@ -117,7 +108,7 @@ mod tests {
 
     #[test]
     fn a_level_may_be_a_release() {
-        let level = |text: &str| text.parse::<FeatureLevel>().map(|FeatureLevel(_, level)| level);
+        let level = |text: &str| text.parse::<FeatureLevel>().map(|one| one.level);
         assert_eq!(level("metadata.version=4.3"), Ok(30));
         assert_eq!(level("kraft.version=1"), Ok(1));
         assert!(level("kraft.version=4.3").is_err() && level("kraft.version").is_err());

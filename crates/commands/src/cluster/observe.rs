@@ -10,7 +10,8 @@ use chronik_admin::{Client, Error};
 use chronik_types::NodeId;
 use chronik_wire::messages::ListPartitionReassignmentsRequest;
 
-use super::plan::{Brokers, Name, Placed};
+use super::plan::{Brokers, Placed};
+use crate::options::partition_name::PartitionName;
 
 const TIMEOUT_MS: i32 = 30_000;
 
@@ -34,21 +35,21 @@ pub struct Moving {
 impl Moving {
     /// Returns whether a broker that is being added is down, or there is no leader to copy from.
     pub fn is_stuck(&self, live: &Brokers) -> bool {
-        !self.has_leader || self.added.iter().any(|id| !live.0.contains_key(id))
+        !self.has_leader || self.added.iter().any(|id| !live.is_live(*id))
     }
 }
 
 /// Fetches the current state from the cluster.
 pub fn observe(client: &mut Client) -> Result<Observed, Error> {
     client.retry(|client| {
-        let (known, brokers) = brokers(client)?;
+        let Registered { known, live: brokers } = brokers(client)?;
         let in_progress = in_progress(client)?;
         let topics = client.all_topics()?;
         let mut partitions = Vec::new();
         for topic in topics {
             Error::check(format!("topic {}", topic.name), topic.error, None)?;
             for partition in topic.partitions {
-                let name = (topic.name.clone(), partition.index);
+                let name = PartitionName { topic: topic.name.clone(), index: partition.index };
                 let (is_moving, replicas) = match in_progress.get(&name) {
                     None => (false, partition.replicas),
                     Some(moving) if moving.is_stuck(&brokers) => {
@@ -70,16 +71,24 @@ pub fn observe(client: &mut Client) -> Result<Observed, Error> {
     })
 }
 
-/// Returns the ids of all registered brokers, and the live brokers.
-pub fn brokers(client: &mut Client) -> Result<(BTreeSet<i32>, Brokers), Error> {
+/// The ids of all registered brokers, and the live brokers.
+pub struct Registered {
+    pub known: BTreeSet<i32>,
+    pub live: Brokers,
+}
+
+pub fn brokers(client: &mut Client) -> Result<Registered, Error> {
     let brokers = facts::brokers(client)?.all;
     let live = brokers.iter().filter(|(_, broker)| !broker.fenced);
     let live = live.map(|(NodeId(id), broker)| (*id, broker.rack.clone()));
-    Ok((brokers.keys().map(|id| id.0).collect(), Brokers(live.collect())))
+    Ok(Registered {
+        known: brokers.keys().map(|id| id.0).collect(),
+        live: Brokers { rack_of: live.collect() },
+    })
 }
 
 /// Returns the reassignments in progress.
-pub fn in_progress(client: &mut Client) -> Result<BTreeMap<Name, Moving>, Error> {
+pub fn in_progress(client: &mut Client) -> Result<BTreeMap<PartitionName, Moving>, Error> {
     let response =
         client.call_any(0, |_| ListPartitionReassignmentsRequest { topics: None, timeout_ms: TIMEOUT_MS })?;
     Error::check("the moves in progress", response.error_code, response.error_message.as_deref())?;
@@ -89,7 +98,10 @@ pub fn in_progress(client: &mut Client) -> Result<BTreeMap<Name, Moving>, Error>
     if !names.is_empty() {
         for topic in client.metadata(Some(&names), false)?.topics {
             let partitions = topic.partitions.iter().filter(|partition| partition.leader.is_some());
-            led.extend(partitions.map(|partition| (topic.name.clone(), partition.index)));
+            led.extend(
+                partitions
+                    .map(|partition| PartitionName { topic: topic.name.clone(), index: partition.index }),
+            );
         }
     }
     for topic in response.topics {
@@ -97,7 +109,7 @@ pub fn in_progress(client: &mut Client) -> Result<BTreeMap<Name, Moving>, Error>
             let leaves = |id: &i32| partition.removing_replicas.iter().any(|leaving| leaving.0 == *id);
             let target = partition.replicas.iter().map(|id| id.0).filter(|id| !leaves(id)).collect();
             let added = partition.adding_replicas.iter().map(|id| id.0).collect();
-            let name = (topic.name.to_string(), partition.partition_index.0);
+            let name = PartitionName { topic: topic.name.to_string(), index: partition.partition_index.0 };
             let has_leader = led.contains(&name);
             found.insert(name, Moving { target, added, has_leader });
         }

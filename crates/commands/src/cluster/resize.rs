@@ -11,10 +11,9 @@ use chronik_admin::admin::quorum;
 use chronik_admin::text::time;
 use chronik_types::NodeId;
 
-use super::balance::{self, Execution};
-use super::execute::POLL_INTERVAL;
+use super::execute::{Execution, POLL_INTERVAL};
 use super::observe::brokers;
-use super::{cordon, unregister, voters};
+use super::{balance, cordon, unregister, voters};
 use crate::Printer;
 
 #[derive(clap::Args)]
@@ -44,7 +43,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     if let Some(id) = wait_for(&mut client, keep, true, *wait)?.first() {
         bail!("broker {id} is not running: start it, or leave it out of --keep");
     }
-    let (known, _) = client.retry(brokers)?;
+    let known = client.retry(brokers)?.known;
     let leaving: Vec<i32> = known.into_iter().filter(|id| !keep.contains(id)).collect();
     for id in keep {
         if cordon::is_cordoned(&mut client, *id) && is_due(execution, &format!("uncordon broker {id}")) {
@@ -100,8 +99,8 @@ fn remove_voters(client: &mut Client, keep: &[i32], execution: &Execution) -> Re
 fn wait_for(client: &mut Client, ids: &[i32], is_live: bool, limit: Option<Duration>) -> Result<Vec<i32>> {
     let deadline = Instant::now() + limit.unwrap_or_default();
     loop {
-        let (_, live) = client.retry(brokers)?;
-        let others: Vec<i32> = ids.iter().copied().filter(|id| live.0.contains_key(id) != is_live).collect();
+        let live = client.retry(brokers)?.live;
+        let others: Vec<i32> = ids.iter().copied().filter(|id| live.is_live(*id) != is_live).collect();
         if others.is_empty() || Instant::now() >= deadline {
             return Ok(others);
         }

@@ -2,14 +2,12 @@
 
 use anyhow::{Result, bail};
 use chronik_admin::admin::facts::{Facts, QuorumStatus};
-use chronik_admin::admin::quorum::Member;
-use chronik_admin::text::counted;
-use chronik_admin::{Partition, Topic};
-use chronik_types::NodeId;
+use chronik_admin::health::{self, Finding, Trouble};
+use chronik_admin::text::{counted, joined};
+use chronik_admin::view::{self, Cell};
 
 use crate::Printer;
 use crate::options::connect::Connect;
-use crate::status::{LEADERLESS, UNDER_REPLICATED, UNSERVED, count, json, judged, lag, members, problems};
 
 /// Followers fetch twice a second, so one that caught up within this time is shown as up to date.
 const JUST_NOW_MS: i64 = 2_000;
@@ -33,15 +31,13 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let facts = arguments.connect.facts()?;
     if printer.is_json() {
-        printer.document(&json(&facts))?;
+        printer.document(&view::cluster::document(&facts))?;
     } else {
         print(&facts, printer, arguments.partitions)?;
     }
     printer.flush()?;
-    match &problems(&facts)[..] {
-        [] => Ok(()),
-        problems => bail!(problems.join("\n")),
-    }
+    let problems = health::problems(&facts);
+    if problems.is_empty() { Ok(()) } else { bail!(joined(problems.iter().map(Finding::with_remedy), "\n")) }
 }
 
 fn print(facts: &Facts, printer: &mut Printer, all: bool) -> Result<()> {
@@ -57,81 +53,50 @@ fn print(facts: &Facts, printer: &mut Printer, all: bool) -> Result<()> {
         }
         QuorumStatus::Hidden => {}
     }
-    let unserved = match count(facts, UNSERVED) {
-        0 => String::new(),
-        count => format!("{count} {UNSERVED}, "),
-    };
+    let mut judged = health::partitions(facts);
+    let troubles = [Trouble::Unserved, Trouble::Leaderless, Trouble::UnderReplicated];
+    let troubles = troubles.map(|trouble| format!("{} {}", trouble.count(&judged), trouble.words()));
+    let troubles = &troubles[usize::from(Trouble::Unserved.count(&judged) == 0)..];
     let sized = |is_internal: bool| {
         let topics = facts.topics.iter().filter(|topic| topic.is_internal == is_internal);
         (topics.clone().count(), counted(topics.map(|topic| topic.partitions.len()).sum(), "partition"))
     };
     let ((topics, of_topics), (internal, of_internal)) = (sized(false), sized(true));
     printer.line(format!("topics      {topics} with {of_topics}; {internal} internal with {of_internal}"))?;
-    printer.line(format!(
-        "partitions  {unserved}{} {LEADERLESS}, {} {UNDER_REPLICATED}",
-        count(facts, LEADERLESS),
-        count(facts, UNDER_REPLICATED),
-    ))?;
+    printer.line(format!("partitions  {}", troubles.join(", ")))?;
     for hidden in facts.hidden() {
         printer.line(format!("rights      {hidden}"))?;
     }
     printer.line("")?;
-    let (headings, rows) = nodes(facts);
-    printer.table(&headings, rows)?;
-    let mut shown: Vec<_> = judged(facts).filter(|(_, _, trouble)| all || trouble.is_some()).collect();
-    if shown.is_empty() {
+    print_nodes(facts, printer)?;
+    judged.retain(|one| all || one.trouble.is_some());
+    if judged.is_empty() {
         return Ok(());
     }
-    let more = if all { 0 } else { shown.len().saturating_sub(LISTED_MAX) };
+    let more = if all { 0 } else { judged.len().saturating_sub(LISTED_MAX) };
     if more > 0 {
-        shown.sort_by_key(|(_, _, trouble)| *trouble == Some(UNDER_REPLICATED));
-        shown.truncate(LISTED_MAX);
+        judged.sort_by_key(|one| one.trouble == Some(Trouble::UnderReplicated));
+        judged.truncate(LISTED_MAX);
     }
     printer.line("")?;
-    let headings = ["PARTITION", "LEADER", "REPLICAS", "ISR", "OFFLINE", "STATE"];
-    let rows = shown.into_iter().map(|(topic, partition, trouble)| partition_row(topic, partition, trouble));
-    printer.table(&headings, rows.collect())?;
+    printer.rows(&view::cluster::partitions(&judged))?;
     if more > 0 {
         printer.line(format!("and {more} more; --partitions lists all"))?;
     }
     Ok(())
 }
 
-/// Returns the headings and one row per known node. The rack and quorum columns are omitted if there is no data for
-/// them.
-fn nodes(facts: &Facts) -> (Vec<&'static str>, Vec<Vec<String>>) {
-    let has_racks = facts.brokers.values().any(|broker| broker.rack.is_some());
-    let now = members(facts).map(|(_, member)| member.last_caught_up).max().unwrap_or(0);
-    let row = |id: NodeId, member: Option<(&str, &Member)>| {
-        let broker = facts.brokers.get(&id);
-        let dash = || "-".to_owned();
-        let mut row = vec![
-            id.to_string(),
-            broker.map_or_else(dash, |broker| if broker.fenced { "fenced" } else { "active" }.into()),
-            broker.map_or_else(dash, |broker| broker.address.to_string()),
-        ];
-        if has_racks {
-            row.push(broker.and_then(|broker| broker.rack.clone()).unwrap_or_else(dash));
-        }
-        if facts.quorum().is_some() {
-            let lag = member.and_then(|(_, member)| lag(facts, member));
-            row.push(member.map_or_else(dash, |(role, _)| role.to_owned()));
-            row.push(lag.map_or_else(dash, |lag| lag.to_string()));
-            row.push(member.map_or_else(dash, |(_, member)| since(now, member.last_caught_up)));
-        }
-        row
-    };
-    let mut rows: Vec<(NodeId, Vec<String>)> =
-        members(facts).map(|(role, member)| (member.id, row(member.id, Some((role, member))))).collect();
-    let alone = facts.brokers.keys().filter(|id| members(facts).all(|(_, member)| member.id != **id));
-    rows.extend(alone.map(|id| (*id, row(*id, None))));
-    rows.sort_by_key(|(id, _)| *id);
-    let mut headings = vec!["NODE", "BROKER", "ADDRESS"];
-    headings.extend(has_racks.then_some("RACK"));
-    if facts.quorum().is_some() {
-        headings.extend(["QUORUM", "LAG", "CAUGHT UP"]);
-    }
-    (headings, rows.into_iter().map(|(_, row)| row).collect())
+/// Prints a row for each known node. The rack and quorum columns are omitted if there is no data for them.
+fn print_nodes(facts: &Facts, printer: &mut Printer) -> Result<()> {
+    let nodes = facts.nodes();
+    let view = view::cluster::nodes(&nodes)
+        .column("Lag", Cell::Count, |node| facts.quorum()?.lag(node.member?))
+        .column("Caught up", Cell::Text, |node| {
+            Some(since(facts.quorum()?.now(), node.member?.last_caught_up))
+        })
+        .shown_if(facts.brokers.values().any(|broker| broker.rack.is_some()), &["Rack"])
+        .shown_if(facts.quorum().is_some(), &["Quorum", "Lag", "Caught up"]);
+    printer.rows(&view)
 }
 
 /// Formats how long ago a replica was last caught up, as the leader sees it.
@@ -146,39 +111,21 @@ fn since(now: i64, caught_up: i64) -> String {
     }
 }
 
-fn partition_row(topic: &Topic, partition: &Partition, trouble: Option<&str>) -> Vec<String> {
-    let ids = |ids: &[i32]| {
-        if ids.is_empty() {
-            "-".to_owned()
-        } else {
-            ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
-        }
-    };
-    vec![
-        format!("{}-{}", topic.name, partition.index),
-        partition.leader.map_or("none".into(), |leader| leader.to_string()),
-        ids(&partition.replicas),
-        ids(&partition.isr),
-        ids(&partition.offline),
-        trouble.unwrap_or("ok").to_owned(),
-    ]
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::needless_raw_string_hashes, reason = "expect-test writes them")]
 
     use std::collections::BTreeMap;
 
-    use chronik_types::{ErrorCode, TopicId};
+    use chronik_types::{ErrorCode, NodeId, TopicId};
     use expect_test::expect;
     use uuid::Uuid;
 
     use super::*;
     use crate::output::print::Output;
-    use chronik_admin::Address;
     use chronik_admin::admin::facts::Broker;
-    use chronik_admin::admin::quorum::Quorum;
+    use chronik_admin::admin::quorum::{Member, Quorum};
+    use chronik_admin::{Address, Partition, Topic};
 
     const NOW: i64 = 1_800_000_000_000;
 
@@ -259,7 +206,7 @@ mod tests {
         partitions[999].leader = None;
         let text = shown(&facts);
         let rows: Vec<&str> = text.lines().filter(|line| line.starts_with("customer-orders")).collect();
-        assert!(rows.len() == LISTED_MAX && rows[0].ends_with(LEADERLESS), "{text}");
+        assert!(rows.len() == LISTED_MAX && rows[0].ends_with("without a leader"), "{text}");
         assert!(text.ends_with("and 900 more; --partitions lists all\n"), "{text}");
     }
 
@@ -282,9 +229,8 @@ mod tests {
             customer-orders-11  1       1,2,3     1,2  3        under-replicated
         "#]]
         .assert_eq(&shown(&facts));
-        assert_eq!(
-            problems(&facts),
-            ["broker 3 (kafka-3.prod.example:9092) is down", "1 partition under-replicated"]
-        );
+        let problems: Vec<String> =
+            health::problems(&facts).into_iter().map(|problem| problem.text).collect();
+        assert_eq!(problems, ["1 partition under-replicated", "broker 3 is fenced"]);
     }
 }

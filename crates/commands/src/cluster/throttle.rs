@@ -22,13 +22,13 @@ const REPLICAS: [&str; 2] =
 pub fn limit(client: &mut Client, observed: &Observed, moves: &[Move], rate: u64) -> Result<(), Error> {
     let mut topics: BTreeMap<&str, [Vec<String>; 2]> = BTreeMap::new();
     for one in moves {
-        let [from, to] = topics.entry(&one.name.0).or_default();
-        from.extend(one.from.iter().map(|id| format!("{}:{id}", one.name.1)));
-        to.extend(one.added().map(|id| format!("{}:{id}", one.name.1)));
+        let [from, to] = topics.entry(&one.name.topic).or_default();
+        from.extend(one.from.iter().map(|id| format!("{}:{id}", one.name.index)));
+        to.extend(one.added().map(|id| format!("{}:{id}", one.name.index)));
     }
     for Placed { name, replicas, .. } in observed.partitions.iter().filter(|partition| partition.is_moving) {
-        let [_, to] = topics.entry(&name.0).or_default();
-        to.extend(replicas.iter().map(|id| format!("{}:{id}", name.1)));
+        let [_, to] = topics.entry(&name.topic).or_default();
+        to.extend(replicas.iter().map(|id| format!("{}:{id}", name.index)));
     }
     if topics.is_empty() {
         return Ok(());
@@ -63,7 +63,7 @@ fn values([from, to]: &[Vec<String>; 2]) -> [String; 2] {
 /// as `*` keeps that setting, since it is meant to be permanent. The brokers' rates are removed only if some topic
 /// lists throttled replicas.
 pub fn lift(client: &mut Client, observed: &Observed) -> Result<(), Error> {
-    let topics: BTreeSet<&str> = observed.partitions.iter().map(|partition| &*partition.name.0).collect();
+    let topics: BTreeSet<&str> = observed.partitions.iter().map(|partition| &*partition.name.topic).collect();
     let topics: Vec<Owner> = topics.into_iter().map(|topic| Owner::Topic(topic.to_owned())).collect();
     let found = client.settings_of(&topics, Some(&REPLICAS))?;
     let is_listed = |setting: &Setting| {

@@ -42,9 +42,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         unregister_broker(&mut client, id, arguments.force)?;
         "broker"
     };
-    if printer.is_json() {
-        return printer.document(&json!({ "unregistered": id.0 }));
-    }
+    printer.document(&json!({ "unregistered": id.0 }))?;
     printer.line(format!("{role} {id} is no longer registered"))
 }
 

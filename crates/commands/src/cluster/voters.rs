@@ -4,7 +4,7 @@
 //! that the quorum reports for the node.
 
 use anyhow::{Context, Result, bail};
-use chronik_admin::admin::quorum::{Member, Quorum, describe};
+use chronik_admin::admin::quorum::{Member, describe};
 use chronik_admin::{Address, Client, Error};
 use chronik_types::{ErrorCode, Name, NodeId, uuid_from_text, uuid_to_text};
 use chronik_wire::messages::add_raft_voter_request::Listener;
@@ -63,7 +63,7 @@ pub fn add(arguments: &Add, printer: &mut Printer) -> Result<()> {
             format!("node {id} does not observe the quorum: start it first, or name its --directory-id")
         })?,
     };
-    let listener = arguments.listener.clone().or_else(|| leaders_listener(&quorum));
+    let listener = arguments.listener.clone().or_else(|| Some(quorum.leader_listener()?.0.clone()));
     let listener = listener.context("the quorum did not report its listeners: name one with --listener")?;
     let timeout_ms = i32::try_from(arguments.connect.options().timeout.as_millis()).unwrap_or(i32::MAX);
     change(&mut client, &format!("add voter {id}"), ErrorCode::DuplicateVoter, |client| {
@@ -137,11 +137,6 @@ fn seen(members: &[Member], id: NodeId) -> Option<Uuid> {
     found.next().map(|member| member.directory)
 }
 
-fn leaders_listener(quorum: &Quorum) -> Option<String> {
-    let leader = quorum.voters.iter().find(|voter| voter.id == quorum.leader)?;
-    leader.listeners.first().map(|(name, _)| name.clone())
-}
-
 /// Prints the result. The voters are not fetched again, because the leader may be changing right after a voter change.
 fn report(
     printer: &mut Printer,
@@ -153,9 +148,6 @@ fn report(
     voters.sort_unstable();
     let voters: Vec<i32> = voters.iter().map(|voter| voter.0).collect();
     let directory = uuid_to_text(directory);
-    if printer.is_json() {
-        return printer
-            .document(&json!({ what: { "id": id.0, "directoryId": directory }, "voters": voters }));
-    }
+    printer.document(&json!({ what: { "id": id.0, "directoryId": directory }, "voters": voters }))?;
     printer.line(format!("{what} voter {id} with directory {directory}; voters are {voters:?}"))
 }

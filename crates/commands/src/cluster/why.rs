@@ -2,7 +2,8 @@
 
 use anyhow::{Context, Result};
 use chronik_admin::history::Entry;
-use chronik_admin::text::time;
+use chronik_admin::text::{joined, time};
+use chronik_admin::view::{Cell, View};
 use chronik_state::cluster::Partition;
 use chronik_state::why::{History, Step, Why};
 use chronik_types::{NodeId, PartitionIndex};
@@ -35,12 +36,22 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let history = why.finish().with_context(|| {
         format!("the metadata log has no records for {topic}-{index}; see `chronik topic list --internal`")
     })?;
-    if printer.is_json() { printer.document(&json(&history)) } else { print(&history, printer) }
+    print(&history, printer)
 }
 
 fn print(history: &History, printer: &mut Printer) -> Result<()> {
     let since = history.leading_since();
     let place = since.place;
+    let steps = steps(&history.steps);
+    printer.document(&json!({
+        "topic": &*history.topic,
+        "topicId": history.id.to_string(),
+        "partition": history.index.0,
+        "now": history.now().map(partition),
+        "leadingSince": place.offset.0,
+        "because": since.cause.to_string(),
+        "steps": steps,
+    }))?;
     let leads = match history.now() {
         None => "it is gone".to_owned(),
         Some(now) if now.leader == NodeId::NONE => "it has no leader".to_owned(),
@@ -55,46 +66,25 @@ fn print(history: &History, printer: &mut Printer) -> Result<()> {
     ))?;
     printer.line(format!("because: {}", since.cause))?;
     printer.line("")?;
-    let headings = ["OFFSET", "TIME", "LEADER", "EPOCH", "REPLICAS", "ISR", "WHY"];
-    printer.table(&headings, history.steps.iter().map(row).collect())
+    printer.rows(&steps)
 }
 
-fn row(step: &Step) -> Vec<String> {
-    let after = step.after.as_ref();
-    let ids = |ids: &[NodeId]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    let cell = |text: fn(&Partition) -> String| after.map_or("-".to_owned(), text);
-    vec![
-        step.place.offset.to_string(),
-        time::format(step.place.timestamp),
-        cell(|now| if now.leader == NodeId::NONE { "none".into() } else { now.leader.to_string() }),
-        cell(|now| now.leader_epoch.to_string()),
-        after.map_or("-".to_owned(), |now| ids(&now.replicas)),
-        after.map_or("-".to_owned(), |now| ids(&now.isr)),
-        step.cause.to_string(),
-    ]
-}
-
-fn json(history: &History) -> Value {
-    let steps = history.steps.iter().map(|step| {
-        json!({
-            "offset": step.place.offset.0,
-            "batch": step.place.batch.0,
-            "controllerEpoch": step.place.epoch.0,
-            "timestamp": step.place.timestamp.0,
-            "cause": step.cause.to_string(),
-            "changesLeader": step.changes_leader(),
-            "after": step.after.as_ref().map(partition),
-        })
-    });
-    json!({
-        "topic": &*history.topic,
-        "topicId": history.id.to_string(),
-        "partition": history.index.0,
-        "now": history.now().map(partition),
-        "leadingSince": history.leading_since().place.offset.0,
-        "because": history.leading_since().cause.to_string(),
-        "steps": steps.collect::<Vec<_>>(),
-    })
+fn steps(steps: &[Step]) -> View<'_, Step> {
+    let leader = |after: &Partition| {
+        if after.leader == NodeId::NONE { "none".to_owned() } else { after.leader.to_string() }
+    };
+    View::of(steps)
+        .field("offset", "Offset", Cell::Count, |step| step.place.offset.0)
+        .field("timestamp", "Time", Cell::Time, |step| step.place.timestamp.0)
+        .column("Leader", Cell::Text, move |step| step.after.as_ref().map(leader))
+        .column("Epoch", Cell::Id, |step| Some(step.after.as_ref()?.leader_epoch.0))
+        .column("Replicas", Cell::Text, |step| Some(joined(step.after.as_ref()?.replicas.iter(), ",")))
+        .column("ISR", Cell::Text, |step| Some(joined(step.after.as_ref()?.isr.iter(), ",")))
+        .field("cause", "Why", Cell::Text, |step| step.cause.to_string())
+        .json("batch", |step| step.place.batch.0)
+        .json("controllerEpoch", |step| step.place.epoch.0)
+        .json("changesLeader", Step::changes_leader)
+        .json("after", |step| step.after.as_ref().map(partition))
 }
 
 fn partition(partition: &Partition) -> Value {

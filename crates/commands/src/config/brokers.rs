@@ -2,13 +2,15 @@
 
 use anyhow::{Result, bail};
 use chronik_admin::text::setting;
-use chronik_admin::{Changes, Owner, Source};
+use chronik_admin::view::{Cell, View};
+use chronik_admin::{Owner, Source};
 use chronik_config::{Scope, find};
 use chronik_types::NodeId;
-use serde_json::{Map, json};
+use serde_json::Value;
 
 use crate::Printer;
 use crate::options::connect::Connect;
+use crate::options::settings;
 
 #[derive(clap::Args)]
 pub struct Describe {
@@ -50,30 +52,25 @@ pub fn describe(arguments: &Describe, printer: &mut Printer) -> Result<()> {
     let mut settings = arguments.connect.client().settings(&owner)?;
     settings.retain(|setting| arguments.all || setting.source != Source::Default);
     settings.sort_by(|a, b| a.name.cmp(&b.name));
-    if printer.is_json() {
-        let settings = settings.into_iter().map(|setting| {
-            let shown = json!({
-                "value": setting.value, "source": setting.source.word(), "readOnly": setting.read_only,
-            });
-            (setting.name, shown)
+    let view = View::of(&settings)
+        .column("Key", Cell::Code, |setting| &setting.name)
+        .field("value", "Value", Cell::Code, |setting| &setting.value)
+        .field("source", "Set by", Cell::Text, |setting| setting.source.word())
+        .json("readOnly", |setting| setting.read_only)
+        .column("Changes", Cell::Text, |setting| {
+            // Like Kafka, the broker reports every listener-prefixed key as read-only, so check the unprefixed key.
+            let prefixed = find(Scope::Broker, &setting.name).filter(|key| key.name != setting.name);
+            if prefixed.map_or(setting.read_only, |key| !key.is_dynamic()) {
+                "at start"
+            } else {
+                "at any time"
+            }
         });
-        return printer.document(&settings.collect::<Map<_, _>>());
-    }
+    printer.document(&settings.iter().map(|setting| &setting.name).zip(view.objects()).collect::<Value>())?;
     if settings.is_empty() {
         return printer.line(format!("nothing is set for {}", owner.shown()));
     }
-    let rows = settings.into_iter().map(|setting| {
-        // Like Kafka, the broker reports every listener-prefixed key as read-only, so check the unprefixed key instead.
-        let prefixed = find(Scope::Broker, &setting.name).filter(|key| key.name != setting.name);
-        let changes = if prefixed.map_or(setting.read_only, |key| !key.is_dynamic()) {
-            "at start"
-        } else {
-            "at any time"
-        };
-        let value = setting.value.unwrap_or_else(|| "-".to_owned());
-        vec![setting.name, value, setting.source.word().to_owned(), changes.to_owned()]
-    });
-    printer.table(&["KEY", "VALUE", "SET BY", "CHANGES"], rows.collect())
+    printer.rows(&view)
 }
 
 /// Runs `chronik config set`.
@@ -81,22 +78,12 @@ pub fn describe(arguments: &Describe, printer: &mut Printer) -> Result<()> {
 /// # Errors
 /// A key or value is rejected, in which case nothing is changed.
 pub fn set(arguments: &Set, printer: &mut Printer) -> Result<()> {
-    let set = arguments.set.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
-    let changes: Changes = set.chain(arguments.unset.iter().map(|key| (key.clone(), None))).collect();
+    let changes = settings::changes(&arguments.set, &arguments.unset);
     if changes.is_empty() {
         bail!("nothing to change: give KEY=VALUE or --unset KEY");
     }
     let owner = owner(arguments.broker);
     arguments.connect.client().alter_settings(&[(owner.clone(), changes.clone())])?;
-    if printer.is_json() {
-        let changes = changes.into_iter().map(|(key, value)| (key, json!(value)));
-        return printer.document(&changes.collect::<Map<_, _>>());
-    }
-    for (key, value) in changes {
-        printer.line(match value {
-            Some(value) => format!("{}: {key}={value}", owner.shown()),
-            None => format!("{}: {key} is no longer set", owner.shown()),
-        })?;
-    }
-    Ok(())
+    printer.document(&changes.iter().cloned().collect::<Value>())?;
+    settings::print(printer, &owner, &changes, "is no longer set")
 }

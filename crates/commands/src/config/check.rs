@@ -6,10 +6,11 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
+use chronik_admin::view::View;
 use chronik_config::Layers;
-use chronik_loader::{self as loader, Remark, Verdict};
+use chronik_loader::{self as loader, Verdict};
 use chronik_net::jvm;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::Printer;
 use crate::preflight::{on_this_machine, place};
@@ -34,21 +35,24 @@ fn check(file: &Path, environment: &[(String, String)], printer: &mut Printer) -
         loaded.and_then(|loaded| on_this_machine(&loaded, &Layers { file: &loaded.file, ..Layers::none() }));
     let notes = here.as_ref().map_or(&[][..], |here| &here.notes);
     let refused = remarks.iter().filter(|remark| remark.verdict == Verdict::Refused).count();
-    if printer.is_json() {
-        let remarks: Vec<Value> = remarks.iter().map(row).collect();
-        let valid = here.is_ok();
-        printer.document(&json!({ "valid": valid, "remarks": remarks, "warnings": notes }))?;
-    } else {
-        for remark in &remarks {
-            let kind = if remark.verdict == Verdict::Refused { "error" } else { "warning" };
-            printer.line(format!("{}: {kind}: {remark}", place(&remark.origin)))?;
-        }
-        for note in notes {
-            printer.line(format!("warning: {note}"))?;
-        }
+    let view = View::of(&remarks)
+        .json("at", |remark| place(&remark.origin))
+        .json("key", |remark| &remark.key)
+        .json("why", |remark| &remark.why)
+        .json("verdict", |remark| match remark.verdict {
+            Verdict::Refused => "refused",
+            Verdict::Ignored => "ignored",
+            Verdict::NotYet => "not built yet",
+        });
+    printer.document(&json!({ "valid": here.is_ok(), "remarks": view, "warnings": notes }))?;
+    for remark in &remarks {
+        let kind = if remark.verdict == Verdict::Refused { "error" } else { "warning" };
+        printer.line(format!("{}: {kind}: {remark}", place(&remark.origin)))?;
+    }
+    for note in notes {
+        printer.line(format!("warning: {note}"))?;
     }
     match (here, refused) {
-        (Ok(_), _) if printer.is_json() => Ok(()),
         (Ok(here), _) => {
             let where_to = if here.lacks_files { " where these files exist" } else { "" };
             let but = if here.has_risks {
@@ -64,15 +68,6 @@ fn check(file: &Path, environment: &[(String, String)], printer: &mut Printer) -
             bail!("{}: a node cannot start with it until {count} settings are changed", file.display())
         }
     }
-}
-
-fn row(remark: &Remark) -> Value {
-    let verdict = match remark.verdict {
-        Verdict::Refused => "refused",
-        Verdict::Ignored => "ignored",
-        Verdict::NotYet => "not built yet",
-    };
-    json!({ "at": place(&remark.origin), "key": remark.key, "verdict": verdict, "why": remark.why })
 }
 
 #[cfg(test)]

@@ -1,10 +1,9 @@
-//! `chronik config explain`: shows everything that the config table has on a key.
+//! `chronik config explain` and `reference`: show everything that the config table has on a key, or on all keys.
 
 use anyhow::{Result, bail};
-use chronik_config::{Key, Scope, Support, keys, nearest, valid_values};
-use serde_json::Value;
+use chronik_admin::view::{Cell, View};
+use chronik_config::{Key, Scope, Support, keys, nearest, reference_page, valid_values};
 
-use super::row;
 use crate::Printer;
 
 #[derive(clap::Args)]
@@ -12,6 +11,9 @@ pub struct Arguments {
     /// The key, or a part of its name to list all keys that contain it
     key: String,
 }
+
+#[derive(clap::Args)]
+pub struct Reference {}
 
 const SCOPES: [Scope; 4] = [Scope::Broker, Scope::Topic, Scope::Group, Scope::ClientMetrics];
 
@@ -34,14 +36,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             like.map_or_else(String::new, |like| format!("; did you mean {like}?"))
         );
     }
-    if printer.is_json() {
-        return printer.document(&found.into_iter().map(row).collect::<Vec<Value>>());
-    }
-    if is_part {
-        let rows = found.into_iter().map(|key| {
-            vec![key.name.to_owned(), key.scope.word().to_owned(), key.default.unwrap_or("-").to_owned()]
-        });
-        return printer.table(&["KEY", "SCOPE", "DEFAULT"], rows.collect());
+    if is_part || printer.is_json() {
+        return printer.view(&view_of(&found));
     }
     for (at, key) in found.into_iter().enumerate() {
         if at > 0 {
@@ -50,6 +46,27 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         print(key, printer)?;
     }
     Ok(())
+}
+
+pub fn reference(_: &Reference, printer: &mut Printer) -> Result<()> {
+    if printer.is_json() {
+        return printer.view(&view_of(&SCOPES.into_iter().flat_map(keys).collect::<Vec<_>>()));
+    }
+    printer.bytes(reference_page().as_bytes())
+}
+
+fn view_of<'a>(keys: &'a [&'a Key]) -> View<'a, &'a Key> {
+    View::of(keys)
+        .field("name", "Key", Cell::Code, |key| key.name)
+        .field("scope", "Scope", Cell::Text, |key| key.scope.word())
+        .field("default", "Default", Cell::Code, |key| key.default)
+        .json("type", |key| key.kind.name().to_lowercase())
+        .json("valid", |key| valid_values(key.valid))
+        .json("dynamic", |key| key.is_dynamic())
+        .json("update_mode", |key| key.update.name())
+        .json("internal", |key| key.internal)
+        .json("acts", |key| key.support == Support::Acts)
+        .json("doc", |key| key.doc)
 }
 
 fn print(key: &Key, printer: &mut Printer) -> Result<()> {

@@ -47,7 +47,7 @@ impl<'a> Decoding<'a> {
             self.registry = self.arguments.location.find(&self.arguments.connect).unwrap_or_else(warn);
         }
         let decoded =
-            self.decoder.decode(self.registry.as_mut()?, (topic, part), record).unwrap_or_else(warn)?;
+            self.decoder.decode(self.registry.as_mut()?, topic, part, record).unwrap_or_else(warn)?;
         if let Some(doubt) = decoded.doubt.as_ref().filter(|doubt| self.doubts.insert((*doubt).clone())) {
             eprintln!(
                 "warning: the {} at offset {}, and others like it: {}",
@@ -86,6 +86,6 @@ impl<'a> Decoding<'a> {
                 );
             }
         }
-        printer.line(line).map(|()| true)
+        printer.write_line(&line).map(|()| true)
     }
 }

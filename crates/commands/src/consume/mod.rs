@@ -93,7 +93,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         names = matching(&names, &client.retry(Client::all_topics)?)?;
     }
     if let Some(group) = &arguments.share {
-        return share::run(arguments, client, (group, &names), printer);
+        return share::run(arguments, client, group, &names, printer);
     }
     let isolation =
         if arguments.read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };

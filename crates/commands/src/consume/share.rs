@@ -24,7 +24,8 @@ const OFFSET_RESET_KEY: &str = "share.auto.offset.reset";
 pub fn run(
     arguments: &Arguments,
     mut client: Client,
-    (group, topics): (&str, &[String]),
+    group: &str,
+    topics: &[String],
     printer: &mut Printer,
 ) -> Result<()> {
     check_group(&mut client, group)?;

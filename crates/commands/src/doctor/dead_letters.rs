@@ -6,13 +6,12 @@
 use std::collections::BTreeSet;
 
 use chronik_admin::admin::group::{self, Kind, share};
+use chronik_admin::health::Finding;
 use chronik_admin::queue::{self, COPY_KEY, TOPIC_KEY};
 use chronik_admin::text::counted;
 use chronik_admin::{Client, Error, Owner, Setting};
 use chronik_config::DeadLetterConfig;
 use chronik_types::ErrorCode;
-
-use super::Finding;
 
 const ABOUT: &str = "dead letters";
 const ENABLE_KEY: &str = "errors.deadletterqueue.group.enable";
@@ -100,14 +99,11 @@ fn target(client: &mut Client, name: &str) -> Result<Option<Target>, Error> {
     let Some(topic) = found.filter(|topic| !is_missing(topic.error)) else { return Ok(None) };
     let settings = client.settings(&Owner::Topic(name.to_owned()))?;
     let in_sync_min = number(&settings, "min.insync.replicas") as usize;
-    let partitions = topic.partitions.iter();
     Ok(Some(Target {
         is_enabled: is_true(&settings, ENABLE_KEY),
         is_compacted: value(&settings, "cleanup.policy").contains("compact"),
         bytes_max: number(&settings, LIMIT_KEY),
-        unwritable: partitions
-            .filter(|it| it.leader.is_none() || it.isr.len() < in_sync_min.min(it.replicas.len()))
-            .count(),
+        unwritable: topic.partitions.iter().filter(|partition| !partition.is_writable(in_sync_min)).count(),
     }))
 }
 
@@ -190,8 +186,8 @@ fn number(settings: &[Setting], key: &str) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Severity::{self, Fine, Warning, Wrong};
     use super::*;
+    use chronik_admin::health::Severity::{self, Fine, Warning, Wrong};
 
     /// Judges a working queue after `change`, and asserts that there is one finding, which contains `words`.
     fn finds(severity: Severity, words: &str, change: impl Fn(&mut Queue, &mut DeadLetterConfig, &mut i16)) {

@@ -1,21 +1,20 @@
 //! Checks that the machine and the configuration are fit to run a node.
 
+use super::cluster::FREE_PERCENT;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use chronik_admin::text::size;
+use chronik_admin::Space;
+use chronik_admin::health::{self, Finding};
 use chronik_config::{Layers, Severity};
 use chronik_loader::Loaded;
 use chronik_loader::validate::validate;
-use rustix::fs::{FsWord, StatVfs, statfs, statvfs};
+use rustix::fs::{FsWord, statfs, statvfs};
 use rustix::process::{Resource, getrlimit};
-
-use super::Finding;
 
 /// The recommended open file limit: enough for 13,000 clients and any number of partitions.
 const OPEN_FILES: u64 = 20_000;
-/// Warn when less than this percentage of the disk is free.
-const FREE_PERCENT: u64 = 10;
 /// File system magic numbers, from `statfs(2)`.
 const TMPFS: FsWord = 0x0102_1994;
 const NFS: FsWord = 0x6969;
@@ -25,11 +24,8 @@ pub fn check(loaded: &anyhow::Result<Loaded>, is_named: bool) -> Vec<Finding> {
     let mut findings = vec![open_files(getrlimit(Resource::Nofile).maximum)];
     match loaded {
         Err(error) => {
-            findings.push(Finding::wrong(
-                "configuration",
-                format!("{error:#}"),
-                "`chronik config explain KEY` explains a key",
-            ));
+            let remedy = "`chronik config explain KEY` explains a key";
+            findings.push(Finding::wrong("configuration", format!("{error:#}"), remedy));
         }
         Ok(loaded) => {
             let warnings = loaded.warnings().into_iter();
@@ -96,7 +92,11 @@ fn directory(dir: &Path) -> Vec<Finding> {
         }
     }
     match statvfs(&there) {
-        Ok(found) => findings.push(free_space(dir, &found)),
+        Ok(found) => {
+            let space =
+                Space { total: found.f_blocks * found.f_frsize, free: found.f_bavail * found.f_frsize };
+            findings.push(health::free_space(&shown.to_string(), space, FREE_PERCENT));
+        }
         Err(error) => findings.push(Finding::wrong(
             "disk",
             format!("{shown}: {error}"),
@@ -104,19 +104,6 @@ fn directory(dir: &Path) -> Vec<Finding> {
         )),
     }
     findings
-}
-
-fn free_space(dir: &Path, found: &StatVfs) -> Finding {
-    let (total, free) = (found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize);
-    let text = format!("{} has {} of {} free", dir.display(), size(free), size(total));
-    let remedy = "free disk space, or reduce retention (log.retention.bytes, log.retention.hours)";
-    if free < 1 << 20 {
-        Finding::wrong("disk", text, remedy)
-    } else if free < total / 100 * FREE_PERCENT {
-        Finding::warning("disk", text, remedy)
-    } else {
-        Finding::fine("disk", text)
-    }
 }
 
 /// Returns `dir`, or its nearest ancestor that exists.
@@ -135,8 +122,8 @@ fn user() -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Severity;
     use super::*;
+    use chronik_admin::health::Severity;
 
     #[test]
     fn a_low_limit_is_reported() {

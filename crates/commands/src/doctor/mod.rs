@@ -13,7 +13,7 @@ use chronik_loader as loader;
 
 use crate::Printer;
 use crate::options::connect::Connect;
-use crate::output::findings::{Finding, Severity, report};
+use crate::output::findings::report;
 
 #[derive(clap::Args)]
 pub struct Arguments {

@@ -1,11 +1,12 @@
 //! Checks the cluster that a node's configuration belongs to, by connecting to one of the node's advertised addresses.
 
 use anyhow::{Context, Result};
+use chronik_admin::health::Finding;
 use chronik_admin::{Address, Security};
 use chronik_config::{Endpoint, Layers, SecurityConfig};
 use chronik_loader::Loaded;
 
-use super::{Finding, cluster};
+use super::cluster;
 use crate::options::connect::Connect;
 
 /// Checks the node's cluster, or only the quorum if the node is not a broker.

@@ -2,10 +2,9 @@
 
 use chronik_admin::admin::facts::Facts;
 use chronik_admin::admin::tier::{Status, TieredPartition, TieredTopic, tiered};
+use chronik_admin::health::Finding;
 use chronik_admin::text::{counted, named};
 use chronik_admin::{Client, Error};
-
-use super::Finding;
 
 const ABOUT: &str = "tiering";
 /// A segment that has waited this long for its upload is late.

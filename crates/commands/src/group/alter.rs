@@ -1,13 +1,14 @@
 //! `chronik group alter`: changes the configs of a group.
 
 use anyhow::{Result, bail};
+use chronik_admin::Owner;
 use chronik_admin::text::setting;
-use chronik_admin::{Changes, Owner};
 use serde_json::json;
 
 use crate::Printer;
 use crate::options::candidates::groups;
 use crate::options::connect::Connect;
+use crate::options::settings;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -26,18 +27,12 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let Arguments { group, set, unset, connect } = arguments;
-    let set = set.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
-    let changes: Changes = set.chain(unset.iter().map(|key| (key.clone(), None))).collect();
+    let changes = settings::changes(set, unset);
     if changes.is_empty() {
         bail!("nothing to change: give --set or --unset; `chronik config explain share.` lists some keys");
     }
-    connect.client().alter_settings(&[(Owner::Group(group.clone()), changes.clone())])?;
-    if printer.is_json() {
-        let keys: Vec<_> = changes.into_iter().map(|(key, _)| key).collect();
-        return printer.document(&json!({ "group": group, "settings": keys }));
-    }
-    changes.iter().try_for_each(|(key, value)| match value {
-        Some(value) => printer.line(format!("group {group}: {key}={value}")),
-        None => printer.line(format!("group {group}: {key} was removed; the default applies")),
-    })
+    let owner = Owner::Group(group.clone());
+    connect.client().alter_settings(&[(owner.clone(), changes.clone())])?;
+    printer.document(&json!({ "group": group, "settings": settings::keys(&changes) }))?;
+    settings::print(printer, &owner, &changes, "was removed; the default applies")
 }

@@ -33,9 +33,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             );
             eprintln!("{}", printable(&note));
         }
-        if !printer.is_json() {
-            printer.line(format!("deleted group {group}"))?;
-        }
+        printer.line(format!("deleted group {group}"))?;
     }
-    if printer.is_json() { printer.document(&json!({ "deleted": arguments.groups })) } else { Ok(()) }
+    printer.document(&json!({ "deleted": arguments.groups }))
 }

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use chronik_admin::admin::group::streams::{self, Subtopology};
-use chronik_admin::admin::group::{Described, Kind, Member, Row, describe, own_settings, rows_of};
+use chronik_admin::admin::group::{Described, Kind, Row, describe, own_settings, rows_of};
 use chronik_admin::queue::{Status, status};
+use chronik_admin::view::{self, Cell};
 use chronik_admin::{Client, Error};
 use serde_json::{Value, json};
 
-use super::queue::{self, shown};
+use super::queue;
 use crate::Printer;
 use crate::options::candidates::groups;
 use crate::options::connect::Connect;
@@ -61,15 +62,18 @@ impl Description {
     fn print(&self, printer: &mut Printer) -> Result<()> {
         let group = &self.group;
         let epoch = group.epoch.map_or_else(String::new, |epoch| format!(", epoch {epoch}"));
-        let lag =
-            if group.kind == Kind::Streams { format!(", lag {}", shown(self.lag)) } else { String::new() };
+        let lag = if group.kind == Kind::Streams {
+            format!(", lag {}", Cell::Count.text(&self.lag.into()))
+        } else {
+            String::new()
+        };
         printer.line(printable(&format!(
             "{}: {} ({}{epoch}), {} members, assignor {}{lag}",
             group.group,
             group.state,
             group.kind.name(),
             group.members.len(),
-            or_dash(&group.assignor),
+            if group.assignor.is_empty() { "-" } else { &group.assignor },
         )))?;
         for status in &self.statuses {
             printer.line(printable(&format!("status   {status}")))?;
@@ -78,13 +82,7 @@ impl Description {
             printer.line(printable(&format!("setting  {key}={value}")))?;
         }
         if !group.members.is_empty() {
-            let more: &[&str] = if group.kind == Kind::Streams {
-                &["PROCESS", "ACTIVE TASKS", "STANDBY TASKS"]
-            } else {
-                &["ASSIGNED"]
-            };
-            let headings = [&["MEMBER", "INSTANCE", "CLIENT", "HOST"], more].concat();
-            printer.table(&headings, group.members.iter().map(member_row).collect())?;
+            printer.rows(&view::groups::members(group))?;
         }
         if let Some(status) = &self.queue {
             printer.line("")?;
@@ -106,10 +104,10 @@ impl Description {
             "assignor": group.assignor,
             "epoch": group.epoch,
             "settings": self.settings,
-            "members": group.members.iter().map(member_json).collect::<Vec<_>>(),
+            "members": view::groups::members(group),
         });
         if let Some(status) = &self.queue {
-            json["partitions"] = queue::json(&group.group, status).into();
+            json["partitions"] = json!(view::groups::queue(&group.group, &status.rows, &status.dead));
         }
         if group.kind == Kind::Streams {
             json["statuses"] = json!(self.statuses);
@@ -121,50 +119,6 @@ impl Description {
         }
         json
     }
-}
-
-fn or_dash(text: &str) -> String {
-    if text.is_empty() { "-" } else { text }.to_owned()
-}
-
-/// `orders[0, 2]` for each topic.
-fn assignment(member: &Member) -> Vec<String> {
-    member.assigned.iter().map(|(topic, partitions)| format!("{topic}{partitions:?}")).collect()
-}
-
-fn member_row(member: &Member) -> Vec<String> {
-    let instance = or_dash(member.instance.as_deref().unwrap_or_default());
-    let mut row = vec![member.id.clone(), instance, member.client.clone(), member.host.clone()];
-    match &member.streams {
-        Some(tasks) => {
-            row.extend([
-                tasks.process.clone(),
-                or_dash(&tasks.active.join(" ")),
-                or_dash(&tasks.standby.join(" ")),
-            ]);
-        }
-        None => row.push(assignment(member).join(" ")),
-    }
-    row
-}
-
-fn member_json(member: &Member) -> Value {
-    let mut json = json!({
-        "member": member.id,
-        "instance": member.instance,
-        "client": member.client,
-        "host": member.host,
-        "assigned": assignment(member),
-    });
-    if let Some(streams) = &member.streams {
-        json["process"] = json!(streams.process);
-        json["endpoint"] = json!(streams.endpoint);
-        json["tags"] = json!(streams.tags);
-        json["topologyEpoch"] = json!(streams.topology_epoch);
-        json["activeTasks"] = json!(streams.active);
-        json["standbyTasks"] = json!(streams.standby);
-    }
-    json
 }
 
 fn print_subtopology(part: &Subtopology, printer: &mut Printer) -> Result<()> {

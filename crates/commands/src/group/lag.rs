@@ -6,9 +6,10 @@ use anyhow::Result;
 use chronik_admin::admin::group::coordinator;
 use chronik_admin::admin::group::{Kind, Row, describe, rows_of};
 use chronik_admin::queue::status;
-use serde_json::json;
+use chronik_admin::view::{self, Cell, View};
+use serde_json::Value;
 
-use super::queue::{self, shown};
+use super::queue;
 use crate::Printer;
 use crate::options::candidates::groups;
 use crate::options::connect::Connect;
@@ -39,8 +40,11 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         }
     }
     if printer.is_json() {
-        let queues = queues.iter().flat_map(|(group, status)| queue::json(group, status));
-        return printer.document(&rows.iter().map(json).chain(queues).collect::<Vec<_>>());
+        let queues = queues
+            .iter()
+            .flat_map(|(group, status)| view::groups::queue(group, &status.rows, &status.dead).objects());
+        return printer
+            .document(&view::groups::lag(&rows).objects().into_iter().chain(queues).collect::<Value>());
     }
     if !rows.is_empty() {
         print(&rows, printer)?;
@@ -57,41 +61,15 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 }
 
 fn print(rows: &[Row], printer: &mut Printer) -> Result<()> {
-    let row = |row: &Row| {
-        vec![
-            row.group.clone(),
-            row.topic.clone(),
-            row.partition.to_string(),
-            shown(row.committed.as_ref().map(|committed| committed.offset)),
-            shown(row.end),
-            shown(row.lag()),
-            row.owner.clone().unwrap_or_else(|| "-".to_owned()),
-        ]
-    };
-    let headings = ["GROUP", "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "OWNER"];
-    printer.table(&headings, rows.iter().map(row).collect())?;
+    printer.rows(&view::groups::lag(rows))?;
     printer.line("")?;
-    let totals = rows.chunk_by(|one, next| one.group == next.group);
+    let groups: Vec<&[Row]> = rows.chunk_by(|one, next| one.group == next.group).collect();
     // Partitions without an end offset, as of deleted topics, do not count. The total is unknown if any other partition
     // has no committed offset.
-    let total = |rows: &[Row]| {
-        let lag: Option<i64> = rows.iter().filter(|row| row.end.is_some()).map(Row::lag).sum();
-        vec![rows[0].group.clone(), shown(lag)]
-    };
-    printer.table(&["GROUP", "TOTAL LAG"], totals.map(total).collect())
-}
-
-fn json(row: &Row) -> serde_json::Value {
-    let committed = row.committed.as_ref();
-    json!({
-        "group": row.group,
-        "topic": row.topic,
-        "partition": row.partition,
-        "committed": committed.map(|committed| committed.offset),
-        "leaderEpoch": committed.map(|committed| committed.leader_epoch),
-        "metadata": committed.map(|committed| &committed.metadata),
-        "end": row.end,
-        "lag": row.lag(),
-        "owner": row.owner,
-    })
+    let totals = View::of(&groups).column("Group", Cell::Group, |rows| &rows[0].group).column(
+        "Total lag",
+        Cell::Count,
+        |rows| rows.iter().filter(|row| row.end.is_some()).map(Row::lag).sum::<Option<i64>>(),
+    );
+    printer.rows(&totals)
 }

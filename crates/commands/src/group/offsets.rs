@@ -52,9 +52,7 @@ pub fn copy(arguments: &Copy, printer: &mut Printer) -> Result<()> {
         bail!("group {to} already has an offset for {topic}-{index}; use --overwrite to replace its offsets");
     }
     group::commit_all(&mut client, to, &offsets)?;
-    if printer.is_json() {
-        return printer.document(&json!({ "from": from, "to": to, "copied": offsets.len() }));
-    }
+    printer.document(&json!({ "from": from, "to": to, "copied": offsets.len() }))?;
     printer.line(format!("copied {} from group {from} to {to}", counted(offsets.len(), "offset")))
 }
 
@@ -63,9 +61,7 @@ pub fn delete(arguments: &Delete, printer: &mut Printer) -> Result<()> {
     let mut client = connect.client();
     let offsets = offsets_for(&mut client, group, topics)?;
     group::delete_offsets(&mut client, group, &offsets)?;
-    if printer.is_json() {
-        return printer.document(&json!({ "group": group, "deleted": offsets.len() }));
-    }
+    printer.document(&json!({ "group": group, "deleted": offsets.len() }))?;
     printer.line(format!("deleted {} of group {group}", counted(offsets.len(), "offset")))
 }
 

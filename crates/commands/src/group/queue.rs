@@ -1,77 +1,25 @@
 //! The partitions of a share group, as `group describe` and `group lag` print them.
 
 use anyhow::Result;
-use chronik_admin::queue::{Counts, Dead, Status};
-use chronik_admin::text::time;
-use chronik_net::clock;
-use serde_json::{Value, json};
+use chronik_admin::queue::{Row, Status};
+use chronik_admin::view;
 
 use crate::Printer;
-use crate::output::print::printable;
-
-/// Formats a number, or `-` if it is unknown.
-pub fn shown(number: Option<i64>) -> String {
-    number.map_or_else(|| "-".to_owned(), |number| number.to_string())
-}
+use crate::output::print::{headings, printable};
 
 pub fn print(group: &str, status: &Status, printer: &mut Printer) -> Result<()> {
     if status.rows.is_empty() {
         return printer.line(printable(&format!("share group {group} has no partitions yet")));
     }
-    let now = clock::now();
-    let cells = |place: [String; 4], counts: Counts| {
-        let Counts { lag, waiting, in_flight, redelivered, archiving, dead, oldest } = counts;
-        let numbers = [lag, waiting, in_flight, redelivered, archiving, dead].map(shown);
-        let age = oldest.map_or_else(|| "-".to_owned(), |oldest| time::age(oldest, now));
-        place.into_iter().chain(numbers).chain([age]).collect::<Vec<_>>()
-    };
-    let rows = status.rows.iter().map(|row| {
-        cells([group.to_owned(), row.topic.clone(), row.partition.to_string(), shown(row.start)], row.counts)
-    });
-    let total = [group, "(all)", "", ""].map(str::to_owned);
-    let total = (status.rows.len() > 1).then(|| cells(total, status.total()));
-    let headings = [
-        "GROUP",
-        "TOPIC",
-        "PARTITION",
-        "START",
-        "LAG",
-        "WAITING",
-        "IN FLIGHT",
-        "REDELIVERED",
-        "ARCHIVING",
-        "DEAD",
-        "OLDEST",
-    ];
-    printer.table(&headings, rows.chain(total).collect())?;
+    let view = view::groups::queue(group, &status.rows, &status.dead);
+    let mut lines = view.lines();
+    if lines.len() > 1 {
+        let total = [Row { topic: "(all)".to_owned(), counts: status.total(), ..Row::default() }];
+        let mut line = view::groups::queue(group, &total, &status.dead).lines().concat();
+        // The total has neither a partition nor a start offset.
+        line[2..4].fill(String::new());
+        lines.push(line);
+    }
+    printer.table(&headings(&view), lines)?;
     status.blocked.iter().chain(&status.notes()).try_for_each(|note| printer.line(printable(note)))
-}
-
-/// Returns an object for each partition. What is unknown is null.
-pub fn json(group: &str, status: &Status) -> Vec<Value> {
-    let now = clock::now();
-    let (topic, is_complete) = match &status.dead {
-        Dead::Letters { topic, is_complete } => (Some(topic), *is_complete),
-        Dead::Discarded | Dead::Unknown(_) => (None, true),
-    };
-    let rows = status.rows.iter().map(|row| {
-        json!({
-            "group": group,
-            "topic": row.topic,
-            "partition": row.partition,
-            "start": row.start,
-            "end": row.end,
-            "lag": row.counts.lag,
-            "waiting": row.counts.waiting,
-            "inFlight": row.counts.in_flight,
-            "redelivered": row.counts.redelivered,
-            "archiving": row.counts.archiving,
-            "dead": row.counts.dead,
-            "deadIsLowerBound": !is_complete,
-            "deadLetterTopic": topic,
-            "deadLettersBlocked": row.blocked,
-            "oldestAgeMs": row.counts.oldest.map(|oldest| now.0.saturating_sub(oldest.0).max(0)),
-        })
-    });
-    rows.collect()
 }

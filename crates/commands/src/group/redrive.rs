@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use anyhow::{Context, Result, bail};
 use chronik_admin::admin::group::{Kind, describe};
 use chronik_admin::queue::{Outcome, Redrive, Redriven, TOPIC_KEY, dead_letter_topic};
-use chronik_admin::text::counted;
+use chronik_admin::text::{counted, joined};
 use serde_json::{Value, json};
 
 use crate::Printer;
@@ -107,23 +107,21 @@ impl Tally {
     }
 
     fn print(&self, arguments: &Arguments, topic: &str, printer: &mut Printer) -> Result<()> {
-        if printer.is_json() {
-            return printer.document(&json!({
-                "group": arguments.group,
-                "deadLetterTopic": topic,
-                "executed": !arguments.dry_run,
-                "topics": self.topics,
-                "fromSource": self.from_source,
-                "fromCopy": self.from_copy,
-                "skipped": self.skipped,
-            }));
-        }
+        printer.document(&json!({
+            "group": arguments.group,
+            "deadLetterTopic": topic,
+            "executed": !arguments.dry_run,
+            "topics": self.topics,
+            "fromSource": self.from_source,
+            "fromCopy": self.from_copy,
+            "skipped": self.skipped,
+        }))?;
         let verb = if arguments.dry_run { "would put" } else { "put" };
         let letters = counted(self.from_source + self.from_copy, "dead letter");
         if self.topics.is_empty() {
             return printer.line(format!("{verb} no dead letters of {topic} back"));
         }
-        let topics = self.topics.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+        let topics = joined(&self.topics, ", ");
         printer.line(format!("{verb} {letters} of {topic} back into {topics}"))?;
         if self.from_copy > 0 {
             let count = self.from_copy;

@@ -5,6 +5,7 @@
 
 use anyhow::{Result, bail};
 use chronik_admin::admin::group::{Kind, Move, OutOfRange, To, describe_if_exists, execute, plan};
+use chronik_admin::view;
 use serde_json::json;
 
 use crate::Printer;
@@ -64,27 +65,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     if arguments.execute {
         execute(&mut client, group, kind, &moves)?;
     }
-    show(arguments, &moves, printer)
-}
-
-fn show(arguments: &Arguments, moves: &[Move], printer: &mut Printer) -> Result<()> {
-    if printer.is_json() {
-        let moves = moves.iter().map(|each| {
-            json!({ "topic": each.topic, "partition": each.partition, "from": each.from, "to": each.to })
-        });
-        return printer.document(&json!({
-            "group": arguments.group,
-            "executed": arguments.execute,
-            "offsets": moves.collect::<Vec<_>>(),
-        }));
-    }
-    let row = |each: &Move| {
-        let from = each.from.map_or_else(|| "-".to_owned(), |from| from.to_string());
-        vec![each.topic.clone(), each.partition.to_string(), from, each.to.to_string()]
-    };
-    printer.table(&["TOPIC", "PARTITION", "FROM", "TO"], moves.iter().map(row).collect())?;
-    if arguments.execute {
-        return Ok(());
-    }
-    printer.line("nothing was changed; use --execute to do it")
+    let view = view::groups::reset(&moves);
+    printer.document(&json!({ "group": group, "executed": arguments.execute, "offsets": view }))?;
+    printer.rows(&view)?;
+    if arguments.execute { Ok(()) } else { printer.line("nothing was changed; use --execute to do it") }
 }

@@ -2,25 +2,7 @@
 
 mod dump;
 
-use anyhow::Result;
-use clap::Subcommand;
-
-use crate::Printer;
-
-#[derive(clap::Args)]
-pub struct Arguments {
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(Subcommand)]
-enum Command {
+crate::subcommands! {
     /// Print the records of the metadata log as JSON, as Kafka's tools do
-    Dump(dump::Arguments),
-}
-
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    match &arguments.command {
-        Command::Dump(arguments) => dump::run(arguments, printer),
-    }
+    Dump(dump::Arguments) => dump::run,
 }

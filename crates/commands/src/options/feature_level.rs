@@ -6,7 +6,10 @@ use chronik_state::cluster::{METADATA_VERSION, MetadataVersion};
 
 /// A feature and a level. The level of `metadata.version` may be written as a release.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FeatureLevel(pub String, pub i16);
+pub struct FeatureLevel {
+    pub name: String,
+    pub level: i16,
+}
 
 impl FromStr for FeatureLevel {
     type Err = String;
@@ -15,9 +18,7 @@ impl FromStr for FeatureLevel {
         let (name, level) = text.split_once('=').ok_or("write FEATURE=LEVEL, such as kraft.version=1")?;
         let release = || Some(MetadataVersion::from_name(level).filter(|_| name == METADATA_VERSION)?.0);
         let level = level.parse().ok().or_else(release);
-        Ok(FeatureLevel(
-            name.to_owned(),
-            level.ok_or_else(|| format!("{text}: this is not a level of {name}"))?,
-        ))
+        let level = level.ok_or_else(|| format!("{text}: this is not a level of {name}"))?;
+        Ok(FeatureLevel { name: name.to_owned(), level })
     }
 }

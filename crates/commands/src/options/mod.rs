@@ -6,4 +6,5 @@ pub mod feature_level;
 pub(crate) mod partition_name;
 pub(crate) mod password;
 pub(crate) mod registry;
+pub(crate) mod settings;
 pub(crate) mod topic_pattern;

@@ -28,9 +28,7 @@ pub fn each(
     for name in names {
         match act(name) {
             Ok(done) => {
-                if !printer.is_json() {
-                    printer.line(done.text)?;
-                }
+                printer.line(done.text)?;
                 documents.push(done.document);
             }
             Err(error) => {
@@ -47,9 +45,7 @@ pub fn each(
         failures.push(format!("not tried: {}", named(untried)));
         documents.extend(untried.iter().map(|name| json!({ "name": name, "error": "not tried" })));
     }
-    if printer.is_json() {
-        printer.document(&documents)?;
-    }
+    printer.document(&documents)?;
     if failures.is_empty() { Ok(()) } else { bail!(failures.join("\n")) }
 }
 

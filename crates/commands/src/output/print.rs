@@ -3,6 +3,8 @@
 //! Text is for people and may change. JSON is for programs: one document for a command with a single result, one line
 //! per item for a command that streams.
 //!
+//! A command prints both forms, and the printer drops the one that was not asked for.
+//!
 //! Names of groups, users and much else are chosen by clients, so control characters are escaped before a terminal can
 //! interpret them. Only [`Printer::bytes`] writes its input unchanged.
 
@@ -10,7 +12,9 @@ use std::borrow::Cow;
 use std::io::{self, BufWriter, IsTerminal, Write};
 
 use anyhow::{Context, Result};
+use chronik_admin::view::Grid;
 use serde::Serialize;
+use serde_json::Value;
 use unicode_width::UnicodeWidthStr;
 
 /// Output format.
@@ -46,9 +50,15 @@ impl Printer {
         self.output == Output::Json
     }
 
-    /// Prints a line, keeping embedded line breaks and tabs. Pass untrusted names through [`printable`] first.
+    /// Prints a line of the text output, keeping embedded line breaks and tabs. Pass untrusted names through
+    /// [`printable`] first.
     pub fn line(&mut self, text: impl AsRef<str>) -> Result<()> {
-        writeln!(self.out, "{}", printable_lines(text.as_ref())).context(WRITE)
+        if self.is_json() { Ok(()) } else { self.write_line(text.as_ref()) }
+    }
+
+    /// Prints a line in either form of output.
+    pub fn write_line(&mut self, text: &str) -> Result<()> {
+        writeln!(self.out, "{}", printable_lines(text)).context(WRITE)
     }
 
     pub fn bytes(&mut self, bytes: &[u8]) -> Result<()> {
@@ -62,21 +72,35 @@ impl Printer {
 
     /// Prints a command's single result as pretty JSON.
     pub fn document(&mut self, value: &impl Serialize) -> Result<()> {
-        if self.is_streaming {
+        if self.is_streaming || !self.is_json() {
             return self.item(value);
         }
-        self.line(serde_json::to_string_pretty(value).context(WRITE)?)
+        self.write_line(&serde_json::to_string_pretty(value).context(WRITE)?)
     }
 
     /// Prints one item of a stream as a line of JSON.
     pub fn item(&mut self, value: &impl Serialize) -> Result<()> {
-        self.line(serde_json::to_string(value).context(WRITE)?)
+        if self.is_json() { self.write_line(&serde_json::to_string(value).context(WRITE)?) } else { Ok(()) }
     }
 
-    /// Prints a borderless table whose columns are as wide as their contents.
+    /// Prints a borderless table, whose columns are as wide as their contents, to the text output.
     pub fn table(&mut self, headings: &[&str], rows: Vec<Vec<String>>) -> Result<()> {
-        let text = table(headings, rows);
-        self.bytes(text.as_bytes())
+        if self.is_json() { Ok(()) } else { self.bytes(table(headings, rows).as_bytes()) }
+    }
+
+    /// Prints a view as a table of the text output.
+    pub fn rows(&mut self, view: &Grid<'_>) -> Result<()> {
+        if self.is_json() { Ok(()) } else { self.table(&headings(view), view.lines()) }
+    }
+
+    /// Prints a view that is a command's whole result: as a table, or as a JSON array.
+    pub fn view(&mut self, view: &Grid<'_>) -> Result<()> {
+        if self.is_json() { self.document(&Value::Array(view.objects())) } else { self.rows(view) }
+    }
+
+    /// Like [`Printer::view`], but prints `if_empty` in place of a table without rows.
+    pub fn list(&mut self, view: &Grid<'_>, if_empty: &str) -> Result<()> {
+        if view.len == 0 && !self.is_json() { self.line(if_empty) } else { self.view(view) }
     }
 
     pub fn flush(&mut self) -> Result<()> {
@@ -108,9 +132,14 @@ fn escape_controls<'a>(text: &'a str, kept: &[char]) -> Cow<'a, str> {
     Cow::Owned(text.chars().map(escaped).collect())
 }
 
-/// Renders a table as text, without trailing whitespace.
+/// Returns the headings of a view's table.
+pub fn headings(view: &Grid<'_>) -> Vec<&'static str> {
+    view.columns().filter_map(|column| column.heading).collect()
+}
+
+/// Renders a table as text, with its headings in capitals and without trailing whitespace.
 pub fn table(headings: &[&str], rows: Vec<Vec<String>>) -> String {
-    let headings = headings.iter().map(ToString::to_string).collect();
+    let headings = headings.iter().map(|heading| heading.to_uppercase()).collect();
     let rows: Vec<Vec<String>> = std::iter::once(headings).chain(rows).collect();
     let mut widths = vec![0; rows.iter().map(Vec::len).max().unwrap_or(0)];
     for (column, cell) in rows.iter().flat_map(|row| row.iter().enumerate()) {

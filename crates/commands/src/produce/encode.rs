@@ -42,7 +42,7 @@ impl Encoder {
             Err(_) if named == "latest" => registry.version(&subject, named)?.id,
             Err(_) => register(registry, &subject, &SchemaFile::at(Path::new(named)).read()?, false)?.id,
         };
-        let stored = registry.of_record((&arguments.topic, part), Identifier::Id(id))?;
+        let stored = registry.of_record(&arguments.topic, part, Identifier::Id(id))?;
         let stored = stored.with_context(|| format!("the registry has no schema with id {id}"))?;
         let schema = registry.parse(&stored.subject, &stored.content)?;
         let message = match arguments.message.as_ref().filter(|_| part == Part::Value) {

@@ -56,7 +56,7 @@ impl<'a> Check<'a> {
             self.registry = location.find(connect)?;
         }
         let schema = match &mut self.registry {
-            Some(registry) => self.decoder.schema(registry, (topic, part), framed.identifier)?,
+            Some(registry) => self.decoder.schema(registry, topic, part, framed.identifier)?,
             None => None,
         };
         let named = format!("the {} names the schema {}", part.name(), framed.identifier);

@@ -141,9 +141,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         };
         return Err(error.context(written));
     }
-    if printer.is_json() {
-        return printer.document(&summary(&sender, &progress));
-    }
+    printer.document(&summary(&sender, &progress))?;
     let amount = size(progress.bytes());
     let seconds = took.as_secs_f64();
     printer.line(format!(

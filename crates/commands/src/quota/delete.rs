@@ -38,8 +38,6 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
     let limits: Vec<_> = lifted.iter().map(|key| (&**key, None)).collect();
     client.alter_quotas(&entity, &limits)?;
-    if printer.is_json() {
-        return printer.document(&json!({ "whom": whom(&entity), "lifted": lifted }));
-    }
+    printer.document(&json!({ "whom": whom(&entity), "lifted": lifted }))?;
     printer.line(format!("{}: deleted {}", whom(&entity), lifted.join(", ")))
 }

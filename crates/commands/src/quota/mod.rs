@@ -7,27 +7,17 @@ mod set;
 use anyhow::Result;
 use chronik_admin::Entity;
 use chronik_admin::text::quota::KEYS;
-use clap::Subcommand;
-
-use crate::Printer;
 
 /// The name of the default entity on the command line.
 const EVERYBODY: &str = "*";
 
-#[derive(clap::Args)]
-pub struct Arguments {
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(Subcommand)]
-enum Command {
+crate::subcommands! {
     /// List all quotas
-    List(list::Arguments),
+    List(list::Arguments) => list::run,
     /// Set quotas for a user, a client id or an address
-    Set(set::Arguments),
+    Set(set::Arguments) => set::run,
     /// Delete quotas
-    Delete(delete::Arguments),
+    Delete(delete::Arguments) => delete::run,
 }
 
 /// The entity that a quota applies to.
@@ -50,14 +40,6 @@ impl EntityArguments {
         let parts = [("user", &self.user), ("client-id", &self.client_id), ("ip", &self.ip)];
         let named = parts.into_iter().filter_map(|(kind, name)| Some((kind, name.as_ref()?)));
         named.map(|(kind, name)| (kind.to_owned(), (name != EVERYBODY).then(|| name.clone()))).collect()
-    }
-}
-
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    match &arguments.command {
-        Command::List(arguments) => list::run(arguments, printer),
-        Command::Set(arguments) => set::run(arguments, printer),
-        Command::Delete(arguments) => delete::run(arguments, printer),
     }
 }
 

@@ -40,9 +40,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let entity = arguments.whom.entity();
     let limits: Vec<_> = arguments.limits.iter().map(|(key, value)| (&**key, Some(*value))).collect();
     arguments.connect.client().alter_quotas(&entity, &limits)?;
-    if printer.is_json() {
-        return printer.document(&json!({ "whom": whom(&entity), "set": arguments.limits }));
-    }
+    printer.document(&json!({ "whom": whom(&entity), "set": arguments.limits }))?;
     let said: Vec<String> = arguments.limits.iter().map(|(key, value)| format!("{key}={value}")).collect();
     printer.line(format!("{}: {}", whom(&entity), said.join(", ")))
 }

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use chronik_admin::history::batches;
 use chronik_records::batch::{Record, Records, TimestampType, decompress};
 use chronik_types::Millis;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 const SUFFIX: &str = ".truncated";
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
@@ -36,22 +36,6 @@ impl SetAside {
     /// lags, and after a crash it comes from the last checkpoint.
     pub fn was_committed(&self) -> Option<bool> {
         self.high_watermark.is_some_and(|committed| committed > self.first).then_some(true)
-    }
-
-    pub fn json(&self) -> Value {
-        json!({
-            "file": self.path,
-            "topic": self.topic,
-            "partition": self.partition,
-            "firstOffset": self.first,
-            "endOffset": self.end,
-            "highWatermark": self.high_watermark,
-            "committed": self.was_committed(),
-            "leader": self.leader,
-            "timestamp": self.when.map(|when| when.0),
-            "reason": self.reason,
-            "bytes": self.bytes,
-        })
     }
 }
 

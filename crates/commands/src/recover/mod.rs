@@ -9,7 +9,8 @@ mod replay;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
-use chronik_admin::text::{counted, time};
+use chronik_admin::text::counted;
+use chronik_admin::view::{Cell, View};
 use serde_json::json;
 
 use crate::Printer;
@@ -65,27 +66,24 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 }
 
 fn list(found: &[SetAside], printer: &mut Printer) -> Result<()> {
-    if printer.is_json() {
-        return printer.document(&found.iter().map(SetAside::json).collect::<Vec<_>>());
-    }
-    if found.is_empty() {
-        return printer.line("nothing was set aside");
-    }
-    let rows = found.iter().map(|one| {
-        let text = |value: Option<i64>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
-        vec![
-            format!("{}-{}", one.topic, one.partition),
-            format!("{}..{}", one.first, one.end - 1),
-            if one.was_committed() == Some(true) { "yes" } else { "unknown" }.to_owned(),
-            one.when.map_or_else(|| "-".to_owned(), time::format),
-            text(one.leader),
-            one.bytes.to_string(),
-            one.reason.clone().unwrap_or_else(|| "no report: a crash came before the truncation".to_owned()),
-            one.path.display().to_string(),
-        ]
-    });
-    let headings = ["PARTITION", "OFFSETS", "COMMITTED", "TRUNCATED AT", "LEADER", "BYTES", "WHY", "FILE"];
-    printer.table(&headings, rows.collect())
+    let no_report = "no report: a crash came before the truncation";
+    let view = View::of(found)
+        .json("topic", |one| &one.topic)
+        .json("partition", |one| one.partition)
+        .json("firstOffset", |one| one.first)
+        .json("endOffset", |one| one.end)
+        .json("highWatermark", |one| one.high_watermark)
+        .json("committed", SetAside::was_committed)
+        .json("reason", |one| &one.reason)
+        .column("Partition", Cell::Text, |one| format!("{}-{}", one.topic, one.partition))
+        .column("Offsets", Cell::Text, |one| format!("{}..{}", one.first, one.end - 1))
+        .column("Committed", Cell::Text, |one| one.was_committed().map_or("unknown", |_| "yes"))
+        .field("timestamp", "Truncated at", Cell::Time, |one| one.when.map(|when| when.0))
+        .field("leader", "Leader", Cell::Id, |one| one.leader)
+        .field("bytes", "Bytes", Cell::Count, |one| one.bytes)
+        .column("Why", Cell::Text, |one| one.reason.as_deref().unwrap_or(no_report))
+        .field("file", "File", Cell::Code, |one| one.path.to_string_lossy());
+    printer.list(&view, "nothing was set aside")
 }
 
 fn print_records(one: &SetAside, printer: &mut Printer) -> Result<()> {
@@ -104,9 +102,7 @@ fn replay(arguments: &Arguments, topic: &str, found: &[SetAside], printer: &mut 
         bail!("nothing was set aside: there is nothing to write");
     }
     let records = replay::replay(arguments.connect.client(), topic, found)?;
-    if printer.is_json() {
-        return printer.document(&json!({ "topic": topic, "records": records, "files": found.len() }));
-    }
+    printer.document(&json!({ "topic": topic, "records": records, "files": found.len() }))?;
     printer.line(format!(
         "wrote {} of {} to {topic}; the files are kept, `--delete` removes them",
         counted(records as usize, "record"),
@@ -120,9 +116,6 @@ fn delete(found: &[SetAside], printer: &mut Printer) -> Result<()> {
             std::fs::remove_file(path).with_context(|| format!("delete {}", path.display()))?;
         }
     }
-    if printer.is_json() {
-        let paths: Vec<_> = found.iter().map(|one| &one.path).collect();
-        return printer.document(&json!({ "deleted": paths }));
-    }
+    printer.document(&json!({ "deleted": found.iter().map(|one| &one.path).collect::<Vec<_>>() }))?;
     printer.line(format!("deleted {}", counted(found.len(), "file")))
 }

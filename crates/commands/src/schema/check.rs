@@ -51,35 +51,27 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         (Some(_), Err(error)) if is_compatible => return Err(error),
         _ => Default::default(),
     };
-    if printer.is_json() {
-        let records =
-            Json::object([("tested", (tested as i64).into()), ("problems", Json::array(problems.clone()))]);
-        let members = [
-            ("compatible", is_compatible.into()),
-            ("messages", Json::array(messages)),
-            ("warnings", Json::array(warnings)),
-        ];
-        document(printer, &Json::object(members.into_iter().chain([("records", records)])))?;
-    } else {
+    let records = [("tested", (tested as i64).into()), ("problems", Json::array(problems.clone()))];
+    let members = [
+        ("compatible", is_compatible.into()),
+        ("messages", Json::array(messages.clone())),
+        ("warnings", Json::array(warnings.clone())),
+        ("records", Json::object(records)),
+    ];
+    document(printer, &Json::object(members))?;
+    let verdict = if is_compatible { "compatible" } else { "not compatible" };
+    printer.line(format!("{verdict} with {}", arguments.subject))?;
+    for message in messages.iter().filter_map(|message| plain(message)) {
+        printer.line(format!("  {message}"))?;
+    }
+    warnings.iter().try_for_each(|warning| printer.line(format!("  warning: {warning}")))?;
+    if let Some(topic) = &arguments.topic {
+        let verb = if problems.is_empty() { "reads" } else { "cannot read" };
         printer.line(format!(
-            "{} with {}",
-            if is_compatible { "compatible" } else { "not compatible" },
-            arguments.subject
+            "{} of {topic} tested: the schema {verb} all of them",
+            counted(tested, "record")
         ))?;
-        messages
-            .iter()
-            .filter_map(|message| plain(message))
-            .try_for_each(|message| printer.line(format!("  {message}")))?;
-        warnings.iter().try_for_each(|warning| printer.line(format!("  warning: {warning}")))?;
-        if let Some(topic) = &arguments.topic {
-            let outcome = if problems.is_empty() {
-                "the schema reads all of them"
-            } else {
-                "the schema cannot read all of them"
-            };
-            printer.line(format!("{} of {topic} tested: {outcome}", counted(tested, "record")))?;
-            problems.iter().try_for_each(|problem| printer.line(format!("  {problem}")))?;
-        }
+        problems.iter().try_for_each(|problem| printer.line(format!("  {problem}")))?;
     }
     printer.flush()?;
     if !is_compatible || !problems.is_empty() {
@@ -117,7 +109,7 @@ fn test_records(
             (None, _) => Some("no schema is named".to_owned()),
             (Some(framed), _) => {
                 let id = framed.identifier;
-                let writer = decoder.schema(registry, (topic, part), id)?;
+                let writer = decoder.schema(registry, topic, part, id)?;
                 let compare = || {
                     let Some(writer) = writer else {
                         return Some(format!("schema {id} is not in the registry"));

@@ -28,7 +28,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         .as_ref()
         .map_or_else(|| "/config".to_owned(), |subject| format!("/config/{}", escape(subject)));
     let in_force = format!("{path}?defaultToGlobal=true");
-    let mut config = registry.call("GET", &in_force, None)?;
+    let mut config = registry.get(&in_force)?;
     if arguments.compatibility.is_some() || arguments.strict.is_some() {
         // A config counts as a whole, so a first one must repeat what the subject has inherited so far.
         let mut members = config.as_object().cloned().unwrap_or_default();
@@ -36,11 +36,9 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         members.insert("compatibility".to_owned(), arguments.compatibility.clone().map_or(level, Json::from));
         members.extend(arguments.strict.map(|is_strict| ("chronikStrict".to_owned(), is_strict.into())));
         registry.call("PUT", &path, Some(&Json::from(members)))?;
-        config = registry.call("GET", &in_force, None)?;
+        config = registry.get(&in_force)?;
     }
-    if printer.is_json() {
-        return document(printer, &config);
-    }
+    document(printer, &config)?;
     let row = |(key, value): (&String, &Json)| {
         vec![key.clone(), value.as_str().map_or_else(|| value.to_string(), str::to_owned)]
     };

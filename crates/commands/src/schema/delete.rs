@@ -61,9 +61,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         path += "?permanent=true";
     }
     let deleted = registry.call("DELETE", &path, None)?;
-    if printer.is_json() {
-        return document(printer, &deleted);
-    }
+    document(printer, &deleted)?;
     let count = counted(deleted.as_array().map_or(1, <[Json]>::len), "version");
     printer.line(format!(
         "deleted {count} of {subject}{}",
@@ -81,7 +79,7 @@ fn check_unused(arguments: &Arguments, lost: &[Identifier]) -> Result<()> {
         topics.extend(found.into_iter().map(|topic| topic.name));
     }
     for topic in topics.iter().filter(|_| !lost.is_empty()) {
-        let counts = usage::count(&mut client, (topic, None), |_, _, named| lost.contains(&named))?;
+        let counts = usage::count(&mut client, topic, None, |_, _, named| lost.contains(&named))?;
         if let Some((id, records)) =
             counts.iter().find_map(|((_, id), (records, _))| Some(((*id)?, *records)))
         {

@@ -27,7 +27,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let from = match arguments.from.clone() {
         Some(from) => from,
         None => {
-            let all = registry.call("GET", &format!("/subjects/{}/versions", escape(&new.subject)), None)?;
+            let all = registry.get(&format!("/subjects/{}/versions", escape(&new.subject)))?;
             let earlier = all
                 .as_array()
                 .into_iter()

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use chronik_admin::admin::group;
+use chronik_admin::health::Finding;
 use chronik_admin::schemas::Registry;
 use chronik_admin::text::counted;
 use chronik_admin::{Client, Owner};
@@ -9,7 +10,7 @@ use chronik_schema::Schema;
 
 use super::Target;
 use crate::Printer;
-use crate::output::findings::{Finding, report};
+use crate::output::findings::report;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -120,7 +121,7 @@ fn cluster(client: &mut Client, findings: &mut Vec<Finding>) -> Result<()> {
             "set chronik.registry.listener on them too",
         ));
     }
-    let replicas = found.partitions.first().map_or(0, |partition| partition.replicas.len());
+    let replicas = found.replication_factor();
     findings.push(
         if client.setting(Owner::Topic(topic.clone()), "cleanup.policy")?.as_deref() != Some("compact") {
             let remedy = format!("chronik topic alter {topic} --set cleanup.policy=compact");

@@ -23,8 +23,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let prefix = escape(arguments.prefix.as_deref().unwrap_or(":*:"));
     let versions = registry.list(&format!("deleted=true&aliases=true&subjectPrefix={prefix}"))?;
     let mut line = |kind: &str, subject: &str, value: Json| {
-        printer.line(
-            Json::object([("type", kind.into()), ("subject", subject.into()), ("value", value)]).to_string(),
+        printer.write_line(
+            &Json::object([("type", kind.into()), ("subject", subject.into()), ("value", value)]).to_string(),
         )
     };
     let mut scopes = BTreeSet::new();

@@ -28,15 +28,10 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         None => registry.version(subject, &arguments.version)?,
         Some(id) => {
             let kind = if id.parse::<i32>().is_ok() { "ids" } else { "guids" };
-            Stored::new(registry.call(
-                "GET",
-                &format!("/schemas/{kind}/{}?subject={}", escape(id), escape(subject)),
-                None,
-            )?)?
+            let target = format!("/schemas/{kind}/{}?subject={}", escape(id), escape(subject));
+            Stored::new(registry.get(&target)?)?
         }
     };
-    if printer.is_json() {
-        return document(printer, &stored.json);
-    }
+    document(printer, &stored.json)?;
     printer.line(pretty(stored.content.format, &stored.content.text).trim_end())
 }

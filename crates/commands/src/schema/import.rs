@@ -64,9 +64,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         }
     }
     let (imported, present) = (missing.len(), versions.len() - missing.len());
-    if printer.is_json() {
-        return printer.document(&json!({ "imported": imported, "present": present }));
-    }
+    printer.document(&json!({ "imported": imported, "present": present }))?;
     printer.line(format!("imported {}; the registry had {present} already", counted(imported, "version")))
 }
 

@@ -1,7 +1,8 @@
 //! `chronik schema list`.
 
 use anyhow::Result;
-use chronik_admin::schemas::escape;
+use chronik_admin::schemas::{Stored, escape};
+use chronik_admin::view::{Cell, View};
 use chronik_schema::Json;
 
 use super::{Target, document};
@@ -31,12 +32,15 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     if printer.is_json() {
         return document(printer, &Json::array(versions.into_iter().map(|version| version.json)));
     }
-    if versions.is_empty() {
-        return printer.line("no subjects; `chronik schema register` adds one");
-    }
-    let rows = versions.into_iter().map(|stored| {
-        let version = format!("{}{}", stored.version, if stored.is_deleted { " (deleted)" } else { "" });
-        vec![stored.subject, version, stored.id.to_string(), stored.content.format.to_string()]
-    });
-    printer.table(&["SUBJECT", "VERSION", "ID", "FORMAT"], rows.collect())
+    let view = View::of(&versions)
+        .column("Subject", Cell::Text, |stored| &stored.subject)
+        .column("Version", Cell::Text, version)
+        .column("Id", Cell::Id, |stored| stored.id.0)
+        .column("Format", Cell::Text, |stored| stored.content.format.to_string());
+    printer.list(&view, "no subjects; `chronik schema register` adds one")
+}
+
+/// Formats the number of a version, and says if it is soft-deleted.
+pub(super) fn version(stored: &Stored) -> String {
+    format!("{}{}", stored.version, if stored.is_deleted { " (deleted)" } else { "" })
 }

@@ -15,42 +15,34 @@ mod usage;
 use anyhow::Result;
 use chronik_admin::schemas::Registry;
 use chronik_schema::Json;
-use clap::Subcommand;
 
 use crate::Printer;
 use crate::options::connect::Connect;
 use crate::options::registry::Location;
 
-#[derive(clap::Args)]
-pub struct Arguments {
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(Subcommand)]
-enum Command {
+crate::subcommands! {
     /// List the subjects with their latest versions
-    List(list::Arguments),
+    List(list::Arguments) => list::run,
     /// Print a schema, by its subject or its id
-    Get(get::Arguments),
+    Get(get::Arguments) => get::run,
     /// Register a schema in a subject
-    Register(register::Arguments),
+    Register(register::Arguments) => register::run,
     /// Test a schema against its subject and a topic's recent records, without registering it; exit code 0 if it passes
-    Check(check::Arguments),
+    Check(check::Arguments) => check::run,
     /// Show the differences between two versions, and who can read what
-    Diff(diff::Arguments),
+    Diff(diff::Arguments) => diff::run,
     /// Show or change the compatibility level
-    Config(config::Arguments),
+    Config(config::Arguments) => config::run,
     /// Show which schemas the records of a topic name
-    Usage(usage::Arguments),
+    Usage(usage::Arguments) => usage::run,
     /// Delete a subject or a version, unless records of its topic still need it
-    Delete(delete::Arguments),
+    Delete(delete::Arguments) => delete::run,
     /// Print all schemas with their ids, and their settings, for `schema import`
-    Export(export::Arguments),
+    Export(export::Arguments) => export::run,
     /// Register exported schemas under their ids
-    Import(import::Arguments),
+    Import(import::Arguments) => import::run,
     /// Check the registry and its topic for problems; exit code 0 if there are none
-    Doctor(doctor::Arguments),
+    Doctor(doctor::Arguments) => doctor::run,
 }
 
 /// The registry, and the cluster whose topics use it.
@@ -70,21 +62,5 @@ impl Target {
 
 /// Prints a command's result in JSON mode, with the order of members and the numbers as the registry has them.
 fn document(printer: &mut Printer, json: &Json) -> Result<()> {
-    printer.line(format!("{json:#}"))
-}
-
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    match &arguments.command {
-        Command::List(arguments) => list::run(arguments, printer),
-        Command::Get(arguments) => get::run(arguments, printer),
-        Command::Register(arguments) => register::run(arguments, printer),
-        Command::Check(arguments) => check::run(arguments, printer),
-        Command::Diff(arguments) => diff::run(arguments, printer),
-        Command::Config(arguments) => config::run(arguments, printer),
-        Command::Usage(arguments) => usage::run(arguments, printer),
-        Command::Delete(arguments) => delete::run(arguments, printer),
-        Command::Export(arguments) => export::run(arguments, printer),
-        Command::Import(arguments) => import::run(arguments, printer),
-        Command::Doctor(arguments) => doctor::run(arguments, printer),
-    }
+    if printer.is_json() { printer.write_line(&format!("{json:#}")) } else { Ok(()) }
 }

@@ -22,9 +22,7 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let content = arguments.schema.read()?;
     let stored = register(&mut arguments.target.open()?, &arguments.subject, &content, arguments.normalize)?;
-    if printer.is_json() {
-        return document(printer, &stored.json);
-    }
+    document(printer, &stored.json)?;
     printer.line(format!(
         "the schema is version {} of {}, with id {}",
         stored.version, stored.subject, stored.id

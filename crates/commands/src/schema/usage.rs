@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use chronik_admin::Client;
-use chronik_admin::schemas::{framed, scan};
-use chronik_admin::text::time;
+use chronik_admin::schemas::{Stored, framed, scan};
+use chronik_admin::view::{Cell, View};
 use chronik_registry::framing::{Identifier, Part};
 use chronik_types::Millis;
-use serde_json::json;
 
 use super::Target;
+use super::list::version;
 use crate::Printer;
 
 /// The most different identifiers that are listed. Plain binary data can name a new one in every record.
@@ -34,7 +34,8 @@ pub(super) type Counts = BTreeMap<(Part, Option<Identifier>), (usize, Millis)>;
 /// Counts the records that `is_counted` accepts under their schema, and the others as having none.
 pub(super) fn count(
     client: &mut Client,
-    (topic, last): (&str, Option<u32>),
+    topic: &str,
+    last: Option<u32>,
     is_counted: impl Fn(&Counts, Part, Identifier) -> bool,
 ) -> Result<Counts> {
     let mut counts = Counts::new();
@@ -57,34 +58,33 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let (mut registry, topic) = (arguments.target.open()?, &*arguments.topic);
     let has_room =
         |counts: &Counts, part, id| counts.len() < LISTED_MAX || counts.contains_key(&(part, Some(id)));
-    let (mut rows, mut documents) = (Vec::new(), Vec::new());
-    for ((part, id), (records, newest)) in
-        count(&mut arguments.target.connect.client(), (topic, arguments.last), has_room)?
-    {
-        let stored = id.map(|id| registry.of_record((topic, part), id)).transpose()?.flatten();
-        let place = match &stored {
-            None if id.is_some() => "not in the registry".to_owned(),
+    let counts = count(&mut arguments.target.connect.client(), topic, arguments.last, has_room)?;
+    let mut rows = Vec::new();
+    for ((part, id), (records, newest)) in counts {
+        let stored = id.map(|id| registry.of_record(topic, part, id)).transpose()?.flatten();
+        rows.push(Row { part, id: id.map(|id| id.to_string()), records, newest, stored });
+    }
+    let view = View::of(&rows)
+        .field("part", "Part", Cell::Text, |row| row.part.name())
+        .json("schema", |row| &row.id)
+        .column("Schema", Cell::Text, |row| row.id.as_deref().unwrap_or("none"))
+        .field("records", "Records", Cell::Count, |row| row.records)
+        .field("newest", "Newest", Cell::Time, |row| row.newest.0)
+        .json("registered", |row| row.stored.is_some())
+        .column("Registered as", Cell::Text, |row| match &row.stored {
+            None if row.id.is_some() => "not in the registry".to_owned(),
             None => String::new(),
             Some(stored) if stored.subject.is_empty() => stored.content.format.to_string(),
-            Some(stored) => format!(
-                "{} version {}{}",
-                stored.subject,
-                stored.version,
-                if stored.is_deleted { " (deleted)" } else { "" }
-            ),
-        };
-        let id = id.map(|id| id.to_string());
-        documents.push(json!({ "part": part.name(), "schema": id, "registered": stored.is_some(), "records": records, "newest": newest.0 }));
-        rows.push(vec![
-            part.name().to_owned(),
-            id.unwrap_or_else(|| "none".to_owned()),
-            records.to_string(),
-            time::format(newest),
-            place,
-        ]);
-    }
-    if printer.is_json() {
-        return printer.document(&documents);
-    }
-    printer.table(&["PART", "SCHEMA", "RECORDS", "NEWEST", "REGISTERED AS"], rows)
+            Some(stored) => format!("{} version {}", stored.subject, version(stored)),
+        });
+    printer.view(&view)
+}
+
+/// The keys or values that name one schema, or none.
+struct Row {
+    part: Part,
+    id: Option<String>,
+    records: usize,
+    newest: Millis,
+    stored: Option<Stored>,
 }

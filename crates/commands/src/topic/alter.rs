@@ -1,13 +1,14 @@
 //! `chronik topic alter`: adds partitions to a topic and changes its configs.
 
 use anyhow::{Result, bail};
+use chronik_admin::Owner;
 use chronik_admin::text::setting;
-use chronik_admin::{Changes, Owner};
 use serde_json::json;
 
 use crate::Printer;
 use crate::options::candidates::topics;
 use crate::options::connect::Connect;
+use crate::options::settings;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -38,23 +39,16 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
     let mut client = arguments.connect.client();
     // Change the configs first: they can be reverted, while added partitions cannot.
-    let set = set.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
-    let changes: Changes = set.chain(unset.iter().map(|key| (key.clone(), None))).collect();
+    let changes = settings::changes(set, unset);
+    let owner = Owner::Topic(name.clone());
     if !changes.is_empty() {
-        client.alter_settings(&[(Owner::Topic(name.clone()), changes.clone())])?;
+        client.alter_settings(&[(owner.clone(), changes.clone())])?;
     }
     if let Some(count) = partitions {
         client.add_partitions(name, *count)?;
     }
-    if printer.is_json() {
-        let keys: Vec<_> = changes.into_iter().map(|(key, _)| key).collect();
-        return printer.document(&json!({ "name": name, "partitions": partitions, "settings": keys }));
-    }
-    for (key, value) in &changes {
-        printer.line(match value {
-            Some(value) => format!("topic {name}: {key}={value}"),
-            None => format!("topic {name}: {key} was removed; the broker's value applies"),
-        })?;
-    }
+    printer
+        .document(&json!({ "name": name, "partitions": partitions, "settings": settings::keys(&changes) }))?;
+    settings::print(printer, &owner, &changes, "was removed; the broker's value applies")?;
     partitions.map_or(Ok(()), |count| printer.line(format!("topic {name}: {count} partitions")))
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use chronik_admin::text::named;
+use chronik_admin::view::View;
 use chronik_admin::{Client, Error};
 use serde_json::json;
 
@@ -84,11 +85,7 @@ fn delete_in_bulk(client: &mut Client, names: &[String]) -> BTreeSet<String> {
 }
 
 fn show(names: &[String], hint: &str, printer: &mut Printer) -> Result<()> {
-    if printer.is_json() {
-        return printer.document(
-            &names.iter().map(|name| json!({ "name": name, "deleted": false })).collect::<Vec<_>>(),
-        );
-    }
+    printer.document(&View::of(names).json("name", |name| name).json("deleted", |_| false))?;
     names.iter().try_for_each(|name| printer.line(format!("would delete topic {name}")))?;
     printer.line(format!("nothing was deleted{hint}"))
 }

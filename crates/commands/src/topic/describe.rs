@@ -1,6 +1,7 @@
 //! `chronik topic describe`: partitions with their leaders and offsets, and the topic's config overrides.
 
 use anyhow::Result;
+use chronik_admin::view;
 use chronik_admin::{
     At, Client, Error, FoundOffsets, Owner, Partition, Source, Topic, Wanted, led_partitions,
 };
@@ -19,15 +20,6 @@ pub struct Arguments {
     connect: Connect,
 }
 
-/// All that is shown about a topic.
-struct Description<'a> {
-    topic: &'a Topic,
-    /// The topic's config overrides, as names and values.
-    configs: Vec<(String, String)>,
-    /// The first and the end offsets of all topics.
-    offsets: &'a [FoundOffsets; 2],
-}
-
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut client = arguments.connect.client();
     let topics = if arguments.names.is_empty() {
@@ -37,23 +29,33 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     };
     let owners: Vec<Owner> = topics.iter().map(|topic| Owner::Topic(topic.name.clone())).collect();
     let settings = client.settings_of(&owners, None)?;
-    let offsets = &offsets(&mut client, &topics)?;
-    let descriptions = topics.iter().zip(settings).map(|(topic, settings)| {
-        let own = settings.into_iter().filter(|setting| setting.source == Source::Topic);
-        let configs = own.map(|setting| (setting.name, setting.value.unwrap_or_default())).collect();
-        Description { topic, configs, offsets }
-    });
-    let descriptions: Vec<Description<'_>> = descriptions.collect();
-    if printer.is_json() {
-        return printer.document(&descriptions.iter().map(Description::json).collect::<Vec<_>>());
-    }
-    for (index, description) in descriptions.iter().enumerate() {
-        if index > 0 {
-            printer.line("")?;
+    let [starts, ends] = offsets(&mut client, &topics)?;
+    let mut documents = Vec::new();
+    for (at, (topic, mut configs)) in topics.iter().zip(settings).enumerate() {
+        configs.retain(|setting| setting.source == Source::Topic);
+        let configs =
+            configs.iter().map(|setting| (&setting.name, setting.value.as_deref().unwrap_or_default()));
+        let start = |partition: &Partition| *starts.get(&(topic.name.clone(), partition.index))?;
+        let end = |partition: &Partition| *ends.get(&(topic.name.clone(), partition.index))?;
+        let partitions = view::topics::partitions(topic, &start, &end);
+        if printer.is_json() {
+            documents.push(json!({
+                "name": topic.name,
+                "id": topic.id.to_string(),
+                "internal": topic.is_internal,
+                "configs": configs.collect::<Value>(),
+                "partitions": partitions,
+            }));
+            continue;
         }
-        description.print(printer)?;
+        printer.line(format!("{}topic    {}", if at > 0 { "\n" } else { "" }, topic.name))?;
+        printer.line(format!("id       {}", topic.id))?;
+        for (at, (key, value)) in configs.enumerate() {
+            printer.line(format!("{}  {key}={value}", if at == 0 { "configs" } else { "       " }))?;
+        }
+        printer.rows(&partitions)?;
     }
-    Ok(())
+    printer.document(&documents)
 }
 
 /// Returns the first and the end offsets. A partition whose leader is missing or unreachable has none.
@@ -70,61 +72,4 @@ fn offsets(client: &mut Client, topics: &[Topic]) -> Result<[FoundOffsets; 2], E
         }
     }
     Ok([client.every_offset(&wanted, At::Beginning)?, client.every_offset(&wanted, At::End)?])
-}
-
-impl Description<'_> {
-    fn offsets_of(&self, partition: &Partition) -> [Option<i64>; 2] {
-        let key = (self.topic.name.clone(), partition.index);
-        self.offsets.each_ref().map(|offsets| offsets.get(&key).copied().flatten())
-    }
-
-    fn print(&self, printer: &mut Printer) -> Result<()> {
-        printer.line(format!("topic    {}", self.topic.name))?;
-        printer.line(format!("id       {}", self.topic.id))?;
-        for (index, (key, value)) in self.configs.iter().enumerate() {
-            printer.line(format!("{}  {key}={value}", if index == 0 { "configs" } else { "       " }))?;
-        }
-        let headings = ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "FIRST OFFSET", "END OFFSET"];
-        printer.table(&headings, self.topic.partitions.iter().map(|partition| self.row(partition)).collect())
-    }
-
-    fn row(&self, partition: &Partition) -> Vec<String> {
-        let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-        let [first, end] =
-            self.offsets_of(partition).map(|offset| offset.map_or("-".into(), |offset| offset.to_string()));
-        vec![
-            partition.index.to_string(),
-            partition.leader.map_or("none".into(), |leader| leader.to_string()),
-            partition.leader_epoch.to_string(),
-            ids(&partition.replicas),
-            ids(&partition.isr),
-            first,
-            end,
-        ]
-    }
-
-    fn json(&self) -> Value {
-        let partitions = self.topic.partitions.iter().map(|partition| {
-            let [first, end] = self.offsets_of(partition);
-            json!({
-                "partition": partition.index,
-                "leader": partition.leader.map(|leader| leader.0),
-                "leaderEpoch": partition.leader_epoch,
-                "replicas": partition.replicas,
-                "isr": partition.isr,
-                "offline": partition.offline,
-                "error": (!partition.error.is_none()).then(|| partition.error.name()),
-                "firstOffset": first,
-                "endOffset": end,
-            })
-        });
-        let configs = self.configs.iter().map(|(key, value)| (key.clone(), Value::from(value.as_str())));
-        json!({
-            "name": self.topic.name,
-            "id": self.topic.id.to_string(),
-            "internal": self.topic.is_internal,
-            "configs": configs.collect::<serde_json::Map<_, _>>(),
-            "partitions": partitions.collect::<Vec<_>>(),
-        })
-    }
 }

@@ -2,7 +2,8 @@
 
 use anyhow::{Result, bail};
 use chronik_admin::admin::group::Offsets;
-use chronik_admin::records::{From, Position, Span, positions};
+use chronik_admin::records::{From, Span, positions};
+use chronik_admin::view::{Cell, View};
 use chronik_admin::{Error, Isolation, Owner};
 use chronik_types::Offset;
 use serde_json::json;
@@ -61,18 +62,12 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         let starts = doomed.iter().map(|range| (range.partition, Offset(range.end)));
         client.delete_records(&topic, &starts.collect())?;
     }
-    if printer.is_json() {
-        let one =
-            |range: &Position| json!({ "partition": range.partition, "from": range.next, "to": range.end });
-        let starts: Vec<_> = doomed.iter().map(one).collect();
-        return printer
-            .document(&json!({ "topic": topic.name, "executed": arguments.execute, "starts": starts }));
-    }
-    let row = |range: &Position| {
-        let cells = [range.partition.into(), range.next, range.end, range.end - range.next];
-        cells.iter().map(i64::to_string).collect()
-    };
-    printer
-        .table(&["PARTITION", "START", "NEW START", "OFFSETS DELETED"], doomed.iter().map(row).collect())?;
+    let view = View::of(&doomed)
+        .field("partition", "Partition", Cell::Id, |range| range.partition)
+        .field("from", "Start", Cell::Count, |range| range.next)
+        .field("to", "New start", Cell::Count, |range| range.end)
+        .column("Offsets deleted", Cell::Count, |range| range.end - range.next);
+    printer.document(&json!({ "topic": topic.name, "executed": arguments.execute, "starts": view }))?;
+    printer.rows(&view)?;
     if arguments.execute { Ok(()) } else { printer.line("nothing was deleted; use --execute to do it") }
 }

@@ -38,19 +38,16 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut client = arguments.connect.client();
-    let (document, line) = match (&arguments.id, &arguments.partition, arguments.start_offset) {
-        (Some(id), ..) => {
-            by_coordinator(&mut client, id)?;
-            (json!({ "aborted": id }), format!("aborted the transaction of {id}; its producer is fenced"))
-        }
-        (None, Some(partition), Some(offset)) => {
-            in_partition(&mut client, partition, offset, arguments.force)?;
-            let document = json!({ "aborted": partition.to_string(), "startOffset": offset });
-            (document, format!("aborted the transaction at offset {offset} of {partition}"))
-        }
-        _ => unreachable!("clap requires one of the two"),
-    };
-    if printer.is_json() { printer.document(&document) } else { printer.line(line) }
+    if let Some(id) = &arguments.id {
+        by_coordinator(&mut client, id)?;
+        printer.document(&json!({ "aborted": id }))?;
+        return printer.line(format!("aborted the transaction of {id}; its producer is fenced"));
+    }
+    let (partition, offset) =
+        arguments.partition.as_ref().zip(arguments.start_offset).expect("clap requires both without an id");
+    in_partition(&mut client, partition, offset, arguments.force)?;
+    printer.document(&json!({ "aborted": partition.to_string(), "startOffset": offset }))?;
+    printer.line(format!("aborted the transaction at offset {offset} of {partition}"))
 }
 
 fn by_coordinator(client: &mut Client, id: &str) -> Result<()> {

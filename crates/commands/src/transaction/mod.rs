@@ -6,32 +6,25 @@ mod open;
 mod why;
 
 use anyhow::Result;
-use chronik_admin::admin::transactions::{self, Listed, ONGOING, TransactionState, partitions};
+use chronik_admin::admin::transactions::{self, ONGOING, TransactionState, partitions};
 use chronik_admin::text::time;
+use chronik_admin::view;
 use chronik_types::Millis;
-use clap::Subcommand;
 use serde_json::json;
 
 use crate::Printer;
 use crate::options::connect::Connect;
 
-#[derive(clap::Args)]
-pub struct Arguments {
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(Subcommand)]
-enum Command {
+crate::subcommands! {
     /// List transactional ids and the state of their transactions
-    List(List),
+    List(List) => list,
     /// Show a transaction: when it was opened, its timeout, and the partitions that it has written to
-    Describe(One),
+    Describe(One) => describe,
     /// Abort an open transaction: read_committed consumers skip its records, and its producer is fenced
-    Abort(abort::Arguments),
+    Abort(abort::Arguments) => abort::run,
     /// Explain why consumers with isolation.level=read_committed wait: open and hanging transactions, and how to end
     /// them
-    Why(why::Arguments),
+    Why(why::Arguments) => why::run,
 }
 
 #[derive(clap::Args)]
@@ -51,37 +44,10 @@ pub struct One {
     connect: Connect,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    match &arguments.command {
-        Command::List(arguments) => list(arguments, printer),
-        Command::Describe(arguments) => describe(arguments, printer),
-        Command::Abort(arguments) => abort::run(arguments, printer),
-        Command::Why(arguments) => why::run(arguments, printer),
-    }
-}
-
 fn list(arguments: &List, printer: &mut Printer) -> Result<()> {
     let mut all = arguments.connect.client().retry(transactions::list)?;
     all.retain(|listed| !arguments.open || listed.state == ONGOING);
-    if printer.is_json() {
-        let json = |listed: &Listed| {
-            json!({
-                "transactionalId": listed.id, "state": listed.state, "producerId": listed.producer,
-                "coordinator": listed.coordinator.0,
-            })
-        };
-        return printer.document(&all.iter().map(json).collect::<Vec<_>>());
-    }
-    if all.is_empty() {
-        return printer.line("no transactions");
-    }
-    let row = |listed: Listed| {
-        vec![listed.id, listed.state, listed.producer.to_string(), listed.coordinator.to_string()]
-    };
-    printer.table(
-        &["TRANSACTIONAL ID", "STATE", "PRODUCER ID", "COORDINATOR"],
-        all.into_iter().map(row).collect(),
-    )
+    printer.list(&view::cluster::transactions(&all), "no transactions")
 }
 
 /// Returns the formatted start time of the open transaction, if there is one.
@@ -93,17 +59,15 @@ fn open_since(state: &TransactionState) -> Option<String> {
 fn describe(arguments: &One, printer: &mut Printer) -> Result<()> {
     let state = transactions::describe(&mut arguments.connect.client(), &arguments.id)?;
     let (open, partitions) = (open_since(&state), partitions(&state));
-    if printer.is_json() {
-        return printer.document(&json!({
-            "transactionalId": arguments.id,
-            "state": state.transaction_state.to_string(),
-            "producerId": state.producer_id.0,
-            "producerEpoch": state.producer_epoch.0,
-            "timeoutMs": state.transaction_timeout_ms,
-            "openSince": open,
-            "partitions": partitions,
-        }));
-    }
+    printer.document(&json!({
+        "transactionalId": arguments.id,
+        "state": state.transaction_state.to_string(),
+        "producerId": state.producer_id.0,
+        "producerEpoch": state.producer_epoch.0,
+        "timeoutMs": state.transaction_timeout_ms,
+        "openSince": open,
+        "partitions": partitions,
+    }))?;
     printer.line(format!("{}: {}", arguments.id, &*state.transaction_state))?;
     printer.line(format!("producer {}, epoch {}", state.producer_id.0, state.producer_epoch))?;
     if let Some(open) = open {

@@ -2,11 +2,11 @@
 
 use anyhow::{Result, bail};
 use chronik_admin::Error;
+use chronik_admin::admin::transactions::ONGOING;
 use chronik_admin::text::time;
+use chronik_admin::view::View;
 use chronik_types::Millis;
-use serde_json::{Value, json};
 
-use super::ONGOING;
 use super::open::{self, Open};
 use crate::Printer;
 use crate::options::connect::Connect;
@@ -33,9 +33,16 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         None => client.retry(|client| client.metadata(None, false))?.topics,
     };
     let found = open::find(&mut client, &topics)?;
-    if printer.is_json() {
-        return printer.document(&found.iter().map(json).collect::<Vec<_>>());
-    }
+    let view = View::of(&found)
+        .json("topic", |open| &open.partition.topic)
+        .json("partition", |open| open.partition.index)
+        .json("startOffset", |open| open.producer.current_txn_start_offset.0)
+        .json("producerId", |open| open.producer.producer_id.0)
+        .json("hanging", |open| open.coordinated.is_none())
+        .json("transactionalId", |open| Some(&*open.coordinated.as_ref()?.transactional_id))
+        .json("state", |open| Some(&*open.coordinated.as_ref()?.transaction_state))
+        .json("openSince", |open| super::open_since(open.coordinated.as_ref()?));
+    printer.document(&view)?;
     if found.is_empty() {
         return printer.line("no open transaction keeps consumers waiting");
     }
@@ -65,18 +72,4 @@ fn explain(open: &Open) -> String {
         time::format(Millis(since)),
         time::format(Millis(since.saturating_add(state.transaction_timeout_ms.into())))
     )
-}
-
-fn json(open: &Open) -> Value {
-    let state = open.coordinated.as_deref();
-    json!({
-        "topic": open.partition.topic,
-        "partition": open.partition.index,
-        "startOffset": open.producer.current_txn_start_offset.0,
-        "producerId": open.producer.producer_id.0,
-        "hanging": state.is_none(),
-        "transactionalId": state.map(|state| &*state.transactional_id),
-        "state": state.map(|state| &*state.transaction_state),
-        "openSince": state.and_then(super::open_since),
-    })
 }

@@ -71,9 +71,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         credentials::set(&mut client, name, *hash, &salted)?;
     }
     let mechanisms: Vec<&str> = arguments.mechanism.iter().map(|hash| shown(*hash)).collect();
-    if printer.is_json() {
-        return printer.document(&json!({ "name": name, "mechanisms": mechanisms, "password": made }));
-    }
+    printer.document(&json!({ "name": name, "mechanisms": mechanisms, "password": made }))?;
     printer.line(format!("user {name} can log in with {}", mechanisms.join(" and ")))?;
     made.map_or(Ok(()), |password| printer.line(format!("password: {password}")))
 }

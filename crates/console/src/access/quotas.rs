@@ -2,7 +2,8 @@
 
 use anyhow::{Context, Result, bail};
 use chronik_admin::Quota;
-use chronik_admin::text::quota::{KEYS, whom};
+use chronik_admin::text::quota::KEYS;
+use chronik_admin::view::{self, Cell};
 use maud::html;
 
 use super::parts;
@@ -28,23 +29,16 @@ fn limit(quota: &Quota) -> String {
 /// Renders the quotas, and a form to set one.
 pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let quotas = visit.client().quotas()?;
-    let table = Table::new(visit, "")
-        .text("Entity", |quota: &&Quota| whom(&quota.entity))
-        .text("Quota", |quota| quota.key.clone())
-        .number("Limit", |quota| quota.value as i64)
-        .plain("")
-        .sorted_by("entity")
-        .page(quotas.iter().collect());
+    let table = Table::new(visit, "", view::access::quotas(&quotas))
+        .without("")
+        .draw("Limit", |quota| html! { (limit(quota)) })
+        .plain("", Cell::Text, |quota| remove(visit, quota))
+        .page("entity");
     let body = html! {
         div.title { h1 { "Quotas" } (parts(visit)) }
         @if quotas.is_empty() { p.quiet { "No quotas." } } @else {
             (table.filter("Entity or quota"))
-            (table.render(|quota| html! {
-                th scope="row" { (whom(&quota.entity)) }
-                td { code { (quota.key) } }
-                td.number { (limit(quota)) }
-                td { (remove(visit, quota)) }
-            }))
+            (table.render())
         }
         section.card {
             h2 { "Set a quota" }

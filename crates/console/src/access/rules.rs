@@ -3,15 +3,16 @@
 use anyhow::{Result, anyhow, bail};
 use chronik_admin::Error;
 use chronik_admin::text::acl::{self as words, Resource, User};
+use chronik_admin::view::{self, Cell};
 use chronik_state::acl::{Acl, WILDCARD};
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, Permission};
-use maud::{Markup, html};
+use maud::html;
 
 use super::parts;
 use crate::page;
-use crate::parts::{State, badge, command, confirm, counted};
-use crate::table::{Table, search};
+use crate::parts::{State, badge, command, confirm, counted, quiet};
+use crate::table::{Table, TablePage, search};
 use crate::visit::{Answer, Visit, link};
 
 /// Returns the form fields that identify an ACL.
@@ -29,22 +30,16 @@ fn fields(acl: &Acl) -> [(&'static str, String); 5] {
 fn read(visit: &Visit) -> Result<Acl> {
     let in_field = |what: &'static str| move |reason: String| anyhow!("{what}: {reason}");
     let user: User = visit.field("user").parse().map_err(in_field("Principal"))?;
-    let Resource { kind, pattern, name } = visit.field("resource").parse().map_err(in_field("Resource"))?;
+    let resource: Resource = visit.field("resource").parse().map_err(in_field("Resource"))?;
     let host = Some(visit.field("from")).filter(|from| !from.is_empty()).unwrap_or(WILDCARD);
     if host != WILDCARD
         && let Err(error) = host.parse::<chronik_types::Network>()
     {
         bail!("Host: {host:?}: {error}");
     }
-    Ok(Acl {
-        resource: kind,
-        pattern,
-        name: name.as_str().into(),
-        principal: user.0.as_str().into(),
-        host: host.into(),
-        operation: words::operation(visit.field("operation")).map_err(in_field("Operation"))?,
-        permission: if visit.field("deny").is_empty() { Permission::Allow } else { Permission::Deny },
-    })
+    let operation = words::operation(visit.field("operation")).map_err(in_field("Operation"))?;
+    // The host is not normalized, so that an ACL can be deleted however it was written.
+    Ok(Acl { host: host.into(), ..resource.acl(&user, operation, !visit.field("deny").is_empty(), None) })
 }
 
 /// Renders the ACLs, and a form to add one.
@@ -55,24 +50,13 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         }
         acls => acls?,
     };
-    acls.sort_by_cached_key(|acl| (acl.principal.clone(), words::resource(acl), acl.operation));
-    let acls = Table::new(visit, "")
-        .text("Principal", |acl: &Acl| acl.principal.to_string())
-        .text("Permission", |acl| {
-            if acl.permission == Permission::Allow { "allow" } else { "deny" }.to_owned()
-        })
-        .text("Operation", |acl| words::word(acl.operation.word()))
-        .text("Resource", words::resource)
-        .text("Host", |acl| acl.host.to_string())
-        .plain("")
-        .sorted_by("principal")
-        .page(acls);
+    let acls = table(visit, &mut acls);
     let body = html! {
         div.title { h1 { "ACLs" } (parts(visit)) }
         (search(visit, "Principal, resource or operation", None))
         div #found {
             p.quiet { (counted(acls.found, "ACL")) }
-            @if acls.found > 0 { (acls.render(cells)) }
+            @if acls.found > 0 { (acls.render()) }
         }
         section.card {
             h2 { "Add an ACL" }
@@ -94,17 +78,28 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     Ok(Answer::Page(page::frame(visit, "ACLs", &body)))
 }
 
-fn cells(acl: &Acl) -> Markup {
-    let fields = fields(acl);
-    let fields = fields.each_ref().map(|(name, value)| (*name, value.as_str()));
-    html! {
-        th scope="row" { (acl.principal) }
-        td { @if acl.permission == Permission::Allow { (badge(State::Good, "allow")) } @else { (badge(State::Bad, "deny")) } }
-        td { (words::word(acl.operation.word())) }
-        td { code { (words::resource(acl)) } }
-        td { @if &*acl.host == WILDCARD { span.quiet { "anywhere" } } @else { (acl.host) } }
-        td { a href=(link("/rules/delete", &fields)) { "Delete…" } }
-    }
+fn table<'a>(visit: &'a Visit, acls: &'a mut [Acl]) -> TablePage<'a> {
+    let table = Table::new(visit, "", view::access::acls(acls))
+        .draw("Rule", |acl| {
+            if acl.permission == Permission::Allow {
+                badge(State::Good, "allow")
+            } else {
+                badge(State::Bad, "deny")
+            }
+        })
+        .draw("From", |acl| {
+            if &*acl.host == WILDCARD {
+                quiet("anywhere")
+            } else {
+                html! { (acl.host) }
+            }
+        })
+        .plain("", Cell::Text, |acl| {
+            let fields = fields(acl);
+            let fields = fields.each_ref().map(|(name, value)| (*name, value.as_str()));
+            html! { a href=(link("/rules/delete", &fields)) { "Delete…" } }
+        });
+    table.rename("Rule", "Permission").rename("From", "Host").page("principal")
 }
 
 fn no_authorizer_page(visit: &Visit) -> Answer {
@@ -130,7 +125,7 @@ pub(crate) fn ask_delete(visit: &Visit) -> Result<Answer> {
     let body = html! {
         section.narrow.card {
             h1 { "Delete this ACL?" }
-            div.scroll { table { tbody { tr { (cells(&acl)) } } } }
+            div.scroll { table { tbody { tr { (table(visit, &mut [acl]).cells(0)) } } } }
             p { "This takes effect at once, also for open connections." }
             (confirm(visit, "/rules/delete", &fields, "Delete ACL", true))
             p { a href="/rules" { "Cancel" } }

@@ -3,7 +3,7 @@
 use anyhow::{Result, bail};
 use chronik_admin::admin::credentials;
 use chronik_admin::admin::scram::{ITERATIONS, Salted};
-use chronik_security::sasl::Mechanism;
+use chronik_admin::view::{self, Cell};
 use chronik_security::sasl::scram::Hash;
 use maud::html;
 
@@ -16,25 +16,19 @@ use crate::visit::{Answer, Visit, link};
 /// Renders the users, and a form to add one.
 pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let users = credentials::find(&mut visit.client(), None)?.unwrap_or_default();
-    let rows = users.iter().map(|user| {
-        let mechanisms = user.credentials.iter().map(|(hash, _)| Mechanism::Scram(*hash).name());
-        (user.name.clone(), mechanisms.collect::<Vec<_>>().join(", "))
-    });
-    let table = Table::new(visit, "")
-        .text("User", |(name, _): &(String, String)| name.clone())
-        .text("Mechanisms", |(_, mechanisms)| mechanisms.clone())
-        .plain("")
-        .sorted_by("user")
-        .page(rows.collect());
+    let table = Table::new(visit, "", view::access::users(&users))
+        .draw("User", |user| html! { a href=(link("/rules", &[("q", &user.name)])) { (user.name) } })
+        .plain(
+            "",
+            Cell::Text,
+            |user| html! { a href=(link("/users/delete", &[("name", &user.name)])) { "Delete…" } },
+        )
+        .page("user");
     let body = html! {
         div.title { h1 { "Users" } (parts(visit)) }
         p.quiet { (counted(users.len(), "user")) " can log in with SCRAM. Users of PLAIN and certificates are set in the brokers' configuration." }
         (table.filter("User"))
-        @if !users.is_empty() { (table.render(|(name, mechanisms)| html! {
-            th scope="row" { a href=(link("/rules", &[("q", name)])) { (name) } }
-            td { (mechanisms) }
-            td { a href=(link("/users/delete", &[("name", name)])) { "Delete…" } }
-        })) }
+        @if !users.is_empty() { (table.render()) }
         section.card {
             h2 { "Add a user, or change a password" }
             form.filter method="post" action="/users" {

@@ -1,14 +1,15 @@
 //! `/broker`: one broker's log directories, its replicas with their sizes, and its settings.
 
 use anyhow::Result;
-use chronik_admin::admin::facts::brokers;
-use chronik_admin::{Client, LogDir, Owner, Replica};
+use chronik_admin::admin::facts::{brokers, loads};
+use chronik_admin::view::{Cell, View};
+use chronik_admin::{Client, LogDir, Owner};
 use chronik_state::cluster::is_internal_topic;
 use chronik_types::NodeId;
 use maud::{Markup, html};
 
-use super::{broker_state, disk, loads};
-use crate::parts::{State, badge, bytes, command, count, topic_link, unknown};
+use super::{broker_state, disk};
+use crate::parts::{State, badge, command, count, topic_link};
 use crate::table::Table;
 use crate::visit::{Answer, Visit};
 use crate::{page, settings};
@@ -51,48 +52,43 @@ fn details(visit: &Visit, client: &mut Client, id: NodeId) -> Result<Markup> {
     Ok(html! {
         section { h2 { "Log directories" }
             @if dirs.is_empty() { p.quiet { "Only users who may describe the cluster see the disks." } }
-            @else { (directories(&dirs)) }
+            @else { (directories(visit, &dirs)) }
         }
         @if dirs.iter().any(|dir| !dir.replicas.is_empty()) { (replicas(visit, &dirs)) }
         (settings::section(visit, settings.as_deref(), None))
     })
 }
 
-fn directories(dirs: &[LogDir]) -> Markup {
-    html! { div.scroll { table {
-        thead { tr { th { "Path" } th { "Status" } th.number { "Size of logs" } th.number { "Disk size" } th { "Disk usage" } } }
-        tbody { @for dir in dirs { tr {
-            th scope="row" { code { (dir.path) } }
-            td {
-                @if dir.is_offline { (badge(State::Bad, "offline")) }
-                @else if dir.trouble().is_some() { (badge(State::Bad, "full")) }
-                @else if dir.is_cordoned { (badge(State::Warning, "cordoned")) }
-                @else { (badge(State::Good, "online")) }
-            }
-            td.number { (bytes(dir.replicas.iter().chain(&dir.arriving).map(|replica| replica.bytes as i64).sum())) }
-            td.number { (dir.bytes.map_or_else(unknown, |(all, _)| bytes(all as i64))) }
-            td { @if !dir.is_offline { (disk(dir)) } }
-        } } }
-    } } }
+fn directories(visit: &Visit, dirs: &[LogDir]) -> Markup {
+    let table = Table::new(visit, "dirs-", View::of(dirs))
+        .column("Path", Cell::Code, |dir| &dir.path)
+        .plain("Status", Cell::Text, |dir| match (dir.is_offline, dir.trouble(), dir.is_cordoned) {
+            (true, ..) => badge(State::Bad, "offline"),
+            (_, Some(_), _) => badge(State::Bad, "full"),
+            (.., true) => badge(State::Warning, "cordoned"),
+            _ => badge(State::Good, "online"),
+        })
+        .column("Size of logs", Cell::Bytes, |dir| {
+            dir.replicas.iter().chain(&dir.arriving).map(|replica| replica.bytes).sum::<u64>()
+        })
+        .column("Disk size", Cell::Bytes, |dir| Some(dir.space?.total))
+        .plain("Disk usage", Cell::Text, |dir| html! { @if !dir.is_offline { (disk(dir)) } });
+    table.page("").render()
 }
 
 fn replicas(visit: &Visit, dirs: &[LogDir]) -> Markup {
-    let all = dirs.iter().flat_map(|dir| dir.replicas.iter().map(move |replica| (replica, dir)));
-    let table = Table::new(visit, "")
-        .text("Topic", |(replica, _): &(&Replica, &LogDir)| replica.topic.clone())
-        .number("Partition", |(replica, _)| i64::from(replica.partition))
-        .number("Size", |(replica, _)| replica.bytes as i64)
-        .text("Log directory", |(_, dir)| dir.path.clone())
-        .sorted_by("-size")
+    let all: Vec<_> =
+        dirs.iter().flat_map(|dir| dir.replicas.iter().map(move |replica| (replica, dir))).collect();
+    let table = Table::new(visit, "", View::of(&all))
+        .column("Topic", Cell::Topic, |(replica, _)| &replica.topic)
+        .draw("Topic", |(replica, _)| html! { (topic_link(&replica.topic)) @if is_internal_topic(&replica.topic) { " " (badge(State::Neutral, "internal")) } })
+        .column("Partition", Cell::Id, |(replica, _)| replica.partition)
+        .column("Size", Cell::Bytes, |(replica, _)| replica.bytes)
+        .column("Log directory", Cell::Code, |(_, dir)| &dir.path)
         .short()
-        .page(all.collect());
+        .page("-size");
     html! { section { h2 { "Replicas, with those of internal topics" }
         (table.filter("Topic or directory"))
-        (table.render(|(replica, dir)| html! {
-            th scope="row" { (topic_link(&replica.topic)) @if is_internal_topic(&replica.topic) { " " (badge(State::Neutral, "internal")) } }
-            td.number { (replica.partition) }
-            td.number { (bytes(replica.bytes as i64)) }
-            td { code { (dir.path) } }
-        }))
+        (table.render())
     } }
 }

@@ -1,73 +1,36 @@
 //! `/`: the cluster's nodes, their disks, the quorum, and any problems.
 
 mod broker;
-mod problems;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
-use chronik_admin::admin::facts::{Broker, Facts};
-use chronik_admin::{LogDir, Topic};
-use chronik_types::NodeId;
+use chronik_admin::admin::facts::{Broker, Facts, Node, loads};
+use chronik_admin::health::{self, Finding, Severity};
+use chronik_admin::view::{self, Cell};
+use chronik_admin::{LogDir, Space, Topic};
 use maud::{Markup, html};
 
 pub(crate) use broker::show as broker;
 
 use super::page;
-use super::parts::{State, badge, broker_link, bytes, command, count, counted, live};
+use super::parts::{State, badge, broker_link, bytes, command, count, counted, live, quiet};
 use super::table::Table;
 use super::visit::{Answer, Visit};
-use problems::{Problem, problems};
 
 /// A short timeout for describing the quorum, because a broker keeps waiting when there is no controller.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// What a broker hosts. As in every count, internal topics are kept apart.
-#[derive(Clone, Copy, Default)]
-struct Load {
-    leaders: usize,
-    replicas: usize,
-    internal_replicas: usize,
-}
-
-fn loads(topics: &[Topic]) -> BTreeMap<NodeId, Load> {
-    let mut loads: BTreeMap<NodeId, Load> = BTreeMap::new();
-    for (topic, partition) in
-        topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)))
-    {
-        for id in partition.replicas.iter().copied().map(NodeId) {
-            let load = loads.entry(id).or_default();
-            if topic.is_internal {
-                load.internal_replicas += 1;
-            } else {
-                load.replicas += 1;
-                load.leaders += usize::from(partition.leader == Some(id));
-            }
-        }
-    }
-    loads
-}
-
-/// Returns every known node, with its quorum role and metadata lag where those are known.
-fn members(cluster: &Facts) -> BTreeMap<NodeId, Option<(&'static str, Option<i64>)>> {
-    let mut nodes: BTreeMap<_, _> = cluster.brokers.keys().map(|id| (*id, None)).collect();
-    if let Some(quorum) = cluster.quorum() {
-        for member in &quorum.observers {
-            nodes.insert(member.id, Some(("observer", quorum.lag(member))));
-        }
-        for member in &quorum.voters {
-            let role = if member.id == quorum.leader { "active controller" } else { "voter" };
-            nodes.insert(member.id, Some((role, quorum.lag(member))));
-        }
-    }
-    nodes
-}
+/// A disk with less than this percentage free is shown as a problem.
+const FREE_PERCENT: u64 = 1;
 
 /// Renders the overview page.
 pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let cluster = Facts::ask(&mut visit.client(), visit.client_for(CONTROLLER_TIMEOUT))?;
-    let (problems, hidden) = (problems(&cluster), cluster.hidden());
+    let hidden = cluster.hidden();
+    let mut problems = health::problems(&cluster);
+    problems.extend(
+        health::disks(&cluster, FREE_PERCENT).into_iter().filter(|disk| disk.severity != Severity::Fine),
+    );
     let (internal, topics): (Vec<_>, Vec<_>) = cluster.topics.iter().partition(|topic| topic.is_internal);
     let partitions = |topics: &[&Topic]| topics.iter().map(|topic| topic.partitions.len()).sum::<usize>();
     let content = html! {
@@ -109,61 +72,45 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     Ok(Answer::Page(page::frame(visit, "Cluster", &body)))
 }
 
-fn render_problem(trouble: &Problem) -> Markup {
+fn render_problem(problem: &Finding) -> Markup {
+    let mut letters = problem.text.chars();
+    let title: String = letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect();
     html! {
         section.trouble {
-            h2 { (trouble.what) }
-            p { (trouble.why) }
-            p.todo { strong { "What to do: " } (trouble.remedy) }
+            h2 { (title) }
+            @if !problem.why.is_empty() { p { (problem.why) "." } }
+            p.todo { strong { "What to do: " } (problem.remedy) "." }
         }
     }
 }
 
-/// A node's id, its role in the quorum, and its lag in the metadata log.
-type NodeRow = (NodeId, Option<(&'static str, Option<i64>)>);
-
 fn nodes(visit: &Visit, cluster: &Facts) -> Markup {
     let loads = loads(&cluster.topics);
-    let load = |id: &NodeId| cluster.brokers.get(id).map(|_| loads.get(id).copied().unwrap_or_default());
-    let rack =
-        |id: &NodeId| cluster.brokers.get(id).and_then(|broker| broker.rack.clone()).unwrap_or_default();
-    let table = Table::new(visit, "")
-        .number("Node", |(id, _): &NodeRow| i64::from(id.0))
-        .plain("Broker")
-        .plain("Address")
-        .text("Rack", |(id, _)| rack(id))
-        .text("Quorum", |(_, member)| member.map_or("", |(role, _)| role).to_owned())
-        .number("Leaders", |(id, _)| load(id).map(|load| load.leaders as i64))
-        .number("Replicas", |(id, _)| load(id).map(|load| load.replicas as i64))
-        .plain("Disks")
-        .sorted_by("node")
-        .page(members(cluster).into_iter().collect());
-    table.render(|(id, member)| {
-        let broker = cluster.brokers.get(id);
-        html! {
-            th.number scope="row" {
-                @if *id == visit.console.node.id() { span.quiet { "(this node) " } }
-                @if broker.is_some() { (broker_link(*id)) } @else { (id) }
+    let load = |node: &Node<'_>| node.broker.map(|_| loads.get(&node.id).copied().unwrap_or_default());
+    let mut nodes = cluster.nodes();
+    nodes.dedup_by_key(|node| node.id);
+    let table = Table::new(visit, "", view::cluster::nodes(&nodes))
+        .draw("Node", |node| html! {
+            @if node.id == visit.console.node.id() { (quiet("(this node) ")) }
+            @if node.broker.is_some() { (broker_link(node.id)) } @else { (node.id) }
+        })
+        .draw("Broker", |node| node.broker.map_or_else(|| quiet("–"), broker_state))
+        .draw("Quorum", |node| html! { @if let (Some(quorum), Some(member)) = (cluster.quorum(), node.member) {
+            @match node.role { Some("leader") => "active controller", Some("follower") => "voter", _ => "observer" }
+            @match quorum.lag(member) {
+                Some(0) => {}
+                Some(lag) => { span.quiet { ", lag " (count(lag)) } }
+                None => { (quiet(", has not fetched")) }
             }
-            td { @match broker { Some(broker) => (broker_state(broker)), None => { span.quiet { "–" } } } }
-            td { @if let Some(broker) = broker { code { (broker.address) } } }
-            td { (rack(id)) }
-            td { @if let Some((role, lag)) = member {
-                (role) @match lag {
-                    Some(0) => {}
-                    Some(lag) => { span.quiet { ", lag " (count(*lag)) } }
-                    None => { span.quiet { ", has not fetched" } }
-                }
-            } }
-            td.number { @if let Some(load) = load(id) { (count(load.leaders as i64)) } }
-            td.number { @if let Some(load) = load(id) { (count(load.replicas as i64)) } }
-            td { @match cluster.dirs.get(id) {
-                Some(Ok(dirs)) => { @for dir in dirs { (disk(dir)) } }
-                Some(Err(_)) => { span.quiet { "unreachable" } }
-                None => {}
-            } }
-        }
-    })
+        } })
+        .column("Leaders", Cell::Count, |node| Some(load(node)?.leaders))
+        .column("Replicas", Cell::Count, |node| Some(load(node)?.replicas))
+        .plain("Disks", Cell::Text, |node| html! { @match cluster.dirs.get(&node.id) {
+            Some(Ok(dirs)) => { @for dir in dirs { (disk(dir)) } }
+            Some(Err(_)) => { (quiet("unreachable")) }
+            None => {}
+        } });
+    table.page("node").render()
 }
 
 fn broker_state(broker: &Broker) -> Markup {
@@ -173,9 +120,9 @@ fn broker_state(broker: &Broker) -> Markup {
 fn disk(dir: &LogDir) -> Markup {
     html! {
         div.disk title=(dir.path) {
-            @match (dir.is_offline, dir.bytes) {
+            @match (dir.is_offline, dir.space) {
                 (true, _) => { (badge(State::Bad, "offline")) code { (dir.path) } }
-                (false, Some((all, free))) => {
+                (false, Some(Space { total: all, free })) => {
                     meter min="0" max=(all) high=(all / 10 * 9) value=(all.saturating_sub(free)) aria-label=(format!("{} used", dir.path)) {}
                     span { (bytes(free as i64)) " free" }
                 }

@@ -1,9 +1,11 @@
 //! How a lag is shown wherever groups appear: the number, its trend, and the rate of consumption.
 
-use chronik_admin::admin::group::{Total, Totals};
+use chronik_admin::admin::group::{Listed, Total, Totals};
+use chronik_admin::view::{Cell, View};
 use maud::{Markup, html};
 
-use crate::parts::{count, counted, unknown};
+use crate::parts::{State, badge, count, counted, unknown};
+use crate::table::Table;
 use crate::trends::{Trend, rate};
 use crate::visit::Visit;
 
@@ -18,11 +20,11 @@ pub(crate) struct Lag {
 impl Lag {
     /// Adds up a group's topics.
     pub(crate) fn of_group(group: &str, totals: &Totals) -> Lag {
-        let mut total = Total::default();
-        for one in totals.values() {
-            total.add(*one);
+        Lag {
+            group: group.to_owned(),
+            topics: totals.keys().cloned().collect(),
+            total: Total::of_group(totals),
         }
-        Lag { group: group.to_owned(), topics: totals.keys().cloned().collect(), total }
     }
 
     /// Returns one lag for each of a group's topics.
@@ -55,14 +57,49 @@ impl Lag {
             Some(lag) => { (count(lag)) }
         } }
     }
+}
 
-    /// Renders the cells of the columns Lag, Trend and Consumed.
-    pub(crate) fn cells(&self, visit: &Visit) -> Markup {
-        let trend = self.trend(visit);
-        html! {
-            td.number.lag { (self.number()) }
-            td.line { @if let Some(trend) = &trend { (trend.line()) } }
-            td.number { (rate(trend.as_ref())) }
-        }
+impl<'a, T> Table<'a, T> {
+    /// Adds the columns Lag, Trend and Consumed.
+    pub(crate) fn lag(self, visit: &'a Visit, of: fn(&T) -> &Lag) -> Self {
+        self.column("Lag", Cell::Count, move |row| of(row).total.known_lag())
+            .draw("Lag", move |row| html! { span.lag { (of(row).number()) } })
+            .plain(
+                "Trend",
+                Cell::Text,
+                move |row| html! { @if let Some(trend) = of(row).trend(visit) { (trend.line()) } },
+            )
+            .plain("Consumed", Cell::Count, move |row| rate(of(row).trend(visit).as_ref()))
     }
+}
+
+/// A group with its lag.
+pub(crate) struct GroupLag<'a> {
+    pub listed: &'a Listed,
+    pub lag: Lag,
+}
+
+/// Starts a table of groups with their lag, state and type.
+pub(crate) fn table<'a>(
+    visit: &'a Visit,
+    prefix: &'static str,
+    rows: &'a [GroupLag<'a>],
+) -> Table<'a, GroupLag<'a>> {
+    Table::new(visit, prefix, View::of(rows))
+        .column("Group", Cell::Group, |row| &row.listed.group)
+        .lag(visit, |row| &row.lag)
+        .column("State", Cell::Text, |row| &row.listed.state)
+        .draw("State", |row| state(&row.listed.state))
+        .column("Type", Cell::Text, |row| &row.listed.kind)
+}
+
+/// Renders the name of a group's state.
+pub(super) fn state(name: &str) -> Markup {
+    let state = match name {
+        "Stable" => State::Good,
+        "Empty" => State::Neutral,
+        "Dead" => State::Bad,
+        _ => State::Warning,
+    };
+    badge(state, name)
 }

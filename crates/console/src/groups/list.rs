@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use chronik_admin::admin::group::{self, Listed, Totals};
 use chronik_admin::text::named;
+use chronik_admin::view::{Cell, View};
 use maud::{Markup, html};
 
-use super::{Lag, state};
+use super::lag::{self, GroupLag, Lag};
 use crate::page;
-use crate::parts::{badge, broker_link, command, count, counted, group_link, live, topic_link};
+use crate::parts::{command, counted, live, topic_link};
 use crate::table::{Table, search};
 use crate::visit::{Answer, Visit};
 
@@ -55,51 +56,38 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
 
 fn by_group(visit: &Visit, groups: &[Listed], totals: &BTreeMap<String, Totals>) -> Markup {
     let none = Totals::new();
-    let rows = groups
-        .iter()
-        .map(|group| (group, Lag::of_group(&group.group, totals.get(&group.group).unwrap_or(&none))));
-    let table = Table::new(visit, "")
-        .text("Group", |(group, _): &(&Listed, Lag)| group.group.clone())
-        .number("Lag", |(_, lag)| lag.total.known_lag())
-        .plain("Trend")
-        .plain_number("Consumed")
-        .text("Topics", |(_, lag)| lag.topics.join(" "))
-        .text("State", |(group, _)| group.state.clone())
-        .text("Type", |(group, _)| group.kind.clone())
-        .number("Coordinator", |(group, _)| i64::from(group.coordinator.0))
-        .sorted_by("-lag")
-        .page(rows.collect());
+    let lag = |listed: &Listed| Lag::of_group(&listed.group, totals.get(&listed.group).unwrap_or(&none));
+    let rows: Vec<_> = groups.iter().map(|listed| GroupLag { listed, lag: lag(listed) }).collect();
+    let table = lag::table(visit, "", &rows)
+        .column("Topics", Cell::Text, |row| &row.lag.topics)
+        .draw("Topics", |row| {
+            if row.lag.topics.len() == 1 {
+                topic_link(row.lag.topic())
+            } else {
+                html! { (named(&row.lag.topics)) }
+            }
+        })
+        .last("State")
+        .last("Type")
+        .column("Coordinator", Cell::Broker, |row| row.listed.coordinator.0)
+        .page("-lag");
     html! {
         p.quiet { (counted(table.found, "group")) }
         @if groups.is_empty() { p { "A group is created when a consumer joins it." } }
-        @else { (table.render(|(group, lag)| html! {
-            th scope="row" { (group_link(&group.group)) }
-            (lag.cells(visit))
-            td { @if lag.topics.len() == 1 { (topic_link(lag.topic())) } @else { (named(&lag.topics)) } }
-            td { (badge(state(&group.state), &group.state)) }
-            td { (group.kind) }
-            td.number { (broker_link(group.coordinator)) }
-        })) }
+        @else { (table.render()) }
     }
 }
 
 fn by_topic(visit: &Visit, totals: &BTreeMap<String, Totals>) -> Markup {
-    let table = Table::new(visit, "")
-        .text("Topic", |lag: &Lag| lag.topic().to_owned())
-        .text("Group", |lag| lag.group.clone())
-        .number("Lag", |lag| lag.total.known_lag())
-        .plain("Trend")
-        .plain_number("Consumed")
-        .number("Partitions", |lag| lag.total.partitions as i64)
-        .sorted_by("-lag")
-        .page(totals.iter().flat_map(|(group, totals)| Lag::by_topic(group, totals)).collect());
+    let rows: Vec<Lag> = totals.iter().flat_map(|(group, totals)| Lag::by_topic(group, totals)).collect();
+    let table = Table::new(visit, "", View::of(&rows))
+        .column("Topic", Cell::Topic, Lag::topic)
+        .column("Group", Cell::Group, |lag| &lag.group)
+        .lag(visit, |lag| lag)
+        .column("Partitions", Cell::Count, |lag| lag.total.partitions)
+        .page("-lag");
     html! {
         p.quiet { (counted(table.found, "subscription")) }
-        @if table.found > 0 { (table.render(|lag| html! {
-            th scope="row" { (topic_link(lag.topic())) }
-            td { (group_link(&lag.group)) }
-            (lag.cells(visit))
-            td.number { (count(lag.total.partitions as i64)) }
-        })) }
+        @if table.found > 0 { (table.render()) }
     }
 }

@@ -10,25 +10,15 @@ mod show;
 mod streams;
 
 pub(crate) use delete::{ask as ask_delete, delete};
-pub(crate) use lag::Lag;
+pub(crate) use lag::{GroupLag, Lag, table};
 pub(crate) use list::list;
 pub(crate) use reset::{ask as ask_reset, reset};
 pub(crate) use show::show;
 
 use maud::{Markup, html};
 
-use super::parts::{State, count};
+use super::parts::count;
 use super::visit::link;
-
-/// Maps the name of a group state to a badge colour.
-pub(crate) fn state(name: &str) -> State {
-    match name {
-        "Stable" => State::Good,
-        "Empty" => State::Neutral,
-        "Dead" => State::Bad,
-        _ => State::Warning,
-    }
-}
 
 /// Renders a group's offset as a link to the records from there on.
 fn offset_link(topic: &str, partition: i32, offset: Option<i64>) -> Markup {

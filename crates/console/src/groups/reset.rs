@@ -2,21 +2,22 @@
 //! offset before anything is committed.
 
 use anyhow::{Context, Result, bail};
-use chronik_admin::admin::group::{self, Kind, Move, To};
+use chronik_admin::admin::group::{self, Kind, To};
+use chronik_admin::view::{self, Cell};
 use maud::{Markup, html};
 
 use crate::page;
-use crate::parts::{command, confirm, count, count_if_known, counted, quoted};
+use crate::parts::{command, confirm, count, counted, quoted};
 use crate::table::Table;
 use crate::visit::{Answer, Visit, link};
 
-/// The reset strategies: the form value, the label, and whether the strategy needs an argument.
-const STRATEGIES: &[(&str, &str, bool)] = &[
-    ("earliest", "to earliest", false),
-    ("latest", "to latest", false),
-    ("datetime", "to a time (UTC):", true),
-    ("offset", "to an offset:", true),
-    ("shift", "shift by (negative: back):", true),
+/// The reset strategies: the form value and the label.
+const STRATEGIES: &[(&str, &str)] = &[
+    ("earliest", "to earliest"),
+    ("latest", "to latest"),
+    ("datetime", "to a time (UTC):"),
+    ("offset", "to an offset:"),
+    ("shift", "shift by (negative: back):"),
 ];
 
 /// Parses the reset target from the form. Also returns the equivalent command-line option.
@@ -58,7 +59,7 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
         div.title { h1 { "Reset offsets of " a href=(link("/group", &[("id", id)])) { (id) } } }
         form.filter action="/group/reset" {
             input type="hidden" name="id" value=(id);
-            label { "Reset" select name="to" { @for (value, text, _) in STRATEGIES {
+            label { "Reset" select name="to" { @for (value, text) in STRATEGIES {
                 option value=(value) selected[*value == way] { (text) }
             } } }
             label { "Time, offset or number" input name="value" value=(visit.field("value")) placeholder="2026-03-01T12:00"; }
@@ -82,18 +83,16 @@ fn plan(visit: &Visit, id: &str) -> Result<Markup> {
     let fields =
         [&[("id", id)], &["to", "value", "topic", "partitions"].map(|name| (name, visit.field(name)))[..]]
             .concat();
-    let table = Table::new(visit, "")
-        .text("Topic", |one: &Move| one.topic.clone())
-        .number("Partition", |one| i64::from(one.partition))
-        .number("Current offset", |one| one.from)
-        .number("New offset", |one| one.to)
-        .plain("")
-        .page(moves);
+    let table = Table::new(visit, "", view::groups::reset(&moves))
+        .rename("From", "Current offset")
+        .rename("To", "New offset")
+        .plain("", Cell::Text, |one| html! { @if let Some(beyond) = &one.beyond { span.quiet { (count(beyond.wanted)) " is not in the log" } } })
+        .page("");
     let only = topics.iter().fold(String::new(), |only, topic| only + " --topic " + &quoted(topic));
     Ok(html! {
         p { "About " strong { (count(again)) } " records will be read again, and " strong { (count(skipped)) } " skipped." }
         @if let Some(warning) = kind.reset_warning() { p { (warning) } }
-        (table.render(cells))
+        (table.render())
         @if members > 0 {
             p.bad role="alert" { "The group has " (counted(members, "member")) ". Stop them first: they would keep reading from their current positions." }
         } @else {
@@ -101,14 +100,6 @@ fn plan(visit: &Visit, id: &str) -> Result<Markup> {
         }
         (command(visit, &format!("group reset {}{only} {words} --execute", quoted(id))))
     })
-}
-
-fn cells(one: &Move) -> Markup {
-    html! {
-        th scope="row" { (one.topic) } td.number { (one.partition) }
-        td.number { (count_if_known(one.from)) } td.number { (count(one.to)) }
-        td { @if let Some(beyond) = &one.beyond { span.quiet { (count(beyond.wanted)) " is not in the log" } } }
-    }
 }
 
 /// Commits the new offsets.

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use chronik_admin::admin::group::{self, Kind, Member, Row, Total, Totals, sum_by_topic};
+use chronik_admin::admin::group::{self, Described, Kind, Member, Row, Total, Totals, sum_by_topic};
 use chronik_admin::queue::status;
 use chronik_admin::text::time;
+use chronik_admin::view::{self, Cell, View};
 use chronik_types::Millis;
 use maud::{Markup, html};
 
-use super::{Lag, offset_link, queue, reset_link, state, streams};
+use super::lag::{Lag, state};
+use super::{offset_link, queue, reset_link, streams};
 use crate::page;
-use crate::parts::{badge, command, count, count_if_known, live, quoted, topic_link};
+use crate::parts::{command, count, live, quiet, quoted};
 use crate::table::Table;
 use crate::trends::{Trend, rate};
 use crate::visit::{Answer, Visit, link};
@@ -28,8 +30,8 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         (sum_by_topic(each), queue::facts(&status), queue::partitions(visit, id, &status))
     } else {
         let rows = group::rows_of(&mut client, &group)?;
-        let each = rows.iter().map(|row| (row.topic.clone(), Total::of_partition(committed(row), row.lag())));
-        (sum_by_topic(each), html! {}, partitions(visit, id, rows))
+        let each = rows.iter().map(|row| (row.topic.clone(), Total::of_partition(row.offset(), row.lag())));
+        (sum_by_topic(each), html! {}, partitions(visit, id, &rows))
     };
     let statuses = group::streams::statuses(&mut client, &group)?;
     let settings = group::own_settings(&mut client, id)?.unwrap_or_default();
@@ -37,7 +39,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let trend = lag.trend(visit);
     let content = html! {
         div.title {
-            h1 { (id) } (badge(state(&group.state), &group.state))
+            h1 { (id) } (state(&group.state))
             a.button href=(link("/group/reset", &[("id", id)])) { "Reset offsets…" }
             a.button href=(link("/group/delete", &[("id", id)])) { "Delete…" }
         }
@@ -54,18 +56,12 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         @if let Some(trend) = &trend { (chart(trend)) }
         @if totals.len() > 1 { (topics(visit, id, &totals)) }
         section { h2 { "Partitions" } (partitions) }
-        @if !group.members.is_empty() {
-            @if group.kind == Kind::Streams { (streams::members(&group.members)) } @else { (members(visit, &group.members)) }
-        }
+        @if !group.members.is_empty() { (members(visit, &group)) }
         @if let Some(topology) = &group.topology { (streams::topology(topology)) }
         @if !settings.is_empty() { (own_settings(&settings)) }
     };
     let body = html! { (live(visit, &content)) (command(visit, &format!("group lag {}", quoted(id)))) };
     Ok(Answer::Page(page::frame(visit, id, &body)))
-}
-
-fn committed(row: &Row) -> Option<i64> {
-    row.committed.as_ref().map(|committed| committed.offset)
 }
 
 fn chart(trend: &Trend) -> Markup {
@@ -92,76 +88,48 @@ fn own_settings(settings: &BTreeMap<String, String>) -> Markup {
 }
 
 fn topics(visit: &Visit, id: &str, totals: &Totals) -> Markup {
-    let table = Table::new(visit, "topics-")
-        .text("Topic", |lag: &Lag| lag.topic().to_owned())
-        .number("Lag", |lag| lag.total.known_lag())
-        .plain("Trend")
-        .plain_number("Consumed")
-        .number("Partitions", |lag| lag.total.partitions as i64)
-        .plain("")
-        .sorted_by("-lag")
+    let rows = Lag::by_topic(id, totals);
+    let table = Table::new(visit, "topics-", View::of(&rows))
+        .column("Topic", Cell::Topic, Lag::topic)
+        .lag(visit, |lag| lag)
+        .column("Partitions", Cell::Count, |lag| lag.total.partitions)
+        .plain("", Cell::Id, |lag| reset_link(id, lag.topic(), None))
         .short()
-        .page(Lag::by_topic(id, totals));
+        .page("-lag");
     html! { section { h2 { "Topics" }
         (table.filter("Topic"))
-        (table.render(|lag| html! {
-            th scope="row" { (topic_link(lag.topic())) }
-            (lag.cells(visit))
-            td.number { (count(lag.total.partitions as i64)) }
-            td.number { (reset_link(id, lag.topic(), None)) }
-        }))
+        (table.render())
     } }
 }
 
-fn partitions(visit: &Visit, id: &str, rows: Vec<Row>) -> Markup {
+fn partitions(visit: &Visit, id: &str, rows: &[Row]) -> Markup {
     if rows.is_empty() {
         return html! { p.quiet { "The group has no committed offsets and no assigned partitions." } };
     }
-    let table = Table::new(visit, "")
-        .text("Topic", |row: &Row| row.topic.clone())
-        .number("Partition", |row| i64::from(row.partition))
-        .number("Committed offset", committed)
-        .number("End offset", |row| row.end)
-        .number("Lag", Row::lag)
-        .text("Consumer", |row| row.owner.clone().unwrap_or_default())
-        .plain("")
-        .sorted_by("topic")
-        .page(rows);
+    let table = Table::new(visit, "", view::groups::lag(rows))
+        .without("Group")
+        .draw("Committed", |row| offset_link(&row.topic, row.partition, row.offset()))
+        .draw("Owner", |row| {
+            row.owner.as_ref().map_or_else(|| quiet("unassigned"), |owner| html! { (owner) })
+        })
+        .rename("Committed", "Committed offset")
+        .rename("End", "End offset")
+        .rename("Owner", "Consumer")
+        .plain("", Cell::Id, |row| reset_link(id, &row.topic, Some(row.partition)))
+        .page("topic");
     html! {
         (table.filter("Topic or consumer"))
-        (table.render(|row| html! {
-            th scope="row" { (topic_link(&row.topic)) }
-            td.number { (row.partition) }
-            td.number { (offset_link(&row.topic, row.partition, committed(row))) }
-            td.number { (count_if_known(row.end)) }
-            td.number { (count_if_known(row.lag())) }
-            td { @match &row.owner {
-                Some(owner) => (owner),
-                None => { span.quiet { "unassigned" } }
-            } }
-            td.number { (reset_link(id, &row.topic, Some(row.partition))) }
-        }))
+        (table.render())
     }
 }
 
-fn members(visit: &Visit, members: &[Member]) -> Markup {
-    let assigned =
-        |member: &Member| member.assigned.iter().map(|(_, indexes)| indexes.len() as i64).sum::<i64>();
-    let table = Table::new(visit, "members-")
-        .text("Client id", |member: &&Member| member.client.clone())
-        .text("Host", |member| member.host.clone())
-        .text("Instance id", |member| member.instance.clone().unwrap_or_default())
-        .text("Member id", |member| member.id.clone())
-        .number("Partitions", |member| assigned(member))
-        .page(members.iter().collect());
-    html! { section { h2 { "Members" }
-        (table.filter("Client, host or member"))
-        (table.render(|member| html! {
-            th scope="row" { (member.client) }
-            td { (member.host) }
-            td { (member.instance.as_deref().unwrap_or("–")) }
-            td { code { (member.id) } }
-            td.number { (count(assigned(member))) }
-        }))
-    } }
+fn members(visit: &Visit, group: &Described) -> Markup {
+    let mut table = Table::new(visit, "members-", view::groups::members(group));
+    if group.kind != Kind::Streams {
+        let assigned =
+            |member: &Member| member.assigned.iter().map(|(_, indexes)| indexes.len()).sum::<usize>();
+        table = table.without("Assigned").column("Partitions", Cell::Count, assigned);
+    }
+    let table = table.page("");
+    html! { section { h2 { "Members" } (table.filter("Client, host or member")) (table.render()) } }
 }

@@ -5,16 +5,16 @@
 
 use anyhow::{Context, Result};
 use chronik_admin::history::{Entry, read_directory};
-use chronik_admin::text::time;
+use chronik_admin::text::{joined, time};
 use chronik_state::cluster::Partition;
 use chronik_state::why::{Step, Why};
 use chronik_types::{NodeId, PartitionIndex};
 use maud::{Markup, html};
 
 use crate::page;
-use crate::parts::{State, badge, command, quoted};
+use crate::parts::{State, badge, command, quoted, topic_link};
 use crate::topics::find;
-use crate::visit::{Answer, Visit, link};
+use crate::visit::{Answer, Visit};
 
 /// Renders a partition's history.
 pub(crate) fn show(visit: &Visit) -> Result<Answer> {
@@ -39,7 +39,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         Some(now) => format!("Broker {} has been the leader", now.leader),
     };
     let body = html! {
-        div.title { h1 { "History of " a href=(link("/topic", &[("name", name)])) { (name) } "-" (index) } }
+        div.title { h1 { "History of " (topic_link(name)) "-" (index) } }
         section.card {
             p { strong { (leads) } " since " time { (time::format(since.place.timestamp)) } ", because: " (since.cause) "." }
         }
@@ -50,7 +50,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
 }
 
 fn shown(step: &Step) -> Markup {
-    let ids = |ids: &[NodeId]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let ids = |ids: &[NodeId]| joined(ids, ", ");
     let now = |now: &Partition| {
         html! {
             @if now.leader == NodeId::NONE { (badge(State::Bad, "no leader")) } @else { "leader: " (now.leader) }

@@ -3,15 +3,14 @@
 use std::sync::Arc;
 
 use anyhow::Result;
-use chronik_admin::text::time;
+use chronik_admin::view::{Cell, View};
 use chronik_registry::Version;
 use chronik_schema::Json;
-use chronik_types::Millis;
 use maud::html;
 
 use super::no_registry_page;
 use crate::page;
-use crate::parts::{command, count, counted};
+use crate::parts::{command, counted};
 use crate::registry::Registry;
 use crate::table::{Table, search};
 use crate::visit::{Answer, Visit, link};
@@ -44,15 +43,16 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
     if !Registry::is_enabled(visit) {
         return Ok(no_registry_page(visit));
     }
-    let subjects = Table::new(visit, "")
-        .text("Subject", |subject: &Subject| subject.latest.subject.to_string())
-        .text("Format", |subject| subject.latest.content.format.name().to_owned())
-        .number("Versions", |subject| subject.versions as i64)
-        .number("Latest version", |subject| i64::from(subject.latest.number.0))
-        .number("Schema id", |subject| i64::from(subject.latest.id.0))
-        .number("Registered", |subject| subject.latest.timestamp_ms)
-        .sorted_by("subject")
-        .page(subjects(&Registry::open(visit, &mut visit.client())?)?);
+    let subjects = subjects(&Registry::open(visit, &mut visit.client())?)?;
+    let subjects = Table::new(visit, "", View::of(&subjects))
+        .column("Subject", Cell::Text, |one| &*one.latest.subject)
+        .draw("Subject", |one| html! { a href=(link("/schema", &[("subject", &one.latest.subject)])) { (&*one.latest.subject) } })
+        .column("Format", Cell::Text, |one| one.latest.content.format.name())
+        .column("Versions", Cell::Count, |one| one.versions)
+        .column("Latest version", Cell::Id, |one| one.latest.number.0)
+        .column("Schema id", Cell::Id, |one| one.latest.id.0)
+        .column("Registered", Cell::Time, |one| one.latest.timestamp_ms)
+        .page("subject");
     let body = html! {
         div.title { h1 { "Schemas" } }
         (search(visit, "Subject or format", None))
@@ -60,14 +60,7 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
             p.quiet { (counted(subjects.found, "subject")) }
             @if subjects.found == 0 {
                 p { "Serializers register their schemas, and so does " code { "chronik schema register" } "." }
-            } @else { (subjects.render(|Subject { latest, versions }| html! {
-                th scope="row" { a href=(link("/schema", &[("subject", &latest.subject)])) { (&*latest.subject) } }
-                td { (latest.content.format.name()) }
-                td.number { (count(*versions as i64)) }
-                td.number { (latest.number.0) }
-                td.number { (latest.id.0) }
-                td.number { time { (time::format(Millis(latest.timestamp_ms))) } }
-            })) }
+            } @else { (subjects.render()) }
         }
         (command(visit, "schema list"))
     };

@@ -10,7 +10,8 @@ mod show;
 mod tiering;
 mod traffic;
 
-use chronik_admin::{Partition, Topic};
+use chronik_admin::Topic;
+use chronik_admin::health::Trouble;
 
 pub(crate) use create::{ask as ask_new, create};
 pub(crate) use delete::{ask as ask_delete, delete};
@@ -21,21 +22,13 @@ pub(crate) use show::{find, show};
 
 use super::parts::State;
 
-fn replication_factor(topic: &Topic) -> i64 {
-    topic.partitions.first().map_or(0, |partition| partition.replicas.len() as i64)
-}
-
 /// Returns a topic's replication status as a badge colour and text.
 fn state(topic: &Topic) -> (State, String) {
-    let count =
-        |is_so: fn(&Partition) -> bool| topic.partitions.iter().filter(|partition| is_so(partition)).count();
-    let (leaderless, lacking) = (
-        count(|partition| partition.leader.is_none()),
-        count(|partition| partition.leader.is_some() && partition.isr.len() < partition.replicas.len()),
-    );
-    match (leaderless, lacking) {
+    let troubles = topic.partitions.iter().filter_map(|partition| partition.trouble());
+    let (offline, lacking): (Vec<Trouble>, Vec<Trouble>) = troubles.partition(|trouble| trouble.is_offline());
+    match (offline.len(), lacking.len()) {
         (0, 0) => (State::Good, "in sync".to_owned()),
         (0, lacking) => (State::Warning, format!("{lacking} under-replicated")),
-        (leaderless, _) => (State::Bad, format!("{leaderless} offline")),
+        (offline, _) => (State::Bad, format!("{offline} offline")),
     }
 }

@@ -6,7 +6,7 @@ use chronik_config::{Scope, find as find_key};
 use maud::html;
 
 use crate::page;
-use crate::parts::{command, confirm, quoted};
+use crate::parts::{command, confirm, quoted, topic_link};
 use crate::visit::{Answer, Visit, link};
 
 /// Renders the setting's documentation and a form for its value.
@@ -21,7 +21,7 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
     let body = html! {
         section.narrow.card {
             h1 { code { (key) } }
-            p { "Topic " a href=(link("/topic", &[("name", name)])) { (name) } ". " @if let Some(known) = known { (known.doc) } }
+            p { "Topic " (topic_link(name)) ". " @if let Some(known) = known { (known.doc) } }
             p.quiet { "This takes effect at once: a shorter retention, for example, deletes older records." }
             form method="post" action="/topic/set" {
                 input type="hidden" name="token" value=(visit.token());

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use chronik_admin::admin::sizes::of_partitions;
+use chronik_admin::text::joined;
+use chronik_admin::view::{self, Cell};
 use chronik_admin::{At, Client, Error, Isolation, Owner, Partition, Topic};
 use maud::{Markup, html};
 
-use super::{replication_factor, state, tiering, traffic};
-use crate::parts::{
-    State, badge, broker_link, bytes, command, count, count_if_known, ids, live, quoted, unknown,
-};
+use super::{state, tiering, traffic};
+use crate::parts::{State, badge, bytes, command, count, live, quoted};
 use crate::table::Table;
 use crate::trends::rate;
 use crate::visit::{Answer, Visit, link};
@@ -64,20 +64,22 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let sizes = sizes(&mut client, &topic);
     let start = |partition: &Partition| offsets.get(&partition.index).map(|(start, _)| *start);
     let end = |partition: &Partition| offsets.get(&partition.index).map(|(_, end)| *end);
-    let size = |partition: &Partition| sizes.get(&partition.index).copied();
-    let table = Table::new(visit, "")
-        .number("Partition", |partition: &&Partition| i64::from(partition.index))
-        .number("Leader", |partition| partition.leader.map(|leader| i64::from(leader.0)))
-        .number("Leader epoch", |partition| i64::from(partition.leader_epoch))
-        .text("Replicas", |partition| ids(&partition.replicas))
-        .text("ISR", |partition| {
-            format!("{} {}", trouble(partition).map_or("", |(_, words)| words), ids(&partition.isr))
-        })
-        .number("Start offset", |partition| start(partition))
-        .number("End offset", |partition| end(partition))
-        .number("Size", |partition| size(partition))
-        .sorted_by("partition")
-        .page(topic.partitions.iter().collect());
+    let own = |path, partition: &Partition| {
+        link(path, &[("topic", name), ("partition", &partition.index.to_string())])
+    };
+    let table = Table::new(visit, "", view::topics::partitions(&topic, &start, &end))
+        .draw("Partition", |partition| html! { a href=(own("/records", partition)) { (partition.index) } })
+        .draw("Epoch", |partition| html! { (partition.leader_epoch) " " a href=(own("/history/why", partition)) { "history" } })
+        .rename("Epoch", "Leader epoch")
+        .rename("First offset", "Start offset")
+        // The filter finds a partition by its trouble too.
+        .without("ISR")
+        .column("ISR", Cell::Text, |partition| format!("{} {}", trouble(partition).map_or("", |(_, words)| words), joined(&partition.isr, ", ")))
+        .draw("ISR", |partition| html! { (joined(&partition.isr, ", ")) @if let Some((how, words)) = trouble(partition) { " " (badge(how, words)) } })
+        .last("Start offset")
+        .last("End offset")
+        .column("Size", Cell::Bytes, |partition| sizes.get(&partition.index).copied())
+        .page("partition");
     let content = html! {
         (title(&topic))
         (facts(visit, &topic, &offsets, sizes.values().sum()))
@@ -85,14 +87,9 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         (traffic::producers(visit, &mut client, &topic))
         section { h2 { "Partitions" }
             (table.filter("Broker, or under-replicated"))
-            (table.render(|partition| html! {
-                (replication(name, partition))
-                td.number { (count_if_known(start(partition))) }
-                td.number { (count_if_known(end(partition))) }
-                td.number { (size(partition).map_or_else(unknown, bytes)) }
-            }))
+            (table.render())
         }
-        (tiering::section(&mut client, &topic, settings.as_deref().unwrap_or_default(), &table.rows))
+        (tiering::section(visit, &mut client, &topic, settings.as_deref().unwrap_or_default(), &table.shown))
     };
     let body = html! {
         (live(visit, &content))
@@ -123,7 +120,7 @@ fn facts(visit: &Visit, topic: &Topic, offsets: &BTreeMap<i32, (i64, i64)>, size
     });
     html! { dl.facts {
         div { dt { "Partitions" } dd { (count(topic.partitions.len() as i64)) } }
-        div { dt { "Replication factor" } dd { (replication_factor(topic)) } }
+        div { dt { "Replication factor" } dd { (topic.replication_factor()) } }
         div { dt title="Estimated from offsets; compaction and transactions leave gaps" { "Records (approx.)" } dd { (count(records)) } }
         div { dt title="Records per second, by the end offsets" { "Produced" } dd { (rate(produced.as_ref())) } }
         div { dt title="Of the leaders' replicas" { "Size" } dd { (bytes(size)) } }
@@ -132,21 +129,6 @@ fn facts(visit: &Visit, topic: &Topic, offsets: &BTreeMap<i32, (i64, i64)>, size
 }
 
 fn trouble(partition: &Partition) -> Option<(State, &'static str)> {
-    if partition.leader.is_none() {
-        return Some((State::Bad, "offline"));
-    }
-    (partition.isr.len() < partition.replicas.len()).then_some((State::Warning, "under-replicated"))
-}
-
-/// Renders the cells from the partition's index to its ISR.
-fn replication(topic: &str, partition: &Partition) -> Markup {
-    let index = partition.index.to_string();
-    let fields = [("topic", topic), ("partition", &index)];
-    html! {
-        th.number scope="row" { a href=(link("/records", &fields)) { (index) } }
-        td.number { @match partition.leader { Some(leader) => (broker_link(leader)), None => "none" } }
-        td.number { (partition.leader_epoch) " " a href=(link("/history/why", &fields)) { "history" } }
-        td { (ids(&partition.replicas)) }
-        td { (ids(&partition.isr)) @if let Some((how, words)) = trouble(partition) { " " (badge(how, words)) } }
-    }
+    let trouble = partition.trouble()?;
+    Some(if trouble.is_offline() { (State::Bad, "offline") } else { (State::Warning, trouble.words()) })
 }

@@ -2,18 +2,22 @@
 
 use chronik_admin::admin::tier::{ENABLE_KEY, READ_ONLY_KEY, Status, TieredPartition, is_read_only};
 use chronik_admin::text::time;
-use chronik_admin::{Client, Partition, Setting, Topic};
+use chronik_admin::view::{Cell, View};
+use chronik_admin::{Client, Setting, Topic};
 use chronik_types::Millis;
 use maud::{Markup, html};
 
 use crate::parts::{State, badge, bytes, count};
+use crate::table::Table;
+use crate::visit::Visit;
 
-/// Renders the section, with a row for each of `shown`. It is empty unless the topic is tiered.
+/// Renders the section, with a row for each of the `shown` partitions. It is empty unless the topic is tiered.
 pub(super) fn section(
+    visit: &Visit,
     client: &mut Client,
     topic: &Topic,
     settings: &[Setting],
-    shown: &[&Partition],
+    shown: &[usize],
 ) -> Markup {
     let value = |key| settings.iter().find(|one| one.name == key).and_then(|one| one.value.as_deref());
     if value(ENABLE_KEY) != Some("true") {
@@ -23,6 +27,16 @@ pub(super) fn section(
     let all = || status.partitions.values().flat_map(|partitions| partitions.values());
     let sum = |of: fn(&TieredPartition) -> i64| all().map(of).fold(0, i64::saturating_add);
     let states = status.brokers.iter().filter_map(|(id, answer)| Some((id, answer.as_ref().ok()?.as_ref()?)));
+    let rows: Vec<_> =
+        shown.iter().filter_map(|at| status.partition(&topic.name, topic.partitions[*at].index)).collect();
+    let table = Table::new(visit, "tier-", View::of(&rows))
+        .column("Partition", Cell::Id, |one| one.partition_index.0)
+        .column("Local start offset", Cell::Count, |one| one.local_start.0)
+        .column("Remote end offset", Cell::Count, |one| one.uploaded_end.0)
+        .column("Remote size", Cell::Bytes, |one| one.remote_bytes)
+        .column("Segments", Cell::Count, |one| one.segments)
+        .plain("Upload lag", Cell::Bytes, |one| html! { (bytes(one.lag_bytes)) @if one.lag_ms > 0 { ", " (time::age(Millis(0), Millis(one.lag_ms))) } })
+        .page("");
     html! { section { h2 { "Tiered storage" }
         @if is_read_only(value(READ_ONLY_KEY)) { p { (badge(State::Warning, "read-only")) " This topic follows a bucket, or is being restored." } }
         @for (id, state) in states.filter(|(_, state)| !state.failure.is_empty()) {
@@ -36,19 +50,7 @@ pub(super) fn section(
                 div { dt { "Remote segments" } dd { (count(sum(|one| one.segments.into()))) } }
                 div { dt title="Closed segments that are not uploaded yet" { "Upload lag" } dd { (bytes(sum(|one| one.lag_bytes))) } }
             }
-            div.scroll { table {
-                thead { tr {
-                    @for heading in ["Partition", "Local start offset", "Remote end offset", "Remote size", "Segments", "Upload lag"] { th.number { (heading) } }
-                } }
-                tbody { @for one in shown.iter().filter_map(|partition| status.partition(&topic.name, partition.index)) { tr {
-                    th.number scope="row" { (one.partition_index) }
-                    td.number { (count(one.local_start.0)) }
-                    td.number { (count(one.uploaded_end.0)) }
-                    td.number { (bytes(one.remote_bytes)) }
-                    td.number { (count(one.segments.into())) }
-                    td.number { (bytes(one.lag_bytes)) @if one.lag_ms > 0 { ", " (time::age(Millis(0), Millis(one.lag_ms))) } }
-                } } }
-            } }
+            (table.render())
         }
     } }
 }

@@ -9,13 +9,14 @@ use std::time::{Duration, Instant};
 use chronik_admin::admin::group::{self, Listed};
 use chronik_admin::admin::transactions;
 use chronik_admin::text::time;
+use chronik_admin::view::{Cell, View};
 use chronik_admin::{Client, Error, Topic};
 use chronik_net::clock;
 use chronik_types::Millis;
 use maud::{Markup, html};
 
-use crate::groups::{self, Lag};
-use crate::parts::{State, badge, count, group_link, unknown};
+use crate::groups::{self, GroupLag, Lag};
+use crate::parts::{State, badge, count, unknown};
 use crate::table::Table;
 use crate::trends::rate;
 use crate::visit::Visit;
@@ -34,30 +35,14 @@ pub(super) fn consumers(visit: &Visit, client: &mut Client, topic: &Topic) -> Ma
         Ok(found) => found,
         Err(error) => return failed("Consumer groups", &error),
     };
-    let rows = groups
-        .iter()
-        .filter_map(|group| Some((group, Lag::by_topic(&group.group, totals.get(&group.group)?).pop()?)));
-    let rows: Vec<_> = rows.collect();
-    let is_empty = rows.is_empty();
-    let table = Table::new(visit, "groups-")
-        .text("Group", |(group, _): &(&Listed, Lag)| group.group.clone())
-        .number("Lag", |(_, lag)| lag.total.known_lag())
-        .plain("Trend")
-        .plain_number("Consumed")
-        .text("State", |(group, _)| group.state.clone())
-        .text("Type", |(group, _)| group.kind.clone())
-        .sorted_by("-lag")
-        .short()
-        .page(rows);
+    let lag = |listed: &Listed| Lag::by_topic(&listed.group, totals.get(&listed.group)?).pop();
+    let rows: Vec<_> =
+        groups.iter().filter_map(|listed| Some(GroupLag { listed, lag: lag(listed)? })).collect();
+    let table = groups::table(visit, "groups-", &rows).short().page("-lag");
     html! { section { h2 { "Consumer groups" }
         (table.filter("Group or state"))
-        @if is_empty { p.quiet { "No group that you may describe has committed offsets for this topic." } }
-        @else { (table.render(|(group, lag)| html! {
-            th scope="row" { (group_link(&group.group)) }
-            (lag.cells(visit))
-            td { (badge(groups::state(&group.state), &group.state)) }
-            td { (group.kind) }
-        })) }
+        @if rows.is_empty() { p.quiet { "No group that you may describe has committed offsets for this topic." } }
+        @else { (table.render()) }
         @if totals.len() < groups.len() {
             p.quiet role="note" { "Only " (count(totals.len() as i64)) " of " (count(groups.len() as i64)) " groups could be checked." }
         }
@@ -108,38 +93,30 @@ pub(super) fn producers(visit: &Visit, client: &mut Client, topic: &Topic) -> Ma
         Ok(rows) => rows,
         Err(error) => return failed("Producers", &error),
     };
-    let is_empty = rows.is_empty();
-    let table = Table::new(visit, "producers-")
-        .text("Transactional id", |producer: &Producer| producer.transactional_id.clone().unwrap_or_default())
-        .number("Producer id", |producer| producer.id)
-        .number("Epoch", |producer| i64::from(producer.epoch))
-        .number("Partitions", |producer| producer.partitions)
-        .plain_number("Produced")
-        .number("Last record", |producer| producer.last_timestamp)
-        .sorted_by("-last-record")
+    let table = Table::new(visit, "producers-", View::of(&rows))
+        .column("Transactional id", Cell::Text, |producer| &producer.transactional_id)
+        .draw("Transactional id", |producer| html! {
+            @match &producer.transactional_id { Some(id) => (id), None => { span.quiet { (unknown()) } } }
+            @if producer.has_open_transaction { " " (badge(State::Warning, "open transaction")) }
+        })
+        .column("Producer id", Cell::Id, |producer| producer.id)
+        .column("Epoch", Cell::Id, |producer| producer.epoch)
+        .column("Partitions", Cell::Count, |producer| producer.partitions)
+        .plain("Produced", Cell::Count, |producer| {
+            let name = ("producer", topic.id, producer.id, producer.epoch);
+            rate(Some(&visit.console.trends.add(name, 0, producer.sequences)))
+        })
+        .column("Last record", Cell::Time, |producer| producer.last_timestamp)
+        .draw("Last record", |producer| html! {
+            @if producer.last_timestamp > 0 { (time::age(Millis(producer.last_timestamp), clock::now())) " ago" } @else { (unknown()) }
+        })
         .short()
-        .page(rows);
-    let cells = |producer: &Producer| {
-        let name = ("producer", topic.id, producer.id, producer.epoch);
-        html! {
-            th scope="row" {
-                @match &producer.transactional_id { Some(id) => (id), None => { span.quiet { (unknown()) } } }
-                @if producer.has_open_transaction { " " (badge(State::Warning, "open transaction")) }
-            }
-            td.number { (producer.id) }
-            td.number { (producer.epoch) }
-            td.number { (count(producer.partitions)) }
-            td.number { (rate(Some(&visit.console.trends.add(name, 0, producer.sequences)))) }
-            td.number {
-                @if producer.last_timestamp > 0 { (time::age(Millis(producer.last_timestamp), clock::now())) " ago" } @else { (unknown()) }
-            }
-        }
-    };
+        .page("-last-record");
     html! { section { h2 { "Producers" }
         (table.filter("Transactional id"))
-        @if !is_empty { (table.render(cells)) }
+        @if !rows.is_empty() { (table.render()) }
         p.quiet {
-            @if is_empty { "None are known. " }
+            @if rows.is_empty() { "None are known. " }
             "Brokers keep track only of idempotent and transactional producers."
             @if topic.partitions.len() > PARTITIONS_MAX { " Only the first " (PARTITIONS_MAX) " partitions were asked." }
         }

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex};
 use chronik_wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use chronik_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use chronik_wire::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use chronik_wire::messages::{ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest};
 
 use crate::{Client, CoordinatorType, Error};
@@ -34,6 +33,25 @@ pub struct Committed {
 
 /// Committed offsets by topic and partition.
 pub type Offsets = BTreeMap<(String, i32), Committed>;
+
+/// Collects the offsets of an OffsetFetch response, or of one of its groups: they have the same fields, but no common
+/// type.
+macro_rules! offsets_in {
+    ($answer:expr) => {{
+        let mut offsets = Offsets::new();
+        for topic in &$answer.topics {
+            for each in &topic.partitions {
+                let committed = Committed {
+                    offset: each.committed_offset.0,
+                    leader_epoch: each.committed_leader_epoch.0,
+                    metadata: each.metadata.as_deref().unwrap_or_default().to_owned(),
+                };
+                offsets.insert((topic.name.to_string(), each.partition_index.0), committed);
+            }
+        }
+        offsets
+    }};
+}
 
 /// Returns the id of the group's coordinator.
 pub fn find(client: &mut Client, group: &str) -> Result<NodeId, Error> {
@@ -117,21 +135,11 @@ pub fn committed(client: &mut Client, group: &str) -> Result<Offsets, Error> {
         let group = OffsetFetchRequestGroup { group_id: group.into(), topics: None, ..Default::default() };
         OffsetFetchRequest { groups: vec![group], ..Default::default() }
     })?;
-    let mut offsets = Offsets::new();
     Error::check(format!("offsets of group {group}"), fetched.error_code, None)?;
-    for topic in &fetched.topics {
-        for each in &topic.partitions {
-            let committed = Committed {
-                offset: each.committed_offset.0,
-                leader_epoch: each.committed_leader_epoch.0,
-                metadata: each.metadata.as_deref().unwrap_or_default().to_owned(),
-            };
-            offsets.insert((topic.name.to_string(), each.partition_index.0), committed);
-        }
-    }
+    let mut offsets = offsets_in!(fetched);
     for answer in &fetched.groups {
         Error::check(format!("offsets of group {group}"), answer.error_code, None)?;
-        offsets.extend(offsets_of(answer));
+        offsets.extend(offsets_in!(answer));
     }
     Ok(offsets)
 }
@@ -155,20 +163,5 @@ pub fn committed_by(
         OffsetFetchRequest { groups: groups.iter().map(group).collect(), ..Default::default() }
     })?;
     let known = fetched.groups.iter().filter(|group| group.error_code == ErrorCode::None);
-    Ok(known.map(|group| (group.group_id.to_string(), offsets_of(group))).collect())
-}
-
-fn offsets_of(group: &OffsetFetchResponseGroup) -> Offsets {
-    let mut offsets = Offsets::new();
-    for topic in &group.topics {
-        for each in &topic.partitions {
-            let committed = Committed {
-                offset: each.committed_offset.0,
-                leader_epoch: each.committed_leader_epoch.0,
-                metadata: each.metadata.as_deref().unwrap_or_default().to_owned(),
-            };
-            offsets.insert((topic.name.to_string(), each.partition_index.0), committed);
-        }
-    }
-    offsets
+    Ok(known.map(|group| (group.group_id.to_string(), offsets_in!(group))).collect())
 }

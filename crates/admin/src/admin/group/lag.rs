@@ -22,6 +22,11 @@ pub struct Row {
 }
 
 impl Row {
+    /// Returns the committed offset.
+    pub fn offset(&self) -> Option<i64> {
+        self.committed.as_ref().map(|committed| committed.offset)
+    }
+
     /// Number of unread records; `None` if it is unknown.
     pub fn lag(&self) -> Option<i64> {
         if self.end == Some(0) {

@@ -36,6 +36,15 @@ impl Total {
         }
     }
 
+    /// Adds up a group's topics.
+    pub fn of_group(totals: &Totals) -> Total {
+        let mut total = Total::default();
+        for one in totals.values() {
+            total.add(*one);
+        }
+        total
+    }
+
     pub fn add(&mut self, other: Total) {
         self.partitions += other.partitions;
         self.unknown += other.unknown;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Name;
+use super::PartitionName;
 
 /// Two directories are even if less than this fraction (1/n) of the fuller one's bytes would have to move.
 const TOLERANCE_DIVISOR: u64 = 20;
@@ -20,13 +20,13 @@ pub struct Disk {
     /// The bytes of all its replicas.
     pub used_bytes: u64,
     /// The replicas that may move, by size.
-    pub replicas: BTreeSet<(u64, Name)>,
+    pub replicas: BTreeSet<(u64, PartitionName)>,
 }
 
 /// The move of a replica, between directories that are given by their indexes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskMove {
-    pub name: Name,
+    pub name: PartitionName,
     pub bytes: u64,
     pub from: usize,
     pub to: usize,
@@ -47,7 +47,7 @@ impl Disk {
 ///
 /// # Errors
 /// The first replica for which no open directory has room.
-pub fn empty(disks: &[Disk], from: usize) -> Result<Vec<DiskMove>, (u64, Name)> {
+pub fn empty(disks: &[Disk], from: usize) -> Result<Vec<DiskMove>, (u64, PartitionName)> {
     let mut disks = disks.to_vec();
     let mut counts: Vec<usize> = disks.iter().map(|disk| disk.replicas.len()).collect();
     let mut moves = Vec::new();
@@ -87,14 +87,14 @@ fn best_move(disks: &[Disk]) -> Option<DiskMove> {
 }
 
 /// Finds the replica whose move brings two directories closest, if that is worth copying it.
-fn best_replica<'a>(from: &'a Disk, to: &Disk) -> Option<&'a (u64, Name)> {
+fn best_replica<'a>(from: &'a Disk, to: &Disk) -> Option<&'a (u64, PartitionName)> {
     let [from_total, to_total] = [from, to].map(|disk| u128::from(disk.total_bytes.max(1)));
     let gap = (u128::from(from.used_bytes) * to_total).checked_sub(u128::from(to.used_bytes) * from_total)?;
     let ideal = u64::try_from(gap / (from_total + to_total)).ok()?;
     if ideal <= from.used_bytes / TOLERANCE_DIVISOR {
         return None;
     }
-    let bound = (ideal.min(to.room()) + 1, Name::default());
+    let bound = (ideal.min(to.room()) + 1, PartitionName::default());
     let nearest = [from.replicas.range(..&bound).next_back(), from.replicas.range(&bound..).next()];
     let helps = |bytes: u64| bytes > 0 && bytes <= to.room() && bytes <= ideal + ideal / 2;
     nearest
@@ -119,8 +119,11 @@ mod tests {
 
     fn disk(total_bytes: u64, topic: &str, sizes: &[u64]) -> Disk {
         let used_bytes = sizes.iter().sum();
-        let replicas =
-            sizes.iter().zip(0..).map(|(bytes, index)| (*bytes, (topic.to_owned(), index))).collect();
+        let replicas = sizes
+            .iter()
+            .zip(0..)
+            .map(|(bytes, index)| (*bytes, PartitionName { topic: topic.to_owned(), index }))
+            .collect();
         Disk { total_bytes, free_bytes: total_bytes - used_bytes, is_open: true, used_bytes, replicas }
     }
 
@@ -150,6 +153,6 @@ mod tests {
         let disks = [disk(1000, "a", &[300, 200, 0, 0]), disk(1000, "b", &[200]), disk(1000, "c", &[])];
         assert_eq!(shown(&empty(&disks, 0).unwrap()), [(300, 0, 2), (200, 0, 1), (0, 0, 2), (0, 0, 1)]);
         let tight = [disks[0].clone(), disk(1000, "b", &[600])];
-        assert_eq!(empty(&tight, 0), Err((200, ("a".to_owned(), 1))));
+        assert_eq!(empty(&tight, 0), Err((200, PartitionName { topic: "a".to_owned(), index: 1 })));
     }
 }

@@ -44,7 +44,7 @@ pub fn drain(node: i32, brokers: &Brokers, partitions: &[Placed]) -> Result<Vec<
             continue;
         }
         let left: Vec<i32> = partition.replicas.iter().copied().filter(|id| *id != node).collect();
-        let free = brokers.0.keys().copied().filter(|id| *id != node && !left.contains(id));
+        let free = brokers.rack_of.keys().copied().filter(|id| *id != node && !left.contains(id));
         let spread = |id: i32| brokers.racks(&[&left[..], &[id]].concat());
         let widest = free.clone().map(spread).max();
         match least(&load, free.filter(|id| Some(spread(*id)) == widest)) {
@@ -59,13 +59,12 @@ pub fn drain(node: i32, brokers: &Brokers, partitions: &[Placed]) -> Result<Vec<
     match stuck.first() {
         None => Ok(changes(partitions, &after)),
         Some(first) => Err(format!(
-            "node {node} cannot be drained: {}, such as {}-{} with {} replicas, would have fewer; other live brokers: {}. \
+            "node {node} cannot be drained: {}, such as {} with {} replicas, would have fewer; other live brokers: {}. \
              Start or uncordon another broker first",
             counted(stuck.len(), "partition"),
-            first.name.0,
-            first.name.1,
+            first.name,
             first.replicas.len(),
-            brokers.0.keys().filter(|id| **id != node).count(),
+            brokers.rack_of.keys().filter(|id| **id != node).count(),
         )),
     }
 }

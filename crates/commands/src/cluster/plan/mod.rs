@@ -12,20 +12,21 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::options::partition_name::PartitionName;
+
 pub use drain::{drain, hand_over};
 pub use rebalance::rebalance;
 
-/// A topic name and partition index.
-pub type Name = (String, i32);
-
 /// The live brokers and their racks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Brokers(pub BTreeMap<i32, Option<String>>);
+pub struct Brokers {
+    pub rack_of: BTreeMap<i32, Option<String>>,
+}
 
 /// A partition's current placement, or its target placement if it is being reassigned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placed {
-    pub name: Name,
+    pub name: PartitionName,
     /// The first replica is the preferred leader.
     pub replicas: Vec<i32>,
     pub isr: Vec<i32>,
@@ -37,7 +38,7 @@ pub struct Placed {
 /// A change to one partition's replica list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
-    pub name: Name,
+    pub name: PartitionName,
     pub from: Vec<i32>,
     pub to: Vec<i32>,
 }
@@ -51,11 +52,11 @@ impl Move {
 
 impl Brokers {
     fn rack(&self, id: i32) -> Option<&str> {
-        self.0.get(&id).and_then(Option::as_deref)
+        self.rack_of.get(&id).and_then(Option::as_deref)
     }
 
-    fn is_live(&self, id: i32) -> bool {
-        self.0.contains_key(&id)
+    pub fn is_live(&self, id: i32) -> bool {
+        self.rack_of.contains_key(&id)
     }
 
     /// Returns whether another one of `replicas` is in the rack of `id`.
@@ -86,7 +87,7 @@ impl Brokers {
     }
 
     fn count(&self, ids: impl Iterator<Item = i32>) -> BTreeMap<i32, usize> {
-        let mut counts: BTreeMap<i32, usize> = self.0.keys().map(|id| (*id, 0)).collect();
+        let mut counts: BTreeMap<i32, usize> = self.rack_of.keys().map(|id| (*id, 0)).collect();
         for id in ids {
             if let Some(count) = counts.get_mut(&id) {
                 *count += 1;

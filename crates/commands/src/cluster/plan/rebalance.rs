@@ -70,7 +70,7 @@ impl<'a> Round<'a> {
         let (mut topics, mut topic_of) = (BTreeMap::new(), Vec::new());
         for (found, partition) in partitions.iter().enumerate() {
             let unused = topics.len();
-            let topic = *topics.entry(partition.name.0.as_str()).or_insert(unused);
+            let topic = *topics.entry(partition.name.topic.as_str()).or_insert(unused);
             topic_of.push(topic);
             for broker in partition.replicas.iter().filter_map(|id| ids.binary_search(id).ok()) {
                 held[broker].entry(topic).or_default().insert(found);

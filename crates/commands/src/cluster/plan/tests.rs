@@ -7,12 +7,12 @@ use super::*;
 
 fn brokers(racks: &[(i32, &str)]) -> Brokers {
     let rack = |rack: &str| (!rack.is_empty()).then(|| rack.to_owned());
-    Brokers(racks.iter().map(|(id, name)| (*id, rack(name))).collect())
+    Brokers { rack_of: racks.iter().map(|(id, name)| (*id, rack(name))).collect() }
 }
 
 fn placed(topic: &str, index: i32, replicas: &[i32]) -> Placed {
     Placed {
-        name: (topic.to_owned(), index),
+        name: PartitionName { topic: topic.to_owned(), index },
         replicas: replicas.to_vec(),
         isr: replicas.to_vec(),
         leader: replicas.first().copied(),
@@ -21,7 +21,7 @@ fn placed(topic: &str, index: i32, replicas: &[i32]) -> Placed {
 }
 
 fn shown(moves: &[Move]) -> Vec<String> {
-    moves.iter().map(|one| format!("{}-{} {:?} -> {:?}", one.name.0, one.name.1, one.from, one.to)).collect()
+    moves.iter().map(|one| format!("{} {:?} -> {:?}", one.name, one.from, one.to)).collect()
 }
 
 fn after(partitions: &[Placed], moves: &[Move]) -> Vec<Placed> {
@@ -129,7 +129,7 @@ fn a_new_broker_gets_its_share_of_each_of_many_topics() {
         let moves = rebalance(&four, &partitions);
         let mut gained: BTreeMap<&str, i32> = BTreeMap::new();
         for one in moves.iter().filter(|one| one.added().eq([4])) {
-            *gained.entry(&one.name.0).or_default() += 1;
+            *gained.entry(&one.name.topic).or_default() += 1;
         }
         assert_eq!(moves.iter().flat_map(Move::added).count(), 10_000);
         assert!(
@@ -147,7 +147,7 @@ prop_compose! {
         racks in Just(racks),
     ) -> (Brokers, Vec<Placed>) {
         let rack = |id: i32| (racks > 0).then(|| format!("rack-{}", id % racks));
-        let brokers = Brokers((1..=nodes).map(|id| (id, rack(id))).collect());
+        let brokers = Brokers { rack_of: (1..=nodes).map(|id| (id, rack(id))).collect() };
         let partitions = replicas.into_iter().enumerate().map(|(at, (_, ids))| {
             let mut distinct: Vec<i32> = Vec::new();
             for id in ids {
@@ -183,7 +183,7 @@ proptest! {
             prop_assert!(brokers.racks(&new.replicas) >= brokers.racks(&old.replicas));
         }
         prop_assert!(rebalance(&brokers, &settled).is_empty(), "a second run finds nothing to do");
-        if brokers.0.values().all(Option::is_none) {
+        if brokers.rack_of.values().all(Option::is_none) {
             prop_assert!(range(&brokers.load(&settled)) <= 1);
             let load = brokers.load(&partitions);
             let total: usize = load.values().sum();
@@ -214,7 +214,7 @@ proptest! {
                 prop_assert!(moves.iter().all(|one| one.added().count() == 1));
             }
             Err(_) => {
-                let others = brokers.0.len() - usize::from(brokers.is_live(node));
+                let others = brokers.rack_of.len() - usize::from(brokers.is_live(node));
                 prop_assert!(partitions.iter().any(|one| one.replicas.contains(&node) && one.replicas.len() > others));
             }
         }

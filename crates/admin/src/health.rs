@@ -1,0 +1,411 @@
+//! Judges a cluster's health, for `cluster status`, `doctor` and the console.
+//!
+//! The terms are Kafka's. A partition is under-replicated if its ISR lacks a replica, whether or not it has a leader.
+//! Where each partition gets one state, the worst [`Trouble`] counts. Partitions that share a cause are one finding.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use chronik_types::NodeId;
+
+use crate::admin::facts::{Facts, QuorumStatus, loads};
+use crate::admin::quorum::Quorum;
+use crate::text::{counted, joined, named, size};
+use crate::{Partition, Space, Topic};
+
+/// How many findings about partitions are listed. With many nodes down, each combination of them is one.
+const CAUSES_MAX: usize = 20;
+/// A voter that has not caught up for this long is down or hung.
+const BEHIND_MS: i64 = 10_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    Fine,
+    Warning,
+    Wrong,
+}
+
+impl Severity {
+    pub fn word(self) -> &'static str {
+        match self {
+            Severity::Fine => "ok",
+            Severity::Warning => "warning",
+            Severity::Wrong => "wrong",
+        }
+    }
+}
+
+/// The result of one check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    pub severity: Severity,
+    /// The area that was checked, such as "disk" or "quorum".
+    pub about: &'static str,
+    pub text: String,
+    /// The details or the cause; may be empty.
+    pub why: String,
+    /// How to fix the problem; empty if there is none.
+    pub remedy: String,
+}
+
+impl Finding {
+    pub fn fine(about: &'static str, text: impl Into<String>) -> Finding {
+        Finding { severity: Severity::Fine, ..Finding::wrong(about, text, "") }
+    }
+
+    pub fn warning(about: &'static str, text: impl Into<String>, remedy: impl Into<String>) -> Finding {
+        Finding { severity: Severity::Warning, ..Finding::wrong(about, text, remedy) }
+    }
+
+    pub fn wrong(about: &'static str, text: impl Into<String>, remedy: impl Into<String>) -> Finding {
+        Finding {
+            severity: Severity::Wrong,
+            about,
+            text: text.into(),
+            why: String::new(),
+            remedy: remedy.into(),
+        }
+    }
+
+    /// Returns the problem and its remedy as one line.
+    pub fn with_remedy(&self) -> String {
+        format!("{self}; {}", self.remedy)
+    }
+
+    fn because(self, why: impl Into<String>) -> Finding {
+        Finding { why: why.into(), ..self }
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}{}", self.text, if self.why.is_empty() { "" } else { ": " }, self.why)
+    }
+}
+
+/// What is wrong with a partition, the worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Trouble {
+    Leaderless,
+    /// Its leader cannot serve its own replica.
+    Unserved,
+    UnderReplicated,
+}
+
+impl Trouble {
+    pub fn words(self) -> &'static str {
+        match self {
+            Trouble::Leaderless => "without a leader",
+            Trouble::Unserved => "not served",
+            Trouble::UnderReplicated => "under-replicated",
+        }
+    }
+
+    /// Whether clients can neither read nor write.
+    pub fn is_offline(self) -> bool {
+        self != Trouble::UnderReplicated
+    }
+
+    /// Returns how many partitions have this as their worst trouble.
+    pub fn count(self, judged: &[Judged<'_>]) -> usize {
+        judged.iter().filter(|one| one.trouble == Some(self)).count()
+    }
+}
+
+impl Partition {
+    pub fn is_under_replicated(&self) -> bool {
+        self.isr.len() < self.replicas.len()
+    }
+
+    /// Whether it takes writes with `acks=all`, given its `min.insync.replicas`.
+    pub fn is_writable(&self, min_isr: usize) -> bool {
+        self.leader.is_some() && self.isr.len() >= min_isr.min(self.replicas.len())
+    }
+
+    /// Returns its worst trouble, as far as the metadata shows it.
+    pub fn trouble(&self) -> Option<Trouble> {
+        match self.leader {
+            None => Some(Trouble::Leaderless),
+            Some(leader) if self.offline.contains(&leader.0) => Some(Trouble::Unserved),
+            Some(_) => self.is_under_replicated().then_some(Trouble::UnderReplicated),
+        }
+    }
+}
+
+/// A partition with its worst trouble: `None` if its leader serves it and all replicas are in sync.
+pub struct Judged<'a> {
+    pub topic: &'a Topic,
+    pub partition: &'a Partition,
+    pub trouble: Option<Trouble>,
+}
+
+impl Judged<'_> {
+    pub fn name(&self) -> String {
+        format!("{}-{}", self.topic.name, self.partition.index)
+    }
+}
+
+/// Judges every partition, by the metadata and by what its leader reports.
+pub fn partitions(facts: &Facts) -> Vec<Judged<'_>> {
+    let unserved = facts.unserved().flat_map(|(id, _, names)| names.iter().map(move |name| (id, &**name)));
+    let unserved: BTreeSet<(NodeId, &str)> = unserved.collect();
+    let mut all = Vec::new();
+    for topic in &facts.topics {
+        for partition in &topic.partitions {
+            let one = Judged { topic, partition, trouble: partition.trouble() };
+            let is_unserved = |id| !unserved.is_empty() && unserved.contains(&(id, &one.name()));
+            let trouble =
+                if partition.leader.is_some_and(is_unserved) { Some(Trouble::Unserved) } else { one.trouble };
+            all.push(Judged { trouble, ..one });
+        }
+    }
+    all
+}
+
+/// Returns what is wrong now: with the quorum first, then with partitions, brokers and disks.
+pub fn problems(facts: &Facts) -> Vec<Finding> {
+    let mut problems = Vec::new();
+    if matches!(facts.quorum, QuorumStatus::Unavailable) {
+        let why = "the voters that can reach each other are not a majority. Partitions that have a leader keep \
+                   working, but topics, ACLs and leaders cannot change, and a leader that fails is not replaced";
+        let remedy = "start controllers until a majority runs";
+        problems.push(Finding::wrong("quorum", "no controller answers", remedy).because(why));
+    }
+    for (id, reason, names) in facts.unserved() {
+        let (why, remedy) = reason.split_once("; ").unwrap_or((reason, "see the broker's log"));
+        let text = format!("broker {id} cannot serve {}", counted(names.len(), "partition"));
+        problems.push(Finding::wrong("partitions", text, remedy).because(format!("{}: {why}", named(names))));
+    }
+    problems.extend(of_partitions(facts));
+    let loads = loads(&facts.topics);
+    for (id, broker) in facts.brokers.iter().filter(|(_, broker)| broker.fenced) {
+        let load = loads.get(id).copied().unwrap_or_default();
+        let replicas = counted_apart(load.replicas, load.internal_replicas, "replica");
+        let why =
+            format!("the controller gets no heartbeats from {}, which hosts {replicas}", broker.address);
+        let remedy = format!(
+            "start it, or read the end of its log; if it is gone for good, `chronik cluster unregister {id}`"
+        );
+        problems.push(Finding::wrong("brokers", format!("broker {id} is fenced"), remedy).because(why));
+    }
+    for (id, error) in facts.dirs.iter().filter_map(|(id, dirs)| Some((id, dirs.as_ref().err()?))) {
+        let text = format!("broker {id} does not say whether it serves its partitions");
+        let remedy = "check the network and its advertised.listeners: clients may not reach it either";
+        problems.push(Finding::wrong("listeners", text, remedy).because(error.to_string()));
+    }
+    for (id, dir) in facts.known_dirs() {
+        let Some(trouble) = dir.trouble() else { continue };
+        let text = format!("a log directory of broker {id} is not writable");
+        let remedy = "free disk space, or repair or replace the disk; after a failure, restart the broker";
+        problems.push(Finding::wrong("disk", text, remedy).because(format!("{} {trouble}", dir.path)));
+    }
+    problems
+}
+
+/// Groups the partitions in trouble by the brokers that are to blame: the ISR of a partition without a leader, the
+/// leader that does not serve, or the replicas that are out of sync.
+fn of_partitions(facts: &Facts) -> Vec<Finding> {
+    let judged = partitions(facts);
+    let mut causes: BTreeMap<(Trouble, Vec<i32>), Vec<&Judged<'_>>> = BTreeMap::new();
+    // Internal topics come last, so that the names in a message are those of the user's topics.
+    let of_kind = |is_internal| judged.iter().filter(move |one| one.topic.is_internal == is_internal);
+    for one in of_kind(false).chain(of_kind(true)) {
+        let Some(trouble) = one.trouble else { continue };
+        let Partition { leader, replicas, isr, .. } = one.partition;
+        let mut brokers: Vec<i32> = match trouble {
+            Trouble::Leaderless => isr.clone(),
+            Trouble::Unserved => leader.iter().map(|leader| leader.0).collect(),
+            Trouble::UnderReplicated => replicas.iter().copied().filter(|id| !isr.contains(id)).collect(),
+        };
+        brokers.sort_unstable();
+        causes.entry((trouble, brokers)).or_default().push(one);
+    }
+    let listed = causes.iter().take(CAUSES_MAX).map(|((trouble, brokers), affected)| {
+        let internal = affected.iter().filter(|one| one.topic.is_internal).count();
+        let count = counted_apart(affected.len() - internal, internal, "partition");
+        let names: Vec<String> = affected.iter().map(|one| one.name()).collect();
+        let (why, remedy) = explain(facts, *trouble, brokers);
+        let finding = Finding::wrong("replication", format!("{count} {}", trouble.words()), remedy);
+        finding.because(format!("{}: {why}", named(&names)))
+    });
+    let rest = (causes.len() > CAUSES_MAX).then(|| {
+        let text = format!("{} of partitions", counted(causes.len() - CAUSES_MAX, "more problem"));
+        let remedy =
+            "start the brokers that are down; `chronik cluster status --partitions` lists all partitions";
+        Finding::wrong("replication", text, remedy).because("they concern other combinations of brokers")
+    });
+    listed.chain(rest).collect()
+}
+
+/// Returns the cause of a trouble for which `brokers` are to blame, and its remedy.
+fn explain(facts: &Facts, trouble: Trouble, brokers: &[i32]) -> (String, &'static str) {
+    let is_fenced = |id: &i32| facts.brokers.get(&NodeId(*id)).is_some_and(|broker| broker.fenced);
+    let ids = joined(brokers, ", ");
+    match trouble {
+        Trouble::Leaderless if brokers.is_empty() => {
+            ("no reads or writes, because the ISR is empty".to_owned(), "start the brokers that are down")
+        }
+        Trouble::Leaderless => (
+            format!("no reads or writes, because no broker of the ISR ({ids}) is available"),
+            "start a broker of the ISR again",
+        ),
+        Trouble::Unserved => (format!("the replica of the leader, broker {ids}, is offline"), "see its log"),
+        Trouble::UnderReplicated if brokers.iter().all(is_fenced) => (
+            format!("the ISR lacks broker {ids}, which is fenced"),
+            "start it again; its replicas will catch up",
+        ),
+        Trouble::UnderReplicated => (
+            format!("the ISR lacks broker {ids}, which is lagging"),
+            "wait if it has just started; otherwise check its disk, its network and its log",
+        ),
+    }
+}
+
+/// Formats a count that keeps internal topics apart: `3 partitions and 50 internal partitions`.
+fn counted_apart(own: usize, internal: usize, what: &str) -> String {
+    let of_internal = counted(internal, &format!("internal {what}"));
+    match (own, internal) {
+        (_, 0) => counted(own, what),
+        (0, _) => of_internal,
+        _ => format!("{} and {of_internal}", counted(own, what)),
+    }
+}
+
+/// Judges the free space of each writable log directory. Less than `percent_min` of its disk is a warning.
+pub fn disks(facts: &Facts, percent_min: u64) -> Vec<Finding> {
+    let writable = facts.known_dirs().filter(|(_, dir)| dir.trouble().is_none());
+    writable
+        .filter_map(|(id, dir)| {
+            Some(free_space(&format!("broker {id}: {}", dir.path), dir.space?, percent_min))
+        })
+        .collect()
+}
+
+/// Judges the free space of the disk at `place`.
+pub fn free_space(place: &str, space: Space, percent_min: u64) -> Finding {
+    let text = format!("{place} has {} of {} free", size(space.free), size(space.total));
+    let remedy =
+        "shorten retention (retention.ms, retention.bytes), delete unused topics, or use a larger disk";
+    if space.is_full() {
+        Finding::wrong("disk", text, remedy)
+    } else if space.free < space.total / 100 * percent_min {
+        Finding::warning("disk", text, remedy)
+    } else {
+        Finding::fine("disk", text)
+    }
+}
+
+/// Judges whether the quorum can bear a failure.
+pub fn quorum(quorum: &Quorum) -> Vec<Finding> {
+    let count = quorum.voters.len();
+    let mut findings = Vec::new();
+    for voter in quorum.voters.iter().filter(|voter| quorum.now() - voter.last_caught_up > BEHIND_MS) {
+        let remedy = format!("start it; if it is gone for good, `chronik cluster remove-voter {}`", voter.id);
+        findings.push(Finding::wrong("quorum", format!("voter {} is not catching up", voter.id), remedy));
+    }
+    if count.is_multiple_of(2) {
+        let text = format!("{count} voters tolerate no more failures than {} do", count - 1);
+        let remedy = "use 3 or 5 voters: `chronik cluster add-voter` or `remove-voter`";
+        findings.push(Finding::warning("quorum", text, remedy));
+    } else if count == 1 && !quorum.observers.is_empty() {
+        let text = "there is only one voter: while it is down, nothing can be changed";
+        findings.push(Finding::warning("quorum", text, "use 3 voters: `chronik cluster add-voter`"));
+    }
+    if findings.is_empty() {
+        findings
+            .push(Finding::fine("quorum", format!("{}, led by {}", counted(count, "voter"), quorum.leader)));
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_types::{ErrorCode, TopicId};
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::admin::facts::Broker;
+    use crate::admin::quorum::Member;
+    use crate::{Address, LogDir};
+
+    fn partition(index: i32, leader: Option<i32>, isr: &[i32]) -> Partition {
+        Partition {
+            index,
+            error: ErrorCode::None,
+            leader: leader.map(NodeId),
+            leader_epoch: 0,
+            replicas: vec![1, 2],
+            isr: isr.to_vec(),
+            offline: Vec::new(),
+        }
+    }
+
+    fn cluster(partitions: Vec<Partition>) -> Facts {
+        let address = Address { host: "h".into(), port: 1 };
+        let broker = |fenced| Broker { address: address.clone(), rack: None, fenced };
+        let topic = Topic {
+            name: "t".into(),
+            id: TopicId::ZERO,
+            is_internal: false,
+            error: ErrorCode::None,
+            partitions,
+        };
+        let dir = LogDir {
+            path: "/d".into(),
+            space: Some(Space { total: 1 << 40, free: 1 << 30 }),
+            ..LogDir::default()
+        };
+        Facts {
+            cluster: "c".into(),
+            brokers: [(NodeId(1), broker(false)), (NodeId(2), broker(true))].into(),
+            quorum: QuorumStatus::Hidden,
+            topics: vec![topic],
+            dirs: [(NodeId(1), Ok(vec![dir]))].into(),
+            unserved: BTreeMap::new(),
+            is_all_allowed: true,
+        }
+    }
+
+    #[test]
+    fn one_cause_is_reported_once() {
+        let facts = cluster(vec![
+            partition(0, Some(1), &[1]),
+            partition(1, Some(1), &[1]),
+            partition(2, None, &[2]),
+            partition(3, Some(1), &[1, 2]),
+        ]);
+        let problems = problems(&facts);
+        let titles: Vec<&str> = problems.iter().map(|problem| &*problem.text).collect();
+        assert_eq!(
+            titles,
+            ["1 partition without a leader", "2 partitions under-replicated", "broker 2 is fenced"]
+        );
+        assert!(problems[0].why.contains("no broker of the ISR (2)"), "{problems:?}");
+        assert_eq!(problems[1].why, "t-0, t-1: the ISR lacks broker 2, which is fenced");
+        assert_eq!(disks(&facts, 1)[0].severity, Severity::Warning);
+    }
+
+    fn member(id: i32, last_caught_up: i64) -> Member {
+        Member {
+            id: NodeId(id),
+            directory: Uuid::nil(),
+            log_end: 0,
+            last_fetch: 0,
+            last_caught_up,
+            listeners: Vec::new(),
+        }
+    }
+
+    fn of(voters: Vec<Member>) -> Vec<(Severity, String)> {
+        let found = Quorum { leader: NodeId(1), epoch: 1, high_watermark: 0, voters, observers: Vec::new() };
+        quorum(&found).into_iter().map(|finding| (finding.severity, finding.text)).collect()
+    }
+
+    #[test]
+    fn a_quorum_is_judged_by_who_follows_and_how_many_there_are() {
+        assert_eq!(of(vec![member(1, 50_000)]), [(Severity::Fine, "1 voter, led by 1".to_owned())]);
+        let lagging = of(vec![member(1, 50_000), member(2, 49_900), member(3, 20_000)]);
+        assert_eq!(lagging, [(Severity::Wrong, "voter 3 is not catching up".to_owned())]);
+        assert_eq!(of(vec![member(1, 50_000), member(2, 50_000)])[0].0, Severity::Warning);
+    }
+}

@@ -1,0 +1,75 @@
+//! The views of a group: its members, its lag, the queue of a share group, and the moves of a reset.
+
+use chronik_net::clock;
+
+use super::{Cell, View};
+use crate::admin::group::{self, Described, Kind, Member, Move};
+use crate::queue::{self, Dead};
+
+pub fn members(group: &Described) -> View<'_, Member> {
+    let view = View::of(&group.members)
+        .field("member", "Member", Cell::Code, |member| &member.id)
+        .field("instance", "Instance", Cell::Text, |member| &member.instance)
+        .field("client", "Client", Cell::Text, |member| &member.client)
+        .field("host", "Host", Cell::Text, |member| &member.host)
+        .field("assigned", "Assigned", Cell::Text, |member| {
+            member.assigned.iter().map(|(topic, indexes)| format!("{topic}{indexes:?}")).collect::<Vec<_>>()
+        });
+    if group.kind != Kind::Streams {
+        return view;
+    }
+    view.shown_if(false, &["Assigned"])
+        .field("process", "Process", Cell::Code, |member| Some(&member.streams.as_ref()?.process))
+        .field("activeTasks", "Active tasks", Cell::Text, |member| Some(&member.streams.as_ref()?.active))
+        .field("standbyTasks", "Standby tasks", Cell::Text, |member| Some(&member.streams.as_ref()?.standby))
+        .json("endpoint", |member| member.streams.as_ref()?.endpoint.as_ref())
+        .json("tags", |member| Some(&member.streams.as_ref()?.tags))
+        .json("topologyEpoch", |member| Some(member.streams.as_ref()?.topology_epoch))
+}
+
+pub fn lag(rows: &[group::Row]) -> View<'_, group::Row> {
+    View::of(rows)
+        .field("group", "Group", Cell::Group, |row| &row.group)
+        .field("topic", "Topic", Cell::Topic, |row| &row.topic)
+        .field("partition", "Partition", Cell::Id, |row| row.partition)
+        .field("committed", "Committed", Cell::Count, group::Row::offset)
+        .json("leaderEpoch", |row| Some(row.committed.as_ref()?.leader_epoch))
+        .json("metadata", |row| Some(&row.committed.as_ref()?.metadata))
+        .field("end", "End", Cell::Count, |row| row.end)
+        .field("lag", "Lag", Cell::Count, group::Row::lag)
+        .field("owner", "Owner", Cell::Text, |row| &row.owner)
+}
+
+/// Shows partitions of the share group `group`.
+pub fn queue<'a>(group: &'a str, rows: &'a [queue::Row], dead: &'a Dead) -> View<'a, queue::Row> {
+    let now = clock::now();
+    let (topic, is_complete) = match dead {
+        Dead::Letters { topic, is_complete } => (Some(topic), *is_complete),
+        Dead::Discarded | Dead::Unknown(_) => (None, true),
+    };
+    let age = move |row: &queue::Row| Some(now.0.saturating_sub(row.counts.oldest?.0).max(0));
+    View::of(rows)
+        .field("group", "Group", Cell::Group, move |_| group)
+        .field("topic", "Topic", Cell::Topic, |row| &row.topic)
+        .field("partition", "Partition", Cell::Id, |row| row.partition)
+        .field("start", "Start", Cell::Count, |row| row.start)
+        .json("end", |row| row.end)
+        .field("lag", "Lag", Cell::Count, |row| row.counts.lag)
+        .field("waiting", "Waiting", Cell::Count, |row| row.counts.waiting)
+        .field("inFlight", "In flight", Cell::Count, |row| row.counts.in_flight)
+        .field("redelivered", "Redelivered", Cell::Count, |row| row.counts.redelivered)
+        .field("archiving", "Archiving", Cell::Count, |row| row.counts.archiving)
+        .field("dead", "Dead", Cell::Count, |row| row.counts.dead)
+        .field("oldestAgeMs", "Oldest", Cell::Age, age)
+        .json("deadIsLowerBound", move |_| !is_complete)
+        .json("deadLetterTopic", move |_| topic)
+        .json("deadLettersBlocked", |row| &row.blocked)
+}
+
+pub fn reset(moves: &[Move]) -> View<'_, Move> {
+    View::of(moves)
+        .field("topic", "Topic", Cell::Text, |one| &one.topic)
+        .field("partition", "Partition", Cell::Id, |one| one.partition)
+        .field("from", "From", Cell::Count, |one| one.from)
+        .field("to", "To", Cell::Count, |one| one.to)
+}
