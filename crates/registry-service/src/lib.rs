@@ -13,7 +13,6 @@ pub(crate) mod write;
 mod writers;
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +29,7 @@ use chronik_registry::validation::Parsed;
 use chronik_registry::{Code, Error, Record, State, Version};
 use chronik_runtime::heavy::{Meter, Party};
 use chronik_runtime::line_limit::LineLimit;
+use chronik_runtime::metrics::Family;
 use chronik_runtime::wait::Changes;
 use chronik_schema::Schema;
 use chronik_types::{Offset, PartitionIndex, TopicId};
@@ -267,14 +267,12 @@ impl Service for Registry {
             ("subjects", "Subjects in the registry, including soft-deleted ones", subjects),
             ("versions", "Versions in the registry, including soft-deleted ones", versions),
         ] {
-            let name = format!("chronik_registry_{name}");
-            let _ = write!(page, "# HELP {name} {help}.\n# TYPE {name} gauge\n{name} {value}\n");
+            Family::new(&mut page, &format!("chronik_registry_{name}"), help).sample(&[], &value);
         }
-        let name = "chronik_registry_invalid_records";
-        let _ =
-            write!(page, "# HELP {name} Produced records that failed validation.\n# TYPE {name} counter\n");
+        let name = "chronik_registry_invalid_records_total";
+        let mut family = Family::new(&mut page, name, "Produced records that failed validation");
         for (topic, count) in &*self.invalid.lock() {
-            let _ = writeln!(page, "{name}_total{{topic=\"{topic}\"}} {count}");
+            family.sample(&[("topic", topic)], count);
         }
         page
     }
