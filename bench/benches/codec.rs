@@ -1,4 +1,4 @@
-//! What a request costs before and after its handler: `cargo bench -p chronik-wire`.
+//! What a request costs before and after its handler.
 #![allow(clippy::unwrap_used)]
 
 use std::hint::black_box;

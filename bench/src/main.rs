@@ -6,13 +6,14 @@
 //! other processes used too much of it. The broker's end offsets must match the client's count. The table shows medians
 //! and ranges, never a best run.
 
+#![allow(unreachable_pub, reason = "in a binary, `pub` means: for the other modules")]
 #![expect(clippy::print_stdout, reason = "a report on the terminal is what this command is for")]
 
 mod against;
 mod chart;
 mod client;
 mod commits;
-pub mod floor;
+mod floor;
 mod load;
 mod peer;
 mod prepare;
@@ -26,7 +27,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use clap::ValueEnum;
+use clap::{Parser, Subcommand, ValueEnum};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use load::{Loader, ROWS, Row, Run, Scale, Work};
@@ -34,7 +35,23 @@ use peer::{Peer, Running};
 use prepare::Tools;
 use report::{Idle, Report, Restart};
 
-/// Options of the bench.
+/// Compare Chronik with its peers under the same load, in one table
+#[derive(Parser)]
+#[command(name = "cargo xtask bench", bin_name = "cargo xtask bench")]
+struct Arguments {
+    #[command(flatten)]
+    options: Options,
+    #[command(subcommand)]
+    part: Option<Part>,
+}
+
+/// What the benchmark starts as a process of its own.
+#[derive(Subcommand)]
+enum Part {
+    #[command(hide = true)]
+    Floor(floor::Options),
+}
+
 #[derive(clap::Args)]
 pub struct Options {
     /// Minutes instead of an hour: one repetition, a tenth of the records
@@ -105,10 +122,18 @@ enum Output {
 const TRIES: usize = 3;
 const TOUCH_MIB: usize = 4096;
 
-pub fn run(options: &Options) -> Result<()> {
+fn main() -> Result<()> {
+    let arguments = Arguments::parse();
+    match arguments.part {
+        Some(Part::Floor(options)) => floor::run(options),
+        None => run(&arguments.options),
+    }
+}
+
+fn run(options: &Options) -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the workspace's folder")?;
     let peers = options.peers();
-    let tools = prepare::tools(root, options.against.is_none() && peers.iter().any(|peer| peer.is_floor()))?;
+    let tools = prepare::tools(root)?;
     let home = options
         .directory
         .clone()

@@ -46,8 +46,6 @@ enum Command {
     Package(package::Options),
     /// Compare Chronik with its peers under the same load, in one table
     Bench(bench::Options),
-    #[command(hide = true)]
-    Floor(bench::floor::Options),
 }
 
 fn main() -> ExitCode {
@@ -69,6 +67,5 @@ fn run(command: Command) -> Result<()> {
         Command::Image(options) => image::run(&options),
         Command::Package(options) => package::run(&options),
         Command::Bench(options) => bench::run(&options),
-        Command::Floor(options) => bench::floor::run(options),
     }
 }

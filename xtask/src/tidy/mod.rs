@@ -9,6 +9,7 @@ mod docs;
 mod features;
 mod generated;
 mod layers;
+mod mechanisms;
 mod modules;
 mod root_entries;
 mod sizes;
@@ -60,6 +61,7 @@ const RULES: &[Rule] = &[
     ("layers", layers::check),
     ("comments", comments::check),
     ("statements", statements::check),
+    ("mechanisms", mechanisms::check),
     ("unsafe", unsafe_code::check),
     ("docs", docs::check),
     ("generated", generated::check),

@@ -19,6 +19,7 @@ const ALLOWED: &[&str] = &[
     "LICENSE",
     "README.md",
     "SECURITY.md",
+    "bench",
     "clients",
     "crates",
     "deny.toml",

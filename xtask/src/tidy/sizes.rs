@@ -1,17 +1,23 @@
-//! Limits the size of files. A source file of more than 800 lines does more than one thing.
+//! Limits the size of files and crates. A source file of more than 800 lines does more than one thing, and so does a
+//! crate of more than 20,000, for which all crates above it wait.
+
+use std::collections::BTreeMap;
 
 use anyhow::Result;
 
 use super::Finding;
+use super::source::{is_test_file, without_tests};
 use crate::repo::Repo;
 
 const LINES_MAX: usize = 800;
+/// Without tests.
+const CRATE_LINES_MAX: usize = 20_000;
 const EXTENSIONS: &[&str] = &[".rs", ".md", ".sh", ".py", ".go", ".java", ".js"];
 /// Files in the tree are meant to be read by people. Anything bigger belongs in a build step or a corpus.
 const BYTES_MAX: u64 = 400_000;
 
 pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
-    let mut findings = Vec::new();
+    let mut findings = large_crates(repo)?;
     for file in repo.files() {
         let bytes = repo.root().join(file).metadata().map_or(0, |metadata| metadata.len());
         if bytes > BYTES_MAX && file != "Cargo.lock" {
@@ -36,4 +42,18 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
         }
     }
     Ok(findings)
+}
+
+fn large_crates(repo: &Repo) -> Result<Vec<Finding>> {
+    let mut crates = BTreeMap::<&str, usize>::new();
+    for file in repo.files_ending(".rs").filter(|file| !is_test_file(file)) {
+        if let Some((folder, _)) = file.split_once("/src/") {
+            *crates.entry(folder).or_default() += without_tests(&repo.read(file)?).lines().count();
+        }
+    }
+    let large = crates.into_iter().filter(|(_, lines)| *lines > CRATE_LINES_MAX).map(|(folder, lines)| {
+        let problem = format!("{lines} lines without tests are more than {CRATE_LINES_MAX}");
+        Finding::new(folder, 0, problem, "make a crate of a folder that the others do not import")
+    });
+    Ok(large.collect())
 }

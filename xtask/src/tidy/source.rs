@@ -39,6 +39,16 @@ impl Source {
     }
 }
 
+/// Whether a file has only tests, by its name.
+pub fn is_test_file(file: &str) -> bool {
+    file.contains("/tests/") || file.contains("/benches/") || file.ends_with("tests.rs")
+}
+
+/// Returns what precedes the module of tests at the end of a file.
+pub fn without_tests(text: &str) -> &str {
+    text.find("\n#[cfg(test)]\nmod tests {").map_or(text, |at| &text[..at])
+}
+
 /// Returns the kind and end position of the token that starts at `at`.
 fn token(chars: &[char], at: usize) -> (Part, usize) {
     let next = chars.get(at + 1).copied();

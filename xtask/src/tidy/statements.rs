@@ -27,6 +27,10 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
                 findings.push(Finding::new(file, line_of(&code, at), format!("`{banned}`"), *remedy));
             }
         }
+        for (at, _) in code.match_indices("let (").filter(|(at, _)| binds_tuple(&code[at + "let ".len()..])) {
+            let remedy = "write one binding a line";
+            findings.push(Finding::new(file, line_of(&code, at), "`let (a, b) = (x, y);`", remedy));
+        }
         if SIMULATED.iter().any(|name| file.starts_with(&format!("crates/{name}/"))) {
             for (at, _) in code.match_indices("select!").filter(|(at, _)| !is_biased(&code[*at..])) {
                 let remedy = "write `biased;` first, so that one seed decides everything";
@@ -35,6 +39,29 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
         }
     }
     Ok(findings)
+}
+
+/// Whether `code` begins with a tuple pattern that is bound to a tuple expression.
+fn binds_tuple(code: &str) -> bool {
+    let value = after_tuple(code).and_then(|rest| rest.strip_prefix('='));
+    value.and_then(after_tuple).is_some_and(|rest| rest.starts_with(';'))
+}
+
+/// Returns what follows the tuple that `code` begins with, if it does.
+fn after_tuple(code: &str) -> Option<&str> {
+    let code = code.trim_start().strip_prefix('(')?;
+    let mut depth = 0;
+    let mut has_comma = false;
+    for (at, c) in code.char_indices() {
+        match c {
+            ')' if depth == 0 => return has_comma.then(|| code[at + 1..].trim_start()),
+            '(' | '[' | '{' => depth += 1,
+            ')' | ']' | '}' => depth -= 1,
+            ',' => has_comma |= depth == 0,
+            _ => {}
+        }
+    }
+    None
 }
 
 fn is_biased(code: &str) -> bool {
@@ -48,7 +75,17 @@ pub(super) fn line_of(code: &str, at: usize) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::is_biased;
+    use super::{binds_tuple, is_biased};
+
+    #[test]
+    fn only_a_tuple_bound_to_a_tuple_is_found() {
+        assert!(binds_tuple("(a, mut b) =\n (f(x, y), [1, 2]);"));
+        for other in
+            ["(a, b) = f(x, y);", "(a, b) = (x, y).into();", "(Some(a), b) = (x, y) else {", "(a, b) = (x);"]
+        {
+            assert!(!binds_tuple(other), "{other}");
+        }
+    }
 
     #[test]
     fn biased_select_is_known() {

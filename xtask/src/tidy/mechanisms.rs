@@ -1,0 +1,84 @@
+//! One mechanism for each job: only the client builds requests for records, and only `Backoff` doubles a pause.
+//!
+//! The quorum and the replica fetcher have protocols of their own. The simulation, the benchmark and tests must not
+//! share the code that they judge.
+
+use anyhow::Result;
+
+use super::Finding;
+use super::source::{Source, is_test_file, without_tests};
+use super::statements::line_of;
+use crate::repo::Repo;
+
+const REQUESTS: [&str; 3] = ["FetchRequest", "ProduceRequest", "ListOffsetsRequest"];
+/// Who may build them. `wire` does so when it decodes one.
+const BUILDERS: [&str; 6] = [
+    "crates/client/",
+    "crates/quorum/",
+    "crates/raft/",
+    "crates/sim/",
+    "crates/wire/",
+    "/replication/fetcher.rs",
+];
+/// Who may double a pause. `raft` is below `runtime`.
+const DOUBLERS: [&str; 3] = ["crates/runtime/src/backoff.rs", "crates/raft/", "crates/sim/"];
+
+pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
+    let mut findings = Vec::new();
+    for file in repo.files_ending(".rs").filter(|file| file.starts_with("crates/") && !is_test_file(file)) {
+        let code = Source::split(&repo.read(file)?).code;
+        let code = without_tests(&code);
+        let is_among = |places: &[&str]| places.iter().any(|place| file.contains(place));
+        for name in REQUESTS.iter().filter(|_| !is_among(&BUILDERS)) {
+            for at in built(code, name) {
+                let remedy = "ask `chronik_client`, which routes and retries; teach it what it lacks";
+                findings.push(Finding::new(file, line_of(code, at), format!("builds a {name}"), remedy));
+            }
+        }
+        for (index, _) in
+            code.lines().enumerate().filter(|(_, line)| !is_among(&DOUBLERS) && doubles_pause(line))
+        {
+            findings.push(Finding::new(file, index + 1, "doubles a pause", "use `chronik_runtime::backoff`"));
+        }
+    }
+    Ok(findings)
+}
+
+/// Returns where a value of the struct `name` is made.
+fn built(code: &str, name: &str) -> Vec<usize> {
+    let is_value = |at: &usize| {
+        let before = code[..*at].trim_end_matches(|c: char| c.is_lowercase() || c == '_' || c == ':');
+        let after = &code[at + name.len()..];
+        let is_whole_name = !code[..*at].ends_with(char::is_alphanumeric);
+        let is_type = ["-> ", "-> &", "for ", "impl ", "let "].iter().any(|word| before.ends_with(word));
+        is_whole_name && (after.starts_with("::default(") || after.starts_with(" {") && !is_type)
+    };
+    code.match_indices(name).map(|(at, _)| at).filter(is_value).collect()
+}
+
+/// Whether the line gives a pause a new value that is twice something.
+fn doubles_pause(line: &str) -> bool {
+    let line = line.to_lowercase();
+    let is_pause = ["pause", "backoff", "delay", "wait", "retry"].iter().any(|word| line.contains(word));
+    let is_constant = line.contains("const ");
+    let doubles = ["* 2)", "* 2;", "* 2,", "*= 2;", "(2 * ", "= 2 * ", "_mul(2)", "_mul(1 << ", "* (1 << "];
+    is_pause && !is_constant && doubles.iter().any(|way| line.contains(way))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{built, doubles_pause};
+
+    #[test]
+    fn values_are_told_from_types() {
+        let count = |code| built(code, "FetchRequest").len();
+        assert_eq!(count("let a = messages::FetchRequest { b }; FetchRequest::default()"), 2);
+        assert_eq!(count("fn f(a: FetchRequest) -> fetch::FetchRequest { ShareFetchRequest { b } }"), 0);
+    }
+
+    #[test]
+    fn a_doubled_pause_is_found() {
+        assert!(doubles_pause("pause = (pause * 2).min(PAUSE_MAX);"));
+        assert!(!doubles_pause("let pause = interval * 20;"));
+    }
+}
