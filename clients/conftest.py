@@ -19,9 +19,8 @@ from harness import install, proc  # noqa: E402
 from harness.options import options, sized  # noqa: E402
 
 # Parallel runs start these suites first, so that no worker ends long after the others.
-SLOWEST_FIRST = ["franz-go", "console", "kafka-tools", "transactions", "live-takeover", "live-takeover-kafka3",
-                 "tiered-takeover", "rights", "security", "chaos", "streams", "takeover", "origins",
-                 "security-cluster", "mixed", "groups", "testing", "quickstart", "replication"]
+SLOWEST_FIRST = ["franz-go", "console", "kafka-tools", "transactions", "security", "chaos", "streams", "takeover",
+                 "origins", "security-cluster", "groups", "testing", "quickstart", "replication"]
 SECONDS = collections.defaultdict(lambda: [0.0, 0.0])
 CPU_MARK = pytest.StashKey[float]()
 

@@ -4,8 +4,8 @@ FROM rust:1-alpine AS build
 RUN apk add --no-cache musl-dev
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --package chronik --bin chronik && mkdir --parents /root-fs/var/lib/chronik \
-    && cp target/release/chronik /root-fs/chronik
+RUN cargo build --profile dist --locked --package chronik --bin chronik && mkdir --parents /root-fs/var/lib/chronik \
+    && strip -o /root-fs/chronik target/dist/chronik
 
 FROM scratch
 COPY --from=build /root-fs/chronik /chronik

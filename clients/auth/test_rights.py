@@ -31,6 +31,7 @@ def matrix(broker, apis):
     return {tuple(words[:4]): words[4:] for words in map(str.split, out.splitlines())}
 
 
+@pytest.mark.with_kafka
 def test_every_api_is_allowed_and_denied_as_by_kafka(servers):
     chronik, kafka = (servers.broker(PROPERTIES, kind=kind).start() for kind in ("chronik", "kafka"))
     apis = {name: served_apis(chronik.address(name)) & served_apis(kafka.address(name)) - excluded

@@ -105,6 +105,7 @@ def outputs(module_servers):
 
 @pytest.mark.parametrize("name", [
     pytest.param(name, id=name.lstrip("*"), marks=[] if name[0] == "*" else pytest.mark.long) for name in SCRIPT])
+@pytest.mark.with_kafka
 def test_same_output(outputs, name):
     difference = list(difflib.unified_diff(*(output[name] for output in outputs), "kafka", options.kind, n=0))
     assert not difference, "\n".join(difference[:60])

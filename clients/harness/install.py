@@ -137,11 +137,23 @@ def example(package, name):
     return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / "debug/examples" / name
 
 
-def xtask(*args, binary=None):
-    """Runs an xtask command that packages the static binary: `binary`, CHRONIK_STATIC_BIN, or one that it builds."""
-    program, binary = os.environ.get("CHRONIK_XTASK"), binary or os.environ.get("CHRONIK_STATIC_BIN")
+def xtask(*args, is_shipped=None):
+    """Runs an xtask command that packages a binary. The long form takes what is shipped: CHRONIK_STATIC_BIN, or one
+    that xtask builds. The short form takes the binary under test, as does any with `is_shipped=False`."""
+    program, static = os.environ.get("CHRONIK_XTASK"), os.environ.get("CHRONIK_STATIC_BIN")
     command = [os.path.abspath(program)] if program else ["cargo", "xtask"]
-    return _run([*command, *args, *(["--binary", os.path.abspath(binary)] if binary else [])], cwd=ROOT)
+    if not (packs_shipped_binary() if is_shipped is None else is_shipped):
+        return _run([*command, *args, "--dynamic", chronik_binary()], cwd=ROOT)
+    return _run([*command, *args, *(["--binary", os.path.abspath(static)] if static else [])], cwd=ROOT)
+
+
+def packs_shipped_binary():
+    return options.long or bool(os.environ.get("CHRONIK_STATIC_BIN"))
+
+
+def packed_libraries():
+    """Returns the paths of the shared libraries that the binary of `xtask` needs."""
+    return [] if packs_shipped_binary() else re.findall(r"/\S+", _run(["ldd", chronik_binary()]))
 
 
 @functools.cache

@@ -38,13 +38,9 @@ class Image:
 
 
 def chronik_image(folder, *options):
-    """Returns an image of `cargo xtask image` with the binary under test, and its libraries, for the static one."""
-    install.xtask("image", *options, "--out", folder, binary="/sbin/ldconfig")
+    """Returns an image of `cargo xtask image` with the binary under test and its libraries."""
+    install.xtask("image", *options, "--out", folder, is_shipped=False)
     [root], [archive] = folder.glob("rootfs*"), folder.glob("*.tar")
-    shutil.copy(install.chronik_binary(), root / "chronik")
-    for library in re.findall(r"/\S+", proc.run(["ldd", root / "chronik"], expect=None)):
-        (root / library[1:]).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(library, root / library[1:])
     with tarfile.open(archive) as opened:
         [manifest] = json.load(opened.extractfile("manifest.json"))
         return Image(root, json.load(opened.extractfile(manifest["Config"]))["config"])

@@ -1,7 +1,7 @@
 """The Helm chart, on a real control plane with a stand-in for the kubelets.
 
 The commands and values are those of docs/operate/kubernetes.md. The short form has the API server check the
-examples, and takes one cluster through its operations. The long form adds TLS and other shapes.
+examples, and installs one cluster. The long form takes one through its operations, and adds TLS and other shapes.
 """
 
 import base64
@@ -128,13 +128,23 @@ def test_examples_are_accepted(release):
     assert "replica" in release.run(f"helm lint {CHART} --set replica=5", expect="failure")
 
 
-def test_a_cluster_lives_through_its_operations(release, kubelet, load):
+def install_as_in_the_guide(release):
     release.follow("helm install kafka deploy/helm/chronik  #")
     release.follow("rollout status")
     proc.eventually(lambda: release.follow("cluster status"))
     release.settled(3)
     release.follow("-f topics.yaml")
     assert "node 1 can be stopped" in proc.eventually(lambda: release.follow("can-stop 1"))
+
+
+def test_an_installed_cluster_serves_clients(release, load):
+    install_as_in_the_guide(release)
+    load(release.bootstrap).finish("installation")
+
+
+@pytest.mark.long
+def test_a_cluster_lives_through_its_operations(release, kubelet, load):
+    install_as_in_the_guide(release)
     clients = load(release.bootstrap)
 
     release.replaced(lambda: release.follow("retention"), *PODS)

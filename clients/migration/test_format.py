@@ -46,6 +46,7 @@ def format_and_start_kafka(servers, cluster, *options):
 
 
 @pytest.mark.parametrize("dynamic", short_form([True, False], True), ids=["dynamic", "static"])
+@pytest.mark.with_kafka
 def test_kafka_begins_the_cluster_that_chronik_formatted(servers, dynamic):
     cluster = servers.cluster(controllers=(1,), brokers=(1,), dynamic=dynamic)
     assert_bootstrapped(format_and_start_kafka(servers, cluster), 33)

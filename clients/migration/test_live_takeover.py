@@ -5,7 +5,7 @@ import pytest
 from harness import install
 from migration import live, live_queues
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.with_kafka]
 
 
 def test_nodes_are_replaced_one_by_one_under_load(servers, rng):

@@ -8,7 +8,7 @@ import pytest
 from harness.marks import short_form
 from migration import live
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.with_kafka]
 
 
 @pytest.mark.parametrize("release", short_form(["3.9.1", "3.7.2"], "3.9.1"))

@@ -11,7 +11,7 @@ from harness.brokers import NODES, REPLICATED
 from harness.client import unique
 from harness.proc import eventually, wait_until
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.with_kafka]
 TURNS_MAX = 6
 SHARE_STATE = "__share_group_state"
 

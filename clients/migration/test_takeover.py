@@ -184,6 +184,7 @@ def test_kafka_rebuilds_what_small_logs_leave_out(servers):
 
 
 @pytest.mark.chronik_only
+@pytest.mark.with_kafka
 def test_kafka_needs_the_journal_replayed_after_a_crash(servers):
     def write_to_the_journal():
         values.append(b"record %d." % len(values))
@@ -209,6 +210,7 @@ def test_kafka_needs_the_journal_replayed_after_a_crash(servers):
 
 
 @pytest.mark.chronik_only
+@pytest.mark.with_kafka
 def test_adopt_examines_kafkas_directory_without_changing_it(servers):
     kafka = servers.broker(PROPERTIES, kind="kafka").start()
     config = kafka.write_config()

@@ -75,7 +75,8 @@ def test_compose_file_has_three_nodes(services):
 
 
 def test_image_contains_only_the_binary(image):
-    assert [path for path in (image / "rootfs").rglob("*") if path.is_file()] == [image / "rootfs/chronik"]
+    files = {f"/{path.relative_to(image / 'rootfs')}" for path in (image / "rootfs").rglob("*") if path.is_file()}
+    assert files == {"/chronik", *install.packed_libraries()}
 
 
 def test_one_node_runs_on_the_image_alone(servers, image):

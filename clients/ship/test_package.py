@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import tarfile
 
 import pytest
@@ -36,6 +37,9 @@ def test_deb_installs_serves_with_the_units_command_and_leaves_the_data_when_pur
         (root / "etc" / name).touch()
     dpkg = ["dpkg", f"--root={root}", "--force-script-chrootless"]
     proc.run([*dpkg, "--force-depends", "--install", next(packages.glob("*.deb"))])
+    for library in install.packed_libraries():
+        (root / library[1:]).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(library, root / library[1:])
     uid, gid = map(int, re.search(r"^chronik:[^:]*:(\d+):(\d+):", (root / "etc/passwd").read_text(), re.M).groups())
 
     unit, state = (root / "usr/lib/systemd/system/chronik.service").read_text(), root / "var/lib/chronik"

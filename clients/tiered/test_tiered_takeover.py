@@ -12,7 +12,7 @@ from harness.options import options, sized
 from migration.live import prefer
 from tiered import tiering
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.with_kafka]
 PARTITIONS = len(NODES)
 
 

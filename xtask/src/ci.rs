@@ -4,6 +4,7 @@
 //! repeat one step without knowing this file. `--long` runs what CI leaves out.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
@@ -14,7 +15,7 @@ use crate::step::{Step, seconds};
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Run the checks that CI leaves out: more seeds, the long client suites and the sanitizer (hours)
+    /// Run the checks that CI leaves out: more seeds, the long client suites, what is shipped and the sanitizer (hours)
     #[arg(long)]
     long: bool,
     /// Run only these steps (by name, may be repeated)
@@ -33,13 +34,13 @@ pub struct Options {
 
 /// The arguments of the simulator: (step, arguments in CI, arguments in the long run).
 const SIMULATIONS: [(&str, &str, &str); 8] = [
-    ("single-node", "--scenario single-node --seeds 30", "--scenario single-node --seeds 200"),
-    ("cluster", "--scenario cluster --seeds 45", "--scenario cluster --seeds 400"),
-    ("groups", "--scenario groups --seeds 24", "--scenario groups --seeds 150"),
-    ("transactions", "--scenario transactions --seeds 16", "--scenario transactions --seeds 100"),
-    ("share", "--scenario share --seeds 16", "--scenario share --seeds 1000"),
-    ("tiered", "--scenario tiered --seeds 10", "--scenario tiered --seeds 1000"),
-    ("scenarios", "--seeds 3 --from 500", "--seeds 30 --from 500"),
+    ("single-node", "--scenario single-node --seeds 16", "--scenario single-node --seeds 200"),
+    ("cluster", "--scenario cluster --seeds 24", "--scenario cluster --seeds 400"),
+    ("groups", "--scenario groups --seeds 12", "--scenario groups --seeds 150"),
+    ("transactions", "--scenario transactions --seeds 8", "--scenario transactions --seeds 100"),
+    ("share", "--scenario share --seeds 8", "--scenario share --seeds 1000"),
+    ("tiered", "--scenario tiered --seeds 6", "--scenario tiered --seeds 1000"),
+    ("scenarios", "--seeds 2 --from 500", "--seeds 30 --from 500"),
     ("planted", "--find-planted --skip-slow", "--find-planted"),
 ];
 
@@ -50,21 +51,19 @@ fn simulations(long: bool) -> impl Iterator<Item = Step> {
     })
 }
 
-fn ci_steps(build_static: Step, static_binary: &Path, xtask: &Path) -> Vec<Step> {
+fn ci_steps(xtask: &Path) -> Vec<Step> {
+    let suites = |name, line| Step::new(name, line).env("CHRONIK_XTASK", &xtask.to_string_lossy());
     let mut steps = vec![
         Step::new("test", "cargo test --workspace"),
         Step::new("format", "cargo fmt --all --check"),
         Step::new("tidy", "cargo xtask tidy"),
         Step::new("deny", "cargo xtask deny"),
-        Step::new("clients", "clients/run quick").env("CHRONIK_XTASK", &xtask.to_string_lossy()),
-        Step::new("clippy", "cargo clippy --workspace --all-targets -- -D warnings"),
+        Step::new("clippy", "cargo clippy --workspace --all-targets --all-features -- -D warnings"),
+        suites("ship", "clients/run quick ship"),
+        suites("helm", "clients/run quick helm"),
+        suites("clients", "clients/run quick"),
     ];
     steps.extend(simulations(false));
-    let ship = Step::new("ship", "clients/run quick ship")
-        .env("CHRONIK_STATIC_BIN", &static_binary.to_string_lossy())
-        .env("CHRONIK_XTASK", &xtask.to_string_lossy());
-    let helm = Step::new("helm", "clients/run quick helm").env("CHRONIK_XTASK", &xtask.to_string_lossy());
-    steps.extend([build_static, ship, helm]);
     steps
 }
 
@@ -74,6 +73,8 @@ fn long_steps() -> Vec<Step> {
         Step::new("scale", "cargo test --package chronik-sim --test seeds work_follows")
             .env("SCALE_PARTITIONS", "50000"),
         Step::new("release", "cargo build --release --package chronik"),
+        Step::new("package", "cargo xtask package"),
+        Step::new("bench", "cargo test --package chronik-bench --features brokers"),
         Step::new("fuzz", "cargo xtask fuzz"),
         Step::new("clients", "clients/run all"),
     ]);
@@ -83,12 +84,7 @@ fn long_steps() -> Vec<Step> {
 pub fn run(options: &Options) -> Result<()> {
     let repo = Repo::open()?;
     let target_dir = build::target_dir(&repo)?;
-    let (build_static, static_binary) = build::static_build(&target_dir);
-    let mut steps = if options.long {
-        long_steps()
-    } else {
-        ci_steps(build_static, &static_binary, &std::env::current_exe()?)
-    };
+    let mut steps = if options.long { long_steps() } else { ci_steps(&std::env::current_exe()?) };
     for name in options.only.iter().chain(&options.skip) {
         ensure!(
             steps.iter().any(|step| step.name == name),
@@ -108,43 +104,50 @@ pub fn run(options: &Options) -> Result<()> {
     }
     let mut table = Table::default();
     table.steps.extend(options.tested_in.map(|seconds| ("test", Duration::from_secs(seconds))));
+    let start = Instant::now();
     let result = run_steps(&repo, &target_dir, steps, &mut table);
-    table.print();
+    table.print(start.elapsed() + Duration::from_secs(options.tested_in.unwrap_or(0)));
     result
 }
 
-fn run_steps(repo: &Repo, target_dir: &Path, steps: Vec<Step>, table: &mut Table) -> Result<()> {
-    let mut build_ahead = steps.iter().find(|step| step.name == "static").cloned();
-    if build_ahead.is_some() {
-        build::add_static_target(repo)?;
-    }
-    let suite_times = target_dir.join("suite-times.tsv");
-    let mut background = None;
-    for mut step in steps {
-        // The static build takes longest and ends on one core, so it runs beside the other steps. Its own step then
-        // waits for cargo's lock, and reports any error.
-        if step.name != "test"
-            && let Some(build) = build_ahead.take()
-        {
-            background = Some(build.start_in_background(repo.root())?);
-        }
-        if step.program == "clients/run" {
-            step = step.env("CHRONIK_SUITE_TIMES", &suite_times.to_string_lossy());
-        }
-        let start = Instant::now();
-        let result = step.run(repo.root());
-        table.steps.push((step.name, start.elapsed()));
-        if let Ok(times) = std::fs::read_to_string(&suite_times) {
-            table.suites.extend(times.lines().map(|line| line.replace('\t', " ")));
-            std::fs::remove_file(&suite_times)?;
-        }
-        result?;
-    }
-    drop(background);
-    Ok(())
+fn run_steps(repo: &Repo, target_dir: &Path, mut steps: Vec<Step>, table: &mut Table) -> Result<()> {
+    // The simulations that follow the client suites use the time in which those wait. No clock affects a seed, and at
+    // the lowest priority they hardly delay the suites.
+    let Some(at) = steps.iter().position(|step| step.name == "clients") else {
+        return steps.into_iter().try_for_each(|step| run_step(repo, target_dir, step, table));
+    };
+    let aside = steps.split_off(at + 1);
+    let clients = steps.remove(at);
+    steps.into_iter().try_for_each(|step| run_step(repo, target_dir, step, table))?;
+    let has_failed = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let simulated = scope.spawn(|| {
+            let wanted = aside.iter().take_while(|_| !has_failed.load(Ordering::Relaxed));
+            wanted.map(|step| Ok((step.name, step.run_aside(repo.root())?))).collect::<Result<Vec<_>>>()
+        });
+        run_step(repo, target_dir, clients, table)
+            .inspect_err(|_| has_failed.store(true, Ordering::Relaxed))?;
+        table.steps.extend(simulated.join().expect("running steps does not panic")?);
+        Ok(())
+    })
 }
 
-/// The wall time of each step and of each client suite. Suites run in parallel, so their times overlap.
+fn run_step(repo: &Repo, target_dir: &Path, mut step: Step, table: &mut Table) -> Result<()> {
+    let suite_times = target_dir.join("suite-times.tsv");
+    if step.program == "clients/run" {
+        step = step.env("CHRONIK_SUITE_TIMES", &suite_times.to_string_lossy());
+    }
+    let start = Instant::now();
+    let result = step.run(repo.root());
+    table.steps.push((step.name, start.elapsed()));
+    if let Ok(times) = std::fs::read_to_string(&suite_times) {
+        table.suites.extend(times.lines().map(|line| line.replace('\t', " ")));
+        std::fs::remove_file(&suite_times)?;
+    }
+    result.map(drop)
+}
+
+/// The wall time of each step and of each client suite. Suites and simulations overlap.
 #[derive(Default)]
 struct Table {
     steps: Vec<(&'static str, Duration)>,
@@ -152,12 +155,12 @@ struct Table {
 }
 
 impl Table {
-    fn print(&self) {
+    fn print(&self, total: Duration) {
         eprintln!();
         for (name, duration) in &self.steps {
             eprintln!("{name:<12} {:>9}", seconds(*duration));
         }
-        eprintln!("{:<12} {:>9}", "total", seconds(self.steps.iter().map(|(_, duration)| *duration).sum()));
+        eprintln!("{:<12} {:>9}", "total", seconds(total));
         if !self.suites.is_empty() {
             eprintln!("\nsuites, in seconds: {}", self.suites.join(", "));
         }

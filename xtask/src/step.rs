@@ -1,12 +1,10 @@
 //! One timed step of a longer task. If it fails, the error gives the command line that repeats it.
 
-use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use rustix::process::{Pid, Signal, kill_process_group};
 
 /// A command to run in the root of the checkout.
 #[derive(Clone)]
@@ -79,21 +77,17 @@ impl Step {
         Ok(took)
     }
 
-    /// Starts the step, and discards its output.
-    pub fn start_in_background(&self, root: &Path) -> Result<Background> {
-        let mut command = self.command(root);
-        command.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        command.spawn().map(Background).with_context(|| format!("start {}", self.program))
-    }
-}
-
-/// A running step. Dropping it kills the step and its children.
-pub struct Background(Child);
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        let _ = kill_process_group(Pid::from_child(&self.0), Signal::KILL);
-        let _ = self.0.wait();
+    /// Runs the step at the lowest priority, beside others. Its output is shown only if it fails.
+    pub fn run_aside(&self, root: &Path) -> Result<Duration> {
+        let mut nice = Step { program: "nice".into(), ..self.clone() };
+        nice.arguments = ["-n", "19", &self.program].map(String::from).to_vec();
+        let start = Instant::now();
+        let output = nice.command(root).args(&self.arguments).output().context("run nice")?;
+        if !output.status.success() {
+            let [out, err] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+            bail!("{out}{err}\n{} failed ({}); repeat it with: {}", self.name, output.status, self.line());
+        }
+        Ok(start.elapsed())
     }
 }
 

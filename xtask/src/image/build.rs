@@ -4,6 +4,7 @@
 //! musl is ABI-compatible with glibc for what these parts use, so glibc's headers work, provided that the C standard
 //! and the checks are chosen so that they reference no glibc-only functions.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -14,6 +15,55 @@ use crate::step::Step;
 
 /// C flags that avoid glibc-only functions: the fortified ones, C23's number parsers, and mimalloc's `backtrace`.
 const HEADERS_OF_GLIBC: &str = "-U_FORTIFY_SOURCE -std=gnu11 -DMI_HAS_EXECINFOH=0";
+
+/// The largest binary that is shipped.
+const SHIPPED_BYTES_MAX: u64 = 30_000_000;
+/// The file with the symbols of the shipped binary. Debuggers and `perf` find it if it lies next to that.
+pub const SYMBOLS: &str = "chronik.debug";
+
+/// Chooses the binary of an image or a package.
+#[derive(clap::Args)]
+pub struct Choice {
+    /// Use this static binary instead of building one
+    #[arg(long, value_name = "FILE")]
+    binary: Option<PathBuf>,
+    /// For tests: use this dynamically linked binary. An image also gets the libraries that it needs
+    #[arg(long, value_name = "FILE", conflicts_with = "binary")]
+    dynamic: Option<PathBuf>,
+}
+
+/// The binary of an image or a package.
+pub struct Binary {
+    pub path: PathBuf,
+    pub program: Vec<u8>,
+    /// The paths of the shared libraries that it loads. Empty for all that is shipped.
+    pub libraries: Vec<String>,
+    /// Set if the binary was built here.
+    pub symbols: Option<PathBuf>,
+}
+
+impl Choice {
+    /// Builds or reads the binary.
+    pub fn binary(&self, repo: &Repo, target_dir: &Path) -> Result<Binary> {
+        let given = self.binary.clone().or_else(|| self.dynamic.clone());
+        let is_built = given.is_none();
+        let path = given.map_or_else(|| static_binary(repo, target_dir), Ok)?;
+        let program = fs::read(&path).with_context(|| format!("read {}", path.display()))?;
+        let libraries = if self.dynamic.is_some() {
+            libraries(&path)?
+        } else {
+            check_static(&program).with_context(|| format!("{}", path.display()))?;
+            Vec::new()
+        };
+        Ok(Binary { symbols: is_built.then(|| path.with_file_name(SYMBOLS)), path, program, libraries })
+    }
+}
+
+fn libraries(binary: &Path) -> Result<Vec<String>> {
+    let listed = Command::new("ldd").arg(binary).output().context("run ldd")?;
+    let text = String::from_utf8_lossy(&listed.stdout);
+    Ok(text.split_whitespace().filter(|word| word.starts_with('/')).map(String::from).collect())
+}
 
 /// Returns cargo's target directory.
 pub fn target_dir(repo: &Repo) -> Result<PathBuf> {
@@ -32,28 +82,32 @@ pub fn target_dir(repo: &Repo) -> Result<PathBuf> {
     Ok(metadata.target_directory)
 }
 
-/// Builds the static binary, and returns its path.
-pub fn static_binary(repo: &Repo, target_dir: &Path) -> Result<PathBuf> {
-    add_static_target(repo)?;
-    let (step, binary) = static_build(target_dir);
-    step.run(repo.root())?;
-    Ok(binary)
-}
-
-fn static_target() -> String {
-    format!("{}-unknown-linux-musl", std::env::consts::ARCH)
-}
-
-/// Returns the step that builds the static binary, and the path of its result.
-pub fn static_build(target_dir: &Path) -> (Step, PathBuf) {
-    let target = static_target();
-    let mut step =
-        Step::new("static", "cargo build --release --locked --package chronik --target").argument(&target);
+/// Builds the static binary, moves its symbols into a file next to it, and returns its path.
+fn static_binary(repo: &Repo, target_dir: &Path) -> Result<PathBuf> {
+    let target = format!("{}-unknown-linux-musl", std::env::consts::ARCH);
+    add_target(repo, &target)?;
+    let mut build = Step::new("static", "cargo build --profile dist --locked --package chronik --target")
+        .argument(&target);
     if !exists("musl-gcc") {
         let name = target.replace('-', "_");
-        step = step.env(&format!("CC_{name}"), "cc").env(&format!("CFLAGS_{name}"), HEADERS_OF_GLIBC);
+        build = build.env(&format!("CC_{name}"), "cc").env(&format!("CFLAGS_{name}"), HEADERS_OF_GLIBC);
     }
-    (step, target_dir.join(target).join("release/chronik"))
+    build.run(repo.root())?;
+    let folder = target_dir.join(target).join("dist/stripped");
+    fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
+    Step::new("symbols", &format!("objcopy --only-keep-debug ../chronik {SYMBOLS}")).run(&folder)?;
+    Step::new("strip", &format!("objcopy --strip-all --add-gnu-debuglink={SYMBOLS} ../chronik chronik"))
+        .run(&folder)?;
+    let binary = folder.join("chronik");
+    let bytes = fs::metadata(&binary)?.len();
+    ensure!(
+        bytes <= SHIPPED_BYTES_MAX,
+        "{} has {bytes} bytes, and at most {SHIPPED_BYTES_MAX} are shipped: `nm --size-sort --demangle {}` shows what \
+         is large",
+        binary.display(),
+        folder.join(SYMBOLS).display()
+    );
+    Ok(binary)
 }
 
 fn exists(program: &str) -> bool {
@@ -61,8 +115,7 @@ fn exists(program: &str) -> bool {
 }
 
 /// Makes Rust's standard library for the target available.
-pub fn add_static_target(repo: &Repo) -> Result<()> {
-    let target = &static_target();
+fn add_target(repo: &Repo, target: &str) -> Result<()> {
     let rustc = Command::new("rustc")
         .args(["--print", "target-libdir", "--target", target])
         .current_dir(repo.root())

@@ -91,6 +91,15 @@ pub fn for_tests(program: Vec<u8>, busybox: &Path) -> Result<Contents> {
     Ok(contents)
 }
 
+/// Adds these files of this machine, under the same paths.
+pub fn add_libraries(contents: &mut Contents, paths: &[String]) -> Result<()> {
+    for path in paths {
+        let library = fs::read(path).with_context(|| format!("read {path}"))?;
+        add(contents, path.trim_start_matches('/'), Entry::Program(library));
+    }
+    Ok(())
+}
+
 fn add(contents: &mut Contents, path: &str, entry: Entry) {
     if let Some((folder, _)) = path.rsplit_once('/') {
         add_folder(contents, folder);

@@ -23,9 +23,8 @@ pub struct Options {
     /// Output directory for the image and its root file system [default: image in the target directory]
     #[arg(long, value_name = "DIRECTORY")]
     out: Option<PathBuf>,
-    /// Use this static binary instead of building one
-    #[arg(long, value_name = "FILE")]
-    binary: Option<PathBuf>,
+    #[command(flatten)]
+    choice: build::Choice,
     /// Name of the image [default: chronik, chronik-test or chronik-strimzi]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
@@ -44,19 +43,15 @@ pub fn run(options: &Options) -> Result<()> {
     let repo = Repo::open()?;
     let target_dir = build::target_dir(&repo)?;
     let out = options.out.clone().unwrap_or_else(|| target_dir.join("image"));
-    let binary = match &options.binary {
-        Some(binary) => binary.clone(),
-        None => build::static_binary(&repo, &target_dir)?,
-    };
-    let program = fs::read(&binary).with_context(|| format!("read {}", binary.display()))?;
-    build::check_static(&program).with_context(|| format!("{}", binary.display()))?;
-    let (kind, file, contents) = if options.for_tests {
+    let build::Binary { program, libraries, .. } = options.choice.binary(&repo, &target_dir)?;
+    let (kind, file, mut contents) = if options.for_tests {
         (Kind::ForTests, "chronik-test", contents::for_tests(program, &options.busybox)?)
     } else if options.for_strimzi {
         (Kind::ForStrimzi, "chronik-strimzi", contents::for_strimzi(program))
     } else {
         (Kind::Plain, "chronik", contents::plain(program))
     };
+    contents::add_libraries(&mut contents, &libraries)?;
     fs::create_dir_all(&out).with_context(|| format!("create {}", out.display()))?;
     let root = out.join(file.replace("chronik", "rootfs"));
     archive::write_root(&root, &contents)?;

@@ -39,8 +39,8 @@ pub fn build(repo: &Repo, parts: &Parts) -> Result<Vec<u8>> {
     }
     let members = [
         ("debian-binary", b"2.0\n".to_vec()),
-        ("control.tar.gz", tar_gz(&control_files)?),
-        ("data.tar.gz", tar_gz(&files)?),
+        ("control.tar.gz", tar_gz(&control_files, parts.compression)?),
+        ("data.tar.gz", tar_gz(&files, parts.compression)?),
     ];
     Ok(ar(&members))
 }

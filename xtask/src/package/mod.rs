@@ -24,9 +24,8 @@ pub struct Options {
     /// Output directory for the packages [default: package in the target directory]
     #[arg(long, value_name = "DIRECTORY")]
     out: Option<PathBuf>,
-    /// Use this static binary instead of building one
-    #[arg(long, value_name = "FILE")]
-    binary: Option<PathBuf>,
+    #[command(flatten)]
+    choice: build::Choice,
 }
 
 /// Files by path: whether they can be executed, and their content.
@@ -36,6 +35,7 @@ type Files = BTreeMap<String, (bool, Vec<u8>)>;
 struct Parts {
     version: String,
     program: Vec<u8>,
+    compression: Compression,
     /// The completion scripts, by shell.
     completions: BTreeMap<&'static str, Vec<u8>>,
 }
@@ -44,19 +44,20 @@ pub fn run(options: &Options) -> Result<()> {
     let repo = Repo::open()?;
     let target_dir = build::target_dir(&repo)?;
     let out = options.out.clone().unwrap_or_else(|| target_dir.join("package"));
-    let binary = match &options.binary {
-        Some(binary) => binary.clone(),
-        None => build::static_binary(&repo, &target_dir)?,
-    };
-    let program = fs::read(&binary).with_context(|| format!("read {}", binary.display()))?;
-    build::check_static(&program).with_context(|| format!("{}", binary.display()))?;
+    let build::Binary { path: binary, program, libraries, symbols } =
+        options.choice.binary(&repo, &target_dir)?;
+    // A dynamically linked binary is large, and its packages are only installed by tests.
+    let compression = if libraries.is_empty() { Compression::best() } else { Compression::none() };
     let version = repo.packages()?.remove("chronik").context("there is a package chronik")?.version;
     let completions =
         ["bash", "zsh", "fish"].into_iter().map(|shell| Ok((shell, completions(&binary, shell)?)));
-    let parts = Parts { completions: completions.collect::<Result<_>>()?, version, program };
+    let parts = Parts { completions: completions.collect::<Result<_>>()?, version, program, compression };
     fs::create_dir_all(&out).with_context(|| format!("create {}", out.display()))?;
+    if let Some(symbols) = symbols {
+        write(&out.join(build::SYMBOLS), &fs::read(symbols)?)?;
+    }
     let name = format!("chronik-{}-linux-{}", parts.version, std::env::consts::ARCH);
-    write(&out.join(format!("{name}.tar.gz")), &tar_gz(&archive(&repo, &parts, &name)?)?)?;
+    write(&out.join(format!("{name}.tar.gz")), &tar_gz(&archive(&repo, &parts, &name)?, compression)?)?;
     write(&out.join(deb::file_name(&parts.version)), &deb::build(&repo, &parts)?)
 }
 
@@ -95,8 +96,8 @@ fn archive(repo: &Repo, parts: &Parts, name: &str) -> Result<Files> {
 }
 
 /// Builds a gzipped tar of `files` and their parent directories.
-fn tar_gz(files: &Files) -> Result<Vec<u8>> {
-    let mut archive = Builder::new(GzEncoder::new(Vec::new(), Compression::best()));
+fn tar_gz(files: &Files, compression: Compression) -> Result<Vec<u8>> {
+    let mut archive = Builder::new(GzEncoder::new(Vec::new(), compression));
     let mut last = "";
     for (path, (is_program, content)) in files {
         for (at, _) in path.match_indices('/') {
@@ -124,7 +125,7 @@ mod tests {
         let file = |path: &str| (path.to_owned(), (false, path.as_bytes().to_vec()));
         let files = Files::from([file("a/b/c"), file("a/b/d"), file("a/e"), file("f")]);
         let mut archive = Vec::new();
-        GzDecoder::new(&tar_gz(&files).unwrap()[..]).read_to_end(&mut archive).unwrap();
+        GzDecoder::new(&tar_gz(&files, Compression::best()).unwrap()[..]).read_to_end(&mut archive).unwrap();
         let mut archive = tar::Archive::new(&archive[..]);
         let names =
             archive.entries().unwrap().map(|entry| entry.unwrap().path().unwrap().display().to_string());
