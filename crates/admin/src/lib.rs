@@ -1,6 +1,6 @@
-//! The Kafka client that the commands and the console share, and the login that a node also uses.
+//! What the commands and the console do with a cluster.
 //!
-//! [`Client`] sends requests. [`admin`], [`records`], [`queue`] and [`history`] build on it.
+//! [`Client`] sends requests. [`admin`], [`records`], [`queue`], [`history`] and [`restore`] build on it.
 
 pub mod admin;
 pub mod health;
@@ -8,6 +8,7 @@ pub mod history;
 pub mod queue;
 pub mod records;
 mod requests;
+pub mod restore;
 pub mod schemas;
 pub mod text;
 pub mod view;

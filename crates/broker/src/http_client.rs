@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_client::topic_client::{Fetched, Read};
+use chronik_client::fetch::{Fetched, Read};
+use chronik_client::offsets::EARLIEST;
 use chronik_registry::api::{Request, may_read};
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::{Code, Error, State, Version};
@@ -228,17 +229,16 @@ impl HttpClient {
         topic: &Topic,
         index: PartitionIndex,
         batch: Bytes,
-    ) -> Result<Offset, (ErrorCode, Option<Name>)> {
+    ) -> Result<Offset, chronik_client::Error> {
         let context = self.context.with_api(ApiKey::Produce);
         context
-            .topic_to_write(&context.image().state, &TopicKey::Id(topic.id))
-            .map_err(|code| (code, None))?;
+            .topic_to_write(&context.image().state, &TopicKey::Id(topic.id))?;
         context.charge_bytes(batch.len());
         let appended = self
             .context
             .cluster()
             .topic_client("http")
-            .append_explained(topic.id, index, batch, TIMEOUT)
+            .append(topic.id, index, batch, TIMEOUT)
             .await;
         self.throttle().await;
         appended
@@ -260,13 +260,13 @@ impl HttpClient {
             (self.context.with_api(ApiKey::Fetch), self.context.cluster().topic_client("http"));
         let from = match from {
             Some(from) => from,
-            None => client.log_start(topic.id, index, TIMEOUT).await?,
+            None => client.offset(topic.id, index, EARLIEST, TIMEOUT).await?,
         };
         let bytes_max = bytes_max.min(context.bytes_left()).clamp(1, i32::MAX as usize) as i32;
         let fetched = client
-            .read(topic.id, index, Read { from, bytes_max, wait: Duration::ZERO, is_committed }, TIMEOUT)
+            .read(topic.id, index, from, Read { bytes_max, wait: Duration::ZERO, is_committed }, TIMEOUT)
             .await?;
-        context.charge_bytes(fetched.bytes);
+        context.charge_bytes(fetched.records.len());
         self.throttle().await;
         Ok(fetched)
     }

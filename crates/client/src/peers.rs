@@ -1,4 +1,4 @@
-//! Requests to other nodes, over one connection per address and purpose that is opened on first use and kept.
+//! Requests to nodes, over one connection per address and purpose that is opened on first use and kept.
 //!
 //! Calls on a channel are pipelined and answered in order. So calls that may wait long at the peer (a forwarded
 //! request) use a different channel from those that must be quick (a heartbeat). A connection starts with ApiVersions,
@@ -12,24 +12,32 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use chronik_types::ErrorCode;
 use chronik_wire::client::{
     NEGOTIATION_VERSION, PeerVersions, api_versions_request, correlation_id, decode_response, encode_request,
-    versions,
 };
 use chronik_wire::messages::RequestMessage;
 use chronik_wire::{DecodeError, EncodeError};
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
-use crate::suspects::{Address, SuspectedBrokers};
-use chronik_runtime::env::{ConnectionError, Destination, Env, Link, Task};
+use crate::suspects::{self, SuspectedBrokers};
+use crate::{Address, Error};
+use chronik_runtime::env::{Connecting, ConnectionError, Destination, Env, Link, Stage, Task};
 use chronik_runtime::tasks::Tasks;
+use chronik_runtime::wait::unless;
+use futures_util::future::BoxFuture;
 
 /// The most time that connecting may take, even if the first call's timeout is longer: the first packets may have been
 /// lost while the peer restarted, and its host retries at growing intervals.
 const OPENING_MAX: Duration = Duration::from_secs(5);
+
+/// Connects to the nodes of a cluster with credentials of its own. A node reaches its own cluster by [`Env::connect`].
+pub trait Connector: Send + Sync + 'static {
+    /// Opens a link, with TLS and a login if the cluster needs them. No wait for the peer takes longer than `timeout`.
+    fn connect(&self, address: &Address, timeout: Duration) -> Connecting;
+}
 
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -133,24 +141,42 @@ type Encode = Box<dyn FnOnce(&PeerVersions, i32) -> Result<Encoded, CallError> +
 /// The host, port and purpose that identify a channel.
 type Target = (Arc<str>, u16, Purpose);
 
-/// All channels of a node.
+/// All channels to one cluster.
 pub struct Peers {
+    shared: Arc<Shared>,
+    channels: Mutex<BTreeMap<Target, Arc<Channel>>>,
+}
+
+struct Shared {
     env: Arc<dyn Env>,
     tasks: Arc<Tasks>,
     client_id: Arc<str>,
     suspects: Arc<SuspectedBrokers>,
-    channels: Mutex<BTreeMap<Target, Arc<Channel>>>,
+    connector: Option<Arc<dyn Connector>>,
 }
 
 impl Peers {
-    /// Creates an empty set of channels. Each open connection runs as a task in `tasks`.
+    /// Creates a node's channels to its own cluster. Each open connection runs as a task in `tasks`.
     pub fn new(
         env: Arc<dyn Env>,
         tasks: Arc<Tasks>,
         client_id: String,
         suspects: Arc<SuspectedBrokers>,
     ) -> Arc<Peers> {
-        Arc::new(Peers { env, tasks, client_id: client_id.into(), suspects, channels: Mutex::default() })
+        let shared = Shared { env, tasks, client_id: client_id.into(), suspects, connector: None };
+        Arc::new(Peers { shared: Arc::new(shared), channels: Mutex::default() })
+    }
+
+    /// Like [`Peers::new`], for the cluster that `connector` reaches.
+    pub fn foreign(
+        env: Arc<dyn Env>,
+        tasks: Arc<Tasks>,
+        client_id: &str,
+        connector: Arc<dyn Connector>,
+    ) -> Arc<Peers> {
+        let connector = Some(connector);
+        let shared = Shared { env, tasks, client_id: client_id.into(), suspects: Arc::default(), connector };
+        Arc::new(Peers { shared: Arc::new(shared), channels: Mutex::default() })
     }
 
     /// The channel to an address for a purpose.
@@ -159,30 +185,26 @@ impl Peers {
         let mut channels = self.channels.lock();
         let channel = channels.entry(key).or_insert_with(|| {
             Arc::new(Channel {
-                env: Arc::clone(&self.env),
-                tasks: Arc::clone(&self.tasks),
-                host: Arc::clone(host),
-                port,
+                shared: Arc::clone(&self.shared),
+                address: Address { host: host.to_string(), port },
                 purpose,
-                client_id: Arc::clone(&self.client_id),
-                suspects: Arc::clone(&self.suspects),
                 state: Mutex::default(),
                 woken: AtomicWaker::new(),
             })
         });
         Arc::clone(channel)
     }
+
+    pub(crate) fn env(&self) -> &dyn Env {
+        &*self.shared.env
+    }
 }
 
 /// A connection to one address; the first call after a loss opens it again.
 pub struct Channel {
-    env: Arc<dyn Env>,
-    tasks: Arc<Tasks>,
-    host: Arc<str>,
-    port: u16,
+    shared: Arc<Shared>,
+    address: Address,
     purpose: Purpose,
-    client_id: Arc<str>,
-    suspects: Arc<SuspectedBrokers>,
     state: Mutex<State>,
     woken: AtomicWaker,
 }
@@ -198,6 +220,8 @@ struct State {
 struct Call {
     encode: Encode,
     timeout: Duration,
+    /// If not, the call is complete when its frame, which may be empty, is handed to the link.
+    is_answered: bool,
     slot: Arc<Slot>,
 }
 
@@ -235,17 +259,7 @@ impl Channel {
         timeout: Duration,
         encode: impl FnOnce(&PeerVersions, i32) -> Result<Encoded, CallError> + Send + 'static,
     ) -> PendingCall {
-        let slot = Arc::<Slot>::default();
-        let mut state = self.state.lock();
-        state.calls.push_back(Call { encode: Box::new(encode), timeout, slot: Arc::clone(&slot) });
-        let is_running = std::mem::replace(&mut state.is_running, true);
-        drop(state);
-        if is_running {
-            self.woken.wake();
-        } else {
-            self.tasks.spawn(Arc::clone(self).run());
-        }
-        PendingCall { slot }
+        self.queue(Box::new(encode), timeout, true)
     }
 
     /// Sends the request that `make` builds for the negotiated version. The request is queued at once, not when the
@@ -262,17 +276,69 @@ impl Channel {
         F: FnOnce(i16) -> R + Send + 'static,
         R: RequestMessage,
     {
-        let client_id = Arc::clone(&self.client_id);
-        let answer = self.call(timeout, move |peer, correlation_id| {
-            let version =
-                peer.choose(R::KEY, versions::<R>()).ok_or(CallError::Unsupported { api: R::KEY })?;
-            let frame = encode_request(version, correlation_id, &client_id, &make(version))?;
-            Ok(Encoded { version, frame })
-        });
-        async move {
-            let answer = answer.await?;
-            Ok(decode_response::<R>(answer.version, answer.frame)?.1)
-        }
+        decoded::<R>(self.queue(self.encoder(i16::MAX, make), timeout, true))
+    }
+
+    /// Like [`Channel::ask`], for a request that fits all versions up to `version_max`. Its error names the peer.
+    pub fn request<R: RequestMessage + Send + 'static>(
+        self: &Arc<Self>,
+        version_max: i16,
+        timeout: Duration,
+        request: R,
+    ) -> impl Future<Output = Result<R::Response, Error>> + Send + use<R> {
+        let response = decoded::<R>(self.queue(self.encoder(version_max, |_| request), timeout, true));
+        let this = Arc::clone(self);
+        async move { response.await.map_err(|error| this.failed(error)) }
+    }
+
+    /// Sends a request that gets no response, and waits until the peer has read it or the connection is lost.
+    ///
+    /// # Errors
+    /// The request was not sent.
+    pub fn post<R: RequestMessage + Send + 'static>(
+        self: &Arc<Self>,
+        version_max: i16,
+        timeout: Duration,
+        request: R,
+    ) -> BoxFuture<'static, Result<(), Error>> {
+        let sent = self.queue(self.encoder(version_max, |_| request), timeout, false);
+        // A peer reads requests in order, so the response to this one shows that the first has arrived.
+        let read = self.request(NEGOTIATION_VERSION, timeout, api_versions_request());
+        let this = Arc::clone(self);
+        Box::pin(async move {
+            sent.await.map_err(|error| this.failed(error))?;
+            drop(read.await);
+            Ok(())
+        })
+    }
+
+    /// Sends a request that the caller has encoded, with any correlation id.
+    pub fn send_encoded(
+        self: &Arc<Self>,
+        timeout: Duration,
+        Encoded { version, frame }: Encoded,
+    ) -> PendingCall {
+        /// The correlation id follows the size, the API key and the version.
+        const CORRELATION_ID: std::ops::Range<usize> = 8..12;
+        self.call(timeout, move |_, correlation_id| {
+            let mut frame = BytesMut::from(frame);
+            frame[CORRELATION_ID].copy_from_slice(&correlation_id.to_be_bytes());
+            Ok(Encoded { version, frame: frame.freeze() })
+        })
+    }
+
+    /// Opens the connection, unless it is open.
+    ///
+    /// # Errors
+    /// Connecting, the login or ApiVersions fails.
+    pub async fn connect(self: &Arc<Self>, timeout: Duration) -> Result<(), Error> {
+        let nothing = Box::new(|_: &PeerVersions, _| Ok(Encoded { version: 0, frame: Bytes::new() }));
+        self.queue(nothing, timeout, false).await.map(drop).map_err(|error| self.failed(error))
+    }
+
+    /// Whether the connection is open, or being opened.
+    pub fn is_open(&self) -> bool {
+        self.state.lock().is_running
     }
 
     /// Returns the API versions that the peer offered on the latest connection, or `None` before the first.
@@ -282,7 +348,42 @@ impl Channel {
 
     /// Returns the client id sent in request headers.
     pub fn client_id(&self) -> &Arc<str> {
-        &self.client_id
+        &self.shared.client_id
+    }
+
+    /// Adds the peer's address to the error of a call.
+    pub fn failed(&self, error: CallError) -> Error {
+        Error::Call { address: self.address.clone(), error }
+    }
+
+    fn encoder<R: RequestMessage>(
+        &self,
+        version_max: i16,
+        make: impl FnOnce(i16) -> R + Send + 'static,
+    ) -> Encode {
+        let client_id = Arc::clone(self.client_id());
+        Box::new(move |peer, correlation_id| {
+            let version = peer.choose(R::KEY, (R::VERSIONS.min, R::VERSIONS.max.min(version_max)));
+            let version = version.ok_or(CallError::Unsupported { api: R::KEY })?;
+            Ok(Encoded {
+                version,
+                frame: encode_request(version, correlation_id, &client_id, &make(version))?,
+            })
+        })
+    }
+
+    fn queue(self: &Arc<Self>, encode: Encode, timeout: Duration, is_answered: bool) -> PendingCall {
+        let slot = Arc::<Slot>::default();
+        let mut state = self.state.lock();
+        state.calls.push_back(Call { encode, timeout, is_answered, slot: Arc::clone(&slot) });
+        let is_running = std::mem::replace(&mut state.is_running, true);
+        drop(state);
+        if is_running {
+            self.woken.wake();
+        } else {
+            self.shared.tasks.spawn(Arc::clone(self).run());
+        }
+        PendingCall { slot }
     }
 
     /// Whether this is a replication or liveness channel, on which a refused connection makes the broker suspect.
@@ -295,38 +396,29 @@ impl Channel {
         matches!(self.purpose, Purpose::Replication(_))
     }
 
-    fn address(&self) -> Address {
-        (Arc::clone(&self.host), self.port)
+    fn suspect(&self) -> suspects::Address {
+        (self.address.host.as_str().into(), self.address.port)
     }
 
     /// Connects, and serves calls until the connection fails or a call times out; then all waiting calls fail.
     async fn run(self: Arc<Self>) {
-        let first =
-            self.state.lock().calls.front().map_or(Duration::ZERO, |call| call.timeout.min(OPENING_MAX));
-        let mut overdue = self.env.sleep(first);
-        let opened = {
-            let mut opening = Box::pin(self.open());
-            poll_fn(|cx| match opening.as_mut().poll(cx) {
-                Poll::Ready(opened) => Poll::Ready(opened),
-                Poll::Pending => overdue.as_mut().poll(cx).map(|()| Err(CallError::TimedOut(first))),
-            })
-            .await
-        };
-        let (error, in_flight) = match opened {
+        let Shared { env, suspects, .. } = &*self.shared;
+        let timeout = self.state.lock().calls.front().map_or(Duration::ZERO, |call| call.timeout);
+        let (error, in_flight) = match self.open(timeout).await {
             Err(error) => {
                 if self.leads_to_broker() && error.is_gone() {
-                    self.suspects.missed(self.address(), self.env.elapsed());
+                    suspects.missed(self.suspect(), env.elapsed());
                 }
                 (error, VecDeque::new())
             }
             Ok((link, versions)) => {
-                self.suspects.heard(&self.address());
+                suspects.heard(&self.suspect());
                 let versions = Arc::new(versions);
                 self.state.lock().versions = Some(Arc::clone(&versions));
                 let mut open = Open { channel: &self, link, versions, next: 1, in_flight: VecDeque::new() };
                 let error = open.serve().await;
                 if self.is_replication() && error.is_gone() {
-                    self.suspects.lost(self.address(), self.env.elapsed());
+                    suspects.lost(self.suspect(), env.elapsed());
                 }
                 (error, open.in_flight)
             }
@@ -341,18 +433,36 @@ impl Channel {
         }
     }
 
-    async fn open(&self) -> Result<(Box<dyn Link>, PeerVersions), CallError> {
-        let mut link = self.env.connect(&self.host, self.port, self.purpose.destination()).await?;
-        link.send(encode_request(NEGOTIATION_VERSION, 0, &self.client_id, &api_versions_request())?);
-        let frame = poll_fn(|cx| link.poll_receive(cx)).await?;
-        match PeerVersions::decode(frame)? {
-            (ErrorCode::None, versions) => Ok((link, versions)),
-            (code, _) => {
-                let reason = format!("the peer answers ApiVersions with {code}");
-                Err(ConnectionError { gone: false, reason }.into())
+    async fn open(&self, timeout: Duration) -> Result<(Box<dyn Link>, PeerVersions), CallError> {
+        let Shared { env, connector, client_id, .. } = &*self.shared;
+        let (connecting, timeout): (Connecting, _) = match connector {
+            // A connector may have to wait for a KDC or an identity provider, whose silence it reports best itself.
+            Some(connector) => {
+                (Box::pin(std::future::ready(connector.connect(&self.address, timeout).await)), timeout)
             }
-        }
+            None => {
+                let Address { host, port } = &self.address;
+                (env.connect(host, *port, self.purpose.destination()), timeout.min(OPENING_MAX))
+            }
+        };
+        let negotiate = async {
+            let mut link = connecting.await?;
+            link.send(encode_request(NEGOTIATION_VERSION, 0, client_id, &api_versions_request())?);
+            match PeerVersions::decode(poll_fn(|cx| link.poll_receive(cx)).await?)? {
+                // A broker that is too old for this version lists its own all the same (KIP-511).
+                (ErrorCode::None | ErrorCode::UnsupportedVersion, versions) => Ok((link, versions)),
+                (code, _) => {
+                    Err(ConnectionError::new(Stage::Parse, format!("ApiVersions fails with {code}")).into())
+                }
+            }
+        };
+        unless(negotiate, env.sleep(timeout)).await.unwrap_or(Err(CallError::TimedOut(timeout)))
     }
+}
+
+async fn decoded<R: RequestMessage>(call: PendingCall) -> Result<R::Response, CallError> {
+    let answer = call.await?;
+    Ok(decode_response::<R>(answer.version, answer.frame)?.1)
 }
 
 /// A call that was sent.
@@ -405,9 +515,15 @@ impl Open<'_> {
             self.next = self.next.checked_add(1).unwrap_or(1);
             match (call.encode)(&self.versions, correlation_id) {
                 Err(error) => call.slot.fill(Err(error)),
+                Ok(Encoded { version, frame }) if !call.is_answered => {
+                    if !frame.is_empty() {
+                        self.link.send(frame);
+                    }
+                    call.slot.fill(Ok(Answer { version, frame: Bytes::new() }));
+                }
                 Ok(Encoded { version, frame }) => {
                     self.link.send(frame);
-                    let deadline = self.channel.env.elapsed() + call.timeout;
+                    let deadline = self.channel.shared.env.elapsed() + call.timeout;
                     let (timeout, slot) = (call.timeout, call.slot);
                     self.in_flight.push_back(Sent { correlation_id, version, deadline, timeout, slot });
                 }
@@ -420,7 +536,7 @@ impl Open<'_> {
         let first = self.in_flight.pop_front_if(|first| first.correlation_id == correlation_id);
         let Some(first) = first else {
             let reason = format!("the peer responded with unexpected correlation id {correlation_id}");
-            return Err(ConnectionError { gone: false, reason }.into());
+            return Err(ConnectionError::new(Stage::Parse, reason).into());
         };
         first.slot.fill(Ok(Answer { version: first.version, frame }));
         Ok(())
@@ -437,13 +553,13 @@ impl Open<'_> {
         else {
             return Poll::Pending;
         };
-        let now = self.channel.env.elapsed();
+        let now = self.channel.shared.env.elapsed();
         if deadline <= now {
             return Poll::Ready(Some(CallError::TimedOut(timeout)));
         }
         // A timer that is set for an earlier call is left to fire: moving it for every call would cost more.
         if timer.as_ref().is_none_or(|(at, _)| *at > deadline) {
-            *timer = Some((deadline, self.channel.env.sleep(deadline.saturating_sub(now))));
+            *timer = Some((deadline, self.channel.shared.env.sleep(deadline.saturating_sub(now))));
         }
         let Some((_, sleep)) = timer else { return Poll::Pending };
         if sleep.as_mut().poll(cx).is_pending() {

@@ -1,179 +1,120 @@
-//! A node's client for topics that any broker may lead: it appends to a partition and follows partitions.
+//! Calls the leaders of partitions, wherever they are, and retries: [`TopicClient::scatter`].
 //!
-//! Leaders come from the node's metadata image ([`Leaders`]), so no Metadata request is sent. A request is abandoned as
-//! soon as the image names another leader: a frozen leader costs no timeout. Requests go to the inter-broker listener,
-//! also when this node leads, and the broker's own principal needs the rights for them.
-//!
-//! Callers name topics by id, so a topic that is deleted and created again is not mistaken for the old one.
+//! A call is abandoned as soon as the route names other leaders, so a frozen leader costs a node no timeout. A node's
+//! requests go to the inter-broker listener, and its own principal needs the rights for them.
 
-use std::collections::BTreeMap;
-use std::pin::pin;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset, PartitionIndex, TopicId};
-use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic};
-use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use chronik_wire::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest, RequestMessage};
-use futures_util::future::{Either, join, join_all, select};
+use chronik_runtime::backoff::Backoff;
+use chronik_runtime::env::Env;
+use chronik_runtime::wait::{unless, until};
+use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
+use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 
-use crate::peers::{Peers, Purpose};
-use chronik_runtime::env::Env;
-use chronik_runtime::tasks::Tasks;
-use chronik_runtime::wait::Wait;
+use crate::Error;
+use crate::peers::{CallError, Channel, Peers, Purpose};
+use crate::route::{Leader, PartitionRef, Route, Routed, TopicRef};
 
-pub use crate::fetched::{Fetched, FetchedBatch};
+/// The most partitions or topics in one request. It is far below the brokers' limits, and keeps their work for one
+/// request short.
+pub const NAMED_MAX: usize = 10_000;
+pub(crate) const BACKOFF: Backoff = Backoff::from_millis(20, 1000);
 
-/// How long a leader may wait for its in-sync replicas before it answers an append.
-const COMMIT_TIMEOUT_MS: i32 = 10_000;
-/// How long a leader holds a fetch when there are no new records.
-const FETCH_WAIT_MS: i32 = 500;
-/// A connection whose request is not answered within this time is closed.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-const BACKOFF_MIN: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
-const FETCH_BYTES_MAX: i32 = 1 << 20;
-/// The ListOffsets timestamps that ask for the high watermark and for the log start offset.
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
+/// A result for each partition, in the order in which they were given.
+pub type Results<T> = Vec<Result<T, Error>>;
 
-/// The leader of a partition, and its inter-broker address.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Leader {
-    /// The topic's name, for the requests that cannot carry its id.
-    pub topic: Arc<str>,
-    pub epoch: LeaderEpoch,
-    pub host: Arc<str>,
-    pub port: u16,
+/// One call to one leader. An error of the whole call counts for each of its partitions.
+pub type Attempt<T> = BoxFuture<'static, Result<Results<T>, Error>>;
+
+/// Which failures are retried, and for how long.
+#[derive(Clone, Copy)]
+pub struct Retry {
+    /// When this has passed, calls in flight are abandoned too.
+    pub timeout: Option<Duration>,
+    pub backoff: Backoff,
+    pub when: fn(&Error) -> bool,
 }
 
-/// The part of the cluster's metadata that the client needs.
-pub trait Leaders: Send + Sync + 'static {
-    /// The partition's leader; `None` if it has none or does not exist.
-    fn leader(&self, topic: TopicId, index: PartitionIndex) -> Option<Leader>;
+impl Retry {
+    /// One attempt.
+    pub const NEVER: Retry = Retry { timeout: None, backoff: BACKOFF, when: |_| false };
 
-    /// Completes with the next change of metadata. Call it before [`Leaders::leader`], or a change may be missed.
-    fn changed(&self) -> Arc<Wait>;
+    /// Retries what Kafka's protocol calls retriable.
+    pub fn within(timeout: Duration) -> Retry {
+        Retry { timeout: Some(timeout), backoff: BACKOFF, when: |error| error.code().is_retriable() }
+    }
+
+    pub(crate) async fn expired(self, env: &dyn Env) {
+        match self.timeout {
+            Some(timeout) => env.sleep(timeout).await,
+            None => std::future::pending().await,
+        }
+    }
 }
 
-/// What [`TopicClient::follow`] reports about a partition.
-#[derive(Debug)]
-pub enum Event {
-    /// A fetch succeeded. Also reported without records, so that the reader learns that it has caught up.
-    Fetched(Fetched),
-    /// The position is outside of the log (retention, or an unclean election). Reading continues at this log start
-    /// offset.
-    Reset(Offset),
-    /// A fetch failed and will be repeated.
-    Failed(ErrorCode),
+/// Those of a call's partitions that one broker leads.
+pub struct Led {
+    pub broker: NodeId,
+    pub channel: Arc<Channel>,
+    pub partitions: Vec<Routed>,
+    /// Where each of them is in the call's list.
+    pub positions: Vec<usize>,
 }
 
-/// What [`TopicClient::read`] asks for.
-#[derive(Clone, Copy, Debug)]
-pub struct Read {
-    pub from: Offset,
-    /// The first batch is returned even if it is larger.
-    pub bytes_max: i32,
-    /// How long the leader waits for records if it has none.
-    pub wait: Duration,
-    /// Whether to stop at the last stable offset, and to skip the records of aborted transactions.
-    pub is_committed: bool,
-}
-
-/// The client of one subsystem. It has two connections to each leader: one for fetches, one for everything else.
+/// The client of one component. It has two connections to each leader: one for fetches, one for everything else.
 #[derive(Clone)]
 pub struct TopicClient {
-    env: Arc<dyn Env>,
-    peers: Arc<Peers>,
-    leaders: Arc<dyn Leaders>,
-    user: &'static str,
-}
-
-/// The state of one call of [`TopicClient::follow`].
-struct Reader<F> {
-    positions: BTreeMap<PartitionIndex, Offset>,
-    report: F,
+    pub peers: Arc<Peers>,
+    pub route: Arc<dyn Route>,
+    /// The component's name. Clients with the same one share their connections, and so can delay each other.
+    pub user: &'static str,
+    /// A connection is closed if a response takes longer.
+    pub request_timeout: Duration,
 }
 
 impl TopicClient {
-    /// Creates a client. Clients with the same `user` share their connections, and so can delay each other.
-    pub fn new(env: Arc<dyn Env>, peers: Arc<Peers>, leaders: Arc<dyn Leaders>, user: &'static str) -> Self {
-        TopicClient { env, peers, leaders, user }
-    }
-
-    /// Appends one record batch with acks=all, and returns its base offset.
-    ///
-    /// Delivery is **at least once**. An attempt whose outcome is unknown is repeated, so the log may hold further
-    /// copies of the batch, even behind batches that were appended later. The returned offset is that of a committed
-    /// copy.
-    ///
-    /// # Errors
-    /// The leader's error if it is not retriable, else the last error when `timeout` has passed. The batch may be in
-    /// the log even so.
-    pub async fn append(
+    /// Runs `call` for each leader of `partitions`, all at a time, and again for the partitions whose errors
+    /// `retry` accepts. A partition that never succeeds has its last error.
+    pub async fn scatter<T>(
         &self,
-        topic: TopicId,
-        index: PartitionIndex,
-        batch: Bytes,
-        timeout: Duration,
-    ) -> Result<Offset, ErrorCode> {
-        self.append_explained(topic, index, batch, timeout).await.map_err(|(code, _)| code)
-    }
-
-    /// Like [`TopicClient::append`], with the message that came with the leader's last error.
-    pub async fn append_explained(
-        &self,
-        topic: TopicId,
-        index: PartitionIndex,
-        batch: Bytes,
-        timeout: Duration,
-    ) -> Result<Offset, (ErrorCode, Option<Name>)> {
-        let message = Mutex::new(None);
-        let attempt = |leader| self.produce(leader, (topic, index), batch.clone(), &message);
-        self.retry(topic, index, timeout, attempt).await.map_err(|code| (code, message.lock().take()))
-    }
-
-    /// Fetches records of a partition once.
-    ///
-    /// # Errors
-    /// As [`TopicClient::append`].
-    pub async fn read(
-        &self,
-        topic: TopicId,
-        index: PartitionIndex,
-        read: Read,
-        timeout: Duration,
-    ) -> Result<Fetched, ErrorCode> {
-        let attempt = |leader: Leader| async move {
-            let mut request = FetchRequest {
-                max_wait_ms: read.wait.as_millis() as i32,
-                max_bytes: read.bytes_max,
-                isolation_level: read.is_committed.into(),
-                ..fetch_request(topic, &[(index, leader.clone())], &BTreeMap::from([(index, read.from)]))
-            };
-            request.topics[0].partitions[0].partition_max_bytes = read.bytes_max;
-            let response = self.ask(&leader, Purpose::TopicFetches(self.user), request).await?;
-            check(response.error_code)?;
-            let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-            Fetched::new(read.from, partitions.next().ok_or(ErrorCode::UnknownServerError)?)
+        partitions: &[PartitionRef],
+        purpose: Purpose,
+        retry: Retry,
+        call: &(dyn Fn(&Led) -> Attempt<T> + Sync),
+    ) -> Results<T> {
+        let results = Mutex::new(partitions.iter().map(|_| Err(Error::NoLeader)).collect::<Results<T>>());
+        let rounds = async {
+            let mut pending: Vec<usize> = (0..partitions.len()).collect();
+            let mut backoff = retry.backoff;
+            loop {
+                let known = self.leaders(partitions, &pending);
+                let groups = self.group(&known, purpose);
+                let mut attempts = Vec::new();
+                for led in &groups {
+                    attempts.push(self.attempt(partitions, led, call(led), &results));
+                }
+                for (&at, leader) in &known {
+                    if let Err(error) = leader {
+                        results.lock()[at] = Err(error.clone());
+                    }
+                }
+                join_all(attempts).await;
+                pending.retain(|&at| results.lock()[at].as_ref().is_err_and(retry.when));
+                if pending.is_empty() {
+                    return;
+                }
+                if let Err(error) = self.await_retry(partitions, &pending, &known, retry, &mut backoff).await
+                {
+                    pending.iter().for_each(|&at| results.lock()[at] = Err(error.clone()));
+                    return;
+                }
+            }
         };
-        self.retry(topic, index, timeout, attempt).await
-    }
-
-    /// Returns the log start offset.
-    ///
-    /// # Errors
-    /// As [`TopicClient::append`].
-    pub async fn log_start(
-        &self,
-        topic: TopicId,
-        index: PartitionIndex,
-        timeout: Duration,
-    ) -> Result<Offset, ErrorCode> {
-        self.retry(topic, index, timeout, |leader| self.list_offset(leader, index, EARLIEST)).await
+        unless(rounds, retry.expired(self.env())).await;
+        results.into_inner()
     }
 
     /// Runs `work`, and drops it if the partition gets another leader first.
@@ -183,264 +124,111 @@ impl TopicClient {
         index: PartitionIndex,
         work: impl Future<Output = T>,
     ) -> Option<T> {
-        let address = || self.leaders.leader(topic, index).map(|leader| (leader.host, leader.port));
-        let known = address();
-        unless(work, self.until(|| address() != known)).await
+        let partition = TopicRef::Id(topic).partition(index);
+        let broker = || self.route.leader(&partition).ok().map(|leader| leader.broker);
+        let known = broker();
+        unless(work, self.until(|| broker() != known)).await
     }
 
-    /// Returns the high watermark. A reader that has reached it has seen every append that was acknowledged before this
-    /// call, unless the answer came from a stale leader, and neither that broker nor this node knew of the leader
-    /// change.
-    ///
-    /// # Errors
-    /// As [`TopicClient::append`].
-    pub async fn high_watermark(
-        &self,
-        topic: TopicId,
-        index: PartitionIndex,
-        timeout: Duration,
-    ) -> Result<Offset, ErrorCode> {
-        self.retry(topic, index, timeout, |leader| self.list_offset(leader, index, LATEST)).await
+    pub(crate) fn env(&self) -> &dyn Env {
+        self.peers.env()
     }
 
-    /// Follows partitions from the given offsets in a task of `owner`, until that is cancelled. Each record below the
-    /// high watermark is reported once and in offset order, across leader changes; after an [`Event::Reset`], records
-    /// may be skipped or repeated. `report` must not block.
-    ///
-    /// Partitions with the same leader share one fetch request. To change the set, cancel the task and follow again.
-    pub fn follow(
+    /// Completes when a condition on the route holds.
+    pub(crate) async fn until(&self, condition: impl Fn() -> bool) {
+        until(|| self.route.changed(), || condition().then_some(())).await;
+    }
+
+    /// Looks up the leaders of the partitions at `positions`.
+    pub(crate) fn leaders(&self, partitions: &[PartitionRef], positions: &[usize]) -> Leaders {
+        positions.iter().map(|&at| (at, self.route.leader(&partitions[at]))).collect()
+    }
+
+    /// Whether the route has another leader or epoch than `known` for any of the partitions at `positions`.
+    pub(crate) fn has_moved(
         &self,
-        owner: &Arc<Tasks>,
-        topic: TopicId,
-        from: BTreeMap<PartitionIndex, Offset>,
-        report: impl FnMut(PartitionIndex, Event) + Send + 'static,
+        partitions: &[PartitionRef],
+        positions: &[usize],
+        known: &Leaders,
+    ) -> bool {
+        positions
+            .iter()
+            .any(|at| self.route.leader(&partitions[*at]).ok().as_ref() != known[at].as_ref().ok())
+    }
+
+    /// Groups the partitions that have a leader by that broker.
+    pub(crate) fn group(&self, known: &Leaders, purpose: Purpose) -> Vec<Led> {
+        let mut groups = BTreeMap::new();
+        for (at, leader) in known {
+            let Ok(Leader { broker, partition }) = leader else { continue };
+            let led = groups.entry(broker.id).or_insert_with(|| Led {
+                broker: broker.id,
+                channel: self.peers.channel(&broker.host, broker.port, purpose),
+                partitions: Vec::new(),
+                positions: Vec::new(),
+            });
+            led.partitions.push(partition.clone());
+            led.positions.push(*at);
+        }
+        groups.into_values().collect()
+    }
+
+    /// Awaits a call, until its broker leads none of its partitions, and stores the results.
+    async fn attempt<T>(
+        &self,
+        all: &[PartitionRef],
+        led: &Led,
+        call: Attempt<T>,
+        results: &Mutex<Results<T>>,
     ) {
-        let client = self.clone();
-        owner.spawn(async move {
-            let indexes: Vec<_> = from.keys().copied().collect();
-            let reader = Mutex::new(Reader { positions: from, report });
-            let leaders = || -> Vec<_> {
-                indexes
-                    .iter()
-                    .filter_map(|&index| Some((index, client.leaders.leader(topic, index)?)))
-                    .collect()
-            };
-            loop {
-                let known = leaders();
-                let mut by_broker = BTreeMap::<_, Vec<_>>::new();
-                for (index, leader) in &known {
-                    by_broker.entry((&leader.host, leader.port)).or_default().push((*index, leader.clone()));
-                }
-                let fetchers = by_broker.into_values().map(|led| client.fetch_forever(topic, led, &reader));
-                // Without any leader there are no fetchers, and only a change of metadata ends the wait.
-                let fetching = join(join_all(fetchers), std::future::pending::<()>());
-                unless(fetching, client.until(|| leaders() != known)).await;
+        // This is what remains if the time is up during the call. A refusal of an earlier attempt says more.
+        let silent = led.channel.failed(CallError::TimedOut(self.request_timeout));
+        for &at in &led.positions {
+            let result = &mut results.lock()[at];
+            if !matches!(result, Err(Error::Refused { .. })) {
+                *result = Err(silent.clone());
             }
+        }
+        let leads =
+            |at: &usize| self.route.leader(&all[*at]).is_ok_and(|leader| leader.broker.id == led.broker);
+        let outcome = unless(call, self.until(|| !led.positions.iter().any(leads))).await;
+        let outcome = outcome.unwrap_or(Err(ErrorCode::RequestTimedOut.into())).unwrap_or_else(|error| {
+            tracing::debug!(user = self.user, %error, "a call to the leader of partitions failed");
+            led.positions.iter().map(|_| Err(error.clone())).collect()
         });
-    }
-
-    /// Repeats `attempt` with the current leader while it fails with retriable errors.
-    async fn retry<T, F: Future<Output = Result<T, ErrorCode>>>(
-        &self,
-        topic: TopicId,
-        index: PartitionIndex,
-        timeout: Duration,
-        attempt: impl Fn(Leader) -> F,
-    ) -> Result<T, ErrorCode> {
-        let mut last_error = ErrorCode::RequestTimedOut;
-        let attempts = async {
-            loop {
-                let known = self.leaders.leader(topic, index);
-                let with_this_leader = async {
-                    let mut backoff = BACKOFF_MIN;
-                    loop {
-                        let result = match known.clone() {
-                            Some(leader) => attempt(leader).await,
-                            None => Err(ErrorCode::LeaderNotAvailable),
-                        };
-                        match result {
-                            Err(code) if code.is_retriable() => last_error = code,
-                            result => return result,
-                        }
-                        self.back_off(&mut backoff).await;
-                    }
-                };
-                let replaced = self.until(|| self.leaders.leader(topic, index) != known);
-                if let Some(result) = unless(with_this_leader, replaced).await {
-                    return result;
-                }
-            }
-        };
-        let result = unless(attempts, self.env.sleep(timeout)).await;
-        result.unwrap_or(Err(last_error))
-    }
-
-    async fn produce(
-        &self,
-        leader: Leader,
-        (topic, index): (TopicId, PartitionIndex),
-        batch: Bytes,
-        message: &Mutex<Option<Name>>,
-    ) -> Result<Offset, ErrorCode> {
-        let partition_data = vec![PartitionProduceData { index, records: Some(batch) }];
-        let request = ProduceRequest {
-            transactional_id: None,
-            acks: -1,
-            timeout_ms: COMMIT_TIMEOUT_MS,
-            topic_data: vec![TopicProduceData { name: leader.topic_name(), topic_id: topic, partition_data }],
-        };
-        let response = self.ask(&leader, Purpose::TopicRequests(self.user), request).await?;
-        let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-        let partition = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
-        message.lock().clone_from(&partition.error_message);
-        check(partition.error_code).map(|()| partition.base_offset)
-    }
-
-    async fn list_offset(
-        &self,
-        leader: Leader,
-        index: PartitionIndex,
-        timestamp: i64,
-    ) -> Result<Offset, ErrorCode> {
-        let partition =
-            ListOffsetsPartition { partition_index: index, current_leader_epoch: leader.epoch, timestamp };
-        let request = ListOffsetsRequest {
-            replica_id: NodeId(-1),
-            topics: vec![ListOffsetsTopic { name: leader.topic_name(), partitions: vec![partition] }],
-            ..Default::default()
-        };
-        let response = self.ask(&leader, Purpose::TopicRequests(self.user), request).await?;
-        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-        let partition = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
-        check(partition.error_code).map(|()| partition.offset)
-    }
-
-    /// Fetches the partitions that one broker leads.
-    async fn fetch_forever<F: FnMut(PartitionIndex, Event)>(
-        &self,
-        topic: TopicId,
-        mut led: Vec<(PartitionIndex, Leader)>,
-        reader: &Mutex<Reader<F>>,
-    ) {
-        let mut backoff = BACKOFF_MIN;
-        loop {
-            let request = fetch_request(topic, &led, &reader.lock().positions);
-            let response = self.ask(&led[0].1, Purpose::TopicFetches(self.user), request).await;
-            let response =
-                response.and_then(|response| check(response.error_code).map(|()| response.responses));
-            let (mut has_failed, mut has_records) = (false, false);
-            for (index, leader) in &led {
-                let from = reader.lock().positions[index];
-                let data = response.as_ref().map_err(|code| *code).and_then(|topics| {
-                    let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
-                    partitions
-                        .find(|data| data.partition_index == *index)
-                        .ok_or(ErrorCode::UnknownServerError)
-                });
-                let event = match data.and_then(|data| Fetched::new(from, data)) {
-                    Ok(fetched) => Event::Fetched(fetched),
-                    Err(ErrorCode::OffsetOutOfRange) => {
-                        let start = self.list_offset(leader.clone(), *index, EARLIEST).await;
-                        start.map_or_else(Event::Failed, Event::Reset)
-                    }
-                    Err(code) => Event::Failed(code),
-                };
-                let next = match &event {
-                    Event::Fetched(fetched) => fetched.next,
-                    Event::Reset(start) => *start,
-                    Event::Failed(_) => from,
-                };
-                has_failed |= !matches!(event, Event::Fetched(_));
-                has_records |= next > from;
-                let mut reader = reader.lock();
-                reader.positions.insert(*index, next);
-                (reader.report)(*index, event);
-            }
-            // A leader fills its response in request order, so rotate the partitions to keep the last one from
-            // starving.
-            led.rotate_left(1);
-            // A leader answers at once if any partition fails. The others are not slowed down while they have records.
-            if has_failed && !has_records {
-                self.back_off(&mut backoff).await;
-            } else {
-                backoff = BACKOFF_MIN;
-            }
+        assert_eq!(outcome.len(), led.positions.len(), "a call has a result for each of its partitions");
+        let mut results = results.lock();
+        for (&at, result) in led.positions.iter().zip(outcome) {
+            results[at] = result;
         }
     }
 
-    async fn ask<R: RequestMessage + Send + 'static>(
+    /// Refreshes the route, and pauses unless one of the `pending` partitions has a new leader.
+    async fn await_retry(
         &self,
-        leader: &Leader,
-        purpose: Purpose,
-        request: R,
-    ) -> Result<R::Response, ErrorCode> {
-        let channel = self.peers.channel(&leader.host, leader.port, purpose);
-        channel.ask(REQUEST_TIMEOUT, move |_| request).await.map_err(|error| {
-            tracing::debug!(user = self.user, topic = %leader.topic, %error, "a partition's leader did not answer");
-            error.code()
-        })
-    }
-
-    async fn back_off(&self, backoff: &mut Duration) {
-        self.env.sleep(*backoff).await;
-        *backoff = BACKOFF_MAX.min(*backoff * 2);
-    }
-
-    /// Completes when a condition on the metadata holds.
-    async fn until(&self, condition: impl Fn() -> bool) {
-        loop {
-            let changed = self.leaders.changed();
-            if condition() {
-                return;
-            }
-            changed.over().await;
+        partitions: &[PartitionRef],
+        pending: &[usize],
+        known: &Leaders,
+        retry: Retry,
+        backoff: &mut Backoff,
+    ) -> Result<(), Error> {
+        let topics: BTreeSet<_> = pending.iter().map(|&at| partitions[at].topic.clone()).collect();
+        match self.route.refresh(topics.into_iter().collect()).await {
+            Err(error) if !(retry.when)(&error) => return Err(error),
+            _ => {}
         }
+        let moved = self.until(|| self.has_moved(partitions, pending, known));
+        if unless(moved, backoff.sleep(self.env())).await.is_some() {
+            backoff.reset();
+        }
+        Ok(())
     }
 }
 
-impl Leader {
-    fn topic_name(&self) -> Name {
-        self.topic.to_string().into()
-    }
-}
+/// The leaders of a call's partitions, by their positions in its list.
+pub(crate) type Leaders = BTreeMap<usize, Result<Leader, Error>>;
 
-/// Builds a sessionless consumer Fetch request. `led` must not be empty.
-fn fetch_request(
-    topic: TopicId,
-    led: &[(PartitionIndex, Leader)],
-    positions: &BTreeMap<PartitionIndex, Offset>,
-) -> FetchRequest {
-    let partitions = led.iter().map(|(index, leader)| FetchPartition {
-        partition: *index,
-        current_leader_epoch: leader.epoch,
-        fetch_offset: positions[index],
-        partition_max_bytes: FETCH_BYTES_MAX,
-        ..Default::default()
-    });
-    FetchRequest {
-        max_wait_ms: FETCH_WAIT_MS,
-        min_bytes: 1,
-        max_bytes: FETCH_BYTES_MAX,
-        topics: vec![FetchTopic {
-            topic: led[0].1.topic_name(),
-            topic_id: topic,
-            partitions: partitions.collect(),
-        }],
-        ..Default::default()
-    }
-}
-
-fn check(error_code: ErrorCode) -> Result<(), ErrorCode> {
-    match error_code {
-        ErrorCode::None => Ok(()),
-        code => Err(code),
-    }
-}
-
-/// Runs `work`, and drops it if `interruption` completes first.
-async fn unless<T>(work: impl Future<Output = T>, interruption: impl Future<Output = ()>) -> Option<T> {
-    match select(pin!(work), pin!(interruption)).await {
-        Either::Left((output, _)) => Some(output),
-        Either::Right(_) => None,
-    }
+/// Returns the result of a call about one partition.
+pub(crate) fn only<T>(mut results: Results<T>) -> Result<T, Error> {
+    results.pop().expect("a call has a result for each of its partitions")
 }

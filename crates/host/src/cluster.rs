@@ -2,15 +2,16 @@
 //! registration.
 
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use chronik_client::Error;
 use chronik_client::peers::{Channel, Peers, Purpose};
+use chronik_client::route::{Broker, Leader, PartitionRef, Route, Routed, TopicRef};
 use chronik_client::suspects::SuspectedBrokers;
-use chronik_client::topic_client::{Leader, Leaders, TopicClient};
+use chronik_client::topic_client::TopicClient;
 use chronik_config::{
     BrokerConfig, Layers, Lookup, NoOverrides, NodeConfig, ShareGroupConfig, TopicConfig, Validator,
 };
@@ -20,19 +21,20 @@ use chronik_runtime::clocks::Clocks;
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::health::{Health, tick_interval};
 use chronik_runtime::tasks::Tasks;
-use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline};
+use chronik_runtime::wait::{Changes, Wait, unless, until};
 use chronik_state::cluster::{Ask, ConfigResource, InternalTopic, ResourceKind, SHARE_VERSION};
 use chronik_state::image::MetadataImage;
-use chronik_types::{BrokerEpoch, ErrorCode, Name, NodeId, Offset, PartitionIndex, TopicId};
+use chronik_types::{BrokerEpoch, ErrorCode, Name, NodeId, Offset};
 use chronik_wire::client::PeerVersions;
 use chronik_wire::messages::{
     DescribeQuorumRequest, RequestMessage, describe_quorum_request, describe_quorum_response,
 };
-use futures_util::future::{Either, select};
 use uuid::Uuid;
 
 /// The longest a response waits for all brokers to learn of a change, since one of them may have just died.
 const AWAIT_BROKERS_MAX: Duration = Duration::from_millis(500);
+/// How long the leader of a partition may take to answer a [`TopicClient`].
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long [`Cluster::current_image`] waits for the controller, and again for the image.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -100,15 +102,26 @@ pub trait ControllerRequest: RequestMessage + Clone {
     fn decide(self, cluster: Arc<Cluster>) -> impl Future<Output = Self::Response> + Send;
 }
 
-impl Leaders for Cluster {
-    fn leader(&self, topic: TopicId, index: PartitionIndex) -> Option<Leader> {
+impl Route for Cluster {
+    fn leader(&self, wanted: &PartitionRef) -> Result<Leader, Error> {
         let image = self.image();
-        let topic = image.state.topic(topic)?;
-        let partition = topic.partition(index)?;
-        let endpoint =
-            image.state.broker(partition.leader)?.endpoint(&self.options.listeners.inter_broker)?;
-        let (host, port) = (Arc::clone(&endpoint.host), endpoint.port);
-        Some(Leader { topic: Arc::clone(&topic.name), epoch: partition.leader_epoch, host, port })
+        let topic = match &wanted.topic {
+            TopicRef::Id(id) => image.state.topic(*id),
+            TopicRef::Name(name) => image.state.topic_named(name),
+        };
+        let topic = topic.ok_or(Error::Missing)?;
+        let partition = topic.partition(wanted.index).ok_or(Error::Missing)?;
+        let broker = image.state.broker(partition.leader).ok_or(Error::NoLeader)?;
+        let endpoint = broker.endpoint(&self.options.listeners.inter_broker).ok_or(Error::NoLeader)?;
+        Ok(Leader {
+            broker: Broker { id: partition.leader, host: Arc::clone(&endpoint.host), port: endpoint.port },
+            partition: Routed {
+                topic: Arc::clone(&topic.name),
+                topic_id: topic.id,
+                index: wanted.index,
+                leader_epoch: partition.leader_epoch,
+            },
+        })
     }
 
     fn changed(&self) -> Arc<Wait> {
@@ -138,13 +151,7 @@ impl Cluster {
 
     /// Waits for an image of which `is_wanted` holds. The current one may be it.
     pub async fn image_where(&self, is_wanted: impl Fn(&MetadataImage) -> bool) -> Arc<MetadataImage> {
-        loop {
-            let changed = self.quorum.image_changed();
-            if let Some(image) = Some(self.image()).filter(|image| is_wanted(image)) {
-                return image;
-            }
-            changed.over().await;
-        }
+        until(|| self.quorum.image_changed(), || Some(self.image()).filter(|image| is_wanted(image))).await
     }
 
     /// Like [`Cluster::image_where`], but returns `None` after `timeout`.
@@ -153,10 +160,7 @@ impl Cluster {
         timeout: Duration,
         is_wanted: impl Fn(&MetadataImage) -> bool,
     ) -> Option<Arc<MetadataImage>> {
-        match select(pin!(self.image_where(is_wanted)), self.env.sleep(timeout)).await {
-            Either::Left((image, _)) => Some(image),
-            Either::Right(_) => None,
-        }
+        unless(self.image_where(is_wanted), self.env.sleep(timeout)).await
     }
 
     /// Waits until this node has loaded topics that the controller has created. Returns `false` after `timeout`.
@@ -318,21 +322,8 @@ impl Cluster {
     /// Awaits a call to `leader`, or returns `None` as soon as another node leads the quorum. A frozen or partitioned
     /// controller would otherwise block the caller until the call's timeout.
     pub async fn unless_replaced<T>(&self, leader: NodeId, call: impl Future<Output = T>) -> Option<T> {
-        match select(pin!(call), pin!(self.replaced(leader))).await {
-            Either::Left((answer, _)) => Some(answer),
-            Either::Right(_) => None,
-        }
-    }
-
-    /// Completes when a node other than `leader` is known to lead the quorum.
-    async fn replaced(&self, leader: NodeId) {
-        loop {
-            let changed = self.quorum.leader_changed();
-            if self.quorum.leadership().leader.is_some_and(|now| now != leader) {
-                return;
-            }
-            changed.over().await;
-        }
+        let is_replaced = || self.quorum.leadership().leader.filter(|now| *now != leader).map(drop);
+        unless(call, until(|| self.quorum.leader_changed(), is_replaced)).await
     }
 
     /// Whether another broker could take over this one's partitions.
@@ -358,7 +349,12 @@ impl Cluster {
 
     /// Returns a client with which the subsystem named `user` appends to and reads topics of this cluster.
     pub fn topic_client(self: &Arc<Cluster>, user: &'static str) -> TopicClient {
-        TopicClient::new(Arc::clone(&self.env), Arc::clone(&self.peers), Arc::<Cluster>::clone(self), user)
+        TopicClient {
+            peers: Arc::clone(&self.peers),
+            route: self.clone(),
+            user,
+            request_timeout: REQUEST_TIMEOUT,
+        }
     }
 
     /// Returns the epoch of the broker's current registration.

@@ -1,12 +1,16 @@
-//! Outgoing connections of both commands and nodes: name resolution, TLS stores, SASL login, Kerberos, HTTP.
+//! Real connections, for both commands and nodes: names, sockets, TLS and its stores, tokens, Kerberos tickets, HTTP.
 
 pub mod clock;
+pub mod identity;
 pub mod jvm;
 pub mod kerberos;
-pub mod login;
+pub mod link;
+pub mod material;
 pub mod names;
+pub mod outbox;
 pub mod own_token;
 pub mod signals;
+pub mod spare_buffers;
 pub mod stores;
-pub mod stream;
+pub mod transport;
 pub mod url;

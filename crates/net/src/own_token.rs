@@ -11,6 +11,7 @@ use anyhow::{Context, Result, anyhow};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chronik_config::{ListenerSecurity, OwnTokenConfig, Secret};
+use chronik_runtime::backoff::Backoff;
 use chronik_security::sasl::bearer::Token;
 use chronik_security::sasl::{JaasEntry, Mechanism};
 use parking_lot::Mutex;
@@ -58,8 +59,7 @@ impl OwnToken {
 
 /// Returns the backoff after `failures` consecutive failures.
 fn back_off(config: &OwnTokenConfig, failures: u32) -> Duration {
-    let ms = config.retry_ms.saturating_mul(2_u64.saturating_pow(failures)).min(config.retry_ms_max);
-    Duration::from_millis(ms).max(PAUSE_MIN)
+    Backoff::from_millis(config.retry_ms, config.retry_ms_max).after(failures).max(PAUSE_MIN)
 }
 
 /// Fetches a token, retrying transient errors for up to `sasl.login.retry.backoff.max.ms`, as Kafka does.

@@ -9,15 +9,15 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::{Destination, Link, Task};
 use chronik_state::cluster::FenceBrokers;
 use chronik_types::{BrokerEpoch, NodeId, Offset};
 
 use super::{Answer, Quorum, State};
 
-/// The initial and maximum backoff before probing again after a connection reset.
-const PROBE_PAUSE: Duration = Duration::from_millis(2);
-const PROBE_PAUSE_MAX: Duration = Duration::from_millis(200);
+/// The pause before probing again after a connection reset.
+const PROBE_BACKOFF: Backoff = Backoff::from_millis(2, 200);
 
 /// Whether an idle connection is reset before `timeout` completes.
 async fn is_reset(mut link: Box<dyn Link>, mut timeout: Task) -> bool {
@@ -52,7 +52,7 @@ impl Quorum {
         let (env, this) = (Arc::clone(&self.env), self.this.clone());
         let timeout = Duration::from_millis(state.controller_options.session_timeout_ms);
         self.tasks.spawn(async move {
-            let mut pause = PROBE_PAUSE;
+            let mut backoff = PROBE_BACKOFF;
             let broken = loop {
                 // An exiting process still accepts connections, and resets them when its sockets are closed.
                 let link = match env.connect(&at.host, at.port, Destination::Port).await {
@@ -62,8 +62,7 @@ impl Quorum {
                 if !is_reset(link, env.sleep(timeout)).await {
                     return;
                 }
-                env.sleep(pause).await;
-                pause = (pause * 2).min(PROBE_PAUSE_MAX);
+                backoff.sleep(&*env).await;
                 let in_doubt = |this: Arc<Quorum>| {
                     let state = this.state.lock();
                     state.controlling.as_ref().is_some_and(|controlling| controlling.may_be_dead(id, epoch))

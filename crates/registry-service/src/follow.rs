@@ -1,24 +1,27 @@
 //! Reads the committed records of `_schemas` from its leader, wherever that is, and publishes their fold.
 
-use std::pin::pin;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_client::topic_client::{Fetched, Read};
+use chronik_client::fetch::{Fetched, Read};
+use chronik_client::follow::{Event, Follower};
+use chronik_client::offsets::LATEST;
+use chronik_client::route::TopicRef;
+use chronik_client::topic_client::Retry;
 use chronik_registry::{Code, Decoded, Error};
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::heavy::{self, Owner};
-use chronik_runtime::wait::WaitOrDeadline;
+use chronik_runtime::wait::{unless, until};
 use chronik_types::{ErrorCode, Offset, TopicId};
-use futures_util::future::{join, select};
+use futures_util::future::join;
 
 use super::{PARTITION, Registry, Snapshot, TIMEOUT};
 
-const FETCH_BYTES_MAX: i32 = 1 << 20;
-/// How long the leader holds a fetch while there are no new records.
-const FETCH_WAIT: Duration = Duration::from_secs(5);
-const RETRY_AFTER: Duration = Duration::from_secs(1);
+const READ: Read = Read { bytes_max: 1 << 20, wait: Duration::from_secs(5), is_committed: false };
+/// How often a broker that may be fenced looks whether it still is.
+const FENCED_POLL: Duration = Duration::from_millis(50);
 
 /// The records of one fetch.
 struct Chunk {
@@ -28,8 +31,6 @@ struct Chunk {
     is_last: bool,
     /// Whether the state must be built anew from `next` on.
     restarts: bool,
-    /// The records at `next`, if they were fetched while these were parsed.
-    following: Option<Fetched>,
 }
 
 impl Registry {
@@ -37,7 +38,8 @@ impl Registry {
     pub(super) async fn run(self: Arc<Self>) {
         loop {
             let topic = self.topic_id();
-            select(pin!(self.replaced(topic)), pin!(self.follow(topic))).await;
+            unless(self.cluster.image_where(|_| self.topic_id() != topic), self.follow(topic))
+                .await;
             if topic.is_some() {
                 tracing::error!(topic = %self.config.topic, "the registry's topic was deleted: its schemas are gone");
             }
@@ -46,16 +48,6 @@ impl Registry {
 
     pub(super) fn topic_id(&self) -> Option<TopicId> {
         self.cluster.image().state.topic_id(&self.config.topic)
-    }
-
-    async fn replaced(&self, known: Option<TopicId>) {
-        loop {
-            let changed = self.cluster.quorum.image_changed();
-            if self.topic_id() != known {
-                return;
-            }
-            changed.over().await;
-        }
     }
 
     fn publish(&self, snapshot: &Snapshot) {
@@ -70,7 +62,9 @@ impl Registry {
             return std::future::pending().await;
         };
         let (began, mut is_loaded) = (env.elapsed(), false);
-        let mut chunk = self.read(topic, own.next, false, None).await;
+        let from = BTreeMap::from([(PARTITION, own.next)]);
+        let mut follower = self.client.follow(&self.cluster.tasks, TopicRef::Id(topic), &from, READ);
+        let mut chunk = self.read(&mut follower, false).await;
         loop {
             if chunk.restarts {
                 (own, is_loaded) = (Snapshot { topic: Some(topic), ..Snapshot::default() }, false);
@@ -78,7 +72,7 @@ impl Registry {
             let was_loaded = is_loaded;
             is_loaded |= chunk.is_last;
             // The next records are fetched and parsed while these are applied.
-            let read = self.read(topic, chunk.next, is_loaded, chunk.following.take());
+            let read = self.read(&mut follower, is_loaded);
             let apply = async {
                 let this = Arc::clone(self);
                 let fold = move || this.fold(own, chunk);
@@ -101,54 +95,26 @@ impl Registry {
         }
     }
 
-    /// Fetches and parses the records at `from`, and retries until that succeeds. With `waits`, until there are some.
-    async fn read(
-        self: &Arc<Self>,
-        topic: TopicId,
-        from: Offset,
-        waits: bool,
-        mut prefetched: Option<Fetched>,
-    ) -> Chunk {
-        let (env, wait) = (&self.cluster.env, if waits { FETCH_WAIT } else { Duration::ZERO });
+    /// Parses the next fetch. With `waits`, the next one that has records.
+    async fn read(self: &Arc<Self>, follower: &mut Follower, waits: bool) -> Chunk {
         loop {
-            let read = |from| Read { from, bytes_max: FETCH_BYTES_MAX, wait, is_committed: false };
-            let fetched = match prefetched.take() {
-                Some(fetched) => Ok(fetched),
-                None => self.client.read(topic, PARTITION, read(from), FETCH_WAIT + TIMEOUT).await,
-            };
-            let failure = match fetched {
-                Ok(fetched) if waits && fetched.next == from => continue,
-                Ok(fetched) => {
+            match follower.next(Retry::within(READ.wait + TIMEOUT)).await {
+                Ok(Event::Fetched(fetched)) if waits && fetched.next == fetched.from => {}
+                Ok(Event::Fetched(fetched)) => {
                     let this = Arc::clone(self);
-                    let next = (!waits && fetched.next < fetched.high_watermark).then_some(fetched.next);
-                    let decode = self.compute(move || this.decode(&fetched));
-                    // If this fails, the next call fetches again and handles the error.
-                    let prefetch =
-                        async { self.client.read(topic, PARTITION, read(next?), TIMEOUT).await.ok() };
-                    let (chunk, following) = join(decode, prefetch).await;
-                    return Chunk { following, ..chunk };
+                    return self.compute(move || this.decode(&fetched)).await;
                 }
                 // The log no longer starts at 0, or an unclean election has cut it.
-                Err(ErrorCode::OffsetOutOfRange) => {
-                    match self.client.log_start(topic, PARTITION, TIMEOUT).await {
-                        Ok(next) => {
-                            return Chunk {
-                                records: Vec::new(),
-                                next,
-                                is_last: false,
-                                restarts: true,
-                                following: None,
-                            };
-                        }
-                        Err(code) => code,
+                Ok(Event::Reset { start, .. }) => {
+                    return Chunk { records: Vec::new(), next: start, is_last: false, restarts: true };
+                }
+                Err(error) => {
+                    if let Some(left_out) = self.lines.take(self.cluster.env.elapsed()) {
+                        let code = error.code();
+                        tracing::warn!(topic = %self.config.topic, %code, left_out, "the registry cannot read its topic");
                     }
                 }
-                Err(code) => code,
-            };
-            if let Some(left_out) = self.lines.take(env.elapsed()) {
-                tracing::warn!(topic = %self.config.topic, code = %failure, left_out, "the registry cannot read its topic");
             }
-            env.sleep(RETRY_AFTER).await;
         }
     }
 
@@ -173,7 +139,6 @@ impl Registry {
             next: fetched.next,
             is_last: fetched.next >= fetched.high_watermark,
             restarts: false,
-            following: None,
         }
     }
 
@@ -200,16 +165,8 @@ impl Registry {
         if let Some(snapshot) = wanted() {
             return Ok(snapshot);
         }
-        let mut deadline = self.cluster.env.sleep(TIMEOUT);
-        loop {
-            let advanced = self.advanced.next();
-            if let Some(snapshot) = wanted() {
-                return Ok(snapshot);
-            }
-            if (WaitOrDeadline { wait: &advanced, deadline: &mut deadline }).await != ErrorCode::None {
-                return Err(self.timed_out("reading"));
-            }
-        }
+        let found = unless(until(|| self.advanced.next(), wanted), self.cluster.env.sleep(TIMEOUT)).await;
+        found.ok_or_else(|| self.timed_out("reading"))
     }
 
     /// Waits until the topic has been read once.
@@ -247,9 +204,9 @@ impl Registry {
             if self.cluster.env.elapsed() >= deadline {
                 return Err(unknown(ErrorCode::NotLeaderOrFollower));
             }
-            self.cluster.env.sleep(RETRY_AFTER / 20).await;
+            self.cluster.env.sleep(FENCED_POLL).await;
         }
-        let end = self.client.high_watermark(topic, PARTITION, TIMEOUT).await.map_err(unknown)?;
+        let end = self.client.offset(topic, PARTITION, LATEST, TIMEOUT).await.map_err(unknown)?;
         self.reached(topic, end).await
     }
 }

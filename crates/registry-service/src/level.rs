@@ -41,8 +41,8 @@ impl Registry {
         }
         let batch = batch_of(&[Record::kept_level(level)], self.cluster.env.now()).build();
         let offset = self.client.append(topic, PARTITION, batch, TIMEOUT).await;
-        let offset =
-            offset.map_err(|code| Code::Store.with(format!("The level cannot be stored: {code}.")))?;
+        let offset = offset
+            .map_err(|error| Code::Store.with(format!("The level cannot be stored: {}.", error.code())))?;
         tracing::info!(level = level.name(), "the default compatibility level of the other registry is kept");
         self.reached(topic, offset.next()).await.map(|_| true)
     }

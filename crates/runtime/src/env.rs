@@ -86,13 +86,45 @@ pub trait Link: Send {
 
 /// Why a connection could not be established or was lost.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{reason}")]
+#[error("{stage}: {reason}")]
 pub struct ConnectionError {
+    pub stage: Stage,
     /// The peer's host answered that no process listens: refused, reset or closed, as for a process that was
     /// killed. Otherwise (no route, a timeout) the peer's state is unknown.
     pub gone: bool,
     /// A description of the error.
     pub reason: String,
+}
+
+impl ConnectionError {
+    /// Creates an error that does not tell whether the peer is running.
+    pub fn new(stage: Stage, reason: impl ToString) -> ConnectionError {
+        ConnectionError { stage, gone: false, reason: reason.to_string() }
+    }
+
+    /// Creates the error for a peer whose process is gone.
+    pub fn gone(stage: Stage, reason: impl ToString) -> ConnectionError {
+        ConnectionError { gone: true, ..ConnectionError::new(stage, reason) }
+    }
+}
+
+/// What a connection was doing when it failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Stage {
+    #[error("connect")]
+    Connect,
+    #[error("begin TLS")]
+    Tls,
+    /// Agreeing on a SASL mechanism.
+    #[error("log in")]
+    Mechanism,
+    #[error("log in")]
+    Login,
+    #[error("send or receive")]
+    Transfer,
+    /// The peer's bytes are not Kafka's protocol.
+    #[error("read a response")]
+    Parse,
 }
 
 /// The priority class of blocking work, which decides the thread that runs it.

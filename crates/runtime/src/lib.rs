@@ -1,7 +1,8 @@
 //! The node's interface to the outside ([`env::Env`]), and ways to wait for it: parked requests, blocking
-//! work, calls to other nodes, counters.
+//! work, backoff, counters.
 
 pub mod audit;
+pub mod backoff;
 pub mod blocking;
 pub mod clocks;
 pub mod critical;

@@ -4,7 +4,7 @@
 //! its next poll. An abandoned wait only occupies memory until its condition is fulfilled.
 
 use std::future::{Future, poll_fn};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::task::{Context, Poll};
@@ -107,6 +107,28 @@ impl Changes {
             wait.complete(ErrorCode::None);
         }
     }
+}
+
+/// Waits until `check` finds something. It is called at once, and again whenever a wait from `changed` is over.
+pub async fn until<T>(changed: impl Fn() -> Arc<Wait>, mut check: impl FnMut() -> Option<T>) -> T {
+    loop {
+        let changed = changed();
+        if let Some(found) = check() {
+            return found;
+        }
+        changed.over().await;
+    }
+}
+
+/// Runs `work`, and drops it if `interruption` completes first.
+pub async fn unless<T>(work: impl Future<Output = T>, interruption: impl Future) -> Option<T> {
+    let mut work = pin!(work);
+    let mut interruption = pin!(interruption);
+    poll_fn(|cx| match work.as_mut().poll(cx) {
+        Poll::Ready(output) => Poll::Ready(Some(output)),
+        Poll::Pending => interruption.as_mut().poll(cx).map(|_| None),
+    })
+    .await
 }
 
 /// Waits for `wait`, or until `deadline` completes: then the outcome is `RequestTimedOut`.

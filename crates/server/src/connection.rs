@@ -18,15 +18,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_broker::{CloseReason, Connection, LOGIN_MAX, Node, Peer};
+use chronik_net::outbox::Outbox;
+use chronik_net::spare_buffers::{Incoming, SpareBuffers};
+use chronik_net::transport::Transport;
 use chronik_wire::frame::Splitter;
 use tokio::time::{Instant, Sleep};
 
 use super::low_water::LowWater;
 use super::new_connections::NewConnection;
-use super::outbox::Outbox;
 use super::permits::{EXPENSIVE, Permit};
-use super::spare_buffers::{Incoming, SpareBuffers};
-use super::transport::Transport;
 
 /// The most bytes read before the requests started so far are made durable and answered.
 const TURN_BYTES: usize = 4 << 20;

@@ -88,7 +88,7 @@ impl TokioEnv {
         let limits =
             Limits { jobs_max, stuck_after: HEAVY_LONG_AFTER, threads_max: jobs_max + HEAVY_SPARE_THREADS };
         let heavy = Lane::new("chronik-heavy", limits, &span)?;
-        let connector = Arc::new(span.in_scope(|| Connector::new(node, in_force))?);
+        let connector = Arc::new(span.in_scope(|| Connector::new(node, &in_force))?);
         let started = Instant::now();
         Ok(Arc::new(TokioEnv {
             runtime,
@@ -151,7 +151,7 @@ impl Env for TokioEnv {
 
     fn connect(&self, host: &str, port: u16, to: Destination) -> Connecting {
         let (connector, host) = (Arc::clone(&self.connector), host.to_owned());
-        Box::pin(async move { connector.connect(host, port, to).await })
+        Box::pin(async move { connector.connect(&host, port, to).await })
     }
 
     fn store(&self) -> Option<Arc<dyn Store>> {

@@ -6,15 +6,14 @@ use std::sync::Arc;
 use anyhow::{Context, Result, anyhow};
 use chronik_broker::{Identification, LOGIN_MAX};
 use chronik_config::{Endpoint, ListenerSecurity, SecurityConfig, SecurityProtocol};
+use chronik_net::material::Material;
 use chronik_net::stores::Stores;
+use chronik_net::transport::Tls;
 use chronik_security::Principal;
 use chronik_security::tls::{Certificate, MappingRules, Reason, Refusal};
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use tokio::net::TcpStream;
-
-use super::material::Material;
-use super::transport::Tls;
 
 /// A connection that was admitted, with the way its client is identified.
 pub(crate) enum Admitted {

@@ -12,13 +12,13 @@ use std::time::Duration;
 
 use chronik_broker::{Identification, Node, Peer};
 use chronik_config::Endpoint;
+use chronik_net::spare_buffers::SpareBuffers;
 use chronik_security::Principal;
 use chronik_wire::Listener;
 use tokio::runtime::Handle;
 
 use super::connection::{ConnectionLimits, serve};
 use super::new_connections::NewConnections;
-use super::spare_buffers::SpareBuffers;
 
 /// The idle timeout. Rendering a page takes less than this.
 const IDLE_MAX: Duration = Duration::from_mins(1);

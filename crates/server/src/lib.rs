@@ -19,18 +19,13 @@ mod listeners;
 pub mod logging;
 mod low_water;
 mod many_nodes;
-mod material;
 mod memory;
 mod new_connections;
 mod notify;
-mod outbox;
 mod page_listener;
 mod permits;
 mod process_metrics;
 mod registry_listener;
-mod spare_buffers;
-mod tickets;
-mod transport;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -22,6 +22,7 @@ use chronik_broker::{Node, Peer};
 use chronik_config::{BrokerConfig, Endpoint, ListenerLimits, NetworkConfig};
 use chronik_log::disk::is_exhausted;
 use chronik_net::names;
+use chronik_net::spare_buffers::SpareBuffers;
 use chronik_net::stores::Stores;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::tasks::Tasks;
@@ -37,7 +38,6 @@ use super::connection::{ConnectionLimits, Ended, serve};
 use super::guard::{Admitted, Guard};
 use super::new_connections::{NewConnection, NewConnections};
 use super::registry_listener::Stream;
-use super::spare_buffers::SpareBuffers;
 
 /// A bound listening socket, and the connections accepted on it.
 pub(crate) struct BoundListener {

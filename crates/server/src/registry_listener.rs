@@ -12,11 +12,10 @@ use std::time::Duration;
 use anyhow::Context as _;
 use bytes::{Bytes, BytesMut};
 use chronik_config::{BrokerConfig, Endpoint, NodeConfig};
+use chronik_net::outbox::Outbox;
+use chronik_net::transport::Transport;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
-
-use super::outbox::Outbox;
-use super::transport::Transport;
 
 const READ_BYTES: usize = 8 << 10;
 /// The most bytes of responses that wait for the socket.

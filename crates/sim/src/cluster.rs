@@ -116,11 +116,13 @@ impl std::fmt::Display for Tally {
     }
 }
 
-/// A scheduled action that undoes a fault.
+/// A scheduled action. All but one undo a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Repair {
     /// Start a node.
     Start(NodeId),
+    /// Kill a node, which then starts again. This is for a fault that must strike while a tool runs.
+    Restart(NodeId),
     /// Resume a frozen node.
     Resume(NodeId),
     /// Heal all network partitions and slow links.

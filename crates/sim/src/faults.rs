@@ -223,6 +223,7 @@ impl Cluster {
     pub(crate) fn repair(&mut self, repair: Repair) -> Result<()> {
         match repair {
             Repair::Start(id) => return self.start(id),
+            Repair::Restart(id) => self.crash_for_a_while(id, Death::Killed),
             Repair::Resume(id) => self.set_paused(id, false),
             Repair::Network => {
                 journal::note("the network is whole");

@@ -12,7 +12,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_runtime::env::{Connecting, ConnectionError, Link};
+use chronik_runtime::env::{Connecting, ConnectionError, Link, Stage};
 
 use crate::world::{CLIENTS, Life, World};
 
@@ -265,11 +265,12 @@ impl Network {
             let way = self.delay(&self.lock(), &to, &from);
             self.world.sleep(life, way).await;
             return socket.ok_or_else(|| ConnectionError {
+                stage: Stage::Connect,
                 gone: true,
                 reason: format!("{to}:{port} refuses the connection"),
             });
         }
-        Err(ConnectionError { gone: false, reason: format!("{to}:{port} does not answer") })
+        Err(ConnectionError::new(Stage::Connect, format!("{to}:{port} does not answer")))
     }
 
     fn passes(&self, from: &Host, to: &Host) -> bool {
@@ -409,7 +410,11 @@ impl Wire {
 
 impl End {
     fn break_off(&mut self, gone: bool, reason: &str) {
-        self.broken.get_or_insert_with(|| ConnectionError { gone, reason: reason.to_owned() });
+        self.broken.get_or_insert_with(|| ConnectionError {
+            stage: Stage::Transfer,
+            gone,
+            reason: reason.to_owned(),
+        });
         self.waker.take().into_iter().for_each(Waker::wake);
     }
 
@@ -435,7 +440,7 @@ impl Link for Socket {
     fn poll_receive(&mut self, cx: &mut std::task::Context<'_>) -> Poll<Result<Bytes, ConnectionError>> {
         let mut state = self.network.lock();
         let Some(wire) = state.wires.get_mut(&self.wire) else {
-            return Poll::Ready(Err(ConnectionError { gone: true, reason: "closed".to_owned() }));
+            return Poll::Ready(Err(ConnectionError::gone(Stage::Transfer, "closed")));
         };
         let end = &mut wire.ends[self.side];
         if let Some(frame) = end.inbox.pop_front() {

@@ -18,7 +18,7 @@ use chronik_wire::Listener;
 use crate::env::{Machine, SimEnv};
 use crate::journal;
 use crate::network::Network;
-use crate::plan::{self, BROKER_PORT, CLUSTER_ID, CONTROLLER_PORT, NodePlan, Plan};
+use crate::plan::{self, BROKER_PORT, CLUSTER_ID, CONTROLLER_PORT, LOGIN_PORT, NodePlan, Plan};
 use crate::serve;
 use crate::world::{Halted, Life, World};
 
@@ -278,8 +278,9 @@ impl Up {
         }
         node.join().await?;
         if self.plan.is_broker {
-            let at = (&host, BROKER_PORT, Listener::Broker);
-            serve::listen(&self.world, &self.network, self.life, &node, at);
+            for port in [BROKER_PORT, LOGIN_PORT] {
+                serve::listen(&self.world, &self.network, self.life, &node, (&host, port, Listener::Broker));
+            }
         }
         self.run.has_joined.store(true, Ordering::Relaxed);
         Ok(())

@@ -16,6 +16,8 @@ use crate::world::World;
 pub const BROKER_PORT: u16 = 9092;
 /// The port of the controller listener.
 pub const CONTROLLER_PORT: u16 = 9093;
+/// The port of the listener with a login, which a broker has if `sasl.enabled.mechanisms` is set.
+pub const LOGIN_PORT: u16 = 9094;
 /// The cluster id of every simulation.
 pub const CLUSTER_ID: &str = "c2ltdWxhdGVkY2x1c3Rlcg";
 /// The log directory of every node.
@@ -147,6 +149,8 @@ impl Plan {
         if node.is_broker {
             roles.push("broker");
             listeners.push(format!("PLAINTEXT://{name}:{BROKER_PORT}"));
+            let has_login = file.contains_key("sasl.enabled.mechanisms");
+            listeners.extend(has_login.then(|| format!("SASL_PLAINTEXT://{name}:{LOGIN_PORT}")));
         }
         if node.is_controller {
             roles.push("controller");

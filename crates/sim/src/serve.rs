@@ -10,12 +10,14 @@ use chronik_runtime::env::Link;
 use chronik_wire::Listener;
 
 use crate::network::{Host, Network, Socket};
+use crate::plan::LOGIN_PORT;
 use crate::world::{Life, World};
 
 /// Starts a listener for a node.
 pub fn listen(world: &World, network: &Network, life: Life, node: &Arc<Node>, at: (&Host, u16, Listener)) {
     let (host, port, listener) = at;
     let listener_name = match listener {
+        Listener::Broker if port == LOGIN_PORT => "SASL_PLAINTEXT",
         Listener::Broker => "PLAINTEXT",
         Listener::Controller => "CONTROLLER",
     };
@@ -25,7 +27,7 @@ pub fn listen(world: &World, network: &Network, life: Life, node: &Arc<Node>, at
         address: IpAddr::from([127, 0, 0, 1]),
         port: 0,
         reached: None,
-        identification: Identification::anonymous(),
+        identification: if port == LOGIN_PORT { Identification::Sasl } else { Identification::anonymous() },
     };
     let (world, node) = (world.clone(), Arc::clone(node));
     let accept = move |socket: Socket| {

@@ -10,14 +10,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_client::topic_client::{Event, Fetched};
+use chronik_client::fetch::{Fetched, Read};
+use chronik_client::follow::Event;
+use chronik_client::offsets::LATEST;
+use chronik_client::route::TopicRef;
+use chronik_client::topic_client::Retry;
 use chronik_host::coordinators::topics::CoordinatorTopic;
 use chronik_log::disk::{Disk, read_file, replace_file};
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::tasks::Tasks;
-use chronik_runtime::wait::WaitOrDeadline;
+use chronik_runtime::wait::{unless, until};
 use chronik_state::image::MetadataImage;
 use chronik_tier::{Catalog, Followed, METADATA_TOPIC, PartitionId, Position, Record, Snapshot};
 use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
@@ -29,6 +33,7 @@ use super::{Failure, Tiering, has_tiered_topic};
 pub(super) const RECORDS_MAX: usize = 256;
 /// How long a write may take until it is committed, and again until it is read back.
 const TIMEOUT: Duration = Duration::from_secs(15);
+const READ: Read = Read { bytes_max: 1 << 20, wait: Duration::from_millis(500), is_committed: false };
 /// A snapshot is written when this many records follow the last one.
 const SNAPSHOT_RECORDS: usize = if cfg!(debug_assertions) { 50 } else { 1000 };
 /// A partition that has not been read to its end for this long counts as behind.
@@ -132,7 +137,8 @@ impl Tiering {
         for record in records {
             batch.push(NewRecord { timestamp, value: Some(&record.encode()), ..NewRecord::default() });
         }
-        let base = self.client.append(topic, at, batch.build(), TIMEOUT).await.map_err(Failure::Catalog)?;
+        let base = self.client.append(topic, at, batch.build(), TIMEOUT).await;
+        let base = base.map_err(|error| Failure::Catalog(error.code()))?;
         self.read_to(at, base.plus(records.len() as i64)).await
     }
 
@@ -144,7 +150,7 @@ impl Tiering {
             return Ok(());
         }
         let began = self.env().elapsed();
-        let end = self.client.high_watermark(topic, at, TIMEOUT).await.map_err(Failure::Catalog)?;
+        let end = self.client.offset(topic, at, LATEST, TIMEOUT).await.map_err(Failure::Catalog)?;
         self.read_to(at, end).await?;
         if let Some(progress) = self.catalogs.lock().progress.get_mut(at.0 as usize) {
             progress.caught_up_at = progress.caught_up_at.max(Some(began));
@@ -165,17 +171,10 @@ impl Tiering {
 
     /// Waits until a catalog is loaded, and has the records below `end`.
     async fn read_to(&self, at: PartitionIndex, end: Offset) -> Result<(), Failure> {
-        let mut deadline = self.env().sleep(TIMEOUT);
-        loop {
-            let changed = self.remote.changed();
-            if self.remote.followed(at, |one| one.next >= end && one.current_at.is_some()) == Some(true) {
-                return Ok(());
-            }
-            match (WaitOrDeadline { wait: &changed, deadline: &mut deadline }).await {
-                ErrorCode::None => {}
-                code => return Err(Failure::Catalog(code)),
-            }
-        }
+        let is_read =
+            || self.remote.followed(at, |one| one.next >= end && one.current_at.is_some())?.then_some(());
+        let read = unless(until(|| self.remote.changed(), is_read), self.env().sleep(TIMEOUT)).await;
+        read.ok_or(Failure::Catalog(ErrorCode::RequestTimedOut))
     }
 
     /// Reads on from each catalog's position, and finds out where those that are not loaded have to get.
@@ -192,13 +191,18 @@ impl Tiering {
             join_all(indexes.into_iter().map(|at| here.find_goal(topic, at))).await;
         });
         let here = Arc::clone(self);
-        self.client.follow(&tasks, topic, from, move |at, event| match event {
-            Event::Fetched(fetched) => here.apply(at, &fetched),
-            Event::Reset(start) => here.reset(at, start),
-            Event::Failed(code @ ErrorCode::TopicAuthorizationFailed) => {
-                here.warn(format_args!("reading the catalog"), &Failure::Catalog(code));
+        let mut follower = self.client.follow(&tasks, TopicRef::Id(topic), &from, READ);
+        tasks.spawn(async move {
+            loop {
+                match follower.next(Retry::NEVER).await.map_err(|error| error.code()) {
+                    Ok(Event::Fetched(fetched)) => here.apply(fetched.index, &fetched),
+                    Ok(Event::Reset { index, start }) => here.reset(index, start),
+                    Err(code @ ErrorCode::TopicAuthorizationFailed) => {
+                        here.warn(format_args!("reading the catalog"), &Failure::Catalog(code))
+                    }
+                    Err(_) => {}
+                }
             }
-            Event::Failed(_) => {}
         });
         tasks
     }
@@ -207,7 +211,7 @@ impl Tiering {
     async fn find_goal(&self, topic: TopicId, at: PartitionIndex) {
         while self.catalogs.lock().progress[at.0 as usize].goal.is_none() {
             let began = self.env().elapsed();
-            let Ok(goal) = self.client.high_watermark(topic, at, TIMEOUT).await else {
+            let Ok(goal) = self.client.offset(topic, at, LATEST, TIMEOUT).await else {
                 self.env().sleep(self.tick()).await;
                 continue;
             };

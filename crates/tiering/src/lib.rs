@@ -36,6 +36,7 @@ use chronik_host::coordinators::Coordinators;
 use chronik_host::limits::rate::Rate;
 use chronik_host::replicas::Replicas;
 use chronik_log::LogError;
+use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::Env;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_state::cluster::{ClusterState, ResourceKind, has_tier_feature};
@@ -147,8 +148,11 @@ impl Tiering {
 
     /// The pause after `failures` failures in a row.
     fn backoff(&self, failures: u32) -> Duration {
-        let doubled = |first: u64| first.saturating_mul(1 << failures.saturating_sub(1).min(20));
-        Duration::from_millis(self.setting(|tier| doubled(tier.backoff_ms).min(tier.backoff_max_ms)))
+        let backoff = Backoff::from_millis(
+            self.setting(|tier| tier.backoff_ms),
+            self.setting(|tier| tier.backoff_max_ms),
+        );
+        backoff.after(failures.saturating_sub(1))
     }
 
     /// Logs that `what` has failed, in a few lines a minute for the whole node.

@@ -8,17 +8,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_client::offsets::{DEBUGGING_REPLICA, EARLIEST_LOCAL, Lookup};
 use chronik_client::peers::Purpose;
+use chronik_client::route::Routed;
 use chronik_config::TopicConfig;
 use chronik_host::cluster::Cluster;
 use chronik_host::replicas::Replicas;
-use chronik_host::replicas::special_offsets::{DEBUGGING_REPLICA, EARLIEST_LOCAL};
 use chronik_state::cluster::{CommandError, Topic, has_tier_feature};
 use chronik_state::image::MetadataImage;
-use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset, PartitionIndex};
+use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset, PartitionIndex, TopicId};
+use chronik_wire::messages::DescribeLogDirsRequest;
 use chronik_wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use chronik_wire::messages::{DescribeLogDirsRequest, ListOffsetsRequest};
 use futures_util::future::BoxFuture;
 
 const PURPOSE: Purpose = Purpose::TopicRequests("tiering-off");
@@ -150,19 +150,20 @@ impl Survey<'_> {
         partitions: &[PartitionIndex],
         timestamp: i64,
     ) -> Result<BTreeMap<PartitionIndex, Offset>, String> {
-        let wanted = partitions.iter().map(|&partition_index| ListOffsetsPartition {
-            partition_index,
-            current_leader_epoch: LeaderEpoch::NONE,
-            timestamp,
-        });
-        let topics = vec![ListOffsetsTopic { name: self.name.clone(), partitions: wanted.collect() }];
-        let request = ListOffsetsRequest { replica_id: DEBUGGING_REPLICA, topics, ..Default::default() };
+        let routed = |&index| Routed {
+            topic: self.name.clone(),
+            topic_id: TopicId::default(),
+            index,
+            leader_epoch: LeaderEpoch::NONE,
+        };
+        let wanted: Vec<_> = partitions.iter().map(routed).collect();
         let channel = self.cluster.channel_to(broker, PURPOSE).ok_or_else(|| silent(broker))?;
-        let response = channel.ask(TIMEOUT, move |_| request).await.map_err(|_| silent(broker))?;
-        let answers = response.topics.iter().flat_map(|topic| &topic.partitions);
-        let offsets = answers.map(|answer| match answer.error_code {
-            ErrorCode::None => Ok((answer.partition_index, answer.offset)),
-            code => Err(format!("broker {broker} answers {code} for partition {}", answer.partition_index)),
+        let answers =
+            Lookup { replica: DEBUGGING_REPLICA, ..Lookup::at(timestamp) }.ask(&channel, TIMEOUT, &wanted);
+        let answers = answers.await.map_err(|_| silent(broker))?;
+        let offsets = partitions.iter().zip(answers).map(|(&index, answer)| match answer {
+            Ok(offset) => Ok((index, offset)),
+            Err(error) => Err(format!("broker {broker} answers {error} for partition {index}")),
         });
         offsets.collect()
     }

@@ -1,14 +1,28 @@
-//! Reads the catalog of tiered storage from `__remote_log_metadata`.
+//! Reads and writes the catalog of tiered storage in `__remote_log_metadata`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use chronik_records::batch::{Compression, NewRecord};
 use chronik_tier::bucket::StoreId;
-use chronik_tier::{Catalog, METADATA_TOPIC, Record, RemoteSegment, Segments};
+use chronik_tier::{
+    Catalog, METADATA_TOPIC, PartitionId, Record, RemoteSegment, Segments, metadata_partition,
+};
 use chronik_types::{PartitionIndex, TopicId};
 
-use super::read_to_end;
+use super::{Sender, SenderOptions, read_to_end};
 use crate::{Client, Error};
+
+/// How often a tool looks whether the brokers have acted on the catalog.
+pub(crate) const POLL: Duration = Duration::from_millis(100);
+/// How tools write to the cluster's own topics.
+pub(crate) const SENDING: SenderOptions = SenderOptions {
+    acks: -1,
+    compression: Compression::None,
+    batch_bytes_max: 256 << 10,
+    timeout_ms: 10_000,
+};
 
 /// A copy of the catalog that can be brought up to date.
 #[derive(Default)]
@@ -51,6 +65,43 @@ impl CatalogReader {
     pub fn all(&self) -> impl Iterator<Item = RemoteSegment> {
         self.catalog.partitions().flat_map(|(_, segments)| sorted(segments))
     }
+}
+
+/// Appends to the catalog. The records of one list stay in one batch.
+///
+/// # Errors
+/// The metadata topic does not exist, or cannot be written.
+pub fn write_catalog(client: &Client, lists: Vec<Vec<Record>>) -> Result<()> {
+    if lists.is_empty() {
+        return Ok(());
+    }
+    // Wait for the brokers to create the topic: a producer would create it with the wrong settings.
+    let mut client = client.another();
+    let env = client.env();
+    let deadline = env.elapsed() + client.timeout();
+    while let Err(error) = client.topic(METADATA_TOPIC, false) {
+        if env.elapsed() > deadline {
+            return Err(error).context("the brokers have not set up tiered storage; see `chronik doctor`");
+        }
+        client.sleep(POLL);
+    }
+    let mut sender = Sender::open(client, METADATA_TOPIC, SENDING)?;
+    let count = u32::try_from(sender.topic().partitions.len())?;
+    let timestamp = env.now();
+    for records in lists {
+        let mut is_full = false;
+        for record in records {
+            let PartitionId { topic_id, index, .. } = record.partition();
+            let partition = metadata_partition(*topic_id, *index, count);
+            let value = record.encode();
+            is_full |= sender
+                .push(partition.0, NewRecord { timestamp, value: Some(&value), ..NewRecord::default() });
+        }
+        if is_full {
+            sender.flush()?;
+        }
+    }
+    Ok(sender.flush()?)
 }
 
 fn sorted(segments: &Segments) -> Vec<RemoteSegment> {

@@ -1,56 +1,42 @@
-//! Sessionless Fetch (1), and decoding of the fetched records.
-//!
-//! With `read_committed`, the broker sends nothing beyond the last stable offset and lists the aborted transactions.
-//! Their records are filtered out here, as in every Kafka client.
+//! Fetches records for a tool, which keeps its own position in each partition.
 
 use std::collections::BTreeSet;
+use std::ops::{ControlFlow, Deref};
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use bytes::Bytes;
-use chronik_records::batch::{
-    Batch, BatchError, EndTxnMarker, Entries, Header, Record, Records, TimestampType, decompress,
-};
-use chronik_types::{NodeId, Offset, PartitionIndex};
-use chronik_wire::messages::FetchRequest;
-use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic};
-use chronik_wire::messages::fetch_response::PartitionData;
+use chronik_client::fetch::Read;
+use chronik_client::topic_client::Retry;
+use chronik_records::batch::{Entry, Header, Record, TimestampType};
+use chronik_types::{ErrorCode, Offset, PartitionIndex};
 
 use super::position::Position;
 use crate::{Client, Error, Isolation, Topic};
 
-const VERSION_MAX: i16 = 17;
-/// From version 13 on Fetch names topics by id (KIP-516).
-const BY_ID: i16 = 13;
-/// From version 15 on, the fetching replica's id is in a tagged field (KIP-903).
-const BY_REPLICA_STATE: i16 = 15;
-const RESPONSE_BYTES_MAX: i32 = 50 << 20;
 const PARTITION_BYTES_MAX: i32 = 4 << 20;
 /// How long a broker may take to get records from its object store.
-const REMOTE_WAIT_MS: i32 = 3000;
+const REMOTE_WAIT: Duration = Duration::from_secs(3);
 /// A batch that decompresses to more than this is rejected.
-pub(super) const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
+const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 
 /// The data fetched from one partition.
 #[derive(Debug)]
 pub struct Fetched {
     pub partition: i32,
-    pub records: Bytes,
-    /// The (producer id, first offset) of each aborted transaction, sorted by first offset.
-    pub(super) aborted: Vec<(i64, i64)>,
-    pub(super) last_stable: i64,
-    pub(super) high_watermark: i64,
+    pub(super) data: chronik_client::fetch::Fetched,
 }
 
-/// Fetches from one leader, starting at `positions`. The broker waits up to `wait_ms` if there is no data.
+/// Fetches once from the leaders of `positions`. Each waits up to `wait` if it has no records.
 pub fn fetch(
     client: &mut Client,
-    leader: NodeId,
     topic: &Topic,
     positions: &[Position],
     isolation: Isolation,
-    wait_ms: i32,
+    wait: Duration,
 ) -> Result<Vec<Fetched>, Error> {
-    fetch_up_to(client, leader, topic, positions, isolation, (wait_ms, PARTITION_BYTES_MAX))
+    let is_committed = isolation == Isolation::ReadCommitted;
+    fetch_as(client, topic, positions, Read { bytes_max: PARTITION_BYTES_MAX, wait, is_committed })
 }
 
 /// Fetches records that exist from one partition: the batch with `position.next`, and later ones up to `bytes_max`.
@@ -61,82 +47,51 @@ pub(crate) fn fetch_one(
     isolation: Isolation,
     bytes_max: i32,
 ) -> Result<Fetched, Error> {
-    client.retry_at_leaders(topic, &[position.partition], |client, leaders| {
-        let fetched =
-            fetch_up_to(client, leaders[0].0, topic, &[position], isolation, (REMOTE_WAIT_MS, bytes_max))?;
-        Ok(fetched.into_iter().next().unwrap_or_else(|| Fetched::new(position.partition, Bytes::new())))
-    })
+    let read = Read { bytes_max, wait: REMOTE_WAIT, is_committed: isolation == Isolation::ReadCommitted };
+    let fetched = fetch_as(client, topic, &[position], read)?.pop();
+    Ok(fetched.unwrap_or_else(|| Fetched::new(position.partition, Bytes::new())))
 }
 
-fn fetch_up_to(
-    client: &mut Client,
-    leader: NodeId,
+/// Leaves out the partitions of a leader that throttles the client, which may go on for longer than any timeout.
+fn fetch_as(
+    client: &Client,
     topic: &Topic,
     positions: &[Position],
-    isolation: Isolation,
-    (wait_ms, partition_max_bytes): (i32, i32),
+    read: Read,
 ) -> Result<Vec<Fetched>, Error> {
-    let response = client.call_node(leader, VERSION_MAX, |version| {
-        let partitions = positions.iter().map(|position| FetchPartition {
-            partition: PartitionIndex(position.partition),
-            fetch_offset: Offset(position.next),
-            partition_max_bytes,
-            ..Default::default()
-        });
-        let wanted = FetchTopic { partitions: partitions.collect(), ..Default::default() };
-        let wanted = if version >= BY_ID {
-            FetchTopic { topic_id: topic.id, ..wanted }
-        } else {
-            FetchTopic { topic: topic.name.as_str().into(), ..wanted }
-        };
-        let request = FetchRequest {
-            max_wait_ms: wait_ms,
-            min_bytes: 1,
-            max_bytes: RESPONSE_BYTES_MAX,
-            isolation_level: isolation.level(),
-            session_epoch: -1,
-            topics: vec![wanted],
-            ..Default::default()
-        };
-        if version < BY_REPLICA_STATE { FetchRequest { replica_id: NodeId(-1), ..request } } else { request }
-    })?;
-    Error::check(format!("read {}", topic.name), response.error_code, None)?;
-    let partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
-    partitions.map(|partition| fetched(&topic.name, partition)).collect()
-}
-
-fn fetched(topic: &str, data: PartitionData) -> Result<Fetched, Error> {
-    Error::check(format!("read {topic}-{}", data.partition_index), data.error_code, None)?;
-    let aborted = data.aborted_transactions.unwrap_or_default();
-    let mut aborted: Vec<(i64, i64)> =
-        aborted.iter().map(|txn| (txn.producer_id.0, txn.first_offset.0)).collect();
-    aborted.sort_by_key(|(_, first_offset)| *first_offset);
-    Ok(Fetched {
-        partition: data.partition_index.0,
-        records: data.records.unwrap_or_default(),
-        aborted,
-        last_stable: data.last_stable_offset.0,
-        high_watermark: data.high_watermark.0,
-    })
+    const THROTTLED: ErrorCode = ErrorCode::ThrottlingQuotaExceeded;
+    let partitions = topic.refs(positions.iter().map(|position| position.partition))?;
+    let from: Vec<_> = positions.iter().map(|position| Offset(position.next)).collect();
+    let retry = Retry {
+        when: |error| error.code() != THROTTLED && Client::is_transient(error),
+        ..client.at_leaders()
+    };
+    let results = client.block_on(client.topics.fetch(&partitions, &from, read, retry));
+    let mut all = Vec::new();
+    for (partition, result) in partitions.iter().zip(results) {
+        match result.and_then(chronik_client::fetch::Fetched::unless_stuck) {
+            Ok(data) => all.push(Fetched { partition: data.index.0, data }),
+            Err(error) if error.code() == THROTTLED => {}
+            Err(error) => return Err(client.at_leader("read", partition, error)),
+        }
+    }
+    Ok(all)
 }
 
 impl Fetched {
     /// Wraps batches that are to be read whether or not their transactions were aborted.
     pub fn new(partition: i32, records: Bytes) -> Fetched {
-        Fetched { partition, records, aborted: Vec::new(), last_stable: 0, high_watermark: 0 }
+        Fetched {
+            partition,
+            data: chronik_client::fetch::Fetched::new(PartitionIndex(partition), Offset::ZERO, records),
+        }
     }
 
     /// Returns the offsets of the transaction markers.
     pub(crate) fn markers(&self) -> BTreeSet<i64> {
-        let mut upgraded = Bytes::new();
-        let mut markers = BTreeSet::new();
-        for entry in Entries::new(&self.records).map_while(Result::ok) {
-            let Ok(batch) = entry.to_batch(&mut upgraded, DECOMPRESSED_BYTES_MAX) else { break };
-            if batch.header().is_control() {
-                markers.insert(batch.header().base_offset().0);
-            }
-        }
-        markers
+        let is_marker =
+            |entry: &Entry<'_>| matches!(entry, Entry::Batch(batch) if batch.header().is_control());
+        self.entries().filter(is_marker).map(|entry| entry.stored_offset().0).collect()
     }
 
     /// Calls `each` for every record from `position.next` on, and advances the position past it. If `each` returns
@@ -146,73 +101,40 @@ impl Fetched {
         position: &mut Position,
         mut each: impl FnMut(TimestampType, &Record<'_>) -> Result<bool>,
     ) -> Result<()> {
-        self.read_with_headers(position, |header, record| each(header.timestamp_type(), record))
+        self.read_with_headers(position, &mut |header, record| each(header.timestamp_type(), record))
     }
 
     /// Like [`Fetched::read`], but passes the header of each record's batch.
     pub fn read_with_headers(
         &self,
         position: &mut Position,
-        mut each: impl FnMut(Header<'_>, &Record<'_>) -> Result<bool>,
+        each: &mut dyn FnMut(Header<'_>, &Record<'_>) -> Result<bool>,
     ) -> Result<()> {
-        let mut aborting = BTreeSet::new();
-        let mut aborted = self.aborted.iter().peekable();
-        let mut batches = 0;
-        let mut upgraded = Bytes::new();
-        for entry in Entries::new(&self.records) {
-            let entry = match entry {
-                // The last batch may be truncated, because the broker cuts the response at a byte limit.
-                Err(BatchError::Truncated { .. }) if batches > 0 => break,
-                entry => entry
-                    .and_then(|entry| entry.verify_crc().map(|()| entry))
-                    .with_context(|| self.at(position))?,
-            };
-            let batch =
-                entry.to_batch(&mut upgraded, DECOMPRESSED_BYTES_MAX).with_context(|| self.at(position))?;
-            batches += 1;
-            let header = batch.header();
-            while let Some((producer, _)) = aborted.next_if(|(_, first)| *first <= header.last_offset().0) {
-                aborting.insert(*producer);
-            }
-            let producer = header.producer_id().0;
-            if header.is_control() {
-                if is_abort(batch)? {
-                    aborting.remove(&producer);
+        let at = |next: i64| format!("read partition {} at offset {next}", self.partition);
+        let mut goes_on = Ok(true);
+        for batch in self.batches() {
+            let visited = batch.visit(DECOMPRESSED_BYTES_MAX, &mut |header, record| {
+                if record.offset.0 >= position.next {
+                    goes_on = each(header, &record);
+                    position.next = record.offset.0 + i64::from(matches!(goes_on, Ok(true)));
                 }
-            } else if !(header.is_transactional() && aborting.contains(&producer)) {
-                let body = decompress(batch, DECOMPRESSED_BYTES_MAX).with_context(|| self.at(position))?;
-                for record in Records::new(header, &body) {
-                    let record = record.with_context(|| self.at(position))?;
-                    if record.offset.0 < position.next {
-                        continue;
-                    }
-                    position.next = record.offset.0;
-                    if !each(header, &record)? {
-                        return Ok(());
-                    }
-                    position.next += 1;
-                }
+                if matches!(goes_on, Ok(true)) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            });
+            if visited.with_context(|| at(position.next))?.is_break() {
+                return goes_on.map(drop);
             }
-            position.next = position.next.max(header.next_offset().0);
         }
-        if batches == 0 && !self.records.is_empty() {
-            bail!("{}: the broker sent {} bytes that are not a batch", self.at(position), self.records.len());
-        }
-        Ok(())
-    }
-
-    fn at(&self, position: &Position) -> String {
-        format!("read partition {} at offset {}", self.partition, position.next)
+        position.next = position.next.max(self.next.0);
+        self.damage.clone().map_or(Ok(()), Err).with_context(|| at(position.next))
     }
 }
 
-pub(super) fn is_abort(batch: Batch<'_>) -> Result<bool> {
-    for record in Records::new(batch.header(), batch.body()) {
-        if let Some(marker) = EndTxnMarker::of(&record?)? {
-            return Ok(!marker.commit);
-        }
+impl Deref for Fetched {
+    type Target = chronik_client::fetch::Fetched;
+
+    fn deref(&self) -> &Self::Target {
+        &self.data
     }
-    Ok(false)
 }
 
 #[cfg(test)]
@@ -269,7 +191,8 @@ pub(super) mod tests {
             batch(4, Some(7), &["later"], Compression::None),
             marker(5, 8, true),
         ];
-        let fetched = Fetched { aborted: vec![(7, 0)], ..Fetched::new(0, batches.concat().into()) };
+        let mut fetched = Fetched::new(0, batches.concat().into());
+        fetched.data.aborted = vec![(Offset(0), ProducerId(7))];
         let (seen, next) = read(&fetched, 0);
         assert_eq!(seen, ["1:kept", "2:kept", "4:later"]);
         assert_eq!(next, 6);

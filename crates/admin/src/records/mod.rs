@@ -9,7 +9,8 @@ mod position;
 mod sender;
 mod whole;
 
-pub use catalog::CatalogReader;
+pub use catalog::{CatalogReader, write_catalog};
+pub(crate) use catalog::{POLL, SENDING};
 pub(crate) use fetch::fetch_one;
 pub use fetch::{Fetched, fetch};
 pub use internal::InternalRecord;

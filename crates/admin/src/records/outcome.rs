@@ -6,9 +6,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use chronik_records::batch::{Entries, Header};
+use chronik_records::batch::{Batch, EndTxnMarker, Entry, Header, Records};
 
-use super::fetch::{DECOMPRESSED_BYTES_MAX, is_abort};
 use super::{Fetched, Position, fetch_one};
 use crate::{Client, Isolation, Topic};
 
@@ -47,19 +46,22 @@ impl Outcomes {
         let (mut outcomes, needs_aborted) = Outcomes::from_markers(fetched)?;
         if needs_aborted {
             let bytes = i32::try_from(fetched.records.len()).unwrap_or(i32::MAX);
-            outcomes.aborted = fetch_one(client, topic, position, Isolation::ReadCommitted, bytes)?.aborted;
+            let committed = fetch_one(client, topic, position, Isolation::ReadCommitted, bytes)?;
+            outcomes.aborted =
+                committed.aborted.iter().map(|(first, producer)| (producer.0, first.0)).collect();
         }
         Ok(outcomes)
     }
 
     /// Also returns whether a stable record lacks its marker.
     fn from_markers(fetched: &Fetched) -> Result<(Outcomes, bool)> {
-        let mut outcomes = Outcomes { last_stable: fetched.last_stable, ..Outcomes::default() };
+        let reaches_end = fetched.next >= fetched.high_watermark;
+        let mut outcomes =
+            Outcomes { last_stable: fetched.last_stable.0, reaches_end, ..Outcomes::default() };
         // The first offset of each producer's transaction, until its marker is seen.
         let mut unfinished = BTreeMap::new();
-        let mut upgraded = bytes::Bytes::new();
-        for entry in Entries::new(&fetched.records).map_while(Result::ok) {
-            let Ok(batch) = entry.to_batch(&mut upgraded, DECOMPRESSED_BYTES_MAX) else { break };
+        for entry in fetched.entries() {
+            let Entry::Batch(batch) = entry else { continue };
             let header = batch.header();
             let (producer, offset) = (header.producer_id().0, header.base_offset().0);
             if header.is_control() {
@@ -68,9 +70,8 @@ impl Outcomes {
             } else if header.is_transactional() {
                 unfinished.entry(producer).or_insert(offset);
             }
-            outcomes.reaches_end = header.next_offset().0 >= fetched.high_watermark;
         }
-        Ok((outcomes, unfinished.values().any(|first| *first < fetched.last_stable)))
+        Ok((outcomes, unfinished.values().any(|first| *first < fetched.last_stable.0)))
     }
 
     /// Returns the outcome for the records of a batch; `None` if they were written without a transaction.
@@ -93,9 +94,19 @@ impl Outcomes {
     }
 }
 
+fn is_abort(batch: Batch<'_>) -> Result<bool> {
+    for record in Records::new(batch.header(), batch.body()) {
+        if let Some(marker) = EndTxnMarker::of(&record?)? {
+            return Ok(!marker.commit);
+        }
+    }
+    Ok(false)
+}
+
 #[cfg(test)]
 mod tests {
     use chronik_records::batch::Compression;
+    use chronik_types::Offset;
 
     use super::super::fetch::tests::{batch, marker};
     use super::Outcome::{Aborted, Committed, Open, Unstable};
@@ -105,7 +116,9 @@ mod tests {
     fn outcomes(last_stable: i64, high_watermark: i64) -> (Outcomes, bool) {
         let data = |offset, producer| batch(offset, Some(producer), &["x"], Compression::None);
         let batches = [data(0, 7), data(1, 8), marker(2, 7, false), data(3, 7), marker(4, 8, true)];
-        let fetched = Fetched { last_stable, high_watermark, ..Fetched::new(0, batches.concat().into()) };
+        let mut fetched = Fetched::new(0, batches.concat().into());
+        fetched.data.last_stable = Offset(last_stable);
+        fetched.data.high_watermark = Offset(high_watermark);
         Outcomes::from_markers(&fetched).unwrap()
     }
 

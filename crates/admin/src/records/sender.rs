@@ -1,23 +1,16 @@
 //! Collects records into one batch per partition and sends the batches to their leaders.
 //!
-//! Each leader gets one request with all its batches, and the leaders are called one after another. With acks=all the
-//! producer is idempotent: a batch that is retried after a lost response has the same sequence number, so the broker
-//! stores it once and in order.
+//! With acks=all the producer is idempotent, so a batch that is sent again is stored once and in order.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use bytes::Bytes;
+use chronik_client::produce::{Acks, Producer};
+use chronik_client::route::TopicRef;
+use chronik_client::topic_client::Retry;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
-use chronik_types::{ErrorCode, NodeId, PartitionIndex, ProducerEpoch, ProducerId};
-use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use chronik_wire::messages::{InitProducerIdRequest, ProduceRequest};
+use chronik_types::{Name, PartitionIndex};
 
 use crate::{Client, Error, Topic};
-
-const PRODUCE_VERSION_MAX: i16 = 13;
-/// From version 13 on Produce names topics by id (KIP-516).
-const PRODUCE_BY_ID: i16 = 13;
-const INIT_VERSION_MAX: i16 = 5;
 
 /// How batches are made and sent.
 #[derive(Debug, Clone, Copy)]
@@ -43,17 +36,11 @@ pub struct Sender {
     client: Client,
     topic: Topic,
     options: SenderOptions,
-    producer: Option<(ProducerId, ProducerEpoch)>,
-    next_sequence: BTreeMap<i32, i32>,
-    open: BTreeMap<i32, BatchBuilder>,
+    retry: Retry,
+    /// `None` unless all in-sync replicas acknowledge.
+    producer: Option<Producer>,
+    open: BTreeMap<PartitionIndex, BatchBuilder>,
     pub written: BTreeMap<i32, Written>,
-}
-
-/// An encoded batch that has not been acknowledged yet.
-struct Ready {
-    partition: i32,
-    records: usize,
-    bytes: Bytes,
 }
 
 impl Sender {
@@ -65,9 +52,14 @@ impl Sender {
             }
             found => found,
         }?;
-        let producer = if options.acks == -1 { Some(client.retry(init_producer)?) } else { None };
-        let (next_sequence, open, written) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Ok(Self { client, topic, options, producer, next_sequence, open, written })
+        // A broker that is asked for the leaders may not know a new topic yet.
+        let when = |error: &_| matches!(error, chronik_client::Error::Missing) || Client::is_transient(error);
+        let retry = Retry { when, ..client.at_leaders() };
+        let contact = TopicRef::Name(topic.name.as_str().into()).partition(PartitionIndex(0));
+        let open = || client.block_on(Producer::open(client.topics.clone(), contact, None, retry));
+        let producer = (options.acks == -1).then(open).transpose();
+        let producer = producer.map_err(|error| client.explain("get a producer id", error).advertised())?;
+        Ok(Self { client, topic, options, retry, producer, open: BTreeMap::new(), written: BTreeMap::new() })
     }
 
     pub fn topic(&self) -> &Topic {
@@ -76,138 +68,50 @@ impl Sender {
 
     /// Adds a record; returns whether its batch is full.
     pub fn push(&mut self, partition: i32, record: NewRecord<'_>) -> bool {
-        let batch = self.open.entry(partition).or_insert_with(|| {
-            let builder = BatchBuilder::new(self.options.compression);
-            match self.producer {
-                Some((id, epoch)) => {
-                    let sequence = self.next_sequence.get(&partition).copied().unwrap_or(0);
-                    builder.producer(id, epoch, sequence)
-                }
-                None => builder,
-            }
-        });
+        let new = || BatchBuilder::new(self.options.compression);
+        let batch = self.open.entry(PartitionIndex(partition)).or_insert_with(new);
         batch.push(record);
         batch.size_uncompressed() >= self.options.batch_bytes_max
     }
 
     /// Sends all pending batches and waits for the responses.
     pub fn flush(&mut self) -> Result<(), Error> {
-        let mut waiting: Vec<Ready> = Vec::new();
-        for (partition, builder) in std::mem::take(&mut self.open) {
-            let records = builder.len();
-            // Sequence numbers wrap to 0 after `i32::MAX` (`DefaultRecordBatch.incrementSequence`).
-            let next = self.next_sequence.entry(partition).or_default();
-            *next = ((i64::from(*next) + records as i64) % (1 << 31)) as i32;
-            waiting.push(Ready { partition, records, bytes: builder.build() });
-        }
-        let name = self.topic.name.clone();
-        let mut fresh = true;
-        let (options, topic, written) = (self.options, &mut self.topic, &mut self.written);
-        self.client.retry(|client| {
-            if !std::mem::take(&mut fresh) {
-                *topic = client.topic(&name, true)?;
+        let batches = std::mem::take(&mut self.open);
+        let name: Name = self.topic.name.as_str().into();
+        let topic = TopicRef::Name(name.clone());
+        let partitions: Vec<_> = batches.keys().map(|index| topic.partition(*index)).collect();
+        let counts: Vec<_> = batches.values().map(BatchBuilder::len).collect();
+        let acks = Acks { replicas: self.options.acks, timeout_ms: self.options.timeout_ms };
+        let results = match &mut self.producer {
+            Some(producer) => self.client.block_on(producer.send(&name, batches, acks)),
+            None => {
+                let batches: Vec<_> = batches.into_values().map(BatchBuilder::build).collect();
+                self.client.block_on(self.client.topics.produce(
+                    &partitions,
+                    &batches,
+                    acks,
+                    None,
+                    self.retry,
+                ))
             }
-            send(client, topic, options, &mut waiting, written)
-        })
-    }
-}
-
-fn init_producer(client: &mut Client) -> Result<(ProducerId, ProducerEpoch), Error> {
-    let response = client.call_any(INIT_VERSION_MAX, |_| InitProducerIdRequest {
-        transactional_id: None,
-        transaction_timeout_ms: i32::MAX,
-        ..Default::default()
-    })?;
-    Error::check("get a producer id", response.error_code, None)?;
-    Ok((response.producer_id, response.producer_epoch))
-}
-
-/// Makes one attempt to send the waiting batches, and removes the acknowledged ones from `waiting`, which is sorted by
-/// partition. Stops at the first leader that cannot be reached.
-fn send(
-    client: &mut Client,
-    topic: &Topic,
-    options: SenderOptions,
-    waiting: &mut Vec<Ready>,
-    written: &mut BTreeMap<i32, Written>,
-) -> Result<(), Error> {
-    let partitions: Vec<i32> = waiting.iter().map(|ready| ready.partition).collect();
-    let mut failed = None;
-    for (leader, partitions) in topic.by_leader(&partitions)? {
-        let results = send_to(client, topic, options, leader, waiting, &partitions)?;
-        let mut acknowledged = BTreeSet::new();
-        for (partition, result) in results {
-            let Some(ready) = find(waiting, partition) else { continue };
+        };
+        let mut outcome = Ok(());
+        for ((partition, records), result) in partitions.iter().zip(counts).zip(results) {
             match result {
-                Ok(first_offset) if acknowledged.insert(partition) => {
-                    note(written.entry(partition).or_default(), ready.records, first_offset);
-                }
-                Ok(_) => {}
-                Err(error) => failed = Some(error),
+                Ok(base) => self.written.entry(partition.index.0).or_default().add(records, base.0),
+                Err(error) => outcome = Err(self.client.at_leader("write to", partition, error)),
             }
         }
-        waiting.retain(|ready| !acknowledged.contains(&ready.partition));
-    }
-    failed.map_or(Ok(()), Err)
-}
-
-fn find(waiting: &[Ready], partition: i32) -> Option<&Ready> {
-    waiting.binary_search_by_key(&partition, |ready| ready.partition).ok().map(|at| &waiting[at])
-}
-
-fn note(written: &mut Written, records: usize, first_offset: Option<i64>) {
-    written.records += records as u64;
-    if let Some(first) = first_offset {
-        let last = first + records as i64 - 1;
-        written.offsets = Some((written.offsets.map_or(first, |(first, _)| first), last));
+        outcome
     }
 }
 
-/// For each partition, the base offset of its batch or the error.
-type Results = Vec<(i32, Result<Option<i64>, Error>)>;
-
-fn send_to(
-    client: &mut Client,
-    topic: &Topic,
-    options: SenderOptions,
-    leader: NodeId,
-    waiting: &[Ready],
-    partitions: &[i32],
-) -> Result<Results, Error> {
-    let build = |version: i16| {
-        let ready = partitions.iter().filter_map(|partition| find(waiting, *partition));
-        let data = ready.map(|ready| PartitionProduceData {
-            index: PartitionIndex(ready.partition),
-            records: Some(ready.bytes.clone()),
-        });
-        let data = TopicProduceData { partition_data: data.collect(), ..Default::default() };
-        let data = if version >= PRODUCE_BY_ID {
-            TopicProduceData { topic_id: topic.id, ..data }
-        } else {
-            TopicProduceData { name: topic.name.as_str().into(), ..data }
-        };
-        ProduceRequest {
-            transactional_id: None,
-            acks: options.acks,
-            timeout_ms: options.timeout_ms,
-            topic_data: vec![data],
+impl Written {
+    /// Adds a batch. Its `base` offset is negative if the leader has not told it.
+    fn add(&mut self, records: usize, base: i64) {
+        self.records += records as u64;
+        if base >= 0 {
+            self.offsets = Some((self.offsets.map_or(base, |(first, _)| first), base + records as i64 - 1));
         }
-    };
-    if options.acks == 0 {
-        client.post_node(leader, PRODUCE_VERSION_MAX, build)?;
-        return Ok(partitions.iter().map(|&partition| (partition, Ok(None))).collect());
     }
-    let response = client.call_node(leader, PRODUCE_VERSION_MAX, build)?;
-    let answers = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-    let result = answers.map(|answer| {
-        let subject = format!("write to {}-{}", topic.name, answer.index);
-        // A duplicate means that an earlier attempt succeeded and only its response was lost.
-        let code = match answer.error_code {
-            ErrorCode::DuplicateSequenceNumber => ErrorCode::None,
-            code => code,
-        };
-        let result = Error::check(subject, code, answer.error_message.as_deref());
-        (answer.index.0, result.map(|()| Some(answer.base_offset.0).filter(|offset| *offset >= 0)))
-    });
-    Ok(result.collect())
 }

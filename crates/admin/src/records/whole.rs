@@ -1,15 +1,20 @@
 //! Reads a small topic up to its present end, for callers that fold its records.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use chronik_client::fetch::Read;
+use chronik_client::follow::Event;
+use chronik_client::route::TopicRef;
 use chronik_records::batch::Record;
+use chronik_types::{Offset, PartitionIndex};
 
-use super::{From, Span, fetch_one, positions};
+use super::{Fetched, From, Span, positions};
 use crate::admin::group::Offsets;
 use crate::{Client, Isolation, Topic};
 
-const FETCH_BYTES_MAX: i32 = 4 << 20;
+const READ: Read = Read { bytes_max: 4 << 20, wait: Duration::from_millis(500), is_committed: false };
 
 /// Calls `each` with the records of all partitions, from the offsets in `next` on or else from their starts, and
 /// advances `next`.
@@ -24,18 +29,37 @@ pub fn read_to_end(
 ) -> Result<()> {
     let indexes: Vec<i32> = topic.partitions.iter().map(|partition| partition.index).collect();
     let span = Span { from: From::Beginning, until: None, committed: &Offsets::new() };
+    let mut behind = BTreeMap::new();
     for mut position in positions(client, topic, &indexes, &span, Isolation::ReadUncommitted)? {
-        let next = next.entry(position.partition).or_default();
-        position.next = position.next.max(*next);
-        while position.next < position.end {
-            let from = position.next;
-            let fetched = fetch_one(client, topic, position, Isolation::ReadUncommitted, FETCH_BYTES_MAX)?;
-            let read = fetched.read(&mut position, |_, record| each(record).map(|()| true));
-            *next = position.next;
-            let at = || format!("read {}-{} at offset {}", topic.name, position.partition, position.next);
-            read.with_context(at)?;
-            ensure!(position.next > from, "{}: its leader sent nothing; try again", at());
-        }
+        position.next = position.next.max(next.get(&position.partition).copied().unwrap_or(0));
+        behind
+            .extend((position.next < position.end).then_some((PartitionIndex(position.partition), position)));
+    }
+    if behind.is_empty() {
+        return Ok(());
+    }
+    let from = behind.iter().map(|(index, position)| (*index, Offset(position.next))).collect();
+    // The last fetch is left waiting at the leader, and must not hold up the caller's next one.
+    let reader = client.another();
+    let mut follower =
+        reader.topics.follow(reader.tasks(), TopicRef::Name(topic.name.as_str().into()), &from, READ);
+    let mut deadline = client.env().elapsed() + client.timeout();
+    while !behind.is_empty() {
+        let event = client.block_on(follower.next(client.at_leaders()));
+        let event =
+            event.map_err(|error| reader.explain(&format!("read {}", topic.name), error).advertised())?;
+        let Event::Fetched(data) = event else {
+            bail!("{} was cut while it was read; try again", topic.name)
+        };
+        ensure!(client.env().elapsed() < deadline, "the leaders of {} send nothing; try again", topic.name);
+        let index = data.index;
+        let Some(position) = behind.get_mut(&index).filter(|_| data.next > data.from) else { continue };
+        let read =
+            Fetched { partition: index.0, data }.read(position, |_, record| each(record).map(|()| true));
+        next.insert(index.0, position.next);
+        read.with_context(|| format!("read {}-{index} at offset {}", topic.name, position.next))?;
+        behind.retain(|_, position| position.next < position.end);
+        deadline = client.env().elapsed() + client.timeout();
     }
     Ok(())
 }

@@ -213,10 +213,7 @@ impl Client {
             // Any broker forwards the request to the controller, but a broker's own configs can only be validated by
             // that broker.
             let own = match owners {
-                [(Owner::Broker(id), _)] => {
-                    client.metadata(Some(&[]), false)?;
-                    client.nodes.contains_key(id).then_some(*id)
-                }
+                [(Owner::Broker(id), _)] => client.brokers()?.contains(id).then_some(*id),
                 _ => None,
             };
             let response = match own {

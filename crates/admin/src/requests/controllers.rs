@@ -26,8 +26,7 @@ impl Client {
     /// Reads the security protocol of a controller listener from a broker's configuration. Returns `None` if that
     /// fails.
     pub fn controller_protocol(&mut self, listener: &str) -> Option<SecurityProtocol> {
-        self.metadata(Some(&[]), false).ok()?;
-        let broker = Owner::Broker(*self.nodes.keys().next()?);
+        let broker = Owner::Broker(*self.brokers().ok()?.first()?);
         let settings = self.settings_of(&[broker], Some(&["listener.security.protocol.map"])).ok()?;
         let map = settings.into_iter().flatten().next()?.value?;
         let mut entries = map.split(',').filter_map(|entry| entry.split_once(':'));

@@ -1,10 +1,11 @@
 //! The client's errors. Where possible, the message tells the user what to do.
 
-use std::io;
-
+use chronik_client::peers::{CallError, Purpose};
+use chronik_runtime::env::{ConnectionError, Stage};
 use chronik_types::{ErrorCode, NodeId};
+use chronik_wire::ApiKey;
 
-use super::Address;
+use super::{Address, CLIENT_ID, Client};
 
 /// A failed call.
 #[derive(Debug, thiserror::Error)]
@@ -14,20 +15,23 @@ pub enum Error {
     #[error(
         "could not connect to {address}: {cause}; is the broker running? name another with --bootstrap-server, or start one with `chronik start`"
     )]
-    Connect { address: Address, cause: io::Error },
+    Connect { address: Address, cause: String },
     #[error(
         "could not connect to {address}, the advertised address of a broker: {cause}; \
          is it running? If it is, check its `advertised.listeners`"
     )]
-    ConnectAdvertised { address: Address, cause: io::Error },
+    ConnectAdvertised { address: Address, cause: String },
     #[error(
         "no TLS connection to {address}: {cause}; security.protocol in --command-config must match the broker's listener"
     )]
-    Tls { address: Address, cause: io::Error },
+    Tls { address: Address, cause: String },
     #[error("cannot log in at {address}: {reason}")]
     Login { address: Address, reason: String, lacks_mechanism: bool },
-    #[error("lost the connection to {address}: {cause}")]
-    Lost { address: Address, cause: io::Error },
+    #[error(
+        "lost the connection to {address}: {cause}; see the broker's log. A listener with SASL needs a login \
+         in --command-config"
+    )]
+    Lost { address: Address, cause: String },
     #[error(
         "{address} did not answer within {seconds} s: it hangs, or waits for a controller (is a majority of \
          them running?), or is not a Kafka broker"
@@ -37,8 +41,8 @@ pub enum Error {
     Malformed { address: Address, reason: String },
     #[error("the request could not be encoded: {reason}")]
     Unsendable { reason: String },
-    #[error("{address} does not support {api} in a version that this command can use ({spoken})")]
-    Unsupported { address: Address, api: String, spoken: String },
+    #[error("{address} does not support {api} in a version that this command can use")]
+    Unsupported { address: Address, api: String },
     #[error(
         "{address} is the listener of a controller, which does not serve {api}; name a broker with --bootstrap-server"
     )]
@@ -102,19 +106,56 @@ impl Error {
         }
     }
 
-    /// Returns whether the connection may hold a partial request or response, and so must not be reused.
-    pub fn breaks_connection(&self) -> bool {
-        matches!(
-            self,
-            Error::Lost { .. } | Error::Silent { .. } | Error::Malformed { .. } | Error::Login { .. }
-        )
-    }
-
     /// Rewords a connect error for an address that the cluster advertised, as opposed to one the user gave.
-    pub(super) fn advertised(self) -> Error {
+    pub(crate) fn advertised(self) -> Error {
         match self {
             Error::Connect { address, cause } => Error::ConnectAdvertised { address, cause },
             other => other,
+        }
+    }
+}
+
+impl Client {
+    /// Words an error of the asynchronous client for the user.
+    pub(crate) fn explain(&self, subject: &str, error: chronik_client::Error) -> Error {
+        let subject = subject.to_owned();
+        let (address, error) = match error {
+            chronik_client::Error::Call { address, error } => (address, error),
+            chronik_client::Error::Refused { code, message } => {
+                let message = message.as_deref().filter(|text| !text.is_empty()).map(String::from);
+                return Error::Refused { subject, code, message };
+            }
+            chronik_client::Error::NoLeader | chronik_client::Error::Missing => {
+                return Error::NoLeader { subject };
+            }
+        };
+        match error {
+            CallError::Broken(ConnectionError { stage, reason, .. }) => match stage {
+                Stage::Connect => Error::Connect { address, cause: reason },
+                Stage::Tls => Error::Tls { address, cause: reason },
+                Stage::Mechanism | Stage::Login => {
+                    Error::Login { address, reason, lacks_mechanism: stage == Stage::Mechanism }
+                }
+                Stage::Transfer => Error::Lost { address, cause: reason },
+                Stage::Parse => Error::Malformed { address, reason },
+            },
+            CallError::TimedOut(timeout) => Error::Silent { address, seconds: timeout.as_secs() },
+            CallError::Encode(error) => Error::Unsendable { reason: error.to_string() },
+            CallError::Decode(error) => Error::Malformed { address, reason: error.to_string() },
+            CallError::Unsupported { api: key } => {
+                let api = ApiKey::from_key(key).map_or(subject, |api| api.name().to_owned());
+                let purpose = Purpose::TopicRequests(CLIENT_ID);
+                let offered = self
+                    .topics
+                    .peers
+                    .channel(&address.host.as_str().into(), address.port, purpose)
+                    .versions();
+                if offered.is_some_and(|offered| !offered.offers(key) && offered.offers(ApiKey::Vote.key())) {
+                    Error::Controller { address, api }
+                } else {
+                    Error::Unsupported { address, api }
+                }
+            }
         }
     }
 }

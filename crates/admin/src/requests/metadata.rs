@@ -2,17 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_client::route::{PartitionRef, TopicRef};
+use chronik_client::topic_client::NAMED_MAX;
 use chronik_state::cluster::META_TOPIC;
-use chronik_types::{ErrorCode, NodeId, TopicId};
-use chronik_wire::messages::MetadataRequest;
-use chronik_wire::messages::metadata_request::MetadataRequestTopic;
+use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
 use chronik_wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
-use super::wanted::NAMED_MAX;
-use super::{Address, Client, Error};
-
-/// Metadata has topic ids from version 10 on. Nothing added after version 13 is used.
-const VERSION_MAX: i16 = 13;
+use super::{Client, Error};
 
 /// The topics in one broker's Metadata response.
 #[derive(Debug, Clone)]
@@ -50,32 +46,44 @@ impl Topic {
         let at = self.partitions.binary_search_by_key(&index, |partition| partition.index).ok()?;
         Some(&self.partitions[at])
     }
+
+    /// Returns a partition's leader.
+    ///
+    /// # Errors
+    /// There is no such partition, or it has no leader.
+    pub fn leader(&self, index: i32) -> Result<NodeId, Error> {
+        let missing = || Error::MissingPartition {
+            topic: self.name.clone(),
+            partition: index,
+            count: self.partitions.len(),
+        };
+        let leader = self.partition(index).ok_or_else(missing)?.leader;
+        leader.ok_or_else(|| Error::NoLeader { subject: format!("{}-{index}", self.name) })
+    }
+
+    /// Names partitions for a call to their leaders.
+    ///
+    /// # Errors
+    /// As [`Topic::leader`].
+    pub(crate) fn refs(&self, indexes: impl Iterator<Item = i32>) -> Result<Vec<PartitionRef>, Error> {
+        let topic = TopicRef::Name(self.name.as_str().into());
+        indexes.map(|index| self.leader(index).map(|_| topic.partition(PartitionIndex(index)))).collect()
+    }
 }
 
 impl Client {
     /// Returns the host of a broker, as of the last Metadata response.
-    pub(crate) fn host_of(&self, broker: NodeId) -> Option<&str> {
-        self.nodes.get(&broker).map(|address| &*address.host)
+    pub(crate) fn host_of(&self, broker: NodeId) -> Option<chronik_types::Name> {
+        self.route.brokers().into_iter().find(|one| one.id == broker).map(|one| one.host)
     }
 
     /// Fetches metadata for the named topics, or for all topics, and updates the cached broker addresses.
     pub fn metadata(&mut self, topics: Option<&[&str]>, create_missing: bool) -> Result<Metadata, Error> {
-        let response = self.call_any(VERSION_MAX, |_| {
-            let wanted = topics.map(|names| names.iter().map(|name| wanted(name)).collect());
-            MetadataRequest {
-                topics: wanted,
-                allow_auto_topic_creation: create_missing,
-                ..Default::default()
-            }
-        })?;
-        Error::check("Metadata", response.error_code, None)?;
-        let nodes = response.brokers.iter().filter_map(|broker| {
-            let port = u16::try_from(broker.port).ok()?;
-            Some((broker.node_id, Address { host: broker.host.to_string(), port }))
-        });
-        self.nodes = nodes.collect::<BTreeMap<_, _>>();
-        let nodes = &self.nodes;
-        self.to_nodes.retain(|node, _| nodes.contains_key(node));
+        self.any()?;
+        let named: Option<Vec<_>> =
+            topics.map(|names| names.iter().map(|&name| TopicRef::Name(name.into())).collect());
+        let response = self.block_on(self.route.fetch(named.as_deref(), create_missing));
+        let response = response.map_err(|error| self.explain("Metadata", error))?;
         let mut topics: Vec<Topic> = response.topics.iter().map(topic).collect();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Metadata { topics })
@@ -127,17 +135,15 @@ impl Client {
     /// Returns the ids of the cluster's live brokers.
     pub fn brokers(&mut self) -> Result<Vec<NodeId>, Error> {
         self.metadata(Some(&[]), false)?;
-        Ok(self.nodes.keys().copied().collect())
+        Ok(self.route.brokers().iter().map(|broker| broker.id).collect())
     }
 
     /// Returns a topic's metadata once all its partitions have leaders, retrying until the client's timeout.
     pub fn topic(&mut self, name: &str, create_missing: bool) -> Result<Topic, Error> {
         self.retry(|client| {
             let topic = client.topic_now(name, create_missing)?;
-            match topic.partitions.iter().find(|partition| partition.leader.is_none()) {
-                Some(partition) => Err(Error::NoLeader { subject: format!("{name}-{}", partition.index) }),
-                None => Ok(topic),
-            }
+            topic.partitions.iter().try_for_each(|partition| topic.leader(partition.index).map(drop))?;
+            Ok(topic)
         })
     }
 
@@ -154,10 +160,6 @@ impl Client {
         Error::check(subject, topic.error, None)?;
         Ok(topic)
     }
-}
-
-fn wanted(name: &str) -> MetadataRequestTopic {
-    MetadataRequestTopic { name: Some(name.into()), ..Default::default() }
 }
 
 fn topic(topic: &MetadataResponseTopic) -> Topic {

@@ -1,16 +1,12 @@
-//! A small blocking Kafka client for the commands: one thread, one request in flight per connection.
+//! The blocking client of the commands and the console: each call awaits the asynchronous one of `chronik_client`.
 //!
-//! The client negotiates versions with each broker, finds leaders through Metadata, and retries transient errors until
-//! a deadline. It is written for tools, not for throughput, and also works against Apache Kafka. Its errors are shown
-//! to users, so they say what to do.
+//! It retries transient errors until a deadline, and also works against Apache Kafka. Its errors are shown to users, so
+//! they say what to do.
 
 mod acls;
-mod address;
 mod configs;
-mod connection;
 mod controllers;
 mod coordinator;
-mod ends;
 mod error;
 mod features;
 mod log_dirs;
@@ -20,38 +16,43 @@ mod partitions;
 mod quotas;
 mod retry;
 mod security;
+mod system;
 mod topics;
 mod wanted;
 
-use std::collections::BTreeMap;
-use std::io;
-use std::net::TcpStream;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use chronik_client::metadata::{Bootstrap, MetadataRoute};
+use chronik_client::peers::{CallError, Channel, Connector, Encoded, Peers};
+use chronik_client::topic_client::TopicClient;
+use chronik_runtime::env::Env;
+use chronik_runtime::tasks::Tasks;
 use chronik_types::NodeId;
+use chronik_wire::client::{decode_response, encode_request};
 use chronik_wire::messages::RequestMessage;
 
-use chronik_net::stream::Stream;
-
-pub use address::Address;
+pub use chronik_client::Address;
 pub use configs::{Changes, Owner, Setting, Source};
-pub use connection::Connection;
 pub use coordinator::CoordinatorType;
-pub use ends::FoundOffsets;
 pub use error::Error;
 pub use features::Feature;
 pub use log_dirs::{LogDir, Replica, Space, Storage, Unserved};
 pub use metadata::{Partition, Topic};
-pub use offsets::{At, FoundOffset, Isolation};
+pub use offsets::{At, FoundOffset, FoundOffsets, Isolation};
 pub use partitions::{OpenTransaction, PartitionProducer};
 pub use quotas::{Entity, Quota};
 pub use security::Security;
+pub use system::{InProcess, System};
 pub use topics::{Created, NewTopic};
 pub use wanted::{Wanted, by_topic, in_requests, led_partitions};
 
-/// How long to wait for a bootstrap broker before trying the next one.
-const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The `client.id` of requests.
+const CLIENT_ID: &str = "chronik-cli";
+/// How much longer than the client's timeout a response may take, since a broker may use all of that itself.
+const GRACE: Duration = Duration::from_secs(1);
 
 /// Connection settings for a [`Client`].
 #[derive(Debug, Clone)]
@@ -64,52 +65,82 @@ pub struct ClientOptions {
     pub security: Option<Security>,
 }
 
-/// Connects a client to the node in its own process, bypassing the node's network listeners.
-#[derive(Clone)]
-pub struct InProcess {
-    pub node: NodeId,
-    /// Opens a connection.
-    pub connect: Arc<dyn Fn() -> io::Result<TcpStream> + Send + Sync>,
+/// What blocking code runs on: the [`System`], or a simulation.
+pub trait Executor: Send + Sync {
+    /// Returns the clocks, and the place for the tasks of connections.
+    fn env(&self) -> Arc<dyn Env>;
+
+    /// Returns when `future` has completed.
+    fn run(&self, future: Pin<&mut dyn Future<Output = ()>>);
 }
 
-/// A client with one connection to a bootstrap broker, and connections to other brokers opened on demand.
+impl dyn Executor {
+    /// Blocks until `future` has completed, and returns its output.
+    pub fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
+        let mut output = None;
+        self.run(pin!(async { output = Some(future.await) }));
+        output.expect("the future has completed")
+    }
+}
+
+/// A client of one cluster. It connects on first use, and closes its connections when it is dropped.
 pub struct Client {
-    options: ClientOptions,
-    inside: Option<InProcess>,
-    nodes: BTreeMap<NodeId, Address>,
-    to_nodes: BTreeMap<NodeId, Connection>,
-    to_any: Option<Connection>,
-    /// Whether a bootstrap connection ever succeeded. If so, connect errors are retried, since the broker may come
-    /// back.
-    was_connected: bool,
+    executor: Arc<dyn Executor>,
+    connector: Arc<dyn Connector>,
+    bootstrap: Bootstrap,
+    tasks: Arc<Tasks>,
+    route: Arc<MetadataRoute>,
+    pub(crate) topics: TopicClient,
 }
 
 impl Client {
-    /// Creates a client that connects on first use.
-    pub fn new(options: ClientOptions) -> Self {
-        Self {
-            options,
-            inside: None,
-            nodes: BTreeMap::new(),
-            to_nodes: BTreeMap::new(),
-            to_any: None,
-            was_connected: false,
-        }
-    }
-
-    /// Creates a client that runs inside a node and bootstraps from it. Other brokers are reached over the network.
-    pub fn inside(options: ClientOptions, inside: InProcess) -> Self {
-        Self { inside: Some(inside), ..Self::new(options) }
+    /// Creates a client that reaches its cluster through `connector`. `local` is the broker that has the first of the
+    /// `servers`, whatever address it advertises.
+    pub fn on(
+        executor: Arc<dyn Executor>,
+        connector: Arc<dyn Connector>,
+        servers: Vec<Address>,
+        local: Option<NodeId>,
+        timeout: Duration,
+    ) -> Client {
+        let bootstrap = Bootstrap { servers, local, timeout: timeout + GRACE, user: CLIENT_ID };
+        let tasks = Tasks::new(executor.env());
+        let peers = Peers::foreign(executor.env(), Arc::clone(&tasks), CLIENT_ID, Arc::clone(&connector));
+        let route = MetadataRoute::new(Arc::clone(&peers), bootstrap.clone());
+        let topics =
+            TopicClient { peers, route: route.clone(), user: CLIENT_ID, request_timeout: bootstrap.timeout };
+        Client { executor, connector, bootstrap, tasks, route, topics }
     }
 
     /// Creates a client of the same cluster, with connections of its own.
-    pub(crate) fn another(&self) -> Self {
-        Self { inside: self.inside.clone(), ..Self::new(self.options.clone()) }
+    pub fn another(&self) -> Client {
+        let Bootstrap { servers, local, .. } = self.bootstrap.clone();
+        Client::on(Arc::clone(&self.executor), Arc::clone(&self.connector), servers, local, self.timeout())
+    }
+
+    /// Returns the client's clocks and source of randomness.
+    pub fn env(&self) -> Arc<dyn Env> {
+        self.executor.env()
+    }
+
+    /// Blocks until `future` has completed.
+    pub fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
+        self.executor.block_on(future)
+    }
+
+    /// Blocks for `duration`.
+    pub fn sleep(&self, duration: Duration) {
+        self.block_on(self.env().sleep(duration));
+    }
+
+    /// Returns how long a call keeps trying.
+    pub fn timeout(&self) -> Duration {
+        self.bootstrap.timeout.saturating_sub(GRACE)
     }
 
     /// Returns the deadline for a call that starts now.
     pub fn deadline(&self) -> Instant {
-        Instant::now() + self.options.timeout
+        Instant::now() + self.timeout()
     }
 
     /// Sends a request to any broker. `build` receives the negotiated version, at most `version_max`.
@@ -118,13 +149,7 @@ impl Client {
         version_max: i16,
         build: impl FnOnce(i16) -> R,
     ) -> Result<R::Response, Error> {
-        let timeout = self.options.timeout;
-        let connection = self.any()?;
-        let result = connection.call(version_max, timeout, build);
-        if result.as_ref().is_err_and(Error::breaks_connection) {
-            self.to_any = None;
-        }
-        result
+        self.call(&self.any()?, version_max, build)
     }
 
     /// Sends a request to one broker of the cluster.
@@ -134,82 +159,55 @@ impl Client {
         version_max: i16,
         build: impl FnOnce(i16) -> R,
     ) -> Result<R::Response, Error> {
-        let timeout = self.options.timeout;
-        let result = self.node(node)?.call(version_max, timeout, build);
-        if result.as_ref().is_err_and(Error::breaks_connection) {
-            self.to_nodes.remove(&node);
-        }
-        result
-    }
-
-    /// Sends a request that the broker does not answer (Produce with acks=0).
-    pub fn post_node<R: RequestMessage>(
-        &mut self,
-        node: NodeId,
-        version_max: i16,
-        build: impl FnOnce(i16) -> R,
-    ) -> Result<(), Error> {
-        let result = self.node(node)?.post(version_max, build);
-        if result.is_err() {
-            self.to_nodes.remove(&node);
-        }
-        result
+        self.call(&self.node(node)?, version_max, build)
     }
 
     /// Tries once to connect to a broker, so that the caller can skip it instead of retrying if it is down.
     pub fn reach(&mut self, node: NodeId) -> Result<(), Error> {
-        self.node(node).map(|_| ())
+        self.node(node).map(drop)
     }
 
-    fn any(&mut self) -> Result<&mut Connection, Error> {
-        if let (None, Some(inside)) = (&self.to_any, &self.inside) {
-            self.to_any = Some(self.connect_inside(inside)?);
-        }
-        if self.to_any.is_none() {
-            let mut last = None;
-            let timeout = self.options.timeout;
-            for (at, address) in self.options.bootstrap.iter().enumerate() {
-                // Use a short timeout for all but the last address, so that a hung broker does not block the healthy
-                // ones.
-                let is_last = at + 1 == self.options.bootstrap.len();
-                let attempt_timeout = if is_last { timeout } else { timeout.min(BOOTSTRAP_TIMEOUT) };
-                match Connection::open(address, attempt_timeout, self.options.security.as_ref()) {
-                    Ok(connection) => {
-                        self.to_any = Some(connection);
-                        self.was_connected = true;
-                        break;
-                    }
-                    Err(error) => last = Some(error),
-                }
-            }
-            if let (None, Some(error)) = (&self.to_any, last) {
-                return Err(error);
-            }
-        }
-        self.to_any.as_mut().ok_or(Error::NoAddress)
+    pub(crate) fn tasks(&self) -> &Arc<Tasks> {
+        &self.tasks
     }
 
-    fn node(&mut self, node: NodeId) -> Result<&mut Connection, Error> {
-        if let Some(inside) = self.inside.as_ref().filter(|inside| inside.node == node)
-            && !self.to_nodes.contains_key(&node)
-        {
-            let connection = self.connect_inside(inside)?;
-            self.to_nodes.insert(node, connection);
+    fn any(&self) -> Result<Arc<Channel>, Error> {
+        if self.bootstrap.servers.is_empty() {
+            return Err(Error::NoAddress);
         }
-        if !self.to_nodes.contains_key(&node) {
-            let address = self.nodes.get(&node).ok_or(Error::UnknownNode { node })?;
-            let ClientOptions { timeout, security, .. } = &self.options;
-            let connection = Connection::open(address, *timeout, security.as_ref());
-            let connection = connection.map_err(|error| error.advertised())?;
-            self.to_nodes.insert(node, connection);
-        }
-        self.to_nodes.get_mut(&node).ok_or(Error::UnknownNode { node })
+        self.block_on(self.route.any()).map_err(|error| self.explain("the cluster", error))
     }
 
-    fn connect_inside(&self, inside: &InProcess) -> Result<Connection, Error> {
-        let address = Address { host: format!("node {}", inside.node), port: 0 };
-        let stream = (inside.connect)();
-        let stream = stream.map_err(|cause| Error::Connect { address: address.clone(), cause })?;
-        Connection::over(Stream::Plain(stream), address, self.options.timeout, self.options.security.as_ref())
+    fn node(&self, node: NodeId) -> Result<Arc<Channel>, Error> {
+        let channel = self.route.channel_to(node).ok_or(Error::UnknownNode { node })?;
+        let connected = self.block_on(channel.connect(self.bootstrap.timeout));
+        connected.map_err(|error| self.explain("the broker", error).advertised())?;
+        Ok(channel)
+    }
+
+    fn call<R: RequestMessage>(
+        &self,
+        channel: &Arc<Channel>,
+        version_max: i16,
+        build: impl FnOnce(i16) -> R,
+    ) -> Result<R::Response, Error> {
+        let call = || {
+            let spoken = (R::VERSIONS.min, R::VERSIONS.max.min(version_max));
+            let version = channel.versions().and_then(|offered| offered.choose(R::KEY, spoken));
+            let version = version.ok_or(CallError::Unsupported { api: R::KEY })?;
+            let frame = encode_request(version, 0, CLIENT_ID, &build(version))?;
+            Ok(decode_response::<R>(version, self.exchange(channel, Encoded { version, frame })?)?.1)
+        };
+        call().map_err(|error| self.explain(R::API, channel.failed(error)))
+    }
+
+    fn exchange(&self, channel: &Arc<Channel>, request: Encoded) -> Result<Bytes, CallError> {
+        Ok(self.block_on(channel.send_encoded(self.bootstrap.timeout, request))?.frame)
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.tasks.cancel();
     }
 }

@@ -1,13 +1,16 @@
 //! ListOffsets: a partition's start and end offsets, and the offset for a timestamp.
 
-use chronik_types::{ErrorCode, NodeId, PartitionIndex};
-use chronik_wire::messages::ListOffsetsRequest;
-use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use std::collections::BTreeMap;
 
-use super::{Client, Error, Topic, Wanted, in_requests};
+use chronik_client::offsets::{EARLIEST, EARLIEST_LOCAL, LATEST, Lookup};
+use chronik_client::route::TopicRef;
+use chronik_client::topic_client::Retry;
+use chronik_types::{NodeId, PartitionIndex};
 
-/// The client does not use the special timestamps for tiered storage, such as earliest local.
-const VERSION_MAX: i16 = 9;
+use super::{Client, Error, Topic, Wanted, led_partitions};
+
+/// Offsets by topic and partition. `None` if no record has a timestamp at or after the requested one.
+pub type FoundOffsets = BTreeMap<(String, i32), Option<i64>>;
 
 /// A position in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,40 +40,15 @@ pub struct FoundOffset {
     pub offset: Option<i64>,
 }
 
-/// What a leader has answered about one partition.
-pub(super) struct Answer {
-    pub name: (String, i32),
-    pub error: ErrorCode,
-    pub offset: Option<i64>,
-}
-
-impl Answer {
-    pub(super) fn check(&self) -> Result<(), Error> {
-        if self.error.is_none() {
-            return Ok(());
-        }
-        Error::check(format!("{}-{}", self.name.0, self.name.1), self.error, None)
-    }
-}
-
 impl At {
-    fn timestamp(self) -> i64 {
-        match self {
-            At::Beginning => -2,
-            At::LocalBeginning => -4,
-            At::End => -1,
+    fn lookup(self, isolation: Isolation) -> Lookup {
+        let timestamp = match self {
+            At::Beginning => EARLIEST,
+            At::LocalBeginning => EARLIEST_LOCAL,
+            At::End => LATEST,
             At::Timestamp(millis) => millis,
-        }
-    }
-}
-
-impl Isolation {
-    /// Returns the isolation level's wire value.
-    pub fn level(self) -> i8 {
-        match self {
-            Isolation::ReadUncommitted => 0,
-            Isolation::ReadCommitted => 1,
-        }
+        };
+        Lookup { is_committed: isolation == Isolation::ReadCommitted, ..Lookup::at(timestamp) }
     }
 }
 
@@ -83,81 +61,79 @@ impl Client {
         at: At,
         isolation: Isolation,
     ) -> Result<Vec<FoundOffset>, Error> {
-        self.retry_at_leaders(topic, partitions, |client, leaders| {
-            let mut found = Vec::new();
-            for (leader, partitions) in leaders {
-                let wanted = Wanted::from([(topic.name.clone(), partitions.clone())]);
-                for answer in client.list_offsets(*leader, &wanted, at, isolation)? {
-                    answer.check()?;
-                    found.push(FoundOffset { partition: answer.name.1, offset: answer.offset });
-                }
-            }
-            found.sort_by_key(|offset| offset.partition);
-            Ok(found)
-        })
+        let mut partitions = topic.refs(partitions.iter().copied())?;
+        partitions.sort_unstable_by_key(|partition| partition.index);
+        let results =
+            self.block_on(self.topics.offsets(&partitions, at.lookup(isolation), self.at_leaders()));
+        let found = partitions.iter().zip(results).map(|(partition, result)| {
+            let offset = result.map_err(|error| self.at_leader("", partition, error))?.0;
+            Ok(FoundOffset { partition: partition.index.0, offset: (offset >= 0).then_some(offset) })
+        });
+        found.collect()
     }
 
-    /// Asks one broker about any number of partitions.
-    pub(super) fn list_offsets(
-        &mut self,
-        leader: NodeId,
-        wanted: &Wanted,
-        at: At,
-        isolation: Isolation,
-    ) -> Result<Vec<Answer>, Error> {
-        let mut answers = Vec::new();
-        for part in in_requests(wanted) {
-            for topic in self.call_node(leader, VERSION_MAX, |_| request(&part, at, isolation))?.topics {
-                answers.extend(topic.partitions.iter().map(|partition| Answer {
-                    name: (topic.name.to_string(), partition.partition_index.0),
-                    error: partition.error_code,
-                    offset: Some(partition.offset.0).filter(|offset| *offset >= 0),
-                }));
+    /// Returns the end offset of each partition. Partitions whose topic is deleted or whose leader is unavailable are
+    /// omitted.
+    ///
+    /// # Errors
+    /// The cluster does not respond.
+    pub fn end_offsets(&mut self, wanted: &Wanted) -> Result<BTreeMap<(String, i32), i64>, Error> {
+        self.offsets_at(wanted, At::End)
+    }
+
+    /// Like [`Client::end_offsets`], for any position.
+    pub fn offsets_at(&mut self, wanted: &Wanted, at: At) -> Result<BTreeMap<(String, i32), i64>, Error> {
+        let found = self.look_up(wanted, at, false)?;
+        Ok(found.into_iter().filter_map(|(partition, offset)| Some((partition, offset?))).collect())
+    }
+
+    /// Looks up `at` in every partition, and waits for those that lack a leader. Only partitions that do not exist are
+    /// omitted.
+    ///
+    /// # Errors
+    /// A leader does not answer in time, or refuses.
+    pub fn every_offset(&mut self, wanted: &Wanted, at: At) -> Result<FoundOffsets, Error> {
+        self.look_up(wanted, at, true)
+    }
+
+    /// Groups partitions by leader, omitting those that have none or do not exist.
+    pub(crate) fn leaders_of(&mut self, wanted: &Wanted) -> Result<BTreeMap<NodeId, Wanted>, Error> {
+        let mut topics = self.topics_of(wanted)?;
+        for topic in &mut topics {
+            let mut indexes = wanted.get(&topic.name).cloned().unwrap_or_default();
+            indexes.sort_unstable();
+            topic.partitions.retain(|partition| indexes.binary_search(&partition.index).is_ok());
+        }
+        Ok(led_partitions(&topics))
+    }
+
+    fn topics_of(&mut self, wanted: &Wanted) -> Result<Vec<Topic>, Error> {
+        let names: Vec<&str> = wanted.keys().map(String::as_str).collect();
+        self.retry(|client| client.topics_named(&names))
+    }
+
+    /// Unless it `needs_all`, makes one attempt and leaves out the partitions that fail.
+    fn look_up(&mut self, wanted: &Wanted, at: At, needs_all: bool) -> Result<FoundOffsets, Error> {
+        self.topics_of(wanted)?;
+        let mut keys = Vec::new();
+        let mut partitions = Vec::new();
+        for (name, indexes) in wanted {
+            let topic = TopicRef::Name(name.as_str().into());
+            keys.extend(indexes.iter().map(|index| (name.clone(), *index)));
+            partitions.extend(indexes.iter().map(|index| topic.partition(PartitionIndex(*index))));
+        }
+        let retry = if needs_all { self.at_leaders() } else { Retry::NEVER };
+        let results =
+            self.block_on(self.topics.offsets(&partitions, at.lookup(Isolation::ReadUncommitted), retry));
+        let mut found = FoundOffsets::new();
+        for ((key, partition), result) in keys.into_iter().zip(&partitions).zip(results) {
+            match result {
+                Ok(offset) => drop(found.insert(key, (offset.0 >= 0).then_some(offset.0))),
+                Err(chronik_client::Error::Missing) => {}
+                Err(error) if needs_all => return Err(self.at_leader("", partition, error)),
+                Err(_) => {}
             }
         }
-        if answers.len() < wanted.values().map(Vec::len).sum() {
-            let subject = format!("ListOffsets at node {leader}");
-            return Err(Error::Refused { subject, code: ErrorCode::UnknownServerError, message: None });
-        }
-        Ok(answers)
-    }
-}
-
-fn request(wanted: &Wanted, at: At, isolation: Isolation) -> ListOffsetsRequest {
-    let partition = |index: &i32| ListOffsetsPartition {
-        partition_index: PartitionIndex(*index),
-        timestamp: at.timestamp(),
-        ..Default::default()
-    };
-    let topics = wanted.iter().map(|(name, partitions)| ListOffsetsTopic {
-        name: name.as_str().into(),
-        partitions: partitions.iter().map(partition).collect(),
-    });
-    ListOffsetsRequest {
-        replica_id: NodeId(-1),
-        isolation_level: isolation.level(),
-        topics: topics.collect(),
-        ..Default::default()
-    }
-}
-
-impl Topic {
-    /// Groups the `wanted` partitions by leader.
-    pub fn by_leader(&self, wanted: &[i32]) -> Result<Vec<(NodeId, Vec<i32>)>, Error> {
-        let mut groups: Vec<(NodeId, Vec<i32>)> = Vec::new();
-        for &index in wanted {
-            let subject = || format!("{}-{index}", self.name);
-            let partition = self.partition(index).ok_or_else(|| Error::MissingPartition {
-                topic: self.name.clone(),
-                partition: index,
-                count: self.partitions.len(),
-            })?;
-            let leader = partition.leader.ok_or_else(|| Error::NoLeader { subject: subject() })?;
-            match groups.iter_mut().find(|(node, _)| *node == leader) {
-                Some((_, partitions)) => partitions.push(index),
-                None => groups.push((leader, vec![index])),
-            }
-        }
-        Ok(groups)
+        Ok(found)
     }
 }

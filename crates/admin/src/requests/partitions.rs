@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use chronik_client::peers::Purpose;
+use chronik_client::topic_client::{Attempt, Led};
 use chronik_records::batch::EndTxnMarker;
 use chronik_types::{ErrorCode, NodeId, Offset, PartitionIndex, ProducerEpoch};
 use chronik_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -103,22 +105,32 @@ impl Client {
         part: &[i32],
         starts: &BTreeMap<i32, Offset>,
     ) -> Result<(), Error> {
-        let timeout_ms = self.timeout_ms();
-        self.retry_at_leaders(topic, part, |client, leaders| {
-            for (leader, led) in leaders {
-                let partition = |index: &i32| DeleteRecordsPartition {
-                    partition_index: PartitionIndex(*index),
-                    offset: starts[index],
-                };
-                let partitions = led.iter().map(partition).collect();
-                let topics = vec![DeleteRecordsTopic { name: topic.name.as_str().into(), partitions }];
-                let answer = client.call_node(*leader, 2, |_| DeleteRecordsRequest { topics, timeout_ms })?;
-                for one in answer.topics.iter().flat_map(|topic| &topic.partitions) {
-                    let subject = format!("delete records of {}-{}", topic.name, one.partition_index);
-                    Error::check(subject, one.error_code, None)?;
-                }
-            }
-            Ok(())
+        let partitions = topic.refs(part.iter().copied())?;
+        let call = |led: &Led| -> Attempt<()> {
+            let indexes: Vec<_> = led.partitions.iter().map(|one| one.index).collect();
+            let start = |index: &PartitionIndex| DeleteRecordsPartition {
+                partition_index: *index,
+                offset: starts[&index.0],
+            };
+            let topic = DeleteRecordsTopic {
+                name: topic.name.as_str().into(),
+                partitions: indexes.iter().map(start).collect(),
+            };
+            let request = DeleteRecordsRequest { topics: vec![topic], timeout_ms: self.timeout_ms() };
+            let response = led.channel.request(2, self.topics.request_timeout, request);
+            Box::pin(async move {
+                let answers = response.await?.topics.into_iter().flat_map(|topic| topic.partitions);
+                let codes: BTreeMap<_, _> =
+                    answers.map(|one| (one.partition_index, one.error_code)).collect();
+                let code = |index| codes.get(index).copied().unwrap_or(ErrorCode::UnknownServerError);
+                Ok(indexes.iter().map(|index| chronik_client::Error::check(code(index), None)).collect())
+            })
+        };
+        let purpose = Purpose::TopicRequests(self.topics.user);
+        let results = self.block_on(self.topics.scatter(&partitions, purpose, self.at_leaders(), &call));
+        let mut results = partitions.iter().zip(results);
+        results.try_for_each(|(partition, result)| {
+            result.map_err(|error| self.at_leader("delete records of", partition, error))
         })
     }
 }

@@ -1,53 +1,80 @@
 //! Retries transient errors with exponential backoff until the deadline.
 
-use std::thread;
-use std::time::{Duration, Instant};
+use chronik_client::peers::CallError;
+use chronik_client::route::{PartitionRef, TopicRef};
+use chronik_client::topic_client::Retry;
+use chronik_runtime::backoff::Backoff;
+use chronik_runtime::env::Stage;
 
-use chronik_types::NodeId;
+use super::{Client, Error};
 
-use super::{Client, Error, Topic};
-
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::from_millis(20, 500);
 
 impl Client {
     /// Calls `attempt` until it succeeds, fails with a non-retriable error, or the client's timeout has passed since
     /// this call began. The last error is returned unchanged.
     pub fn retry<T>(&mut self, mut attempt: impl FnMut(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
-        let deadline = self.deadline();
-        let mut pause = PAUSE_MIN;
+        let mut retries = self.retries();
         loop {
             match attempt(self) {
-                Err(error) if self.is_transient(&error) && Instant::now() + pause < deadline => {
-                    thread::sleep(pause);
-                    pause = (pause * 2).min(PAUSE_MAX);
-                }
+                Err(error) if retries(self, &error) => {}
                 result => return result,
             }
         }
     }
 
-    /// Like [`Client::retry`], for requests to the leaders of a topic's `partitions`. `attempt` receives the partitions
-    /// by leader: first as `topic` has them, and after a failure from new metadata.
-    ///
-    /// Fails at once if `topic` has no leader for one of them.
-    pub fn retry_at_leaders<T>(
-        &mut self,
-        topic: &Topic,
-        partitions: &[i32],
-        mut attempt: impl FnMut(&mut Client, &[(NodeId, Vec<i32>)]) -> Result<T, Error>,
-    ) -> Result<T, Error> {
-        let mut known = Some(topic.by_leader(partitions)?);
-        self.retry(|client| {
-            let leaders = match known.take() {
-                Some(leaders) => leaders,
-                None => client.topic_now(&topic.name, false)?.by_leader(partitions)?,
-            };
-            attempt(client, &leaders)
-        })
+    /// Returns a function that pauses and returns true if an error is worth another attempt.
+    fn retries(&self) -> impl FnMut(&Client, &Error) -> bool + use<> {
+        let deadline = self.env().elapsed() + self.timeout();
+        let mut backoff = BACKOFF;
+        move |client, error| {
+            // A bootstrap server that has responded before may come back.
+            let is_restarting = client.route.was_connected() && matches!(error, Error::Connect { .. });
+            let pause = backoff.fail();
+            let retries =
+                (error.is_retriable() || is_restarting) && client.env().elapsed() + pause < deadline;
+            if retries {
+                client.sleep(pause);
+            }
+            retries
+        }
     }
 
-    fn is_transient(&self, error: &Error) -> bool {
-        error.is_retriable() || (self.was_connected && matches!(error, Error::Connect { .. }))
+    /// Returns how calls to the leaders of partitions are retried.
+    pub(crate) fn at_leaders(&self) -> Retry {
+        Retry { timeout: Some(self.bootstrap.timeout), backoff: BACKOFF, when: Client::is_transient }
+    }
+
+    /// Whether a call to a leader may succeed later. A user should hear at once of a refused login or a missing topic.
+    pub(crate) fn is_transient(error: &chronik_client::Error) -> bool {
+        match error {
+            chronik_client::Error::Call { error: CallError::Broken(broken), .. } => {
+                matches!(broken.stage, Stage::Connect | Stage::Transfer)
+            }
+            chronik_client::Error::Call { .. } | chronik_client::Error::Missing => false,
+            other => other.code().is_retriable(),
+        }
+    }
+
+    /// Explains the failure of a call to a partition's leader. `action` is the verb before the partition's name.
+    pub(crate) fn at_leader(
+        &self,
+        action: &str,
+        partition: &PartitionRef,
+        error: chronik_client::Error,
+    ) -> Error {
+        let name = match &partition.topic {
+            TopicRef::Name(name) => name.to_string(),
+            TopicRef::Id(id) => id.to_string(),
+        };
+        match error {
+            chronik_client::Error::Missing => Error::MissingTopic { name },
+            chronik_client::Error::NoLeader => {
+                Error::NoLeader { subject: format!("{name}-{}", partition.index) }
+            }
+            error => {
+                self.explain(format!("{action} {name}-{}", partition.index).trim_start(), error).advertised()
+            }
+        }
     }
 }

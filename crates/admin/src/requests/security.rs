@@ -7,45 +7,41 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, bail};
-use bytes::Bytes;
+use chronik_client::Address;
 use chronik_config::{ListenerSecurity, Secret, SecurityProtocol};
+use chronik_net::identity::{Identity, begin_login};
+use chronik_net::jvm::JvmOptions;
+use chronik_net::kerberos::OwnTickets;
+use chronik_net::own_token::OwnToken;
 use chronik_security::sasl::JaasEntry;
 use chronik_security::sasl::kerberos::Name;
 use chronik_types::properties;
-use rustls::ClientConfig;
 
-use super::Address;
-use chronik_net::jvm::JvmOptions;
-use chronik_net::kerberos::OwnTickets;
-use chronik_net::login::Login;
-use chronik_net::own_token::OwnToken;
-use chronik_net::stores;
-
-/// The `client.id` sent in requests.
-pub(crate) const CLIENT_ID: &str = "chronik-cli";
 /// The default `sasl.mechanism` of Kafka's clients.
 const MECHANISM: &str = "GSSAPI";
 
 /// A client's SASL and TLS settings.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Security {
     /// `bootstrap.servers`; only used when the file is a profile.
     pub bootstrap: Vec<Address>,
     pub protocol: SecurityProtocol,
     pub listener: Arc<ListenerSecurity>,
-    /// The TLS configuration, if the protocol uses TLS.
-    pub tls: Option<Arc<ClientConfig>>,
     /// The Kerberos principal of the node in this process, which is reached without a host name.
     pub local_service: Option<String>,
     /// The settings for the schema registry, some of which are passwords.
     registry: BTreeMap<String, Secret>,
-    /// The tickets for GSSAPI, each fetched at the first login to its node.
-    tickets: Arc<OwnTickets>,
-    /// The token for OAUTHBEARER, fetched at the first login.
-    token: Arc<OnceLock<Option<Arc<OwnToken>>>>,
+    /// The stores, and the token or tickets, each fetched at the first login that needs it.
+    pub(super) identity: Arc<Identity>,
+}
+
+impl std::fmt::Debug for Security {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.listener.fmt(f)
+    }
 }
 
 /// Picks the settings for the schema registry. If there are `schema.registry.ssl.*` keys, they replace all `ssl.*`.
@@ -122,7 +118,7 @@ impl Security {
             let what = if is_default { "sasl.mechanism is GSSAPI by default" } else { "GSSAPI" };
             OwnTickets::check(&security.listener.sasl).context(what)?;
         } else if protocol.has_sasl() && !OwnToken::is_needed(&security.listener) {
-            Login::begin(&security.listener.sasl, None, None, CLIENT_ID)?;
+            begin_login(&security.listener.sasl, None, None)?;
         }
         Ok(security)
     }
@@ -132,18 +128,18 @@ impl Security {
     /// # Errors
     /// The stores cannot be read.
     pub fn of_listener(listener: ListenerSecurity) -> Result<Security> {
-        let (protocol, listener) = (listener.protocol, Arc::new(listener));
-        let tls = protocol.has_tls().then(|| stores::tls_of_client(&listener.tls)).transpose()?;
-        let (tickets, token) = Default::default();
+        let listener = Arc::new(listener);
+        let settings = Arc::clone(&listener);
+        let identity = Identity::new("the client's", Arc::new(move || Some(Arc::clone(&settings))));
+        identity.check_stores()?;
+        let protocol = listener.protocol;
         Ok(Security {
             bootstrap: Vec::new(),
             protocol,
             listener,
-            tls,
             local_service: None,
             registry: BTreeMap::new(),
-            tickets,
-            token,
+            identity,
         })
     }
 
@@ -172,35 +168,9 @@ impl Security {
         Security::of_listener(ListenerSecurity { protocol, ..(*self.listener).clone() }).ok()
     }
 
-    /// Starts a SASL exchange with the node at `address`; see [`Login::begin`]. May block on a KDC.
-    pub fn begin_login(&self, address: &Address) -> Result<(Login, Bytes)> {
-        let settings = Arc::clone(&self.listener);
-        let token = self.token.get_or_init(|| OwnToken::start(move || Some(Arc::clone(&settings))));
-        let sasl = &self.listener.sasl;
-        if !OwnTickets::is_needed(&self.listener) {
-            return Login::begin(sasl, token.as_deref(), None, CLIENT_ID);
-        }
-        // A session of the console has the password to get new tickets with, and must not cost a thread.
-        if self.local_service.is_none() {
-            let settings = Arc::clone(&self.listener);
-            self.tickets.keep_fresh(Arc::new(move || Some(Arc::clone(&settings))))?;
-        }
-        Login::begin(sasl, None, Some(&self.tickets.get(sasl, self.target(address))?), CLIENT_ID)
-    }
-
     /// Returns the name in the ticket with which the client logs in to the node in its own process, once it has one.
     pub fn local_kerberos_name(&self) -> Option<Name> {
-        Some(self.tickets.held(self.local_service.as_deref()?)?.client)
-    }
-
-    /// Notes that the node at `address` has refused a login, so that a later one does not use the same ticket.
-    pub(super) fn refused(&self, address: &Address) {
-        self.tickets.refused(self.target(address));
-    }
-
-    fn target<'a>(&'a self, address: &'a Address) -> &'a str {
-        // Only the connection within the process has no port.
-        self.local_service.as_deref().filter(|_| address.port == 0).unwrap_or(&address.host)
+        Some(self.identity.tickets.held(self.local_service.as_deref()?)?.client)
     }
 }
 
@@ -225,8 +195,8 @@ mod tests {
             ("ssl.truststore.certificates", ca),
             ("request.timeout.ms", "5000"),
         ];
-        assert!(of(&all).unwrap().tls.is_some());
-        assert!(of(&[]).unwrap().tls.is_none());
+        assert!(of(&all).unwrap().protocol.has_tls());
+        assert!(!of(&[]).unwrap().protocol.has_tls());
         let servers = of(&[("bootstrap.servers", "a:9092, b:9093")]).unwrap().bootstrap;
         assert_eq!(servers.iter().map(ToString::to_string).collect::<Vec<_>>(), ["a:9092", "b:9093"]);
         let error = |pairs: &[(&str, &str)]| format!("{:#}", of(pairs).unwrap_err());

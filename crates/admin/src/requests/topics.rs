@@ -143,6 +143,6 @@ impl Client {
     }
 
     pub(super) fn timeout_ms(&self) -> i32 {
-        i32::try_from(self.options.timeout.as_millis()).unwrap_or(i32::MAX)
+        i32::try_from(self.timeout().as_millis()).unwrap_or(i32::MAX)
     }
 }

@@ -2,13 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use chronik_client::topic_client::NAMED_MAX;
 use chronik_types::NodeId;
 
 use super::Topic;
-
-/// The most partitions or topics in one request. It is far below the brokers' limits, and keeps their work for one
-/// request short.
-pub(super) const NAMED_MAX: usize = 10_000;
 
 /// The requested partitions, by topic.
 pub type Wanted = BTreeMap<String, Vec<i32>>;

@@ -96,7 +96,7 @@ impl Registry {
             let port =
                 listener.as_deref().and_then(|listener| listener.rsplit_once(':')).map(|(_, port)| port);
             if let Some((port, host)) = port.filter(|port| *port != "0").zip(client.host_of(broker)) {
-                let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+                let host = if host.contains(':') { format!("[{host}]") } else { host.to_string() };
                 return Ok(Some(format!("{scheme}://{host}:{port}")));
             }
         }

@@ -20,11 +20,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::time::Duration;
 
-use chronik_host::replicas::Replicas;
-use chronik_host::replicas::special_offsets::{
+use chronik_client::offsets::{
     DEBUGGING_REPLICA, EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST, LATEST_TIERED,
     MAX_TIMESTAMP,
 };
+use chronik_host::replicas::Replicas;
 use chronik_log::{Located, TimestampQuery};
 use chronik_replica::partition::Partition;
 use chronik_tier::Lineage;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use chronik_config::{BearerConfig, Secret};
 use chronik_host::cluster::Cluster;
+use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::Env;
 use chronik_runtime::wait::{Changes, WaitOrDeadline};
 use chronik_security::sasl::bearer::KeySet;
@@ -73,8 +74,8 @@ impl ProviderKeys {
 }
 
 async fn follow(env: Arc<dyn Env>, url: Arc<str>, config: BearerConfig, source: Arc<Source>) {
-    let first_pause = Duration::from_millis(config.retry_ms.max(1));
-    let mut pause = first_pause;
+    let first_ms = config.retry_ms.max(1);
+    let mut backoff = Backoff::from_millis(first_ms, config.retry_ms_max.max(first_ms));
     loop {
         let read = env
             .read_url(&url, config.jaas.as_ref().map(Secret::reveal))
@@ -87,15 +88,14 @@ async fn follow(env: Arc<dyn Env>, url: Arc<str>, config: BearerConfig, source: 
                 // Subscribe before sleeping, so that a miss during the sleep triggers a refresh after it.
                 let missed = source.missed.next();
                 source.arrived.notify();
-                pause = first_pause;
+                backoff.reset();
                 env.sleep(AGAIN_AFTER).await;
                 let mut deadline = env.sleep(Duration::from_millis(config.refresh_ms));
                 WaitOrDeadline { wait: &missed, deadline: &mut deadline }.await;
             }
             Err(reason) => {
                 tracing::warn!(%url, reason, "the identity provider's keys cannot be read; the cached keys stay in use");
-                env.sleep(pause).await;
-                pause = (pause * 2).min(Duration::from_millis(config.retry_ms_max.max(config.retry_ms)));
+                backoff.sleep(&*env).await;
             }
         }
     }

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use chronik_admin::admin::group::{self, Kind, Offsets};
-use chronik_admin::records::{Fetched, From, Position, Span, fetch, positions};
+use chronik_admin::records::{From, Position, Span, fetch, positions};
 use chronik_admin::text::time;
-use chronik_admin::{Client, Error, Isolation, Topic};
+use chronik_admin::{Client, Isolation, Topic};
 use chronik_records::batch::Record;
 use regex::bytes::Regex;
 
@@ -27,7 +27,7 @@ use crate::terminal::progress::Progress;
 use decode::Decoding;
 
 /// How long one round of fetches waits for records. It is split among the round's fetches.
-const WAIT_MS: i32 = 500;
+const WAIT: Duration = Duration::from_millis(500);
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -210,7 +210,8 @@ impl Reader<'_> {
         if wanted.is_empty() {
             return Ok(());
         }
-        for fetched in self.fetch(source, &wanted, open)? {
+        // The `open` topics are fetched in turn, so a long poll for one delays the others' records.
+        for fetched in fetch(&mut self.client, &source.topic, &wanted, self.isolation, WAIT / open as u32)? {
             let Some(at) = find(&source.positions, fetched.partition) else { continue };
             let position = &mut source.positions[at];
             let (left, decoding, progress) = (&mut self.left, &mut self.decoding, &mut self.progress);
@@ -239,33 +240,9 @@ impl Reader<'_> {
     }
 
     /// Returns the partitions that have not been read to their end.
-    fn wanted(&self, source: &Source) -> Vec<i32> {
+    fn wanted(&self, source: &Source) -> Vec<Position> {
         let is_open = |position: &&Position| self.arguments.follows() || position.next < position.end;
-        source.positions.iter().filter(is_open).map(|position| position.partition).collect()
-    }
-
-    /// Fetches from all leaders of a topic, refreshing the metadata on each retry. `open` is the number of topics still
-    /// being read.
-    fn fetch(&mut self, source: &mut Source, wanted: &[i32], open: usize) -> Result<Vec<Fetched>, Error> {
-        let (topic, positions, isolation) = (&mut source.topic, &source.positions, self.isolation);
-        let mut is_stale = false;
-        self.client.retry(|client| {
-            if is_stale {
-                *topic = client.topic(&topic.name, false)?;
-            }
-            is_stale = true;
-            let leaders = topic.by_leader(wanted)?;
-            // Split the wait among the fetches: they run in sequence, so a long poll at one leader delays the others'
-            // records.
-            let wait_ms = WAIT_MS / i32::try_from(leaders.len() * open).unwrap_or(WAIT_MS).max(1);
-            let mut all = Vec::new();
-            for (leader, partitions) in leaders {
-                let places = partitions.iter().filter_map(|partition| find(positions, *partition));
-                let positions: Vec<Position> = places.map(|at| positions[at]).collect();
-                all.extend(fetch(client, leader, topic, &positions, isolation, wait_ms)?);
-            }
-            Ok(all)
-        })
+        source.positions.iter().filter(is_open).copied().collect()
     }
 }
 

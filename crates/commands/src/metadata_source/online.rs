@@ -3,25 +3,26 @@
 //! A Fetch without a replica id returns committed records. If the fetch offset is below the leader's log start, the
 //! response names a snapshot, which is downloaded in chunks with FetchSnapshot.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::Bytes;
 use chronik_admin::admin::quorum::{METADATA, Quorum, describe};
 use chronik_admin::history::{Each, SnapshotId, entries};
 use chronik_admin::{Client, ClientOptions, Error, Security};
+use chronik_client::fetch::Read;
+use chronik_client::route::Routed;
 use chronik_records::batch::BatchIter;
-use chronik_types::{LeaderEpoch, NodeId, Offset, TopicId};
-use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use chronik_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
+use chronik_wire::messages::FetchSnapshotRequest;
 use chronik_wire::messages::fetch_response::PartitionData;
 use chronik_wire::messages::fetch_snapshot_request::{
     PartitionSnapshot, SnapshotId as WireId, TopicSnapshot,
 };
-use chronik_wire::messages::{FetchRequest, FetchSnapshotRequest};
 
 use crate::options::connect::Connect;
 
 const FETCH_VERSION_MAX: i16 = 17;
-const BY_ID: i16 = 13;
-const BY_REPLICA_STATE: i16 = 15;
 const SNAPSHOT_VERSION_MAX: i16 = 1;
 const PIECE_BYTES_MAX: i32 = 8 << 20;
 /// A snapshot that claims to be larger than this is not read into memory.
@@ -84,28 +85,16 @@ fn copy(leader: &mut Client, quorum: &Quorum, each: Each<'_>) -> Result<()> {
 }
 
 fn fetch(leader: &mut Client, quorum: &Quorum, at: &At) -> Result<PartitionData> {
-    let response = leader.call_any(FETCH_VERSION_MAX, |version| {
-        let partition = FetchPartition {
-            current_leader_epoch: LeaderEpoch(quorum.epoch),
-            fetch_offset: at.next,
-            last_fetched_epoch: at.epoch,
-            partition_max_bytes: PIECE_BYTES_MAX,
-            ..Default::default()
-        };
-        let topic = FetchTopic { partitions: vec![partition], ..Default::default() };
-        let topic = if version >= BY_ID {
-            FetchTopic { topic_id: TopicId::METADATA, ..topic }
-        } else {
-            FetchTopic { topic: METADATA.into(), ..topic }
-        };
-        let request = FetchRequest {
-            max_bytes: PIECE_BYTES_MAX,
-            session_epoch: -1,
-            topics: vec![topic],
-            ..Default::default()
-        };
-        if version < BY_REPLICA_STATE { FetchRequest { replica_id: NodeId(-1), ..request } } else { request }
-    })?;
+    let partition = Routed {
+        topic: METADATA.into(),
+        topic_id: TopicId::METADATA,
+        index: PartitionIndex(0),
+        leader_epoch: LeaderEpoch(quorum.epoch),
+    };
+    let read = Read { bytes_max: PIECE_BYTES_MAX, wait: Duration::ZERO, is_committed: false };
+    let mut request = read.request(&[partition], &[at.next]);
+    request.topics[0].partitions[0].last_fetched_epoch = at.epoch;
+    let response = leader.call_any(FETCH_VERSION_MAX, |_| request)?;
     Error::check("read the metadata log", response.error_code, None)?;
     let partition = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
     let partition = partition.context("the Fetch response has no partition")?;

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail, ensure};
+use chronik_admin::System;
 use chronik_admin::records::{Fetched, Position};
+use chronik_admin::restore::{READS_MAX, choose};
 use chronik_log::{aborted_in_index, open_transactions, position_before};
 use chronik_records::batch::Entry;
 use chronik_tier::RemoteSegment;
@@ -13,7 +15,7 @@ use chronik_tier::restore::{self, Saved, aborted_later};
 use chronik_types::{Offset, PartitionIndex, ProducerId, TopicId};
 use futures_util::{StreamExt, stream};
 
-use super::source::{READS_MAX, Source, runtime};
+use super::source::Source;
 use crate::Printer;
 use crate::output::record::{self, Layout, Place};
 
@@ -55,7 +57,7 @@ struct Cat<'a> {
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let (bucket, left) = (arguments.source.bucket()?, arguments.max_messages.unwrap_or(u64::MAX));
-    runtime()?.block_on(Cat { arguments, bucket, printer, left }.topic())
+    System::block_on(Cat { arguments, bucket, printer, left }.topic())
 }
 
 impl Cat<'_> {
@@ -115,7 +117,7 @@ impl Cat<'_> {
                 Err(error) => return Err(error).context("read a manifest"),
             }
         }
-        let mut segments = super::restore::choose(&self.bucket, &segments).await?;
+        let mut segments = choose(&self.bucket, &segments).await?;
         segments.retain(|segment| segment.end > from);
         let aborted =
             if self.arguments.read_committed { self.aborted(&segments).await? } else { Aborted::new() };

@@ -1,27 +1,14 @@
-//! What the commands that compare a bucket with a cluster's catalog, or write to the catalog, have in common.
+//! What the commands that compare a bucket with a cluster's catalog have in common.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::thread;
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
-use chronik_admin::records::{CatalogReader, Sender, SenderOptions};
-use chronik_admin::{Client, Topic};
-use chronik_net::clock;
-use chronik_records::batch::{Compression, NewRecord};
+use anyhow::{Result, ensure};
+use chronik_admin::Topic;
+use chronik_admin::records::CatalogReader;
 use chronik_tier::bucket::{Bucket, Listing, identity_object};
-use chronik_tier::{METADATA_TOPIC, PartitionId, Record, RemoteSegment, SegmentState, metadata_partition};
+use chronik_tier::{PartitionId, RemoteSegment, SegmentState};
 use chronik_types::Offset;
-
-pub const POLL: Duration = Duration::from_millis(100);
-/// How the commands write to the cluster's own topics.
-pub const SENDING: SenderOptions = SenderOptions {
-    acks: -1,
-    compression: Compression::None,
-    batch_bytes_max: 256 << 10,
-    timeout_ms: 10_000,
-};
 
 /// Checks that a bucket is the store of the cluster with this catalog and these tiered topics. Any cluster may answer
 /// at the default address, and would find all of another's objects foreign.
@@ -53,41 +40,6 @@ pub async fn check_store(
         "this is not the store of the cluster that answers: no tiered topic of that cluster has a segment here. {ADVICE}"
     );
     Ok(())
-}
-
-/// Appends to the catalog. The records of one list stay in one batch.
-///
-/// # Errors
-/// The metadata topic does not exist, or cannot be written.
-pub fn write(mut client: Client, lists: Vec<Vec<Record>>) -> Result<()> {
-    if lists.is_empty() {
-        return Ok(());
-    }
-    // Wait for the brokers to create the topic: a producer would create it with the wrong settings.
-    let deadline = client.deadline();
-    while let Err(error) = client.topic(METADATA_TOPIC, false) {
-        if Instant::now() > deadline {
-            return Err(error).context("the brokers have not set up tiered storage; see `chronik doctor`");
-        }
-        thread::sleep(POLL);
-    }
-    let mut sender = Sender::open(client, METADATA_TOPIC, SENDING)?;
-    let count = u32::try_from(sender.topic().partitions.len())?;
-    let timestamp = clock::now();
-    for records in lists {
-        let mut is_full = false;
-        for record in records {
-            let PartitionId { topic_id, index, .. } = record.partition();
-            let partition = metadata_partition(*topic_id, *index, count);
-            let value = record.encode();
-            is_full |= sender
-                .push(partition.0, NewRecord { timestamp, value: Some(&value), ..NewRecord::default() });
-        }
-        if is_full {
-            sender.flush()?;
-        }
-    }
-    Ok(sender.flush()?)
 }
 
 /// Describes the parts of a partition's `offsets` that no finished one of `segments` has.

@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use chronik_admin::admin::tier::{TieredTopic, tiered};
-use chronik_admin::records::CatalogReader;
+use chronik_admin::records::{CatalogReader, write_catalog};
+use chronik_admin::restore::{READS_MAX, choose};
 use chronik_admin::text::{counted, named};
 use chronik_admin::{At, Client, Topic, by_topic};
 use chronik_net::clock;
@@ -21,11 +22,9 @@ use chronik_tier::{PartitionId, RemoteSegment, SegmentId, SegmentState};
 use chronik_types::{Offset, PartitionIndex, TopicId};
 use futures_util::{StreamExt, stream};
 use serde_json::json;
-use tokio::runtime::Runtime;
 
-use super::catalog::{check_store, holes, write};
-use super::restore::choose;
-use super::source::{READS_MAX, Source, runtime};
+use super::catalog::{check_store, holes};
+use super::source::Source;
 use crate::Printer;
 use crate::options::candidates::topics;
 use crate::options::connect::Connect;
@@ -60,10 +59,13 @@ pub struct Plan {
 /// The bucket or the cluster fails, or some records are in neither.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let bucket = arguments.source.bucket()?;
-    let plans = plan(&bucket, &runtime()?, &mut arguments.connect.client(), arguments.topic.as_deref())?;
+    let plans = plan(&bucket, &mut arguments.connect.client(), arguments.topic.as_deref())?;
     if !arguments.dry_run {
         let now = clock::now();
-        write(arguments.connect.client(), plans.iter().flat_map(|plan| plan.changes.records(now)).collect())?;
+        write_catalog(
+            &arguments.connect.client(),
+            plans.iter().flat_map(|plan| plan.changes.records(now)).collect(),
+        )?;
     }
     let changed: Vec<&Plan> = plans.iter().filter(|plan| plan.changes != Rebuild::default()).collect();
     let holes: Vec<&String> = plans.iter().flat_map(|plan| &plan.holes).collect();
@@ -112,12 +114,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 ///
 /// # Errors
 /// The bucket or the cluster fails, or the bucket is not the cluster's.
-pub fn plan(
-    bucket: &Bucket,
-    runtime: &Runtime,
-    client: &mut Client,
-    topic: Option<&str>,
-) -> Result<Vec<Plan>> {
+pub fn plan(bucket: &Bucket, client: &mut Client, topic: Option<&str>) -> Result<Vec<Plan>> {
     let topics = match topic {
         Some(name) => client.existing_topics(&[name])?,
         None => client.retry(Client::all_topics)?,
@@ -131,13 +128,13 @@ pub fn plan(
     catalog.catch_up(client)?;
     let settled =
         catalog.all().filter(|one| one.state == SegmentState::CopyFinished).map(|one| one.id).collect();
-    let listing = runtime.block_on(bucket.list(topic)).context("list the bucket")?;
-    runtime.block_on(check_store(bucket, &listing, &catalog, &plain))?;
+    let listing = client.block_on(bucket.list(topic)).context("list the bucket")?;
+    client.block_on(check_store(bucket, &listing, &catalog, &plain))?;
     catalog.catch_up(client)?;
     let starts = client.every_offset(&partitions, At::Beginning)?;
     let mut saved = Saved::default();
     // A catalog that is created anew gives its cluster another name, but topic ids stay.
-    let clusters = runtime.block_on(restore::load(bucket)).context("read the saved state")?;
+    let clusters = client.block_on(restore::load(bucket)).context("read the saved state")?;
     for cluster in clusters.into_values() {
         saved.merge(cluster);
     }
@@ -157,7 +154,7 @@ pub fn plan(
                 offsets.with_context(|| format!("{partition} has no leader; try again"))?;
             let known = catalog.segments(topic.id, partition.index);
             let planned = survey.plan(partition, &known, Offset(start)..Offset(local_start), *is_compacted);
-            plans.push(runtime.block_on(planned)?);
+            plans.push(client.block_on(planned)?);
         }
     }
     Ok(plans)

@@ -8,10 +8,6 @@ use chronik_config::TierConfig;
 use chronik_loader as loader;
 use chronik_store as store;
 use chronik_tier::bucket::{Bucket, Workers};
-use tokio::runtime::Runtime;
-
-/// How many manifests are read at a time.
-pub const READS_MAX: usize = 32;
 
 #[derive(clap::Args)]
 #[group(required = true, multiple = true)]
@@ -43,9 +39,4 @@ impl Source {
         let config = self.config()?;
         Ok(Bucket::new(store::open(&config)?, store::bucket_options(&config)?, Workers::Inline))
     }
-}
-
-/// Returns a runtime on which a command awaits the bucket.
-pub fn runtime() -> Result<Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().context("start a runtime")
 }

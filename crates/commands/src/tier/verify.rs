@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result, ensure};
 use chronik_admin::admin::tier::tiered;
 use chronik_admin::records::CatalogReader;
+use chronik_admin::restore::READS_MAX;
 use chronik_admin::text::{counted, size};
 use chronik_admin::{At, Client, Topic, by_topic};
 use chronik_runtime::store::Object;
@@ -19,7 +20,7 @@ use serde::Serialize;
 
 use super::catalog::{check_store, holes};
 use super::rebuild;
-use super::source::{READS_MAX, Source, runtime};
+use super::source::Source;
 use crate::Printer;
 use crate::options::candidates::topics;
 use crate::options::connect::Connect;
@@ -103,7 +104,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 }
 
 fn examine(arguments: &Arguments) -> Result<Report> {
-    let (bucket, runtime, mut client) = (arguments.source.bucket()?, runtime()?, arguments.connect.client());
+    let bucket = arguments.source.bucket()?;
+    let mut client = arguments.connect.client();
     let topics = match &arguments.topic {
         Some(name) => client.existing_topics(&[name])?,
         None => client.retry(Client::all_topics)?,
@@ -123,8 +125,8 @@ fn examine(arguments: &Arguments) -> Result<Report> {
         Ok(catalog.all().filter(is_wanted).map(|segment| (segment.id, segment)).collect())
     };
     let before = read_catalog(&mut catalog, &mut client)?;
-    let listing = runtime.block_on(bucket.list(arguments.topic.as_deref())).context("list the bucket")?;
-    runtime.block_on(check_store(&bucket, &listing, &catalog, &topics))?;
+    let listing = client.block_on(bucket.list(arguments.topic.as_deref())).context("list the bucket")?;
+    client.block_on(check_store(&bucket, &listing, &catalog, &topics))?;
     let mut named: BTreeSet<SegmentId> = read_catalog(&mut catalog, &mut client)?.into_keys().collect();
     named.extend(before.keys());
     let objects: BTreeMap<SegmentId, &[Object]> =
@@ -138,7 +140,7 @@ fn examine(arguments: &Arguments) -> Result<Report> {
         async move { (segment, check(bucket, segment, listed, arguments.deep).await) }
     });
     let checked: Vec<_> =
-        runtime.block_on(checks.buffered(if arguments.deep { 4 } else { READS_MAX }).collect());
+        client.block_on(checks.buffered(if arguments.deep { 4 } else { READS_MAX }).collect());
     let (after, mut report) = (read_catalog(&mut catalog, &mut client)?, Report::default());
     for (segment, outcome) in checked {
         if after.get(&segment.id).is_none_or(|now| now.state != SegmentState::CopyFinished) {
@@ -166,7 +168,7 @@ fn examine(arguments: &Arguments) -> Result<Report> {
         }
     }
     if !report.holes.is_empty() || !report.missing.is_empty() {
-        let plans = rebuild::plan(&bucket, &runtime, &mut client, arguments.topic.as_deref())?;
+        let plans = rebuild::plan(&bucket, &mut client, arguments.topic.as_deref())?;
         for segment in plans.iter().flat_map(|plan| &plan.changes.additions) {
             report.unlisted.push(format!("{}: {}", place(segment), bucket.keys(segment)[0]));
             named.insert(segment.id);

@@ -67,7 +67,7 @@ impl Wanted {
         let one = visit.number::<i32>("partition")?;
         let partitions = if let Some(one) = one {
             // Fails unless the partition exists and has a leader.
-            topic.by_leader(&[one])?;
+            topic.leader(one)?;
             vec![one]
         } else {
             let led =

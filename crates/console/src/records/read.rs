@@ -108,15 +108,12 @@ impl Reading<'_> {
         until: Instant,
     ) -> Result<()> {
         let (topic, partition) = (self.topic, at.partition);
-        let fetched = client.retry_at_leaders(topic, &[partition], |client, leaders| {
-            // The records exist, so the leader waits only if they are in its object store.
-            let wait_ms = until.saturating_duration_since(Instant::now()).as_millis() as i32;
-            fetch(client, leaders[0].0, topic, std::slice::from_ref(at), Isolation::ReadUncommitted, wait_ms)
-        })?;
-        for data in fetched {
+        // The records exist, so the leader waits only if they are in its object store.
+        let wait = until.saturating_duration_since(Instant::now());
+        for data in fetch(client, topic, &[*at], Isolation::ReadUncommitted, wait)? {
             let (end, mut stopped) = (at.end, None);
             let outcomes = Outcomes::find(client, topic, *at, &data)?;
-            data.read_with_headers(at, |batch, record| {
+            data.read_with_headers(at, &mut |batch, record| {
                 if record.offset.0 >= end || self.is_enough(found) || Instant::now() >= until {
                     stopped = Some(record.offset.0);
                     return Ok(false);

@@ -106,7 +106,7 @@ impl Target {
         let fixed =
             visit.number("partition")?.or_else(|| key.is_none().then(|| rand::random_range(0..count)));
         let partition = Partitioner::new(count, fixed).partition(key.as_deref());
-        self.topic.by_leader(&[partition])?;
+        self.topic.leader(partition)?;
         let timeout_ms = REQUEST_TIMEOUT.as_millis() as i32 / 2;
         let options =
             SenderOptions { acks: -1, compression: Compression::None, batch_bytes_max: 0, timeout_ms };

@@ -32,23 +32,10 @@ pub(crate) fn sizes(client: &mut Client, topic: &Topic) -> BTreeMap<i32, i64> {
 
 /// Returns the start and end offset of each partition whose leader responds.
 pub(crate) fn offsets(client: &mut Client, topic: &Topic) -> BTreeMap<i32, (i64, i64)> {
-    let led: Vec<i32> = topic.partitions.iter().filter(|p| p.leader.is_some()).map(|p| p.index).collect();
-    let mut found = BTreeMap::new();
-    for (leader, partitions) in topic.by_leader(&led).unwrap_or_default() {
-        if client.reach(leader).is_err() {
-            continue;
-        }
-        let mut at =
-            |at| client.offsets(topic, &partitions, at, Isolation::ReadUncommitted).unwrap_or_default();
-        let (first, end) = (at(At::Beginning), at(At::End));
-        found.extend(
-            first
-                .iter()
-                .zip(&end)
-                .filter_map(|(first, end)| Some((first.partition, (first.offset?, end.offset?)))),
-        );
-    }
-    found
+    let wanted = chronik_admin::by_topic(topic.partitions.iter().map(|one| (&*topic.name, one.index)));
+    let [starts, ends] =
+        [At::Beginning, At::End].map(|at| client.offsets_at(&wanted, at).unwrap_or_default());
+    starts.iter().filter_map(|(key, start)| Some((key.1, (*start, *ends.get(key)?)))).collect()
 }
 
 /// Renders a topic's page.

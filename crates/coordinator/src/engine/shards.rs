@@ -7,8 +7,8 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Poll;
-use std::time::Duration;
 
+use chronik_runtime::backoff::Backoff;
 use chronik_types::{ErrorCode, LeaderEpoch, Name, PartitionIndex, TopicId, TopicPartition};
 use futures_util::task::AtomicWaker;
 use parking_lot::{Mutex, RwLock};
@@ -17,9 +17,8 @@ use chronik_runtime::tasks::Tasks;
 
 use super::{Coordinator, Host, Shard, load};
 
-/// The initial and maximum backoff before a shard is reloaded after a failed load or append.
-const RETRY: Duration = Duration::from_millis(100);
-const RETRY_MAX: Duration = Duration::from_secs(5);
+/// The pause before a shard is reloaded after a failed load or append.
+const BACKOFF: Backoff = Backoff::from_millis(100, 5000);
 
 enum Order {
     /// This broker leads the partition in this epoch.
@@ -213,11 +212,13 @@ fn begin<C: Coordinator, B: Host<C>>(
 /// Runs a partition's shard for as long as this broker leads it. If the shard closes meanwhile (appended records were
 /// lost, or another broker wrote to the log), the log is loaded again. A repeated load error is logged only once.
 async fn lead<C: Coordinator, B: Host<C>>(broker: &Arc<B>, index: PartitionIndex, mut shard: Arc<Shard<C>>) {
-    let (mut pause, mut last_error) = (RETRY, String::new());
+    let mut backoff = BACKOFF;
+    let mut last_error = String::new();
     loop {
         match load::load(broker, &shard).await {
             Ok(()) => {
-                (pause, last_error) = (RETRY, String::new());
+                backoff.reset();
+                last_error.clear();
                 shard.is_unloadable.store(false, Ordering::Relaxed);
                 shard.drive(broker).await;
             }
@@ -230,7 +231,8 @@ async fn lead<C: Coordinator, B: Host<C>>(broker: &Arc<B>, index: PartitionIndex
                 if error != last_error {
                     tracing::error!(partition = %shard.partition().name, error, "{} cannot be loaded", C::WHAT);
                 }
-                (pause, last_error) = (RETRY_MAX.min(pause * 2), error);
+                backoff.fail();
+                last_error = error;
                 shard.is_unloadable.store(true, Ordering::Relaxed);
                 shard.resign(ErrorCode::NotCoordinator);
             }
@@ -238,7 +240,7 @@ async fn lead<C: Coordinator, B: Host<C>>(broker: &Arc<B>, index: PartitionIndex
         if !broker.shards().is_current(index, &shard) {
             return;
         }
-        broker.env().sleep(pause).await;
+        broker.env().sleep(backoff.pause()).await;
         let next = Shard::new(shard.partition(), shard.epoch(), &broker.shards().tasks);
         next.is_unloadable.store(shard.is_unloadable.load(Ordering::Relaxed), Ordering::Relaxed);
         let mut shards = broker.shards().shards.write();

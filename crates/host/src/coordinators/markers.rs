@@ -4,20 +4,23 @@
 //! has its marker. A deleted partition needs none. The coordinator then records the transaction as complete.
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::Error;
 use chronik_client::peers::Purpose;
 use chronik_config::Writer;
+use chronik_client::route::{Routed, TopicRef};
+use chronik_client::topic_client::{Attempt, Led, Retry};
 use chronik_coordinator::TransactionResult;
 use chronik_coordinator::engine::{Shard, marker_batch};
 use chronik_coordinator::group::{GroupCall, Groups};
 use chronik_coordinator::transaction::{Markers, TransactionRequest, TransactionShard};
 use chronik_records::batch::{EndTxnMarker, Origin};
 use chronik_replica::partition::{AppendOptions, Partition, make_durable_together};
+use chronik_runtime::backoff::Backoff;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
-use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicPartition};
+use chronik_types::{ErrorCode, PartitionIndex, TopicPartition};
 use chronik_wire::messages::WriteTxnMarkersRequest;
 use chronik_wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use futures_util::future::join_all;
@@ -28,9 +31,7 @@ use crate::coordinators::topics::CoordinatorTopic;
 
 /// How long to wait for a marker to be committed before sending it again.
 const COMMIT_MAX: Duration = Duration::from_secs(10);
-/// The initial and maximum retry backoff.
-const PAUSE_MIN: Duration = Duration::from_millis(5);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::from_millis(5, 1000);
 
 /// Writes a transaction's markers and then reports completion to its shard. The task is cancelled with the shard.
 pub(super) async fn send_markers(
@@ -41,120 +42,71 @@ pub(super) async fn send_markers(
     let marker = EndTxnMarker { commit: markers.commit, coordinator_epoch: shard.epoch().0 };
     let ending =
         TransactionResult { producer: markers.producer, marker, raises_epoch: markers.client_version >= 2 };
-    let (mut left, mut pause) = (markers.partitions, PAUSE_MIN);
-    loop {
-        left = send_once(coordinators, ending, left).await;
-        #[cfg(debug_assertions)]
-        if coordinators.cluster.env.planted_fault() == Some(chronik_runtime::PlantedFault::SendMarkersOnce) {
-            left.clear();
-        }
-        if left.is_empty() {
-            break;
-        }
-        tracing::debug!(transactional_id = %markers.id, left = left.len(), "transaction markers will be sent again");
-        let changed = coordinators.cluster.quorum.image_changed();
-        let mut over = coordinators.cluster.env.sleep(pause);
-        WaitOrDeadline { wait: &changed, deadline: &mut over }.await;
-        pause = (pause * 2).min(PAUSE_MAX);
-    }
+    let cluster = &coordinators.cluster;
+    let refer = |at: &TopicPartition| TopicRef::Name(at.topic.clone()).partition(at.partition);
+    let partitions: Vec<_> = markers.partitions.iter().map(refer).collect();
+    let retry = Retry { timeout: None, backoff: BACKOFF, when: |error| !matches!(error, Error::Missing) };
+    #[cfg(debug_assertions)]
+    let retry = match cluster.env.planted_fault() {
+        Some(chronik_runtime::PlantedFault::SendMarkersOnce) => Retry::NEVER,
+        _ => retry,
+    };
+    let call = |led: &Led| attempt(coordinators, led, ending);
+    cluster.topic_client("markers").scatter(&partitions, Purpose::Markers, retry, &call).await;
+    let mut backoff = BACKOFF;
     loop {
         let written = TransactionRequest::MarkersWritten(markers.id.clone(), markers.producer);
         let Err(code) = shard.ask(&**coordinators, written).await else { return };
         tracing::debug!(transactional_id = %markers.id, %code, "completing the transaction failed and will be retried");
-        coordinators.cluster.env.sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        backoff.sleep(&*cluster.env).await;
     }
 }
 
-/// Makes one attempt to write the markers. Returns the partitions to retry.
-async fn send_once(
-    coordinators: &Arc<Coordinators>,
-    ending: TransactionResult,
-    partitions: Vec<TopicPartition>,
-) -> Vec<TopicPartition> {
-    let image = coordinators.cluster.image();
-    let mut by_leader: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
-    for at in partitions {
-        let leader = image.state.topic_named(&at.topic).and_then(|topic| topic.partition(at.partition));
-        if let Some(registered) = leader {
-            by_leader.entry(registered.leader).or_default().push(at);
-        }
+/// Writes the markers of the partitions that one broker leads. A request goes out at once, and this broker's own
+/// partitions are written when the future is polled, so the other leaders work while it syncs.
+fn attempt(coordinators: &Arc<Coordinators>, led: &Led, ending: TransactionResult) -> Attempt<()> {
+    let name = |one: &Routed| TopicPartition { topic: one.topic.clone(), partition: one.index };
+    let partitions: Vec<_> = led.partitions.iter().map(name).collect();
+    if led.broker == coordinators.cluster.node_id() {
+        let coordinators = Arc::clone(coordinators);
+        return Box::pin(async move {
+            Ok(write(&coordinators, &partitions, ending).await.into_iter().map(check_done).collect())
+        });
     }
-    let mut left = by_leader.remove(&NodeId::NONE).unwrap_or_default();
-    let here = by_leader.remove(&coordinators.cluster.node_id()).unwrap_or_default();
-    // Send the remote requests first, so that the other leaders work while this broker syncs.
-    let remote_results: Vec<_> = by_leader
+    let topics = by_topic(&partitions)
         .into_iter()
-        .map(|(leader, there)| send_to_leader(coordinators, leader, ending, there))
-        .collect();
-    let local_results = write(coordinators, &here, ending).await;
-    let answered =
-        here.into_iter().zip(local_results).chain(join_all(remote_results).await.into_iter().flatten());
-    left.extend(answered.filter(|(_, code)| !is_done(*code)).map(|(at, _)| at));
-    left
-}
-
-/// Whether a partition needs no retry: it has the marker, or has seen a later epoch. An unknown partition is retried,
-/// because its leader may not have learned of it yet.
-fn is_done(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::None | ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced
-    )
-}
-
-/// Sends WriteTxnMarkers to another broker. The request goes out at once, not when the future is first polled.
-fn send_to_leader(
-    coordinators: &Coordinators,
-    leader: NodeId,
-    ending: TransactionResult,
-    partitions: Vec<TopicPartition>,
-) -> impl Future<Output = Vec<(TopicPartition, ErrorCode)>> + Send + use<> {
-    let topics = by_topic(&partitions).into_iter().map(|(topic, partitions)| {
-        let name = topic.clone();
-        WritableTxnMarkerTopic { name, partition_indexes: partitions }
-    });
+        .map(|(name, partition_indexes)| WritableTxnMarkerTopic { name, partition_indexes });
     let topics = topics.collect();
-    let asked = coordinators.cluster.channel_to(leader, Purpose::Markers).map(|channel| {
-        channel.ask(COMMIT_MAX * 2, move |version| {
-            let marker = WritableTxnMarker {
-                producer_id: ending.producer.id,
-                producer_epoch: ending.producer.epoch,
-                transaction_result: ending.marker.commit,
-                coordinator_epoch: ending.marker.coordinator_epoch,
-                topics,
-                ..Default::default()
-            };
-            let level = if ending.raises_epoch { 2 } else { 0 };
-            let marker = if version >= 2 {
-                WritableTxnMarker { transaction_version: level, ..marker }
-            } else {
-                marker
-            };
-            WriteTxnMarkersRequest { markers: vec![marker] }
-        })
+    let response = led.channel.ask(COMMIT_MAX * 2, move |version| {
+        let marker = WritableTxnMarker {
+            producer_id: ending.producer.id,
+            producer_epoch: ending.producer.epoch,
+            transaction_result: ending.marker.commit,
+            coordinator_epoch: ending.marker.coordinator_epoch,
+            topics,
+            transaction_version: if version >= 2 && ending.raises_epoch { 2 } else { 0 },
+        };
+        WriteTxnMarkersRequest { markers: vec![marker] }
     });
-    async move {
-        let answer = match asked {
-            Some(asked) => asked.await.ok(),
-            None => None,
-        };
-        let topics = answer.iter().flat_map(|answer| &answer.markers).flat_map(|marker| &marker.topics);
-        let codes: BTreeMap<_, _> = topics
-            .flat_map(|topic| {
-                topic.partitions.iter().map(|each| ((&*topic.name, each.partition_index), each.error_code))
-            })
-            .collect();
-        let code = |at: &TopicPartition| {
-            codes.get(&(&*at.topic, at.partition)).map_or(ErrorCode::NetworkException, |code| code.known())
-        };
-        partitions
-            .into_iter()
-            .map(|at| {
-                let code = code(&at);
-                (at, code)
-            })
-            .collect()
+    Box::pin(async move {
+        let response = response.await.map_err(|error| error.code())?;
+        let mut codes = BTreeMap::new();
+        for topic in response.markers.iter().flat_map(|marker| &marker.topics) {
+            codes.extend(
+                topic.partitions.iter().map(|one| ((&*topic.name, one.partition_index), one.error_code)),
+            );
+        }
+        let code = |at: &TopicPartition| codes.get(&(&*at.topic, at.partition)).copied();
+        Ok(partitions.iter().map(|at| check_done(code(at).unwrap_or(ErrorCode::NetworkException))).collect())
+    })
+}
+
+/// Succeeds if a partition needs no retry: it has the marker, or has seen a later epoch. One that its leader does not
+/// know is retried, because the leader may not have learned of it yet.
+fn check_done(code: ErrorCode) -> Result<(), Error> {
+    match code {
+        ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => Ok(()),
+        code => Error::check(code, None),
     }
 }
 

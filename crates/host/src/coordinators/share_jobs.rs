@@ -4,7 +4,6 @@
 //! place from its first join. With the other settings, or if the leader cannot be asked, the start offset is -1 and the
 //! leader chooses it at the first fetch.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,15 +11,15 @@ use chronik_config::OffsetReset;
 use chronik_coordinator::engine::Shard;
 use chronik_coordinator::group::{Groups, JobKind, JobPartition, ShareJob, Start};
 use chronik_coordinator::share_state::{Delete, Initialize, Summarize};
+use chronik_runtime::backoff::Backoff;
+use chronik_runtime::wait::unless;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, Offset};
-use futures_util::future::{join_all, select};
+use futures_util::future::join_all;
 
 use super::Coordinators;
 
-/// The initial and maximum retry backoff.
-const PAUSE_MIN: Duration = Duration::from_millis(5);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::from_millis(5, 1000);
 /// How long leaders are asked for end offsets. Those of a new topic need a moment to open their partitions.
 const LOOKUP_MAX: Duration = Duration::from_secs(5);
 
@@ -31,7 +30,7 @@ pub(super) async fn run(coordinators: &Arc<Coordinators>, shard: &Arc<Shard<Grou
         look_up_ends(coordinators, &mut job).await;
         let limit_ms = coordinators.cluster.config().shares.initialize_retry_interval_ms;
         let limit = env.sleep(Duration::from_millis(limit_ms.unsigned_abs()));
-        drop(select(pin!(carry_out(coordinators, &mut job)), limit).await);
+        unless(carry_out(coordinators, &mut job), limit).await;
     } else {
         carry_out(coordinators, &mut job).await;
     }
@@ -43,18 +42,18 @@ pub(super) async fn run(coordinators: &Arc<Coordinators>, shard: &Arc<Shard<Grou
             "the share coordinator did not change the state of a share group; check __share_group_state"
         );
     }
-    let mut pause = PAUSE_MIN;
+    let mut backoff = BACKOFF;
     while let Err(code) = shard.ask(&**coordinators, job.clone().into()).await {
         tracing::debug!(group = %job.group, %code, "recording the state of a share group failed and will be retried");
-        env.sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        backoff.sleep(&**env).await;
     }
 }
 
 /// Fills in the end offsets that a group with `latest` starts at.
-async fn look_up_ends(coordinators: &Coordinators, job: &mut ShareJob) {
+async fn look_up_ends(coordinators: &Arc<Coordinators>, job: &mut ShareJob) {
     let env = &coordinators.cluster.env;
-    let (deadline, mut pause) = (env.elapsed() + LOOKUP_MAX, PAUSE_MIN);
+    let deadline = env.elapsed() + LOOKUP_MAX;
+    let mut backoff = BACKOFF;
     let is_open = |one: &JobPartition| one.start == Start::ByPolicy { end: None };
     while starts_at_end(coordinators, &job.group) {
         let open = job.partitions.iter().filter(|one| is_open(one));
@@ -78,8 +77,7 @@ async fn look_up_ends(coordinators: &Coordinators, job: &mut ShareJob) {
             }
             return;
         }
-        env.sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        backoff.sleep(&**env).await;
     }
 }
 

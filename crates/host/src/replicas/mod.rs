@@ -18,7 +18,6 @@ pub(crate) mod remote_reads;
 pub mod replication;
 mod service;
 mod settings;
-pub mod special_offsets;
 pub mod unserved;
 
 use std::sync::Arc;

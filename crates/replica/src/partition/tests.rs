@@ -17,7 +17,7 @@ use chronik_records::batch::{
     BatchBuilder, Compression, NewRecord, Origin, ValidateOptions, validate, verify,
 };
 use chronik_runtime::env::{
-    Blocking, Connecting, ConnectionError, Destination, Env, OwnedTask, Task, Urgency,
+    Blocking, Connecting, ConnectionError, Destination, Env, OwnedTask, Stage, Task, Urgency,
 };
 use chronik_runtime::wait::Wait;
 use chronik_state::cluster::Nodes;
@@ -49,7 +49,7 @@ impl Env for Now {
     }
     fn spawn(&self, _task: OwnedTask) {}
     fn connect(&self, _host: &str, _port: u16, _: Destination) -> Connecting {
-        Box::pin(std::future::ready(Err(ConnectionError { gone: true, reason: "alone".to_owned() })))
+        Box::pin(std::future::ready(Err(ConnectionError::gone(Stage::Connect, "alone"))))
     }
     fn block(&self, _urgency: Urgency, work: Blocking) {
         work();

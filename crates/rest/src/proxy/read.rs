@@ -74,10 +74,13 @@ pub(super) async fn records(call: &Call<'_>, name: &str, index: &str) -> Result<
             format!("The partition cannot be read: {code}."),
         ),
     })?;
-    call.memory.resize(fetched.bytes)?;
+    call.memory.resize(fetched.records.len())?;
     // A record may be newer than what this node has read of the registry. Without that, it is shown undecoded.
-    let schemas =
-        if query.decodes && fetched.bytes > 0 { call.client.schemas(true).await.ok() } else { None };
+    let schemas = if query.decodes && !fetched.records.is_empty() {
+        call.client.schemas(true).await.ok()
+    } else {
+        None
+    };
     let describe = move |meter: &Meter<'_>| {
         let (mut records, mut count, mut next) = (String::new(), 0, None);
         for batch in fetched.batches() {

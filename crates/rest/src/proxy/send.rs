@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use chronik_admin::records::Partitioner;
 use chronik_broker::{HttpClient, Meter};
+use chronik_client::Error;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_state::cluster::Topic;
 use chronik_types::{ErrorCode, Millis, Name, Offset, PartitionIndex};
@@ -144,7 +145,11 @@ impl Batches {
 }
 
 /// Shortens the leader's message, which the response repeats for each record.
-fn explained((code, message): (ErrorCode, Option<Name>)) -> (ErrorCode, Name) {
-    let text = message.map_or_else(|| code.to_string(), |message| format!("{code}: {message:.300}"));
+fn explained(error: Error) -> (ErrorCode, Name) {
+    let code = error.code();
+    let text = match error {
+        Error::Refused { message: Some(message), .. } => format!("{code}: {message:.300}"),
+        _ => code.to_string(),
+    };
     (code, text.into())
 }

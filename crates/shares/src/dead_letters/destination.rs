@@ -101,6 +101,7 @@ impl Destination {
                 .append(self.topic, self.index, batch, APPEND_MAX)
                 .await
                 .map(drop)
+                .map_err(|error| error.code())
         };
         appended.map_err(|code| Obstacle::of_append(code, bytes))
     }

@@ -23,6 +23,7 @@ use chronik_host::limits::semaphore::Semaphore;
 use chronik_host::replicas::Replicas;
 use chronik_replica::partition::Partition;
 use chronik_replica::share::DeadRange;
+use chronik_runtime::backoff::Backoff;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_types::share::SharePartitionKey;
@@ -37,9 +38,7 @@ use obstacle::{Blocked, Obstacle, Warnings};
 const ROUNDS_MAX: usize = 16;
 const RETRIES_MAX: usize = 4;
 const SLOW_ROUND: Duration = Duration::from_secs(1);
-/// The initial and maximum retry backoff.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::from_millis(50, 5000);
 /// An obstacle is logged once the backoff has grown to this. Shorter ones are leader changes and topic creations.
 const WARN_FROM: Duration = Duration::from_millis(800);
 /// How many backoffs a record that the topic cannot hold stays unread while the settings are the same.
@@ -95,7 +94,9 @@ impl DeadLetters {
         let registry = self.registry.as_ref();
         let mut writer = Writer { replicas, registry, key, source, epoch, left, finished, one_by_one: false };
         let (cluster, metrics) = (&replicas.cluster, &*replicas.metrics.share_state);
-        let (mut blocked, mut pause, mut was_slow) = (None, PAUSE_MIN, false);
+        let mut blocked = None;
+        let mut backoff = BACKOFF;
+        let mut was_slow = false;
         while let Some(last) = writer.left.back().map(|range| range.last) {
             let permit =
                 if blocked.is_some() && was_slow { &self.retries } else { &self.rounds }.acquire().await;
@@ -109,7 +110,8 @@ impl DeadLetters {
             };
             let (settings, began) = (writer.settings(), cluster.env.elapsed());
             let Err(obstacle) = writer.round(&group, &topic).await else {
-                (blocked, pause) = (None, PAUSE_MIN);
+                blocked = None;
+                backoff.reset();
                 continue;
             };
             drop(permit);
@@ -117,13 +119,12 @@ impl DeadLetters {
             source.check_leads(epoch)?;
             metrics.dead_letter_failures.inc();
             let blockage = (key.group.clone(), topic, obstacle.reason());
-            if pause >= WARN_FROM {
+            if backoff.pause() >= WARN_FROM {
                 self.warnings.warn(cluster.env.elapsed(), &blockage, &source.name, &obstacle);
             }
             blocked = Some(Blocked::new(metrics, blockage, writer.offsets_left()));
             for _ in 0..if obstacle.lasts_until_reconfigured() { PAUSES_PER_READ } else { 1 } {
-                cluster.env.sleep(pause).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+                backoff.sleep(&*cluster.env).await;
                 if writer.settings() != settings {
                     break;
                 }

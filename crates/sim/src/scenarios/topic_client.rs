@@ -10,7 +10,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use chronik_broker::Node;
-use chronik_client::topic_client::{Event, TopicClient};
+use chronik_client::fetch::{Fetched, Read};
+use chronik_client::follow::Event;
+use chronik_client::offsets::LATEST;
+use chronik_client::route::TopicRef;
+use chronik_client::topic_client::{Retry, TopicClient};
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_runtime::PlantedFault;
 use chronik_types::{Millis, NodeId, Offset, PartitionIndex, TopicId};
@@ -133,7 +137,15 @@ impl Oracle {
             (0..PARTITIONS).map(|index| (PartitionIndex(index), Offset::ZERO)).collect();
         self.lock().positions.extend(from.iter().map(|(index, offset)| ((life, *index), *offset)));
         let oracle = self.clone();
-        client.follow(node.tasks(), topic, from, move |index, event| oracle.lock().read(life, index, &event));
+        let read = Read { bytes_max: 1 << 20, wait: Duration::from_millis(500), is_committed: false };
+        let mut follower = client.follow(node.tasks(), TopicRef::Id(topic), &from, read);
+        node.tasks().spawn(async move {
+            loop {
+                if let Ok(event) = follower.next(Retry::NEVER).await {
+                    oracle.lock().read(life, &event);
+                }
+            }
+        });
         node.tasks().spawn(self.clone().write(client, world.clone(), life, topic));
     }
 
@@ -151,7 +163,7 @@ impl Oracle {
             }
             match client.append(topic, index, batch.build(), APPEND_TIMEOUT).await {
                 Ok(base) => {
-                    let high_watermark = client.high_watermark(topic, index, APPEND_TIMEOUT).await;
+                    let high_watermark = client.offset(topic, index, LATEST, APPEND_TIMEOUT).await;
                     let mut observed = self.lock();
                     (0..).zip(&values).for_each(|(at, value)| observed.holds(index, base.plus(at), value));
                     observed.acknowledged += values.len() as u64;
@@ -159,8 +171,10 @@ impl Oracle {
                         observed.violations.push(format!("{index}@{base} is above the high watermark"));
                     }
                 }
-                Err(code) if code.is_retriable() => {}
-                Err(code) => self.lock().violations.push(format!("an append to {index} failed with {code}")),
+                Err(error) if error.code().is_retriable() => {}
+                Err(error) => {
+                    self.lock().violations.push(format!("an append to {index} failed with {error}"))
+                }
             }
             world.sleep(life, world.duration(Duration::from_millis(1), Duration::from_millis(150))).await;
         }
@@ -182,7 +196,8 @@ impl Observed {
         }
     }
 
-    fn read(&mut self, life: Life, index: PartitionIndex, event: &Event) {
+    fn read(&mut self, life: Life, event: &Event) {
+        let (Event::Fetched(Fetched { index, .. }) | Event::Reset { index, .. }) = *event;
         let mut next = self.positions[&(life, index)];
         match event {
             Event::Fetched(fetched) => {
@@ -195,9 +210,12 @@ impl Observed {
                 });
                 parsed.expect("the log holds what was sent");
             }
-            Event::Reset(start) if index.0 == 0 && next < *start && *start == self.log_start => next = *start,
-            Event::Reset(start) => self.violations.push(format!("{index}: reset from {next} to {start}")),
-            Event::Failed(_) => {}
+            Event::Reset { start, .. } if index.0 == 0 && next < *start && *start == self.log_start => {
+                next = *start
+            }
+            Event::Reset { start, .. } => {
+                self.violations.push(format!("{index}: reset from {next} to {start}"))
+            }
         }
         self.positions.insert((life, index), next);
     }

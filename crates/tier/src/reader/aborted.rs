@@ -9,7 +9,7 @@ use std::sync::Arc;
 use chronik_log::AbortedTxn;
 use chronik_types::Offset;
 
-use super::download::{PAUSE_MIN, Task};
+use super::download::{BACKOFF, Task};
 use super::memory::Reader;
 use super::{Failure, Place};
 use crate::SegmentId;
@@ -17,7 +17,7 @@ use crate::bucket::IndexKind;
 
 impl Task {
     pub(super) async fn search_aborted(&self) {
-        let (id, mut pause, mut without) = (self.id, PAUSE_MIN, Offset::NONE..Offset::NONE);
+        let (id, mut backoff, mut without) = (self.id, BACKOFF, Offset::NONE..Offset::NONE);
         loop {
             let (segment, offsets) = self.until(|memory| unsearched(memory.readers.get(&id)?)).await;
             let found = self.collect(offsets.clone(), &mut without).await;
@@ -28,12 +28,12 @@ impl Task {
             match found {
                 Ok(found) => {
                     self.readers.with(|memory| memory.announce(id, |reader| fill(reader, &offsets, &found)));
-                    pause = PAUSE_MIN;
+                    backoff.reset();
                 }
                 Err(failure) => {
                     let code = self.readers.report(&*self.source, &failure);
                     self.readers.with(|memory| memory.announce(id, |it| it.search_failure = Some(code)));
-                    self.back_off(&mut pause).await;
+                    self.back_off(&mut backoff).await;
                 }
             }
         }

@@ -6,9 +6,9 @@ use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::Urgency;
 use chronik_types::Offset;
 use futures_util::future::join;
@@ -25,8 +25,7 @@ const DOWNLOADS_MAX: usize = 16;
 /// What a request costs at least, so that memory also bounds the number of requests.
 const COST_BYTES_MIN: u64 = 64 << 10;
 /// The first and the longest pause after a failure.
-pub(super) const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+pub(super) const BACKOFF: Backoff = Backoff::from_millis(100, 5000);
 
 pub(super) struct Task {
     pub(super) readers: Arc<Readers>,
@@ -73,10 +72,9 @@ impl Task {
         poll_fn(|_| self.readers.with(&mut look).map_or(Poll::Pending, Poll::Ready)).await
     }
 
-    /// Waits for `pause`, which then doubles, and for a client that asks again.
-    pub(super) async fn back_off(&self, pause: &mut Duration) {
-        self.readers.env.sleep(*pause).await;
-        *pause = (*pause * 2).min(PAUSE_MAX);
+    /// Pauses after a failure, and waits for a client that asks again.
+    pub(super) async fn back_off(&self, backoff: &mut Backoff) {
+        backoff.sleep(&*self.readers.env).await;
         self.until(|memory| memory.readers.get(&self.id).filter(|it| !it.waiters.is_empty()).map(drop)).await;
     }
 
@@ -86,7 +84,7 @@ impl Task {
     }
 
     async fn download(&self) {
-        let (id, mut pause) = (self.id, PAUSE_MIN);
+        let (id, mut backoff) = (self.id, BACKOFF);
         let mut splitter: Option<Splitter> = None;
         loop {
             let before = self.until(|memory| Some(memory.readers.get(&id)?.end)).await;
@@ -107,9 +105,9 @@ impl Task {
                 memory.announce(id, |it| (it.failure, it.is_awaited, it.progress) = (Some(code), false, 0));
             });
             if end > before {
-                pause = PAUSE_MIN;
+                backoff.reset();
             }
-            self.back_off(&mut pause).await;
+            self.back_off(&mut backoff).await;
         }
     }
 

@@ -5,14 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use chronik_client::offsets::{DEBUGGING_REPLICA, EARLIEST_LOCAL, Lookup};
 use chronik_client::peers::Purpose;
+use chronik_client::route::Routed;
 use chronik_config::TopicConfig;
-use chronik_host::replicas::special_offsets::{DEBUGGING_REPLICA, EARLIEST_LOCAL};
 use chronik_log::{OffsetMap, RemoteCleaning, Staging};
-use chronik_tier::{Lineage, SegmentId, SegmentState, Segments, Span, rewrite};
-use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset};
-use chronik_wire::messages::ListOffsetsRequest;
-use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use chronik_tier::{Lineage, PartitionId, SegmentId, SegmentState, Segments, Span, rewrite};
+use chronik_types::{LeaderEpoch, Millis, Offset};
 
 use super::stream::Blocking;
 use crate::job::Job;
@@ -128,18 +127,12 @@ impl Job {
         let (cluster, mut lowest) = (&self.tiering.cluster, Offset(i64::MAX));
         let replicas =
             cluster.image().state.topic(self.id.topic_id)?.partition(self.id.index)?.replicas.clone();
+        let lookup = Lookup { replica: DEBUGGING_REPLICA, ..Lookup::at(EARLIEST_LOCAL) };
+        let PartitionId { topic, topic_id, index } = self.id.clone();
+        let wanted = Routed { topic, topic_id, index, leader_epoch: self.leads.unwrap_or(LeaderEpoch::NONE) };
         for &replica in replicas.iter().filter(|replica| **replica != cluster.node_id()) {
-            let wanted = ListOffsetsPartition {
-                partition_index: self.id.index,
-                current_leader_epoch: self.leads.unwrap_or(LeaderEpoch::NONE),
-                timestamp: EARLIEST_LOCAL,
-            };
-            let topics = vec![ListOffsetsTopic { name: (&*self.id.topic).into(), partitions: vec![wanted] }];
-            let request = ListOffsetsRequest { replica_id: DEBUGGING_REPLICA, topics, ..Default::default() };
             let channel = cluster.channel_to(replica, Purpose::TopicRequests("compaction"))?;
-            let response = channel.ask(ASK_TIMEOUT, move |_| request).await.ok()?;
-            let answer = response.topics.first()?.partitions.first()?;
-            lowest = lowest.min((answer.error_code == ErrorCode::None).then_some(answer.offset)?);
+            lowest = lowest.min(lookup.ask_one(&channel, ASK_TIMEOUT, wanted.clone()).await.ok()?);
         }
         Some(lowest)
     }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_client::topic_client::Read;
+use chronik_client::fetch::Read;
 use chronik_tier::restore::{SavedSchemas, SchemasVersion};
 use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
 
@@ -71,8 +71,8 @@ async fn save(tiering: &Tiering, extent: &Extent, image_end: Offset) -> Result<(
     let mut schemas = SavedSchemas::default();
     let mut from = extent.start;
     while from < extent.end {
-        let read = Read { from, bytes_max: FETCH_BYTES_MAX, wait: Duration::ZERO, is_committed: false };
-        let fetched = client.read(extent.topic, PARTITION, read, TIMEOUT).await.map_err(unreadable)?;
+        let read = Read { bytes_max: FETCH_BYTES_MAX, wait: Duration::ZERO, is_committed: false };
+        let fetched = client.read(extent.topic, PARTITION, from, read, TIMEOUT).await.map_err(unreadable)?;
         if fetched.next <= from {
             return Err(Failure::Stale);
         }

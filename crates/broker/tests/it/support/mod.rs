@@ -23,7 +23,7 @@ use chronik_config::NodeConfig;
 use chronik_log::disk::memory::MemoryDisk;
 use chronik_runtime::env::{
     Blocking, Connecting, ConnectionError, Destination, Env, OwnedTask, Post, PostError, Posting, Reading,
-    Task, Urgency,
+    Stage, Task, Urgency,
 };
 use chronik_types::Millis;
 use chronik_wire::Listener;
@@ -160,7 +160,7 @@ impl Env for TestEnv {
 
     fn connect(&self, host: &str, port: u16, _: Destination) -> Connecting {
         let reason = format!("nobody listens at {host}:{port} in this test");
-        Box::pin(std::future::ready(Err(ConnectionError { gone: true, reason })))
+        Box::pin(std::future::ready(Err(ConnectionError { stage: Stage::Connect, gone: true, reason })))
     }
 
     fn post(&self, post: &Post<'_>) -> Posting {

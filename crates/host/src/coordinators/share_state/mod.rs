@@ -15,6 +15,7 @@ use chronik_coordinator::share_state::{
     Call, Outcome, Prune, ShareStates, StateCall, StateReply, StateRequest,
 };
 use chronik_replica::partition::persist_starts;
+use chronik_runtime::backoff::Backoff;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_types::share::SharePartitionKey;
@@ -27,9 +28,7 @@ use crate::coordinators::writes::Writes;
 
 /// How long a call is repeated while its coordinator is unavailable.
 const RETRY_MAX: Duration = Duration::from_secs(10);
-/// The initial and maximum retry backoff.
-const PAUSE_MIN: Duration = Duration::from_millis(5);
-const PAUSE_MAX: Duration = Duration::from_millis(250);
+const BACKOFF: Backoff = Backoff::from_millis(5, 250);
 
 impl Hosted for ShareStates {
     const TOPIC: CoordinatorTopic = CoordinatorTopic::SHARE_STATE;
@@ -72,7 +71,8 @@ impl Coordinators {
         mut code: ErrorCode,
         deadline: Duration,
     ) -> Outcome {
-        let (env, mut pause) = (&self.cluster.env, PAUSE_MIN);
+        let env = &*self.cluster.env;
+        let mut backoff = BACKOFF;
         loop {
             if self.cluster.image().state.topic(request.key.topic).is_none() {
                 // The coordinator deletes the state of a deleted topic by itself.
@@ -93,12 +93,11 @@ impl Coordinators {
                 | ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
                 _ => return Err(code),
             };
-            if env.elapsed() + pause > deadline {
+            if env.elapsed() + backoff.pause() > deadline {
                 tracing::debug!(share_partition = %request.key, %code, "the share coordinator is not available");
                 return Err(last);
             }
-            env.sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            backoff.sleep(env).await;
             match self.attempt(None, request.clone()).await {
                 Err(next) => code = next,
                 done => return done,

@@ -5,7 +5,6 @@
 //! a busy broker share requests without a timer.
 
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,13 +13,13 @@ use chronik_coordinator::engine::Token;
 use chronik_coordinator::share_state::{ShareStates, StateRequest};
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::pending_reply::PendingReply;
+use chronik_runtime::wait::unless;
 use chronik_state::cluster::ClusterState;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
-use futures_util::future::{join_all, select};
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::messages::{self, Answers};
-use crate::cluster::Cluster;
 use crate::coordinators::Coordinators;
 use crate::coordinators::topics::CoordinatorTopic;
 
@@ -98,8 +97,11 @@ async fn send_until_empty(coordinators: Arc<Coordinators>, to: NodeId) {
             // A failure is logged there. In either case the callers look for their coordinators again.
             let _ = coordinators.topics.ensure(CoordinatorTopic::SHARE_STATE).await;
         } else {
-            let round = send_round(&coordinators, to, &calls);
-            select(pin!(round), pin!(replaced(&coordinators.cluster, to, &calls))).await;
+            // A frozen broker would hold the calls until the timeout.
+            let is_replaced =
+                |state: &ClusterState| calls.iter().all(|call| coordinator_of(state, call.shard) != to);
+            let replaced = coordinators.cluster.image_where(|image| is_replaced(&image.state));
+            unless(send_round(&coordinators, to, &calls), replaced).await;
         }
     }
 }
@@ -169,19 +171,6 @@ fn pass_on(coordinators: &Coordinators, from: NodeId, calls: &[&Queued], mut ans
         reply.answer(
             answers.remove(&(key.topic, key.partition)).unwrap_or(Err(ErrorCode::UnknownServerError)),
         );
-    }
-}
-
-/// Completes when `broker` coordinates none of the calls any more. A frozen one would hold them until the timeout.
-async fn replaced(cluster: &Cluster, broker: NodeId, calls: &[Queued]) {
-    loop {
-        let changed = cluster.quorum.image_changed();
-        let image = cluster.image();
-        if calls.iter().all(|call| coordinator_of(&image.state, call.shard) != broker) {
-            return;
-        }
-        drop(image);
-        changed.over().await;
     }
 }
 

@@ -12,19 +12,19 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use chronik_client::peers::{CallError, Channel};
+use chronik_client::offsets::{EARLIEST, LATEST, Lookup};
+use chronik_client::peers::Channel;
+use chronik_client::route::Routed;
 use chronik_log::{AppendError, EpochEnd, LogError};
 use chronik_records::batch::Verified;
 use chronik_replica::partition::{Partition, PendingTruncation, persist_starts};
 use chronik_replica::truncation::truncate_together;
 use chronik_runtime::blocking;
-use chronik_types::{ErrorCode, LeaderEpoch, Offset};
-use chronik_wire::messages::ListOffsetsRequest;
-use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use chronik_types::{ErrorCode, LeaderEpoch, Offset, TopicId};
+use futures_util::future::BoxFuture;
 
 use super::Key;
 use super::fetcher::Fetcher;
-use crate::replicas::special_offsets::{EARLIEST, LATEST};
 
 /// The most logs that are truncated together. None of them is fetched until all are done.
 const TOGETHER_MAX: usize = 4096;
@@ -126,7 +126,7 @@ impl Fetcher {
         let Some(one) = self.followed.get(&key) else { return };
         let (partition, epoch) = (Arc::clone(&one.partition), one.epoch);
         let Some(position) = partition.position(epoch) else { return };
-        let latest = match ask_offset(self.channel(), self.offset_lookup(&partition, epoch, LATEST)).await {
+        let latest = match self.ask_offset(self.channel().ok(), &partition, epoch, LATEST).await {
             Ok(latest) => latest,
             Err(code) => return self.back_off(key, code),
         };
@@ -134,8 +134,7 @@ impl Fetcher {
             let reason = "the leader's log ends here";
             return self.cut(key, PendingTruncation { epoch, leader: self.leader(), to: latest, reason });
         }
-        let earliest = match ask_offset(self.channel(), self.offset_lookup(&partition, epoch, EARLIEST)).await
-        {
+        let earliest = match self.ask_offset(self.channel().ok(), &partition, epoch, EARLIEST).await {
             Ok(earliest) => earliest,
             Err(code) => return self.back_off(key, code),
         };
@@ -186,48 +185,26 @@ impl Fetcher {
         }
     }
 
-    pub(super) fn offset_lookup(
+    /// Asks the leader for the offset of `timestamp`, when the future is polled.
+    pub(super) fn ask_offset(
         &self,
+        channel: Option<Arc<Channel>>,
         partition: &Partition,
-        epoch: LeaderEpoch,
+        leader_epoch: LeaderEpoch,
         timestamp: i64,
-    ) -> OffsetLookup {
-        let wanted = ListOffsetsPartition {
-            partition_index: partition.name.partition,
-            current_leader_epoch: epoch,
-            timestamp,
+    ) -> BoxFuture<'static, Result<Offset, ErrorCode>> {
+        let lookup = Lookup { replica: self.replicas.cluster.node_id(), ..Lookup::at(timestamp) };
+        let timeout = Duration::from_millis(self.config().timeout_ms);
+        let name = &partition.name;
+        let wanted = Routed {
+            topic: name.topic.clone(),
+            topic_id: TopicId::default(),
+            index: name.partition,
+            leader_epoch,
         };
-        let name = partition.name.topic.to_string().into();
-        let topic = ListOffsetsTopic { name, partitions: vec![wanted] };
-        let request = ListOffsetsRequest {
-            replica_id: self.replicas.cluster.node_id(),
-            topics: vec![topic],
-            ..Default::default()
-        };
-        OffsetLookup { request, timeout: Duration::from_millis(self.config().timeout_ms) }
-    }
-}
-
-/// A ListOffsets request for the leader's log start, local start or end, with its timeout.
-pub(super) struct OffsetLookup {
-    request: ListOffsetsRequest,
-    timeout: Duration,
-}
-
-pub(super) async fn ask_offset(
-    channel: Result<Arc<Channel>, CallError>,
-    offset_lookup: OffsetLookup,
-) -> Result<Offset, ErrorCode> {
-    let channel = channel.map_err(|_| ErrorCode::NetworkException)?;
-    let OffsetLookup { request, timeout } = offset_lookup;
-    let answer = channel.ask(timeout, move |_| request).await.map_err(|error| {
-        tracing::debug!(%error, "the ListOffsets request to the leader failed");
-        ErrorCode::NetworkException
-    })?;
-    let found = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
-    let found = found.ok_or(ErrorCode::UnknownServerError)?;
-    match found.error_code {
-        ErrorCode::None => Ok(found.offset),
-        code => Err(code),
+        Box::pin(async move {
+            let answer = lookup.ask_one(&channel.ok_or(ErrorCode::NetworkException)?, timeout, wanted).await;
+            answer.map_err(|error| error.code())
+        })
     }
 }

@@ -17,6 +17,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use chronik_client::peers::Purpose;
+use chronik_runtime::backoff::Backoff;
 use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline};
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId, TopicId};
 use chronik_wire::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
@@ -31,9 +32,7 @@ use crate::replicas::Replicas;
 
 /// The most replicas per request (`AssignReplicasToDirsRequest.MAX_ASSIGNMENTS_PER_REQUEST`).
 const REPLICAS_MAX: usize = 2250;
-/// The initial retry backoff, doubled after each consecutive failure.
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
-const BACKOFF_MAX: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::from_millis(50, 10_000);
 
 /// Replicas whose directory must be reported to the controller.
 #[derive(Default)]
@@ -100,7 +99,7 @@ impl DirectoryReports {
 
 /// Sends reports to the controller until the node stops.
 pub(super) async fn run(replicas: Arc<Replicas>) {
-    let mut backoff = BACKOFF_MIN;
+    let mut backoff = BACKOFF;
     loop {
         let mut placed = replicas.replication.directories.take().await;
         let image = replicas.cluster.image();
@@ -128,11 +127,10 @@ pub(super) async fn run(replicas: Arc<Replicas>) {
         let is_done = placed.is_empty();
         replicas.replication.directories.put_back(placed);
         if is_done {
-            backoff = BACKOFF_MIN;
+            backoff.reset();
             continue;
         }
-        let mut pause = replicas.cluster.env.sleep(backoff);
-        backoff = (backoff * 2).min(BACKOFF_MAX);
+        let mut pause = backoff.sleep(&*replicas.cluster.env);
         WaitOrDeadline { wait: &changed, deadline: &mut pause }.await;
     }
 }

@@ -18,7 +18,9 @@ use std::time::Duration;
 use chronik_client::peers::{CallError, Channel, Purpose};
 use chronik_config::ReplicationConfig;
 use chronik_replica::partition::{Partition, make_durable_together};
+use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::Task;
+use chronik_runtime::env::{ConnectionError, Stage};
 use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionMap};
 use chronik_wire::messages::fetch_request::ReplicaState;
 use chronik_wire::messages::{FetchRequest, FetchResponse};
@@ -32,7 +34,7 @@ use super::{Inbox, Key, Keys, is_listed, limit};
 use crate::replicas::Replicas;
 
 /// The initial backoff after an error. It doubles up to `replica.fetch.backoff.ms`.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MIN_MS: u64 = 10;
 /// The longest that a throttled partition is paused at a time, since the limit may change.
 const HELD_BACK_MAX: Duration = Duration::from_secs(1);
 /// The deadline of a pause that ends on an event rather than after a time.
@@ -278,7 +280,7 @@ impl Fetcher {
         cluster.channel_to(leader, Purpose::Replication(self.inbox.number)).ok_or_else(|| {
             let listener = &cluster.options.listeners.inter_broker;
             let reason = format!("broker {leader} has no listener {listener}");
-            CallError::Broken(chronik_runtime::env::ConnectionError { gone: false, reason })
+            CallError::Broken(ConnectionError::new(Stage::Connect, reason))
         })
     }
 
@@ -342,8 +344,8 @@ impl Fetcher {
     }
 
     fn pause(&self, failures: u32) -> Duration {
-        let most = Duration::from_millis(self.replicas.cluster.config.load().replication.backoff_ms);
-        PAUSE_MIN.saturating_mul(1 << failures.min(16)).min(most)
+        Backoff::from_millis(PAUSE_MIN_MS, self.replicas.cluster.config.load().replication.backoff_ms)
+            .after(failures)
     }
 
     /// Pauses a partition after an error, with exponential backoff.

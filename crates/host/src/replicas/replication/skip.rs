@@ -8,17 +8,18 @@
 //! Only the partition is paused meanwhile, so a slow store delays no other.
 
 use std::collections::VecDeque;
-use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client::offsets::EARLIEST_LOCAL;
 use chronik_client::peers::Purpose;
 use chronik_config::Writer;
 use chronik_log::RemotePart;
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
+use chronik_runtime::wait::unless;
 use chronik_tier::{Lineage, Remote, RemoteSegment, Segments};
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use chronik_wire::messages::OffsetForLeaderEpochRequest;
@@ -26,14 +27,12 @@ use chronik_wire::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 use futures_util::StreamExt;
-use futures_util::future::{BoxFuture, Either, select};
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 
 use super::Key;
-use super::cut::{OffsetLookup, ask_offset};
 use super::fetcher::{Fetcher, Followed};
 use crate::replicas::Replicas;
-use crate::replicas::special_offsets::EARLIEST_LOCAL;
 
 /// The most skips of one fetcher at a time.
 const RUNNING_MAX: usize = 16;
@@ -120,13 +119,13 @@ impl Fetcher {
                 && (!topic.remote_copy_disabled || topic.writer == Writer::Restore),
             skip,
         };
-        let lookup = self.offset_lookup(&one.partition, one.epoch, EARLIEST_LOCAL);
+        let channel = self.replicas.cluster.channel_to(self.leader(), PURPOSE);
+        let lookup = self.ask_offset(channel, &one.partition, one.epoch, EARLIEST_LOCAL);
         self.skips.waiting.push_back(Box::pin(async move {
             let limit = if skip.is_needed { 12 * ATTEMPT_TIMEOUT } else { ATTEMPT_TIMEOUT };
-            let planned = match select(pin!(job.plan(lookup)), job.replicas.cluster.env.sleep(limit)).await {
-                Either::Left((planned, _)) => planned,
-                Either::Right(_) => Err("the object store or the leader did not answer in time".to_owned()),
-            };
+            let planned = unless(job.plan(lookup), job.replicas.cluster.env.sleep(limit)).await;
+            let planned = planned
+                .unwrap_or_else(|| Err("the object store or the leader did not answer in time".to_owned()));
             let made = match planned {
                 Ok(Some(remote)) => job.start_behind(remote).await.map(|()| true),
                 other => other.map(|_| false),
@@ -173,12 +172,11 @@ struct Job {
 
 impl Job {
     /// Returns the part to continue behind, or `None` if nothing can be skipped.
-    async fn plan(&self, local_start: OffsetLookup) -> Result<Option<RemotePart>, String> {
-        let channel =
-            self.replicas.cluster.channel_to(self.leader.0, PURPOSE).ok_or("the leader has no address")?;
-        let local_start = ask_offset(Ok(channel), local_start)
-            .await
-            .map_err(|code| format!("the leader answers {code}"))?;
+    async fn plan(
+        &self,
+        local_start: BoxFuture<'static, Result<Offset, ErrorCode>>,
+    ) -> Result<Option<RemotePart>, String> {
+        let local_start = local_start.await.map_err(|code| format!("asking the leader fails with {code}"))?;
         let (start, floor) = (self.skip.leader_start, self.skip.end.max(self.skip.leader_start));
         let mut candidates: Vec<Arc<RemoteSegment>> = loop {
             let changed = self.remote.changed();

@@ -1,11 +1,11 @@
 //! Says what the lost cluster had and a restore does not bring back, and what follows from that.
 
-use chronik_admin::text::{counted, named};
 use chronik_tier::restore::Unsaved;
 
 use super::Warnings;
+use crate::text::{counted, named};
 
-pub fn warn(unsaved: &Unsaved, warnings: &mut Warnings) {
+pub(super) fn warn(unsaved: &Unsaved, warnings: &mut Warnings) {
     let counts = [
         (unsaved.acls, "ACL", "clients have only the rights that this cluster gives them"),
         (

@@ -7,10 +7,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, anyhow};
-use chronik_admin::records::{Sender, read_to_end};
-use chronik_admin::{Client, Error, NewTopic, Owner};
 use chronik_config::TransactionConfig;
-use chronik_net::clock;
 use chronik_records::batch::NewRecord;
 use chronik_registry::{History, IDS_SKIPPED, Logged, Record};
 use chronik_tier::restore::SavedSchemas;
@@ -19,13 +16,14 @@ use chronik_types::Millis;
 use super::Warnings;
 use super::contents::{Contents, SourceRegistry};
 use super::fill::Target;
-use crate::tier::catalog::SENDING;
+use crate::records::{SENDING, Sender, read_to_end};
+use crate::{Client, Error, NewTopic, Owner};
 
 /// Where producer ids go on if the bucket does not tell. No cluster gets there by counting.
 const PRODUCER_IDS_END_UNKNOWN: i64 = 1 << 48;
 
 /// Makes the cluster hand out only producer ids that the lost one has not.
-pub fn skip_producer_ids(client: &mut Client, contents: &Contents) -> Result<()> {
+pub(super) fn skip_producer_ids(client: &mut Client, contents: &Contents) -> Result<()> {
     const KEY: &str = TransactionConfig::PRODUCER_ID_MIN;
     let saved = contents.saved.as_ref().and_then(|saved| saved.topics.producer_ids_end);
     let wanted = saved.unwrap_or(PRODUCER_IDS_END_UNKNOWN);
@@ -41,7 +39,7 @@ pub fn skip_producer_ids(client: &mut Client, contents: &Contents) -> Result<()>
 }
 
 /// Folds the saved records of a registry's topic.
-pub fn history(schemas: Option<&SavedSchemas>) -> History {
+pub(super) fn history(schemas: Option<&SavedSchemas>) -> History {
     let records = schemas.into_iter().flat_map(|schemas| &schemas.records).map(|(key, saved)| Logged {
         offset: saved.offset,
         timestamp_ms: saved.timestamp,
@@ -51,7 +49,7 @@ pub fn history(schemas: Option<&SavedSchemas>) -> History {
 }
 
 /// Writes what the cluster's registry lacks of the lost one's.
-pub fn restore_schemas(
+pub(super) fn restore_schemas(
     target: &mut Target<'_>,
     source: &SourceRegistry,
     warnings: &mut Warnings,
@@ -77,7 +75,7 @@ pub fn restore_schemas(
             Ok(())
         })?,
     }
-    let due = history(Some(&present)).restore(&history(source.schemas.as_ref()), clock::now().0).map_err(|conflict| {
+    let due = history(Some(&present)).restore(&history(source.schemas.as_ref()), target.client.env().now().0).map_err(|conflict| {
         anyhow!(
             "nothing is restored, because records would be decoded with the wrong schemas: {}. Restore into a cluster \
              without schemas, or accept that with --skip-schemas",
@@ -87,7 +85,7 @@ pub fn restore_schemas(
     if due.is_empty() {
         return Ok(());
     }
-    let mut sender = Sender::open(target.connect(), &name, SENDING)?;
+    let mut sender = Sender::open(target.client.another(), &name, SENDING)?;
     let mut pending_bytes = 0;
     for Logged { timestamp_ms, record, .. } in &due {
         // A large schema fits only into a batch of its own.

@@ -20,7 +20,7 @@ const CACHED_FOR: Duration = Duration::from_millis(100);
 
 /// The chunks that have yet to be written, in order.
 #[derive(Default)]
-pub(crate) struct Outbox {
+pub struct Outbox {
     chunks: VecDeque<Chunk>,
     bytes: usize,
 }
@@ -32,14 +32,14 @@ enum Chunk {
 }
 
 impl Outbox {
-    pub(crate) fn push(&mut self, chunk: Bytes) {
+    pub fn push(&mut self, chunk: Bytes) {
         if !chunk.is_empty() {
             self.bytes += chunk.len();
             self.chunks.push_back(Chunk::Memory(chunk));
         }
     }
 
-    pub(crate) fn push_frame(&mut self, frame: Outgoing) {
+    pub fn push_frame(&mut self, frame: Outgoing) {
         let mut files = frame.files.into_iter().peekable();
         for (at, chunk) in frame.chunks.into_iter().enumerate() {
             match files.next_if(|(place, _)| *place == at) {
@@ -53,16 +53,16 @@ impl Outbox {
     }
 
     /// Returns the number of unwritten bytes.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.chunks.is_empty()
     }
 
     /// Whether the next bytes are in a file, and must be sent with [`Outbox::send_file`].
-    pub(crate) fn is_at_file(&self) -> bool {
+    pub fn is_at_file(&self) -> bool {
         matches!(self.chunks.front(), Some(Chunk::File(..)))
     }
 
@@ -71,7 +71,7 @@ impl Outbox {
     ///
     /// # Errors
     /// `write` failed, in which case nothing is removed.
-    pub(crate) fn drain_into(
+    pub fn drain_into(
         &mut self,
         write: impl FnOnce(&[IoSlice<'_>], bool) -> io::Result<usize>,
     ) -> io::Result<usize> {
@@ -92,7 +92,7 @@ impl Outbox {
     ///
     /// # Errors
     /// `WouldBlock`; the socket failed; or the bytes cannot be read any more, so that the message cannot be completed.
-    pub(crate) fn send_file(&mut self, socket: BorrowedFd<'_>) -> io::Result<usize> {
+    pub fn send_file(&mut self, socket: BorrowedFd<'_>) -> io::Result<usize> {
         let Some(Chunk::File(range, checked)) = self.chunks.front_mut() else { return Ok(0) };
         let gone =
             || io::Error::new(ErrorKind::UnexpectedEof, "the log was truncated while it was being sent");

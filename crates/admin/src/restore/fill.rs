@@ -3,22 +3,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::thread;
-use std::time::Instant;
 
 use anyhow::{Result, bail, ensure};
-use chronik_admin::admin::tier::{READ_ONLY_KEY, tiered};
-use chronik_admin::records::CatalogReader;
-use chronik_admin::text::{format_error, named};
-use chronik_admin::{At, Changes, Client, Error, NewTopic, Owner, Source, Topic, Wanted, by_topic};
-use chronik_net::clock;
 use chronik_tier::PartitionId;
 use chronik_tier::restore::{Obstacle, Present, Step};
 use chronik_types::{Offset, PartitionIndex, TopicId};
 
 use super::contents::{Contents, SourceTopic};
-use super::{Arguments, Outcome, Warnings};
-use crate::tier::catalog::{POLL, write};
+use super::{Options, Outcome, Warnings};
+use crate::admin::tier::{READ_ONLY_KEY, tiered};
+use crate::records::{CatalogReader, POLL, write_catalog};
+use crate::text::{format_error, named};
+use crate::{At, Changes, Client, Error, NewTopic, Owner, Source, Topic, Wanted, by_topic};
 
 /// Settings that name the brokers of the other cluster.
 const NOT_RESTORED: [&str; 2] =
@@ -28,9 +24,9 @@ type Settings = BTreeMap<String, String>;
 
 /// The new cluster.
 pub struct Target<'a> {
-    arguments: &'a Arguments,
-    pub client: Client,
-    pub catalog: CatalogReader,
+    options: &'a Options,
+    pub(super) client: Client,
+    pub(super) catalog: CatalogReader,
     /// The settings of a topic that has none of its own.
     defaults: Settings,
     /// For each topic that an earlier pass has followed, its id in the bucket and the settings that it was given.
@@ -38,26 +34,19 @@ pub struct Target<'a> {
 }
 
 impl<'a> Target<'a> {
-    pub fn new(arguments: &'a Arguments) -> Result<Target<'a>> {
-        let mut client = arguments.connect.client();
-        let defaults = client.topic_defaults(&format!("restore-{}", rand::random::<u64>()))?;
-        Ok(Target {
-            arguments,
-            client,
-            catalog: CatalogReader::default(),
-            defaults,
-            followed: BTreeMap::new(),
-        })
+    pub fn new(mut client: Client, options: &'a Options) -> Result<Target<'a>> {
+        let defaults = client.topic_defaults(&format!("restore-{}", client.env().random() as u64))?;
+        Ok(Target { options, client, catalog: CatalogReader::default(), defaults, followed: BTreeMap::new() })
     }
 
     /// Creates, adjusts and deletes topics. Returns the read-only ones; notes in `outcomes` what became of the others.
-    pub fn prepare(
+    pub(super) fn prepare(
         &mut self,
         contents: &Contents,
         outcomes: &mut BTreeMap<String, Outcome>,
     ) -> Result<Vec<Topic>> {
         let mut existing = self.client.retry(Client::all_topics)?;
-        existing.retain(|topic| self.arguments.selection.includes(&topic.name));
+        existing.retain(|topic| self.options.selection.includes(&topic.name));
         let tiered = tiered(&mut self.client, &existing)?;
         let read_only = tiered.iter().filter(|one| one.is_read_only).map(|one| &one.topic);
         let mut taken: BTreeMap<&str, Option<&Topic>> =
@@ -87,7 +76,7 @@ impl<'a> Target<'a> {
         let (brokers, mut names) = (self.client.brokers()?.len(), Vec::new());
         for (name, source) in &contents.topics {
             let done = match taken.get(name.as_str()) {
-                None if self.arguments.follow && !source.saved.is_tiered => continue,
+                None if self.options.follows && !source.saved.is_tiered => continue,
                 // A client may have created it by its first request.
                 Some(None) if source.saved.is_tiered && tiered.iter().all(|one| one.topic.name != *name) => {
                     let text = format!(
@@ -128,7 +117,7 @@ impl<'a> Target<'a> {
     }
 
     /// Returns a topic's own settings, and those that it had from its brokers where ours would keep other records.
-    pub fn settings(&self, contents: &Contents, source: &SourceTopic) -> Settings {
+    pub(super) fn settings(&self, contents: &Contents, source: &SourceTopic) -> Settings {
         let defaults = contents.saved.iter().flat_map(|saved| &saved.topics.defaults);
         let differing = defaults.filter(|(key, value)| self.defaults.get(*key) != Some(*value));
         let all =
@@ -165,7 +154,7 @@ impl<'a> Target<'a> {
     }
 
     /// Gives read-only topics their segments and starts, and waits until their in-sync replicas have followed.
-    pub fn fill(
+    pub(super) fn fill(
         &mut self,
         contents: &Contents,
         topics: &[Topic],
@@ -191,7 +180,7 @@ impl<'a> Target<'a> {
                 let id = &present.id;
                 if let Some(missing) = wanted.missing.as_ref().filter(|missing| missing.end > present.start) {
                     // A listing can miss a segment that is being replaced, and a start cannot be taken back.
-                    if wanted.has_hole && !self.arguments.selection.accept_holes {
+                    if wanted.has_hole && !self.options.selection.accept_holes {
                         let text = format!(
                             "{id}: the bucket has a hole before offset {}; --accept-holes begins there",
                             missing.end
@@ -201,7 +190,7 @@ impl<'a> Target<'a> {
                     }
                     warnings.missing(&id.to_string(), missing);
                 }
-                match wanted.step(&present, clock::now()) {
+                match wanted.step(&present, self.client.env().now()) {
                     Ok(step) => {
                         if !step.additions.is_empty() || wanted.start > present.start {
                             outcomes.entry(topic.name.clone()).or_insert(Outcome::Advanced);
@@ -214,7 +203,7 @@ impl<'a> Target<'a> {
                         awaited.extend((wanted.end > present.end).then_some((key, wanted.end)));
                     }
                     // An interrupted run has written markers.
-                    Err(Obstacle::Closed) if !self.arguments.follow && !segments.is_empty() => {}
+                    Err(Obstacle::Closed) if !self.options.follows && !segments.is_empty() => {}
                     Err(obstacle) => {
                         let text =
                             format!("{id}: {obstacle}; if this lasts, delete the topic and restore it again");
@@ -224,43 +213,39 @@ impl<'a> Target<'a> {
             }
             raised.extend((!new_starts.is_empty()).then_some((topic, new_starts)));
         }
-        write(self.connect(), steps.additions)?;
+        write_catalog(&self.client, steps.additions)?;
         self.await_ends(awaited)?;
         for (topic, starts) in raised {
             self.client.delete_records(topic, &starts)?;
         }
-        write(self.connect(), steps.removals)
-    }
-
-    /// Returns another client of the cluster, for a producer to own.
-    pub fn connect(&self) -> Client {
-        self.arguments.connect.client()
+        write_catalog(&self.client, steps.removals)
     }
 
     /// Returns the replication factor for a topic that had `saved`; `None` is the cluster's default.
-    pub fn replication_factor(&self, saved: Option<i16>, brokers: usize) -> Option<i16> {
+    pub(super) fn replication_factor(&self, saved: Option<i16>, brokers: usize) -> Option<i16> {
         let possible = saved.map(|factor| factor.min(brokers.try_into().unwrap_or(factor)));
-        self.arguments.replication_factor.or(possible)
+        self.options.replication_factor.or(possible)
     }
 
     /// Waits for the high watermarks, as long as some partition makes progress.
     fn await_ends(&mut self, mut awaited: BTreeMap<(String, i32), Offset>) -> Result<()> {
-        let mut deadline = self.client.deadline();
+        let env = self.client.env();
+        let mut deadline = env.elapsed() + self.client.timeout();
         while !awaited.is_empty() {
             let wanted: Wanted = by_topic(awaited.keys().map(|(topic, index)| (topic.as_str(), *index)));
             let (ends, before) = (self.client.end_offsets(&wanted)?, awaited.len());
             awaited.retain(|key, end| ends.get(key).is_none_or(|reached| *reached < end.0));
             if awaited.len() < before {
-                deadline = self.client.deadline();
+                deadline = env.elapsed() + self.client.timeout();
                 continue;
             }
             ensure!(
-                Instant::now() < deadline,
+                env.elapsed() < deadline,
                 "the replicas of {} have not taken over the segments. Their brokers must be Chronik, and read the same \
                  bucket with the same keys: see `chronik doctor` and their logs, then run the command again",
                 named(&awaited.keys().map(|(topic, index)| format!("{topic}-{index}")).collect::<Vec<_>>())
             );
-            thread::sleep(POLL);
+            self.client.sleep(POLL);
         }
         Ok(())
     }

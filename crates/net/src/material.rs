@@ -7,9 +7,9 @@ use std::fs;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use crate::stores::{self, Stores};
 use anyhow::{Context, Result};
 use chronik_config::{ClientAuth, TlsConfig};
-use chronik_net::stores::{self, Stores};
 use parking_lot::Mutex;
 use rustls::{ClientConfig, ServerConfig};
 use tokio::time::Instant;
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A rustls configuration for one side of a connection: server or client.
-pub(crate) trait Side: Sized {
+pub trait Side: Sized {
     /// Builds the configuration from `stores`.
     ///
     /// # Errors
@@ -39,7 +39,7 @@ impl Side for ClientConfig {
 }
 
 /// The keys and certificates of one side of a listener.
-pub(crate) struct Material<S> {
+pub struct Material<S> {
     listener: Arc<str>,
     /// Whether nodes use this listener to connect to each other.
     is_between_nodes: bool,
@@ -69,12 +69,12 @@ type Stamp = Option<(SystemTime, u64)>;
 
 impl<S: Side> Material<S> {
     /// Creates an empty cache. The stores are read on first use.
-    pub(crate) fn new(listener: &Arc<str>, is_between_nodes: bool) -> Material<S> {
+    pub fn new(listener: &Arc<str>, is_between_nodes: bool) -> Material<S> {
         Material { listener: Arc::clone(listener), is_between_nodes, in_use: Mutex::new(None) }
     }
 
     /// Returns the stores in use, which may be older than their files.
-    pub(crate) fn stores(&self) -> Option<Arc<Stores>> {
+    pub fn stores(&self) -> Option<Arc<Stores>> {
         self.in_use.lock().as_ref().map(|known| Arc::clone(&known.stores))
     }
 
@@ -83,7 +83,7 @@ impl<S: Side> Material<S> {
     /// # Errors
     /// The stores cannot be loaded, and either there are no earlier ones or those cannot verify the client certificates
     /// that are now required.
-    pub(crate) fn current(&self, config: &TlsConfig) -> Result<Arc<S>> {
+    pub fn current(&self, config: &TlsConfig) -> Result<Arc<S>> {
         let mut in_use = self.in_use.lock();
         let Some(known) = &mut *in_use else {
             let stamps = stamps(config);

@@ -28,7 +28,7 @@ const CIPHERTEXT_BYTES_MAX: usize = 256 << 10;
 const COPY_BYTES: usize = 2 << 10;
 
 /// A non-blocking byte stream.
-pub(crate) trait Transport {
+pub trait Transport {
     /// Whether bytes can go from a file to the socket without a copy.
     const SENDS_FILES: bool;
 
@@ -101,7 +101,7 @@ impl Transport for TcpStream {
 }
 
 /// TLS over a socket. It has buffers only while data is in transit.
-pub(crate) struct Tls {
+pub struct Tls {
     stream: TcpStream,
     session: Connection,
     /// Ciphertext that was read from the socket but not yet passed to the session.
@@ -113,7 +113,7 @@ impl Tls {
     ///
     /// # Errors
     /// The socket or the handshake failed.
-    pub(crate) async fn accept(stream: TcpStream, config: Arc<ServerConfig>) -> io::Result<Tls> {
+    pub async fn accept(stream: TcpStream, config: Arc<ServerConfig>) -> io::Result<Tls> {
         let session = ServerConnection::new(config).map_err(io::Error::other)?;
         Tls::handshake(stream, session.into()).await
     }
@@ -122,7 +122,7 @@ impl Tls {
     ///
     /// # Errors
     /// The socket or the handshake failed, or the certificate is not valid for `host`.
-    pub(crate) async fn connect(stream: TcpStream, config: Arc<ClientConfig>, host: &str) -> io::Result<Tls> {
+    pub async fn connect(stream: TcpStream, config: Arc<ClientConfig>, host: &str) -> io::Result<Tls> {
         let host = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let session = ClientConnection::new(config, host).map_err(io::Error::other)?;
         Tls::handshake(stream, session.into()).await
@@ -150,7 +150,7 @@ impl Tls {
     }
 
     /// Returns the peer's certificate, if it presented one.
-    pub(crate) fn certificate(&self) -> Option<&[u8]> {
+    pub fn certificate(&self) -> Option<&[u8]> {
         self.session.peer_certificates()?.first().map(|certificate| &**certificate)
     }
 

@@ -4,24 +4,23 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
-use chronik_admin::admin::group::{self, Committed, Offsets, share};
-use chronik_admin::admin::tier::READ_ONLY_KEY;
-use chronik_admin::text::{counted, format_error, named};
-use chronik_admin::{Client, Owner, Topic};
 use chronik_records::batch::EndTxnMarker;
 use chronik_tier::bucket::Bucket;
 use chronik_tier::restore::{Saved, SavedOffset, SavedOffsets, aborted_later};
 use chronik_types::{PartitionIndex, TopicId};
-use tokio::runtime::Runtime;
 
 use super::Warnings;
 use super::contents::Contents;
 use super::fill::Target;
+use crate::admin::group::{self, Committed, Offsets, share};
+use crate::admin::tier::READ_ONLY_KEY;
+use crate::text::{counted, format_error, named};
+use crate::{Client, Owner, Topic};
 
 /// Writes the markers that were never uploaded. Aborts a transaction if the manifest does not tell its outcome.
-pub fn end_transactions(
+pub(super) fn end_transactions(
     target: &mut Target<'_>,
-    (bucket, runtime): (&Bucket, &Runtime),
+    bucket: &Bucket,
     topics: &[Topic],
     warnings: &mut Warnings,
 ) -> Result<()> {
@@ -32,7 +31,7 @@ pub fn end_transactions(
         let topics = client.existing_topics(&names)?;
         // A partition without a leader would be skipped.
         for topic in &topics {
-            topic.by_leader(&topic.partitions.iter().map(|one| one.index).collect::<Vec<_>>())?;
+            topic.refs(topic.partitions.iter().map(|one| one.index))?;
         }
         client.open_transactions(&topics)
     };
@@ -42,7 +41,7 @@ pub fn end_transactions(
         let segments = target.catalog.segments(ids[&*open.topic], PartitionIndex(open.partition));
         let last = segments.iter().max_by_key(|segment| segment.end);
         let last = last.with_context(|| format!("{name} has an open transaction and no segment"))?;
-        let aborted = aborted_later(runtime.block_on(bucket.open(last))?.extra());
+        let aborted = aborted_later(target.client.block_on(bucket.open(last))?.extra());
         unknown.extend(aborted.is_none().then_some(name));
         let commit = aborted.is_some_and(|aborted| !aborted.contains(&open.producer.producer_id));
         // No coordinator has this epoch, so it fences none, and a read-only topic accepts it.
@@ -57,14 +56,14 @@ pub fn end_transactions(
 
 /// The saved offsets of each group, moved into the ranges that are restored.
 #[derive(Default)]
-pub struct Groups<'a> {
-    pub consumers: BTreeMap<&'a str, Offsets>,
-    pub shares: BTreeMap<&'a str, Offsets>,
+pub(super) struct Groups<'a> {
+    pub(super) consumers: BTreeMap<&'a str, Offsets>,
+    pub(super) shares: BTreeMap<&'a str, Offsets>,
 }
 
 impl<'a> Groups<'a> {
     /// Takes the offsets in the topics that `includes` accepts.
-    pub fn of(contents: &'a Contents, includes: impl Fn(&str) -> bool) -> Groups<'a> {
+    pub(super) fn of(contents: &'a Contents, includes: impl Fn(&str) -> bool) -> Groups<'a> {
         let Some(saved) = &contents.saved else { return Groups::default() };
         Groups {
             consumers: offsets(contents, saved, &saved.offsets, &includes),
@@ -72,11 +71,11 @@ impl<'a> Groups<'a> {
         }
     }
 
-    pub fn contains(&self, group: &str) -> bool {
+    pub(super) fn contains(&self, group: &str) -> bool {
         self.consumers.contains_key(group) || self.shares.contains_key(group)
     }
 
-    pub fn restore(&self, client: &mut Client, warnings: &mut Warnings) -> Result<()> {
+    pub(super) fn restore(&self, client: &mut Client, warnings: &mut Warnings) -> Result<()> {
         for (group, offsets) in &self.consumers {
             commit(client, group, offsets, warnings).with_context(|| advice(group))?;
         }
@@ -155,7 +154,7 @@ fn start_shares(client: &mut Client, group: &str, saved: &Offsets, warnings: &mu
 }
 
 /// Gives a group those of its saved settings that it has not set in this cluster.
-pub fn configure(
+pub(super) fn configure(
     client: &mut Client,
     group: &str,
     saved: &BTreeMap<String, String>,
@@ -182,7 +181,7 @@ pub fn configure(
     }
 }
 
-pub fn make_writable(target: &mut Target<'_>, contents: &Contents, topics: &[Topic]) -> Result<()> {
+pub(super) fn make_writable(target: &mut Target<'_>, contents: &Contents, topics: &[Topic]) -> Result<()> {
     let changes = topics.iter().map(|topic| {
         let limit = target.settings(contents, &contents.topics[&topic.name]).remove(READ_ONLY_KEY);
         // The saved cluster may itself have followed another.

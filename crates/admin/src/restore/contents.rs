@@ -5,8 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
-use chronik_admin::admin::tier::ENABLE_KEY;
-use chronik_admin::text::{counted, named, time};
 use chronik_config::RegistryConfig;
 use chronik_tier::bucket::{Bucket, Error, Listed};
 use chronik_tier::restore::{self, Id, Restorable, Saved, SavedSchemas, SavedTopic};
@@ -14,8 +12,9 @@ use chronik_tier::{PartitionId, RemoteSegment, SegmentId};
 use chronik_types::{Millis, Offset, PartitionIndex, TopicId};
 use futures_util::{StreamExt, stream};
 
-use super::{Selection, Warnings};
-use crate::tier::source::READS_MAX;
+use super::{READS_MAX, Selection, Warnings};
+use crate::admin::tier::ENABLE_KEY;
+use crate::text::{counted, named, time};
 
 /// The complete segments under one prefix.
 type Listing = BTreeMap<TopicId, Vec<Listed>>;
@@ -50,7 +49,7 @@ pub struct SourceRegistry {
 }
 
 /// Reads a bucket again and again, but each manifest only once.
-pub struct Reader {
+pub(super) struct Reader {
     bucket: Bucket,
     /// Merged over all passes, so that a listing that misses an object cannot turn back time.
     clusters: BTreeMap<String, Saved>,
@@ -60,12 +59,12 @@ pub struct Reader {
 }
 
 impl Reader {
-    pub fn new(bucket: Bucket) -> Reader {
+    pub(super) fn new(bucket: Bucket) -> Reader {
         Reader { bucket, clusters: BTreeMap::new(), chosen: None, manifests: BTreeMap::new() }
     }
 
     /// `target` is the id of the new cluster's metadata topic: what that cluster saves is no candidate.
-    pub async fn read(
+    pub(super) async fn read(
         &mut self,
         selection: &Selection,
         target: Option<TopicId>,

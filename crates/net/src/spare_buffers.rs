@@ -22,7 +22,7 @@ const GROWN_KEPT: Duration = Duration::from_secs(1);
 
 /// The pool of unused read buffers, shared by the connections of a group of listeners, or by those to other nodes.
 #[derive(Default)]
-pub(crate) struct SpareBuffers(Mutex<Vec<Spare>>);
+pub struct SpareBuffers(Mutex<Vec<Spare>>);
 
 struct Spare {
     bytes: BytesMut,
@@ -31,7 +31,7 @@ struct Spare {
 }
 
 /// The read buffer of one connection.
-pub(crate) struct Incoming {
+pub struct Incoming {
     pub bytes: BytesMut,
     /// See [`Spare::expires`].
     expires: Option<Instant>,
@@ -42,12 +42,12 @@ pub(crate) struct Incoming {
 
 impl Incoming {
     /// Creates an `Incoming` that holds no buffer yet.
-    pub(crate) fn new(spares: Arc<SpareBuffers>) -> Incoming {
+    pub fn new(spares: Arc<SpareBuffers>) -> Incoming {
         Incoming { bytes: BytesMut::new(), expires: None, frame_bytes_max: 0, spares }
     }
 
     /// Takes a buffer from the pool, unless this connection already has one.
-    pub(crate) fn take_spare(&mut self) {
+    pub fn take_spare(&mut self) {
         if self.bytes.capacity() == 0
             && let Some(spare) = self.spares.0.lock().pop()
         {
@@ -56,12 +56,12 @@ impl Incoming {
     }
 
     /// Records that a frame of this size was split off the buffer.
-    pub(crate) fn cut(&mut self, frame_bytes: usize) {
+    pub fn cut(&mut self, frame_bytes: usize) {
         self.frame_bytes_max = self.frame_bytes_max.max(frame_bytes);
     }
 
     /// Returns the buffer to the pool if it is empty, and drops the pool's expired buffers.
-    pub(crate) fn give_back(&mut self) {
+    pub fn give_back(&mut self) {
         self.give_back_at(Instant::now);
     }
 

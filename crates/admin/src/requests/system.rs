@@ -1,0 +1,178 @@
+//! What a tool runs on outside of the simulation: the system's clocks, real sockets, and one thread for all of them.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, LazyLock};
+use std::task::{Context, Wake, Waker};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
+
+use chronik_client::peers::Connector;
+use chronik_net::identity::{Identity, Renewal};
+use chronik_net::{clock, link};
+use chronik_runtime::env::{
+    Blocking, Connecting, ConnectionError, Destination, Env, Link, OwnedTask, Stage, Task, Urgency,
+};
+use chronik_types::{Millis, NodeId};
+use tokio::net::TcpStream;
+use tokio::runtime::{Builder, Runtime};
+
+use super::{Address, Client, ClientOptions, Executor, Security};
+
+/// The longest connect timeout. A host that is up accepts or refuses a connection immediately.
+const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
+/// The port that stands for the node in this process.
+const IN_PROCESS: u16 = 0;
+
+static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
+    let runtime =
+        Builder::new_multi_thread().worker_threads(1).thread_name("chronik-client").enable_all().build();
+    runtime.expect("a process can start one thread")
+});
+
+/// The executor of real tools.
+pub struct System;
+
+/// Connects a client to the node in its own process, bypassing the node's network listeners.
+#[derive(Clone)]
+pub struct InProcess {
+    pub node: NodeId,
+    /// Opens a connection.
+    pub connect: Arc<dyn Fn() -> io::Result<std::net::TcpStream> + Send + Sync>,
+}
+
+#[derive(Clone)]
+struct Sockets {
+    identity: Arc<Identity>,
+    inside: Option<InProcess>,
+    /// See [`Security::local_service`].
+    local_service: Option<String>,
+}
+
+impl System {
+    /// Blocks until `future` has completed. It may use tokio.
+    pub fn block_on<T>(future: impl Future<Output = T>) -> T {
+        <dyn Executor>::block_on(&System, future)
+    }
+}
+
+impl Client {
+    /// Creates a client that connects on first use.
+    pub fn new(options: ClientOptions) -> Client {
+        let sockets = Sockets::new(options.security, None);
+        Client::on(Arc::new(System), sockets, options.bootstrap, None, options.timeout)
+    }
+
+    /// Creates a client that runs inside a node and bootstraps from it. Other brokers are reached over the network.
+    pub fn inside(options: ClientOptions, inside: InProcess) -> Client {
+        let node = inside.node;
+        let servers = vec![Address { host: format!("node {node}"), port: IN_PROCESS }];
+        Client::on(
+            Arc::new(System),
+            Sockets::new(options.security, Some(inside)),
+            servers,
+            Some(node),
+            options.timeout,
+        )
+    }
+}
+
+impl Sockets {
+    fn new(security: Option<Security>, inside: Option<InProcess>) -> Arc<Sockets> {
+        Arc::new(match security {
+            Some(Security { identity, local_service, .. }) => Sockets { identity, inside, local_service },
+            None => Sockets { identity: Identity::new("", Arc::new(|| None)), inside, local_service: None },
+        })
+    }
+
+    async fn open(
+        self,
+        Address { host, port }: Address,
+        timeout: Duration,
+    ) -> Result<Box<dyn Link>, ConnectionError> {
+        // A session of the console has the password to get new tickets with, and must not cost a thread.
+        let renewal = if self.local_service.is_some() { Renewal::AtLogin } else { Renewal::Background };
+        if let Some(inside) = self.inside.filter(|_| port == IN_PROCESS) {
+            let stream = (inside.connect)().and_then(|stream| {
+                stream.set_nonblocking(true)?;
+                TcpStream::from_std(stream)
+            });
+            let stream = stream.map_err(|error| link::broken(Stage::Connect, &error))?;
+            return self
+                .identity
+                .log_in(link::over(stream), self.local_service.unwrap_or(host), renewal)
+                .await;
+        }
+        let stream = tokio::time::timeout(timeout.min(CONNECT_TIMEOUT_MAX), link::open(&host, port)).await;
+        let stream = stream.map_err(|_| ConnectionError::new(Stage::Connect, "connection timed out"))??;
+        let link = tokio::time::timeout(timeout, self.identity.encrypt(stream, &host)).await;
+        let link = link.map_err(|_| ConnectionError::new(Stage::Tls, "the handshake timed out"))??;
+        self.identity.log_in(link, host, renewal).await
+    }
+}
+
+impl Connector for Sockets {
+    fn connect(&self, address: &Address, timeout: Duration) -> Connecting {
+        Box::pin(self.clone().open(address.clone(), timeout))
+    }
+}
+
+impl Executor for System {
+    fn env(&self) -> Arc<dyn Env> {
+        Arc::new(System)
+    }
+
+    /// Parks the calling thread. Unlike tokio's `block_on`, this also works on a thread of another runtime.
+    fn run(&self, mut future: Pin<&mut dyn Future<Output = ()>>) {
+        struct Unpark(Thread);
+
+        impl Wake for Unpark {
+            fn wake(self: Arc<Self>) {
+                self.0.unpark();
+            }
+        }
+
+        let _context = RUNTIME.enter();
+        let waker = Waker::from(Arc::new(Unpark(thread::current())));
+        let mut future = std::pin::pin!(tokio::task::unconstrained(future.as_mut()));
+        while future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
+            thread::park();
+        }
+    }
+}
+
+impl Env for System {
+    fn now(&self) -> Millis {
+        clock::now()
+    }
+
+    fn elapsed(&self) -> Duration {
+        static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+        START.elapsed()
+    }
+
+    fn random(&self) -> u128 {
+        rand::random()
+    }
+
+    fn sleep(&self, duration: Duration) -> Task {
+        let _context = RUNTIME.enter();
+        Box::pin(tokio::time::sleep(duration))
+    }
+
+    fn spawn(&self, task: OwnedTask) {
+        RUNTIME.spawn(task.into_future());
+    }
+
+    fn connect(&self, host: &str, port: u16, _: Destination) -> Connecting {
+        Sockets::new(None, None).connect(&Address { host: host.to_owned(), port }, CONNECT_TIMEOUT_MAX)
+    }
+
+    fn block(&self, _: Urgency, work: Blocking) {
+        RUNTIME.spawn_blocking(work);
+    }
+
+    fn halt(&self, reason: &str) {
+        panic!("{reason}");
+    }
+}

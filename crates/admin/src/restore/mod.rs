@@ -1,0 +1,291 @@
+//! Gives a running cluster the topics of another from their bucket, or lets it follow them.
+//!
+//! No records are copied, and the bucket is only read. Topics are read-only until everything else is done, so an
+//! interrupted restore is continued by running it again, and following is a restore that repeats its first part
+//! (docs/design/tier-restore.md).
+
+mod contents;
+mod fill;
+mod ids;
+mod missing;
+mod promote;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use chronik_tier::METADATA_TOPIC;
+use chronik_tier::bucket::Bucket;
+use chronik_types::Offset;
+
+use crate::text::counted;
+use crate::{Error, Executor};
+use contents::Reader;
+pub use contents::{Contents, SourceRegistry, SourceTopic, choose};
+pub use fill::Target;
+use promote::Groups;
+
+/// How many manifests are read at a time.
+pub const READS_MAX: usize = 32;
+
+/// What is restored, and how.
+#[derive(Default)]
+pub struct Options {
+    pub selection: Selection,
+    /// `None` is as before, but at most the number of brokers.
+    pub replication_factor: Option<i16>,
+    /// Whether the topics stay read-only, and follow the bucket.
+    pub follows: bool,
+}
+
+/// Which part of the bucket is restored.
+#[derive(clap::Args, Clone, Default)]
+pub struct Selection {
+    /// Only this topic; may be repeated
+    #[arg(long, value_name = "NAME")]
+    topic: Vec<String>,
+    /// The id of the cluster to restore, if several have saved their state under this prefix
+    #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+    cluster: Option<String>,
+    /// Use only the segments, as for a bucket that Kafka wrote; deleted topics and records may return
+    #[arg(long, conflicts_with = "cluster")]
+    ignore_saved: bool,
+    /// Leave out damaged segments, and begin each partition after its last hole [default: restore no such topic]
+    #[arg(long)]
+    accept_holes: bool,
+    /// Leave the schema registry as it is; restored records that name a schema may then be decoded with another
+    #[arg(long)]
+    skip_schemas: bool,
+}
+
+impl Selection {
+    fn includes(&self, topic: &str) -> bool {
+        self.topic.is_empty() || self.topic.iter().any(|name| name == topic)
+    }
+}
+
+/// What became of a topic.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Outcome {
+    Planned,
+    Restored,
+    /// It was not tiered, so it is created without records.
+    Empty,
+    Exists,
+    /// A read-only topic got segments or a start.
+    Advanced,
+    Deleted,
+    Failed(String),
+}
+
+impl Outcome {
+    /// Describes the outcome for a user.
+    pub fn text(&self) -> &str {
+        match self {
+            Outcome::Planned => "can be restored",
+            Outcome::Restored => "restored",
+            Outcome::Empty => "empty: it was not tiered",
+            Outcome::Exists => "left alone: it exists",
+            Outcome::Advanced => "follows",
+            Outcome::Deleted => "deleted, like the original",
+            Outcome::Failed(_) => "failed",
+        }
+    }
+}
+
+/// The result of one pass.
+pub struct Report {
+    pub contents: Contents,
+    pub outcomes: BTreeMap<String, Outcome>,
+    /// How many consumer groups and share groups have offsets in the restored topics.
+    pub groups: usize,
+    pub share_groups: usize,
+}
+
+impl Report {
+    fn new(contents: Contents, outcomes: BTreeMap<String, Outcome>, counts: fn(&Outcome) -> bool) -> Report {
+        let Groups { consumers, shares } =
+            Groups::of(&contents, |topic| outcomes.get(topic).is_some_and(counts));
+        Report { groups: consumers.len(), share_groups: shares.len(), contents, outcomes }
+    }
+
+    /// Returns the numbers of subjects and of versions, if the cluster had a registry.
+    pub fn schemas(&self) -> Option<(usize, usize)> {
+        self.contents.registry.as_ref().map(|registry| ids::history(registry.schemas.as_ref()).counts())
+    }
+
+    /// Fails if a topic was not restored.
+    pub fn check(&self) -> Result<()> {
+        let failures = self.outcomes.values().filter_map(|outcome| match outcome {
+            Outcome::Failed(why) => Some(format!("\n  {why}")),
+            _ => None,
+        });
+        let failures: Vec<String> = failures.collect();
+        ensure!(
+            failures.is_empty(),
+            "{} not restored:{}",
+            counted(failures.len(), "topic"),
+            failures.concat()
+        );
+        Ok(())
+    }
+}
+
+/// Reports each warning once, and again only after a pass without it.
+struct Warnings {
+    report: Box<dyn FnMut(&str)>,
+    earlier: BTreeSet<String>,
+    current: BTreeSet<String>,
+}
+
+impl Warnings {
+    fn add(&mut self, text: impl Into<String>) {
+        let text = text.into();
+        if !self.earlier.contains(&text) && !self.current.contains(&text) {
+            (self.report)(&text);
+        }
+        self.current.insert(text);
+    }
+
+    fn missing(&mut self, partition: &str, Range { start, end }: &Range<Offset>) {
+        self.add(format!(
+            "{partition} begins at offset {end}: of those from {start} on, the bucket lacks some. `chronik tier cat` \
+             reads the rest"
+        ));
+    }
+}
+
+/// A restore from one bucket, over all its passes.
+pub struct Restore<'a> {
+    options: &'a Options,
+    executor: Arc<dyn Executor>,
+    bucket: Bucket,
+    reader: Reader,
+    warnings: Warnings,
+}
+
+impl<'a> Restore<'a> {
+    /// Creates a restore that passes its warnings to `warn`.
+    pub fn new(
+        executor: Arc<dyn Executor>,
+        bucket: Bucket,
+        options: &'a Options,
+        warn: Box<dyn FnMut(&str)>,
+    ) -> Restore<'a> {
+        let warnings = Warnings { report: warn, earlier: BTreeSet::new(), current: BTreeSet::new() };
+        Restore { options, executor, reader: Reader::new(bucket.clone()), bucket, warnings }
+    }
+
+    /// Reports a warning, unless the previous pass had it too.
+    pub fn warn(&mut self, text: String) {
+        self.warnings.add(text);
+    }
+
+    /// Finds out what the bucket has, without a cluster.
+    ///
+    /// # Errors
+    /// The bucket fails, or lacks what was asked for.
+    pub fn plan(&mut self) -> Result<Report> {
+        let contents = self.read(None, true)?;
+        let mut outcomes = BTreeMap::new();
+        for (name, topic) in &contents.topics {
+            for (index, missing) in
+                topic.partitions.iter().filter_map(|(at, one)| Some((at, one.missing.as_ref()?)))
+            {
+                self.warnings.missing(&format!("{name}-{index}"), missing);
+            }
+            outcomes
+                .insert(name.clone(), if topic.saved.is_tiered { Outcome::Planned } else { Outcome::Empty });
+        }
+        Ok(Report::new(contents, outcomes, |_| true))
+    }
+
+    /// Restores the topics and their groups, and makes the topics writable.
+    ///
+    /// # Errors
+    /// The bucket or the cluster fails. The failure of a single topic is in the report instead.
+    pub fn finish(&mut self, target: &mut Target<'_>) -> Result<Report> {
+        let (contents, mut outcomes) = (self.begin(target, true)?, BTreeMap::new());
+        let mut topics = target.prepare(&contents, &mut outcomes)?;
+        target.fill(&contents, &topics, &mut outcomes, &mut self.warnings)?;
+        topics.retain(|topic| !matches!(outcomes.get(&topic.name), Some(Outcome::Failed(_))));
+        outcomes.extend(topics.iter().map(|topic| (topic.name.clone(), Outcome::Restored)));
+        promote::end_transactions(target, &self.bucket, &topics, &mut self.warnings)?;
+        let is_kept = |(name, outcome): (&String, &Outcome)| {
+            *outcome == Outcome::Exists && contents.topics[name].saved.is_tiered
+        };
+        if outcomes.iter().any(is_kept) {
+            self.warnings
+                .add("if remote records of a topic that exists cannot be read, run `chronik tier rebuild`");
+        }
+        let groups = Groups::of(&contents, |topic| outcomes.get(topic) == Some(&Outcome::Restored));
+        // A run that restores no topic must not bring back settings that were removed since.
+        let takes_all = self.options.selection.topic.is_empty() && !topics.is_empty();
+        for (group, settings) in contents.saved.iter().flat_map(|saved| &saved.topics.group_settings) {
+            if takes_all || groups.contains(group) {
+                promote::configure(&mut target.client, group, settings, &mut self.warnings);
+            }
+        }
+        groups.restore(&mut target.client, &mut self.warnings)?;
+        promote::make_writable(target, &contents, &topics)?;
+        Ok(Report::new(contents, outcomes, |outcome| *outcome == Outcome::Restored))
+    }
+
+    /// Makes one pass for topics that follow. Reports those that changed; if it `is_first`, all.
+    ///
+    /// # Errors
+    /// The bucket or the cluster fails.
+    pub fn follow(&mut self, target: &mut Target<'_>, is_first: bool) -> Result<Report> {
+        self.warnings.earlier = std::mem::take(&mut self.warnings.current);
+        let contents = self.begin(target, is_first)?;
+        let mut outcomes = BTreeMap::new();
+        let topics = target.prepare(&contents, &mut outcomes)?;
+        outcomes
+            .extend(topics.iter().filter(|_| is_first).map(|topic| (topic.name.clone(), Outcome::Advanced)));
+        target.fill(&contents, &topics, &mut outcomes, &mut self.warnings)?;
+        outcomes.retain(|name, outcome| {
+            match outcome {
+                Outcome::Failed(why) => self.warnings.add(&**why),
+                Outcome::Exists => {
+                    self.warnings.add(format!("{name} is not followed: another topic has this name"))
+                }
+                _ => return true,
+            }
+            false
+        });
+        Ok(Report { contents, outcomes, groups: 0, share_groups: 0 })
+    }
+
+    /// Reads the bucket. With `is_first`, fails unless it has what was asked for.
+    fn read(&mut self, target: Option<&mut Target<'_>>, is_first: bool) -> Result<Contents> {
+        let own = match target.map(|target| target.client.existing_topics(&[METADATA_TOPIC])) {
+            None | Some(Err(Error::MissingTopic { .. })) => None,
+            Some(topics) => Some(topics?[0].id),
+        };
+        let selection = &self.options.selection;
+        let contents = self.executor.block_on(self.reader.read(selection, own, &mut self.warnings))?;
+        for name in selection.topic.iter().filter(|_| is_first) {
+            ensure!(
+                contents.topics.contains_key(name),
+                "the bucket has no topic {name}; --dry-run alone lists all"
+            );
+        }
+        let is_known = contents.saved.is_some() || !contents.topics.is_empty();
+        ensure!(is_known || !is_first, "the bucket has nothing under the prefix `{}`", contents.prefix);
+        if let Some(saved) = &contents.saved {
+            missing::warn(&saved.topics.unsaved, &mut self.warnings);
+        }
+        Ok(contents)
+    }
+
+    /// Reads the bucket, and keeps the cluster from giving out the ids that its records carry.
+    fn begin(&mut self, target: &mut Target<'_>, is_first: bool) -> Result<Contents> {
+        let contents = self.read(Some(target), is_first)?;
+        ids::skip_producer_ids(&mut target.client, &contents)?;
+        if let Some(registry) = &contents.registry {
+            ids::restore_schemas(target, registry, &mut self.warnings)?;
+        }
+        Ok(contents)
+    }
+}

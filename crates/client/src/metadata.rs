@@ -1,0 +1,193 @@
+//! The route to a cluster that is known only by its bootstrap servers: it asks with Metadata (3).
+//!
+//! It remembers the brokers, and the leaders of the topics that were asked for by name or id.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_runtime::wait::{Changes, Wait};
+use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, PartitionIndex, TopicId};
+use chronik_wire::messages::metadata_request::MetadataRequestTopic;
+use chronik_wire::messages::metadata_response::MetadataResponseTopic;
+use chronik_wire::messages::{MetadataRequest, MetadataResponse};
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+
+use crate::peers::{Channel, Peers, Purpose};
+use crate::route::{Broker, Leader, PartitionRef, Route, Routed, TopicRef};
+use crate::topic_client::NAMED_MAX;
+use crate::{Address, Error};
+
+/// How long to wait for a bootstrap server before trying the next one.
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Where a [`MetadataRoute`] starts.
+#[derive(Clone)]
+pub struct Bootstrap {
+    /// Tried in order until one responds. It must not be empty.
+    pub servers: Vec<Address>,
+    /// A broker that is reached at the first server's address instead of the one that it advertises.
+    pub local: Option<NodeId>,
+    /// How long a response may take.
+    pub timeout: Duration,
+    /// The component that uses the route; see [`Purpose::TopicRequests`].
+    pub user: &'static str,
+}
+
+/// What Metadata responses have told about a cluster.
+pub struct MetadataRoute {
+    peers: Arc<Peers>,
+    bootstrap: Bootstrap,
+    state: Mutex<State>,
+    changes: Changes,
+}
+
+#[derive(Default)]
+struct State {
+    /// The bootstrap server that responded last.
+    server: Option<Arc<Channel>>,
+    brokers: BTreeMap<NodeId, Broker>,
+    topics: BTreeMap<TopicRef, Arc<Topic>>,
+}
+
+struct Topic {
+    name: Name,
+    id: TopicId,
+    error: ErrorCode,
+    /// Sorted by index.
+    partitions: Vec<Partition>,
+}
+
+struct Partition {
+    index: PartitionIndex,
+    leader: NodeId,
+    leader_epoch: LeaderEpoch,
+}
+
+impl MetadataRoute {
+    /// Creates a route that knows nothing yet.
+    pub fn new(peers: Arc<Peers>, bootstrap: Bootstrap) -> Arc<MetadataRoute> {
+        Arc::new(MetadataRoute { peers, bootstrap, state: Mutex::default(), changes: Changes::default() })
+    }
+
+    /// Whether a bootstrap server has ever responded.
+    pub fn was_connected(&self) -> bool {
+        self.state.lock().server.is_some()
+    }
+
+    /// Returns the brokers of the last response, with the addresses that they advertise.
+    pub fn brokers(&self) -> Vec<Broker> {
+        self.state.lock().brokers.values().cloned().collect()
+    }
+
+    /// Returns the channel to a broker of the last response, or to the local one.
+    pub fn channel_to(&self, id: NodeId) -> Option<Arc<Channel>> {
+        let broker = self.reached_at(&self.state.lock(), id)?;
+        Some(self.peers.channel(&broker.host, broker.port, Purpose::TopicRequests(self.bootstrap.user)))
+    }
+
+    /// Returns an open channel to a bootstrap server.
+    ///
+    /// # Errors
+    /// That of the last server, if none responds.
+    pub async fn any(&self) -> Result<Arc<Channel>, Error> {
+        let Bootstrap { servers, timeout, user, .. } = &self.bootstrap;
+        if let Some(channel) = self.state.lock().server.clone().filter(|channel| channel.is_open()) {
+            return Ok(channel);
+        }
+        let mut last = Error::NoLeader;
+        for (at, server) in servers.iter().enumerate() {
+            // A server that hangs must not use up the time of the healthy ones.
+            let timeout = if at + 1 == servers.len() { *timeout } else { BOOTSTRAP_TIMEOUT.min(*timeout) };
+            let channel =
+                self.peers.channel(&server.host.as_str().into(), server.port, Purpose::TopicRequests(user));
+            match channel.connect(timeout).await {
+                Ok(()) => return Ok(Arc::clone(self.state.lock().server.insert(channel))),
+                Err(error) => last = error,
+            }
+        }
+        Err(last)
+    }
+
+    /// Asks for the given topics, or for all. With `creates`, the broker may create those that are missing.
+    ///
+    /// # Errors
+    /// No server responds, or it refuses the whole request.
+    pub async fn fetch(&self, topics: Option<&[TopicRef]>, creates: bool) -> Result<MetadataResponse, Error> {
+        let named = |topic: &TopicRef| match topic {
+            TopicRef::Id(id) => MetadataRequestTopic { topic_id: *id, name: None },
+            TopicRef::Name(name) => MetadataRequestTopic { name: Some(name.clone()), ..Default::default() },
+        };
+        let request = MetadataRequest {
+            topics: topics.map(|topics| topics.iter().map(named).collect()),
+            allow_auto_topic_creation: creates,
+            ..Default::default()
+        };
+        let response = self.any().await?.request(i16::MAX, self.bootstrap.timeout, request).await?;
+        Error::check(response.error_code, None)?;
+        let brokers = response.brokers.iter().filter_map(|broker| {
+            let port = u16::try_from(broker.port).ok()?;
+            Some((broker.node_id, Broker { id: broker.node_id, host: broker.host.clone(), port }))
+        });
+        let mut state = self.state.lock();
+        state.brokers = brokers.collect();
+        for topic in response.topics.iter().filter(|_| topics.is_some()) {
+            let topic = Arc::new(Topic::new(topic));
+            state.topics.insert(TopicRef::Id(topic.id), Arc::clone(&topic));
+            state.topics.insert(TopicRef::Name(topic.name.clone()), topic);
+        }
+        drop(state);
+        self.changes.notify();
+        Ok(response)
+    }
+
+    fn reached_at(&self, state: &State, id: NodeId) -> Option<Broker> {
+        match self.bootstrap.servers.first().filter(|_| self.bootstrap.local == Some(id)) {
+            Some(server) => Some(Broker { id, host: server.host.as_str().into(), port: server.port }),
+            None => state.brokers.get(&id).cloned(),
+        }
+    }
+}
+
+impl Route for MetadataRoute {
+    fn leader(&self, wanted: &PartitionRef) -> Result<Leader, Error> {
+        let state = self.state.lock();
+        let topic = state.topics.get(&wanted.topic).ok_or(Error::NoLeader)?;
+        if !matches!(topic.error, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) {
+            Error::check(topic.error, None)?;
+        }
+        let found = topic.partitions.binary_search_by_key(&wanted.index, |partition| partition.index);
+        let Partition { index, leader, leader_epoch } =
+            topic.partitions[found.map_err(|_| Error::Missing)?];
+        let partition = Routed { topic: topic.name.clone(), topic_id: topic.id, index, leader_epoch };
+        Ok(Leader { broker: self.reached_at(&state, leader).ok_or(Error::NoLeader)?, partition })
+    }
+
+    fn changed(&self) -> Arc<Wait> {
+        self.changes.next()
+    }
+
+    fn refresh(&self, topics: Vec<TopicRef>) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            for part in topics.chunks(NAMED_MAX) {
+                self.fetch(Some(part), false).await?;
+            }
+            Ok(())
+        })
+    }
+}
+
+impl Topic {
+    fn new(topic: &MetadataResponseTopic) -> Topic {
+        let partitions = topic.partitions.iter().map(|partition| Partition {
+            index: partition.partition_index,
+            leader: partition.leader_id,
+            leader_epoch: partition.leader_epoch,
+        });
+        let mut partitions: Vec<_> = partitions.collect();
+        partitions.sort_unstable_by_key(|partition| partition.index);
+        let name = topic.name.clone().unwrap_or_default();
+        Topic { name, id: topic.topic_id, error: topic.error_code, partitions }
+    }
+}

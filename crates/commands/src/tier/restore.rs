@@ -1,0 +1,158 @@
+//! `chronik tier restore`: gives a running cluster the topics of another from their bucket, or lets it follow them.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use anyhow::Result;
+use chronik_admin::System;
+use chronik_admin::restore::{Options, Outcome, Report, Restore, Selection, SourceTopic, Target};
+use chronik_admin::text::{counted, format_error, size, time};
+use chronik_net::clock;
+use chronik_tier::restore::Restorable;
+use chronik_types::Millis;
+use serde_json::json;
+
+use super::source::Source;
+use crate::Printer;
+use crate::options::connect::Connect;
+use crate::output::print::printable;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    #[command(flatten)]
+    source: Source,
+    #[command(flatten)]
+    selection: Selection,
+    /// Replicas of each partition [default: as before, but at most the number of brokers]
+    #[arg(long, value_name = "N")]
+    replication_factor: Option<i16>,
+    /// Only show what the bucket has; needs no cluster
+    #[arg(long, conflicts_with = "follow")]
+    dry_run: bool,
+    /// Keep the topics read-only and follow the bucket until stopped; a run without this makes them writable
+    #[arg(long)]
+    follow: bool,
+    /// With --follow: the pause between two looks at the bucket
+    #[arg(long, value_name = "DURATION", default_value = "60s", requires = "follow", value_parser = time::duration)]
+    interval: Duration,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+/// Runs `chronik tier restore`.
+///
+/// # Errors
+/// The bucket or the cluster fails, or some topic was not restored. With `--follow`, only in the first pass.
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let options = Options {
+        selection: arguments.selection.clone(),
+        replication_factor: arguments.replication_factor,
+        follows: arguments.follow,
+    };
+    let warn = Box::new(|text: &str| eprintln!("warning: {}", printable(text)));
+    let mut restore = Restore::new(Arc::new(System), arguments.source.bucket()?, &options, warn);
+    if arguments.dry_run {
+        return print(&restore.plan()?, printer);
+    }
+    let mut target = Target::new(arguments.connect.client(), &options)?;
+    if !arguments.follow {
+        let report = restore.finish(&mut target)?;
+        print(&report, printer)?;
+        printer.flush()?;
+        return report.check();
+    }
+    print_changes(&restore.follow(&mut target, true)?, printer)?;
+    loop {
+        thread::sleep(arguments.interval);
+        match restore.follow(&mut target, false) {
+            Ok(report) => print_changes(&report, printer)?,
+            Err(error) => restore.warn(format!("{}; trying again", format_error(&error))),
+        }
+    }
+}
+
+fn print_changes(report: &Report, printer: &mut Printer) -> Result<()> {
+    for (name, outcome) in &report.outcomes {
+        let topic = report.contents.topics.get(name);
+        if printer.is_json() {
+            printer.item(&document(name, topic, outcome))?;
+        } else {
+            let offsets = topic.map(|topic| format!(", {} offsets", totals(topic).2)).unwrap_or_default();
+            printer.line(format!(
+                "{}  {}  {}{offsets}",
+                time::format(clock::now()),
+                printable(name),
+                outcome.text()
+            ))?;
+        }
+    }
+    printer.flush()
+}
+
+/// Returns a topic's segments, bytes and offsets.
+fn totals(topic: &SourceTopic) -> (usize, u64, i64) {
+    let all = || topic.partitions.values().filter(|one| one.start < one.end);
+    let offsets = all().fold(0, |sum: i64, one| sum.saturating_add(one.end.0 - one.start.0));
+    (all().map(|one| one.segments.len()).sum(), all().map(Restorable::size_bytes).sum(), offsets)
+}
+
+fn document(name: &str, topic: Option<&SourceTopic>, outcome: &Outcome) -> serde_json::Value {
+    let ranges = topic.into_iter().flat_map(|topic| &topic.partitions);
+    let ranges =
+        ranges.map(|(index, one)| json!({ "partition": index, "start": one.start.0, "end": one.end.0 }));
+    let (segments, bytes, _) = topic.map(totals).unwrap_or_default();
+    json!({
+        "name": name,
+        "result": outcome.text(),
+        "partitions": topic.map(|topic| topic.saved.partitions),
+        "segments": segments,
+        "bytes": bytes,
+        "offsets": ranges.collect::<Vec<_>>(),
+    })
+}
+
+fn print(report: &Report, printer: &mut Printer) -> Result<()> {
+    let Report { contents, outcomes, groups, share_groups } = report;
+    let saved_at = contents.saved.as_ref().map(|saved| saved.time);
+    let schemas = report.schemas();
+    if printer.is_json() {
+        let topics =
+            outcomes.iter().map(|(name, outcome)| document(name, contents.topics.get(name), outcome));
+        return printer.document(&json!({
+            "savedAt": saved_at,
+            "groups": groups,
+            "shareGroups": share_groups,
+            "schemaVersions": schemas.map(|(_, versions)| versions),
+            "topics": topics.collect::<Vec<_>>(),
+        }));
+    }
+    let rows = outcomes.iter().map(|(name, outcome)| {
+        let topic = contents.topics.get(name);
+        let (segments, bytes, offsets) = topic.map(totals).unwrap_or_default();
+        let partitions = topic.map_or(0, |topic| topic.saved.partitions).to_string();
+        vec![
+            name.clone(),
+            partitions,
+            segments.to_string(),
+            size(bytes),
+            offsets.to_string(),
+            outcome.text().into(),
+        ]
+    });
+    printer.table(&["TOPIC", "PARTITIONS", "SEGMENTS", "SIZE", "OFFSETS", "RESULT"], rows.collect())?;
+    if let Some((subjects, versions)) = schemas {
+        printer.line(format!(
+            "schemas: {} of {}",
+            counted(versions, "version"),
+            counted(subjects, "subject")
+        ))?;
+    }
+    let Some(at) = saved_at else { return Ok(()) };
+    let shares = match *share_groups {
+        0 => String::new(),
+        count => format!(" and {}", counted(count, "share group")),
+    };
+    let consumers = counted(*groups, "group");
+    printer.line(format!("offsets of {consumers}{shares}, as saved at {}", time::format(Millis(at))))
+}

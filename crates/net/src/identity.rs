@@ -1,0 +1,181 @@
+//! Who this process is at one listener: its TLS keys, its OAuth token and its Kerberos tickets.
+//!
+//! Only the first connection waits for the identity provider, and only the first to each node for the KDC. From then on
+//! threads replace the token and the tickets in time. No network thread is blocked for either.
+
+use std::sync::{Arc, LazyLock, OnceLock};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail};
+use chronik_client::login::{self, Credentials};
+use chronik_config::{ListenerSecurity, SaslConfig};
+use chronik_runtime::env::{ConnectionError, Link, Stage};
+use chronik_security::sasl::kerberos::Ticket;
+use chronik_security::sasl::{Client, JaasEntry, Mechanism};
+use rustls::ClientConfig;
+use tokio::net::TcpStream;
+use tokio::sync::Mutex;
+
+use crate::kerberos::{OwnTickets, Settings};
+use crate::material::Material;
+use crate::own_token::OwnToken;
+use crate::transport::Tls;
+use crate::{clock, link};
+
+/// The credentials for one listener.
+pub struct Identity {
+    /// Returns the settings that are in force, or `None` for plaintext without a login.
+    pub settings: Settings,
+    pub tickets: Arc<OwnTickets>,
+    tls: Material<ClientConfig>,
+    token: OnceLock<Option<Arc<OwnToken>>>,
+    /// Held while credentials are fetched, so that a silent KDC occupies one thread, however many connections wait.
+    fetching: Arc<Mutex<()>>,
+}
+
+/// How the ticket for a node is obtained.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Renewal {
+    /// Once, and then by a thread.
+    Background,
+    /// At each login, if it is due. This costs no thread.
+    AtLogin,
+}
+
+impl Identity {
+    /// Creates an identity that has read and fetched nothing yet. `listener` names it in the log.
+    pub fn new(listener: &str, settings: Settings) -> Arc<Identity> {
+        Arc::new(Identity {
+            settings,
+            tickets: Arc::default(),
+            tls: Material::new(&listener.into(), true),
+            token: OnceLock::new(),
+            fetching: Arc::default(),
+        })
+    }
+
+    /// Reads the key and trust stores, if the protocol has TLS.
+    ///
+    /// # Errors
+    /// They cannot be read.
+    pub fn check_stores(&self) -> Result<()> {
+        let settings = (self.settings)().filter(|settings| settings.protocol.has_tls());
+        settings.map_or(Ok(()), |settings| self.tls.current(&settings.tls).map(drop))
+    }
+
+    /// Returns the source of tokens, if the mechanism needs one. The first call blocks while a token is fetched.
+    pub fn token(&self) -> Option<&OwnToken> {
+        let settings = Arc::clone(&self.settings);
+        self.token.get_or_init(|| OwnToken::start(move || settings())).as_deref()
+    }
+
+    /// Makes a link of a new connection to `host`, with TLS if the protocol has it.
+    ///
+    /// # Errors
+    /// The stores cannot be read, or the handshake fails.
+    pub async fn encrypt(&self, stream: TcpStream, host: &str) -> Result<Box<dyn Link>, ConnectionError> {
+        let Some(settings) = (self.settings)().filter(|settings| settings.protocol.has_tls()) else {
+            return Ok(link::over(stream));
+        };
+        let config = self.tls.current(&settings.tls);
+        let config = config.map_err(|error| ConnectionError::new(Stage::Tls, format!("{error:#}")))?;
+        let tls = Tls::connect(stream, config, host).await;
+        Ok(link::over(tls.map_err(|error| link::broken(Stage::Tls, &error))?))
+    }
+
+    /// Makes a new link log in, if the protocol has SASL. `target` selects the ticket: a host name, or a principal.
+    ///
+    /// # Errors
+    /// The credentials are missing, or cannot be fetched.
+    pub async fn log_in(
+        self: Arc<Self>,
+        link: Box<dyn Link>,
+        target: String,
+        renewal: Renewal,
+    ) -> Result<Box<dyn Link>, ConnectionError> {
+        let Some(settings) = (self.settings)().filter(|settings| settings.protocol.has_sasl()) else {
+            return Ok(link);
+        };
+        let login = Login { identity: self, settings, target };
+        let fetched = login.fetch(renewal).await;
+        fetched.map_err(|error| ConnectionError::new(Stage::Login, format!("{error:#}")))?;
+        login::log_in(link, Box::new(login))
+    }
+}
+
+/// Starts a SASL exchange. OAUTHBEARER needs `token`, and GSSAPI `ticket`.
+///
+/// # Errors
+/// The mechanism is unknown, or its credentials are missing.
+pub fn begin_login(
+    sasl: &SaslConfig,
+    token: Option<&OwnToken>,
+    ticket: Option<Ticket>,
+) -> Result<(Mechanism, Client)> {
+    let name = &*sasl.own_mechanism;
+    let Some(mechanism) = Mechanism::from_name(name) else {
+        bail!(
+            "there is no SASL mechanism {name} here; there are {}",
+            Mechanism::ALL.map(Mechanism::name).join(", ")
+        );
+    };
+    let entry = JaasEntry::own(sasl)?;
+    let token = token.map(OwnToken::current).transpose()?;
+    let client = match ticket.filter(|_| mechanism == Mechanism::Gssapi) {
+        Some(ticket) => Client::with_ticket(&ticket, clock::now(), rand::random()),
+        None => Client::new(mechanism, &entry, token.as_ref(), rand::random())?,
+    };
+    Ok((mechanism, client))
+}
+
+/// The credentials of one link.
+#[derive(Clone)]
+struct Login {
+    identity: Arc<Identity>,
+    settings: Arc<ListenerSecurity>,
+    target: String,
+}
+
+impl Login {
+    /// Waits until the token or the ticket is there. If the future is dropped, a fetch that has begun goes on.
+    async fn fetch(&self, renewal: Renewal) -> Result<()> {
+        let Identity { settings, tickets, token, fetching, .. } = &*self.identity;
+        let needs_ticket = OwnTickets::is_needed(&self.settings);
+        let is_there = if !needs_ticket {
+            token.get().is_some() || !OwnToken::is_needed(&self.settings)
+        } else if renewal == Renewal::Background {
+            tickets.keep_fresh(Arc::clone(settings))?;
+            tickets.held(&self.target).is_some()
+        } else {
+            false
+        };
+        if is_there {
+            return Ok(());
+        }
+        let guard = Arc::clone(fetching).lock_owned().await;
+        let Login { identity, settings, target } = self.clone();
+        let fetch = move || {
+            let _guard = guard;
+            identity.token();
+            if needs_ticket { identity.tickets.get(&settings.sasl, &target).map(drop) } else { Ok(()) }
+        };
+        tokio::task::spawn_blocking(fetch).await?
+    }
+}
+
+impl Credentials for Login {
+    fn begin(&self) -> Result<(Mechanism, Client), String> {
+        let token = self.identity.token.get().and_then(Option::as_deref);
+        let ticket = self.identity.tickets.held(&self.target);
+        begin_login(&self.settings.sasl, token, ticket).map_err(|error| format!("{error:#}"))
+    }
+
+    fn refused(&self) {
+        self.identity.tickets.refused(&self.target);
+    }
+
+    fn elapsed(&self) -> Duration {
+        static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+        START.elapsed()
+    }
+}

@@ -1,0 +1,95 @@
+//! An outgoing connection: one socket, with any number of frames in flight.
+
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, LazyLock};
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use chronik_runtime::env::{ConnectionError, Link, Stage};
+use chronik_wire::frame::Splitter;
+use tokio::net::TcpStream;
+
+use crate::names;
+use crate::outbox::Outbox;
+use crate::spare_buffers::{Incoming, SpareBuffers};
+use crate::transport::Transport;
+
+/// The largest accepted response. An honest peer's response is bounded by the request; this limits the memory that a
+/// faulty one can claim. The first bytes of an HTTP response read as a length of about a gigabyte.
+const FRAME_BYTES_MAX: usize = 256 << 20;
+/// The start of a TLS alert record (version 3.x), which a TLS listener sends to a plaintext client.
+const TLS_ALERT: &[u8] = &[0x15, 3];
+
+/// The read buffers of all links.
+static SPARES: LazyLock<Arc<SpareBuffers>> = LazyLock::new(Arc::default);
+
+/// Connects to the first of a host's addresses that accepts.
+///
+/// # Errors
+/// The host cannot be resolved or reached, or it refuses.
+pub async fn open(host: &str, port: u16) -> Result<TcpStream, ConnectionError> {
+    let connect = async {
+        let stream = TcpStream::connect(&names::look_up_async(host, port).await?[..]).await?;
+        stream.set_nodelay(true).map(|()| stream)
+    };
+    connect.await.map_err(|error| broken(Stage::Connect, &error))
+}
+
+/// Returns a link over an open transport.
+pub fn over(transport: impl Transport + Send + 'static) -> Box<dyn Link> {
+    Box::new(Socket {
+        transport,
+        splitter: Splitter::new(FRAME_BYTES_MAX),
+        incoming: Incoming::new(Arc::clone(&SPARES)),
+        outgoing: Outbox::default(),
+    })
+}
+
+/// Converts the error of a socket. A process that exits resets its connections.
+pub fn broken(stage: Stage, error: &io::Error) -> ConnectionError {
+    let gone = matches!(
+        error.kind(),
+        ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe
+    );
+    ConnectionError { stage, gone, reason: error.to_string() }
+}
+
+struct Socket<T> {
+    transport: T,
+    splitter: Splitter,
+    incoming: Incoming,
+    outgoing: Outbox,
+}
+
+impl<T: Transport + Send> Link for Socket<T> {
+    fn send(&mut self, frame: Bytes) {
+        self.outgoing.push(frame);
+    }
+
+    fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<Result<Bytes, ConnectionError>> {
+        loop {
+            self.transport.write(&mut self.outgoing, cx).map_err(|error| broken(Stage::Transfer, &error))?;
+            match self.splitter.next(&mut self.incoming.bytes) {
+                Ok(Some(frame)) => {
+                    self.incoming.cut(frame.len());
+                    return Poll::Ready(Ok(frame));
+                }
+                Ok(None) => {}
+                Err(_) if self.incoming.bytes.starts_with(TLS_ALERT) => {
+                    let reason = "the listener uses TLS: set security.protocol=SSL or SASL_SSL";
+                    return Poll::Ready(Err(ConnectionError::new(Stage::Parse, reason)));
+                }
+                Err(error) => return Poll::Ready(Err(ConnectionError::new(Stage::Parse, error))),
+            }
+            self.incoming.take_spare();
+            self.splitter.reserve(&mut self.incoming.bytes);
+            let Poll::Ready(read) = self.transport.poll_read(&mut self.incoming.bytes, cx) else {
+                self.incoming.give_back();
+                return Poll::Pending;
+            };
+            if read.map_err(|error| broken(Stage::Transfer, &error))? == 0 {
+                return Poll::Ready(Err(ConnectionError::gone(Stage::Transfer, "closed by the peer")));
+            }
+        }
+    }
+}
