@@ -231,15 +231,10 @@ impl HttpClient {
         batch: Bytes,
     ) -> Result<Offset, chronik_client::Error> {
         let context = self.context.with_api(ApiKey::Produce);
-        context
-            .topic_to_write(&context.image().state, &TopicKey::Id(topic.id))?;
+        context.topic_to_write(&context.image().state, &TopicKey::Id(topic.id))?;
         context.charge_bytes(batch.len());
-        let appended = self
-            .context
-            .cluster()
-            .topic_client("http")
-            .append(topic.id, index, batch, TIMEOUT)
-            .await;
+        let appended =
+            self.context.cluster().topic_client("http").append(topic.id, index, batch, TIMEOUT).await;
         self.throttle().await;
         appended
     }

@@ -38,8 +38,7 @@ impl Registry {
     pub(super) async fn run(self: Arc<Self>) {
         loop {
             let topic = self.topic_id();
-            unless(self.cluster.image_where(|_| self.topic_id() != topic), self.follow(topic))
-                .await;
+            unless(self.cluster.image_where(|_| self.topic_id() != topic), self.follow(topic)).await;
             if topic.is_some() {
                 tracing::error!(topic = %self.config.topic, "the registry's topic was deleted: its schemas are gone");
             }

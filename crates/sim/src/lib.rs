@@ -22,4 +22,5 @@ pub mod scenarios;
 pub mod search;
 pub mod serve;
 pub mod store;
+pub mod tools;
 pub mod world;

@@ -27,7 +27,7 @@ use chronik_sim::{journal, search};
 /// One seed in this many is run twice, to detect nondeterminism.
 const TWICE: u64 = 16;
 /// The scenarios by name.
-const SCENARIOS: [(&str, Scenario); 16] = [
+const SCENARIOS: [(&str, Scenario); 18] = [
     ("single-node", scenarios::single_node::run),
     ("cluster", scenarios::cluster::run),
     ("groups", scenarios::groups::run),
@@ -43,7 +43,9 @@ const SCENARIOS: [(&str, Scenario); 16] = [
     ("flush-settings", scenarios::flush_settings::run),
     ("absence", scenarios::absence::run),
     ("tiered", scenarios::tiered::run),
+    ("restore", scenarios::tiered::restore::run),
     ("topic-client", scenarios::topic_client::run),
+    ("second-cluster", scenarios::second_cluster::run),
 ];
 
 fn main() -> ExitCode {

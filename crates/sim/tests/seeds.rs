@@ -138,6 +138,17 @@ fn the_topic_client_loses_nothing_and_reads_in_order() {
 }
 
 #[test]
+fn a_node_reads_the_committed_records_of_a_second_cluster_with_a_login() {
+    let tally = run(scenarios::second_cluster::run, 0).tally;
+    assert!(tally.transactions > 5 && tally.records > 20, "too little happened: {tally}");
+}
+
+#[test]
+fn tier_restore_brings_a_lost_cluster_back() {
+    assert!(run(scenarios::tiered::restore::run, 0).tally.records > 100);
+}
+
+#[test]
 fn a_brokers_failure_costs_the_controller_a_record_for_each_of_its_replicas() {
     let (size, mut costs) = (Size { brokers: 10, topics: 10, idle: Duration::from_secs(2) }, Vec::new());
     controller_cost::measure(size, &|| Duration::ZERO, &mut |cost| costs.push(cost)).unwrap();

@@ -6,7 +6,7 @@ use anyhow::Result;
 use chronik_admin::admin::sizes::of_partitions;
 use chronik_admin::text::joined;
 use chronik_admin::view::{self, Cell};
-use chronik_admin::{At, Client, Error, Isolation, Owner, Partition, Topic};
+use chronik_admin::{At, Client, Error, Owner, Partition, Topic};
 use maud::{Markup, html};
 
 use super::{state, tiering, traffic};

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use chronik_client::Error;
 use chronik_client::peers::Purpose;
-use chronik_config::Writer;
 use chronik_client::route::{Routed, TopicRef};
 use chronik_client::topic_client::{Attempt, Led, Retry};
+use chronik_config::Writer;
 use chronik_coordinator::TransactionResult;
 use chronik_coordinator::engine::{Shard, marker_batch};
 use chronik_coordinator::group::{GroupCall, Groups};

@@ -16,6 +16,7 @@ pub mod long_full_disk;
 pub mod lost_writes;
 #[cfg(debug_assertions)]
 pub mod scale;
+pub mod second_cluster;
 pub mod share;
 pub mod single_node;
 pub mod tiered;

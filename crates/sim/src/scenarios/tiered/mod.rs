@@ -7,6 +7,7 @@
 
 mod acknowledged_stays;
 mod faults;
+pub mod restore;
 mod setup;
 
 use std::collections::BTreeMap;

@@ -1,0 +1,141 @@
+//! Runs the product's own client, and the blocking tools on top of it, in the simulation.
+//!
+//! The clients in `clients/` stay apart from it, because a judge must not share the code that it judges.
+
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Wake, Waker};
+use std::time::Duration;
+
+use anyhow::Result;
+use chronik_admin::{Client, Executor};
+use chronik_client::Address;
+use chronik_client::login::{self, Credentials};
+use chronik_client::peers::Connector;
+use chronik_runtime::env::{Connecting, Destination, Env};
+use chronik_security::sasl::{self, JaasEntry, Mechanism};
+
+use crate::cluster::Cluster;
+use crate::env::{Machine, SimEnv};
+use crate::plan::{self, BROKER_PORT};
+use crate::world::{CLIENTS, Life};
+
+/// How long a tool keeps trying.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Connects to a cluster from a host outside of it.
+#[derive(Clone)]
+pub struct Outside {
+    pub env: Arc<dyn Env>,
+    /// The JAAS entry for a login with PLAIN.
+    pub jaas: Option<&'static str>,
+}
+
+impl Outside {
+    /// Creates a connector without a login, whose connections and timers belong to `life`.
+    pub fn of(cluster: &Cluster, life: Life) -> Outside {
+        let machine = Machine::new("c9".into(), 0, None);
+        Outside {
+            env: SimEnv::new(cluster.network.clone(), cluster.world.clone(), life, machine),
+            jaas: None,
+        }
+    }
+}
+
+impl Connector for Outside {
+    fn connect(&self, address: &Address, _: Duration) -> Connecting {
+        let connecting = self.env.connect(&address.host, address.port, Destination::Broker);
+        let this = self.clone();
+        Box::pin(async move {
+            let link = connecting.await?;
+            if this.jaas.is_some() { login::log_in(link, Box::new(this)) } else { Ok(link) }
+        })
+    }
+}
+
+impl Credentials for Outside {
+    fn begin(&self) -> Result<(Mechanism, sasl::Client), String> {
+        let entry = JaasEntry::parse(self.jaas.unwrap_or_default()).map_err(|error| error.to_string())?;
+        let client = sasl::Client::new(Mechanism::Plain, &entry, None, self.env.random());
+        Ok((Mechanism::Plain, client.map_err(|error| error.to_string())?))
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.env.elapsed()
+    }
+}
+
+/// Returns the addresses of a cluster's brokers on one port.
+pub fn servers(cluster: &Cluster, port: u16) -> Vec<Address> {
+    cluster
+        .plan
+        .broker_ids()
+        .into_iter()
+        .map(|id| Address { host: plan::host(id).to_string(), port })
+        .collect()
+}
+
+/// A cluster that runs while a tool waits.
+pub struct Tools {
+    cluster: Mutex<Cluster>,
+    outside: Outside,
+    /// The first violated invariant. A tool cannot be interrupted, so it is reported afterwards.
+    violation: Mutex<Result<()>>,
+}
+
+impl Tools {
+    /// Takes over the stepping of a cluster.
+    pub fn new(cluster: Cluster) -> Arc<Tools> {
+        Arc::new(Tools {
+            outside: Outside::of(&cluster, CLIENTS),
+            cluster: Mutex::new(cluster),
+            violation: Mutex::new(Ok(())),
+        })
+    }
+
+    /// Returns the cluster. No tool may run while it is held.
+    pub fn cluster(&self) -> MutexGuard<'_, Cluster> {
+        self.cluster.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the client that a command would use.
+    pub fn client(self: &Arc<Self>) -> Client {
+        let servers = servers(&self.cluster(), BROKER_PORT);
+        Client::on(self.clone(), Arc::new(self.outside.clone()), servers, None, TIMEOUT)
+    }
+
+    /// Fails if an invariant was violated while a tool waited.
+    pub fn check(&self) -> Result<()> {
+        std::mem::replace(&mut self.violation.lock().unwrap_or_else(PoisonError::into_inner), Ok(()))
+    }
+}
+
+impl Executor for Tools {
+    fn env(&self) -> Arc<dyn Env> {
+        Arc::clone(&self.outside.env)
+    }
+
+    fn run(&self, mut future: Pin<&mut dyn Future<Output = ()>>) {
+        let woken = Arc::new(Woken::default());
+        let waker = Waker::from(Arc::clone(&woken));
+        while future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
+            while !woken.0.swap(false, Ordering::Relaxed) {
+                let stepped = self.cluster().step();
+                let mut violation = self.violation.lock().unwrap_or_else(PoisonError::into_inner);
+                if violation.is_ok() {
+                    *violation = stepped;
+                }
+            }
+        }
+    }
+}
+
+#[derive(Default)]
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
