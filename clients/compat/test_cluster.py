@@ -73,8 +73,8 @@ def test_brokers_and_controllers_describe_the_same_features(cluster, tools):
 def test_upgrade_and_downgrade_features(cluster, tools):
     for one, arguments, code, text in [
         (tools[2], "upgrade --metadata 4.4 --dry-run", 0, "metadata.version can be upgraded to 33"),
-        (tools[2], "downgrade --metadata 4.0-IV0 --dry-run", 1, "Refusing to perform the requested downgrade"),
-        (tools[2], "upgrade --feature group.version=9", 1, "only supports versions 0-1"),
+        (tools[2], "downgrade --metadata 4.0-IV0 --dry-run", 1, "not downgrade metadata.version"),
+        (tools[2], "upgrade --feature group.version=9", 1, "not upgrade group.version"),
         (tools[3], "downgrade --feature share.version=0", 0, "share.version was downgraded to 0"),
         (controller(cluster, 1), "upgrade --feature share.version=1", 0, "share.version was upgraded to 1"),
     ]:

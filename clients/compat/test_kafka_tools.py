@@ -75,7 +75,7 @@ def test_create_existing_topic(tools, topic):
 
 @pytest.mark.parametrize(("arguments", "error"), [
     ("--topic not/valid", "InvalidTopicException"),
-    ("--topic invalid --config no.such.config=1", "Unknown topic config name"),
+    ("--topic invalid --config no.such.config=1", "InvalidConfigurationException"),
     ("--topic invalid --config retention.ms=soon", "retention.ms"),
     ("--topic invalid --replication-factor 2", "InvalidReplicationFactorException"),
     ("--topic invalid --partitions 0", "partitions"),

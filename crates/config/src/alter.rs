@@ -67,7 +67,7 @@ pub fn alter(
         return Ok(if current.is_some() { Altered::Remove } else { Altered::Same });
     }
     let Some(operand) = operand else {
-        return Err(ConfigError::Request(format!("Null value not supported for : {name}")));
+        return Err(ConfigError::Request(format!("{name} has no value; to remove the key, use DELETE")));
     };
     let value = match operation {
         AlterOp::Append | AlterOp::Subtract => {
@@ -75,7 +75,7 @@ pub fn alter(
             if key.kind != Kind::List {
                 let word = if operation == AlterOp::Append { "APPEND" } else { "SUBTRACT" };
                 return Err(ConfigError::Conflict(format!(
-                    "Can't {word} to key {name} because its type is not LIST."
+                    "{name} is no list, so {word} does not work on it; use SET"
                 )));
             }
             combine(operation, current.or(key.default).unwrap_or_default(), operand)
@@ -230,19 +230,17 @@ fn check_broker(resource: Resource, overrides: &Overrides<'_>) -> Result<(), Con
         (!found.is_empty()).then(|| found.join(", "))
     };
     if let Some(names) = names(&|_, key| !key.is_dynamic()) {
-        return Err(ConfigError::Conflict(format!("Cannot update these configs dynamically: [{names}]")));
+        return Err(ConfigError::Conflict(format!("only a restart changes {names}: edit the node's file")));
     }
     if let Some(names) = names(&|name, _| PER_LISTENER.contains(&name)) {
         return Err(ConfigError::Conflict(format!(
-            "These security configs can be dynamically updated only per-listener using the listener prefix: [{names}]"
+            "while the node runs, {names} can change only with listener.name.NAME. in front"
         )));
     }
     if resource == Resource::AllBrokers
         && let Some(names) = names(&|_, key| key.update == UpdateMode::PerBroker)
     {
-        return Err(ConfigError::Conflict(format!(
-            "Cannot update these configs at default cluster level, broker id must be specified: [{names}]"
-        )));
+        return Err(ConfigError::Conflict(format!("each broker has its own {names}: name the broker")));
     }
     check_each(resource, overrides)
 }
@@ -251,7 +249,7 @@ fn check_compaction_lags(overrides: &dyn Lookup, layers: &Layers<'_>) -> Result<
     let of = |name| effective(Scope::Topic, name, overrides, layers).and_then(|value| value.as_integer());
     match (of("min.compaction.lag.ms"), of("max.compaction.lag.ms")) {
         (Some(min), Some(max)) if min > max => Err(ConfigError::Conflict(format!(
-            "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
+            "min.compaction.lag.ms ({min}) is above max.compaction.lag.ms ({max})"
         ))),
         _ => Ok(()),
     }
@@ -348,12 +346,11 @@ fn check_group_bounds(
     let parsed = overrides.get(name).and_then(|text| text.trim().parse::<i64>().ok());
     let bound =
         |name| effective(Scope::Broker, name, &NoOverrides, layers).and_then(|value| value.as_integer());
-    let fault = match parsed {
-        Some(value) if bound(low).is_some_and(|low| value < low) => ("greater", low),
-        Some(value) if bound(high).is_some_and(|high| value > high) => ("less", high),
+    Err(ConfigError::Conflict(match parsed {
+        Some(value) if bound(low).is_some_and(|low| value < low) => format!("{name} is below {low}"),
+        Some(value) if bound(high).is_some_and(|high| value > high) => format!("{name} is above {high}"),
         _ => return Ok(()),
-    };
-    Err(ConfigError::Conflict(format!("{name} must be {} than or equal to {}", fault.0, fault.1)))
+    }))
 }
 
 pub(super) fn unknown(resource: Resource, name: &str) -> ConfigError {
@@ -395,29 +392,26 @@ mod tests {
     #[test]
     fn only_lists_take_list_operations_and_null_is_no_value() {
         let error = alter(Resource::Topic, "retention.ms", AlterOp::Append, Some("1"), None).unwrap_err();
-        assert_eq!(error.to_string(), "Can't APPEND to key retention.ms because its type is not LIST.");
+        assert_eq!(error.to_string(), "retention.ms is no list, so APPEND does not work on it; use SET");
         assert_eq!(error.code(), ErrorCode::InvalidConfig);
         let error = alter(Resource::Topic, "retention.ms", AlterOp::Set, None, None).unwrap_err();
         assert_eq!(
             (error.code(), error.to_string().as_str()),
-            (ErrorCode::InvalidRequest, "Null value not supported for : retention.ms")
+            (ErrorCode::InvalidRequest, "retention.ms has no value; to remove the key, use DELETE")
         );
     }
 
     #[test]
     fn topics_are_checked_as_kafka_checks_them() {
         let (code, text) = refused(Resource::Topic, &[("foo", "1")]);
-        assert_eq!((code, text.as_str()), (ErrorCode::InvalidConfig, "Unknown topic config name: foo"));
+        assert_eq!((code, text.as_str()), (ErrorCode::InvalidConfig, "there is no topic setting foo"));
         let (_, text) = refused(Resource::Topic, &[("retention.msec", "1")]);
-        assert_eq!(text, "Unknown topic config name: retention.msec (did you mean retention.ms?)");
+        assert_eq!(text, "there is no topic setting retention.msec (did you mean retention.ms?)");
         let (_, text) =
             refused(Resource::Topic, &[("min.compaction.lag.ms", "100"), ("max.compaction.lag.ms", "10")]);
-        assert_eq!(
-            text,
-            "conflict topic config setting min.compaction.lag.ms (100) > max.compaction.lag.ms (10)"
-        );
+        assert_eq!(text, "min.compaction.lag.ms (100) is above max.compaction.lag.ms (10)");
         let (_, text) = refused(Resource::Topic, &[("remote.storage.enable", "true")]);
-        assert!(text.starts_with("Tiered Storage functionality is disabled in the broker."), "{text}");
+        assert!(text.starts_with("the cluster has no object store"), "{text}");
         let fine =
             [("internal.segment.bytes", "100"), ("cleanup.policy", ""), ("local.retention.bytes", "99")];
         check_overrides(Resource::Topic, fine, &Layers::none()).unwrap();
@@ -428,26 +422,20 @@ mod tests {
         let (code, text) = refused(Resource::Broker, &[("num.partitions", "3")]);
         assert_eq!(
             (code, text.as_str()),
-            (ErrorCode::InvalidRequest, "Cannot update these configs dynamically: [num.partitions]")
+            (ErrorCode::InvalidRequest, "only a restart changes num.partitions: edit the node's file")
         );
         let (_, text) = refused(Resource::AllBrokers, &[("ssl.keystore.password", "abc")]);
         assert_eq!(
             text,
-            "These security configs can be dynamically updated only per-listener using the listener prefix: [ssl.keystore.password]"
+            "while the node runs, ssl.keystore.password can change only with listener.name.NAME. in front"
         );
         let (_, text) = refused(Resource::AllBrokers, &[("principal.builder.class", "x")]);
-        assert_eq!(
-            text,
-            "Cannot update these configs at default cluster level, broker id must be specified: [principal.builder.class]"
-        );
+        assert_eq!(text, "each broker has its own principal.builder.class: name the broker");
         check_overrides(Resource::Broker, [("listeners", "PLAINTEXT://:1")], &Layers::none()).unwrap();
         let (code, text) = refused(Resource::Broker, &[("log.retention.ms", "x")]);
         assert_eq!(
             (code, text.as_str()),
-            (
-                ErrorCode::InvalidRequest,
-                "Invalid value x for configuration log.retention.ms: Not a number of type LONG"
-            )
+            (ErrorCode::InvalidRequest, "log.retention.ms=x is invalid: it is no LONG number")
         );
         check_overrides(Resource::Broker, [("log.retention.ms", "5555")], &Layers::none()).unwrap();
     }
@@ -471,7 +459,7 @@ mod tests {
     fn a_limit_of_no_connections_is_refused() {
         for key in ["max.connections", "max.connection.creation.rate"] {
             let (_, text) = refused(Resource::AllBrokers, &[(key, "0")]);
-            assert_eq!(text, format!("Invalid {key} 0: it must be at least 1"));
+            assert_eq!(text, format!("{key}=0 would lock every client out; use 1 or more"));
         }
     }
 
@@ -480,7 +468,10 @@ mod tests {
         for resource in [Resource::Broker, Resource::AllBrokers] {
             let (code, text) = refused(resource, &[("log.cleaner.dedupe.buffer.size", "10")]);
             assert_eq!(code, ErrorCode::InvalidRequest);
-            assert_eq!(text, "log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread.");
+            assert_eq!(
+                text,
+                "log.cleaner.dedupe.buffer.size needs over 1 MiB for each of log.cleaner.threads"
+            );
         }
         let cluster: BTreeMap<&str, &str> = [("log.cleaner.dedupe.buffer.size", "2097153")].into();
         let layers = Layers { cluster: &cluster, ..Layers::none() };
@@ -514,7 +505,7 @@ mod tests {
         for resource in [Resource::Broker, Resource::AllBrokers] {
             change(resource, &broker, ("log.retention.bytes", "1")).unwrap();
             let text = change(resource, &broker, ("max.connections", "0")).unwrap_err();
-            assert_eq!(text, "Invalid max.connections 0: it must be at least 1");
+            assert_eq!(text, "max.connections=0 would lock every client out; use 1 or more");
         }
         let group = [("consumer.session.timeout.ms", "1")];
         change(Resource::Group, &group, ("consumer.heartbeat.interval.ms", "5000")).unwrap();
@@ -533,11 +524,9 @@ mod tests {
 
     #[test]
     fn a_dead_letter_topic_that_cannot_work_is_refused() {
-        for (name, why) in [
-            ("__dlq", "are for internal topics"),
-            ("dlq.a b", "other than ASCII"),
-            ("dead", "start with 'dlq.'"),
-        ] {
+        for (name, why) in
+            [("__dlq", "are for internal topics"), ("dlq.a b", "use only a-z"), ("dead", "start with 'dlq.'")]
+        {
             let (code, text) = refused(Resource::Group, &[(DEAD_LETTER_TOPIC, name)]);
             assert!(code == ErrorCode::InvalidConfig && text.contains(why), "{text}");
         }
@@ -568,11 +557,14 @@ mod tests {
             (code, text.as_str()),
             (
                 ErrorCode::InvalidConfig,
-                "consumer.session.timeout.ms must be greater than or equal to group.consumer.min.session.timeout.ms"
+                "consumer.session.timeout.ms is below group.consumer.min.session.timeout.ms"
             )
         );
         let (code, text) = refused(Resource::ClientMetrics, &[("match", "bad")]);
-        assert_eq!((code, text.as_str()), (ErrorCode::InvalidConfig, "Illegal client matching pattern: bad"));
+        assert_eq!(
+            (code, text.as_str()),
+            (ErrorCode::InvalidConfig, "match has an entry that cannot be used: bad")
+        );
         assert_eq!(refused(Resource::ClientMetrics, &[("interval.ms", "1")]).0, ErrorCode::InvalidRequest);
         assert_eq!(refused(Resource::ClientMetrics, &[("interval.ms", "bbb")]).0, ErrorCode::InvalidConfig);
         check_overrides(Resource::ClientMetrics, [("match", "client_id=a.*")], &Layers::none()).unwrap();

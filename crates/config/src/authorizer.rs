@@ -48,7 +48,7 @@ impl AuthorizerConfig {
             return Err(ConfigError::Invalid {
                 name: SUPER_USERS.to_owned(),
                 value: text.to_string(),
-                reason: format!("expected a string in format principalType:principalName but got {user}"),
+                reason: format!("{user} names no principal: it is written type:name, as User:alice"),
             });
         }
         let allow_if_no_acl = read.flag("allow.everyone.if.no.acl.found")?;

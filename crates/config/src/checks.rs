@@ -1,6 +1,6 @@
 //! Cross-key validation, run at startup and before every dynamic change of broker keys.
 //!
-//! The rules and messages follow `KafkaConfig.validateValues`, `GroupCoordinatorConfig`, `ShareGroupConfig` and
+//! The rules follow `KafkaConfig.validateValues`, `GroupCoordinatorConfig`, `ShareGroupConfig` and
 //! `AbstractKafkaConfig.groupCoordinatorRebalanceProtocols`. If a setting has synonyms in different units, our message
 //! names the key that was actually set. Assignors are matched by name only: Chronik loads no Java classes.
 
@@ -81,21 +81,21 @@ fn given(layers: &Layers<'_>, name: &str) -> &'static str {
 fn check_retention(layers: &Layers<'_>) -> Result<(), ConfigError> {
     if number(layers, Scope::Topic, "retention.ms") == 0 {
         let name = given(layers, "retention.ms");
-        return refuse(format!("{name} must be unlimited (-1) or, greater than or equal to 1"));
+        return refuse(format!("{name}=0 would keep nothing; use 1 or more, or -1 for no limit"));
     }
     Ok(())
 }
 
 fn check_roll(layers: &Layers<'_>) -> Result<(), ConfigError> {
     if number(layers, Scope::Topic, "segment.ms") < 1 {
-        return refuse(format!("{} must be greater than or equal to 1", given(layers, "segment.ms")));
+        return refuse(format!("{} must be 1 or more", given(layers, "segment.ms")));
     }
     Ok(())
 }
 
 fn check_jitter(layers: &Layers<'_>) -> Result<(), ConfigError> {
     if number(layers, Scope::Topic, "segment.jitter.ms") < 0 {
-        return refuse(format!("{} must be greater than or equal to 0", given(layers, "segment.jitter.ms")));
+        return refuse(format!("{} must be 0 or more", given(layers, "segment.jitter.ms")));
     }
     Ok(())
 }
@@ -104,7 +104,7 @@ fn check_cleaner(layers: &Layers<'_>) -> Result<(), ConfigError> {
     match of(layers, "log.cleaner.threads") {
         0 => refuse("log.cleaner.threads must be at least 1; log.cleaner.enable=false turns compaction off"),
         threads if of(layers, "log.cleaner.dedupe.buffer.size") / threads <= DEDUPE_BYTES_MIN => {
-            refuse("log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread.")
+            refuse("log.cleaner.dedupe.buffer.size needs over 1 MiB for each of log.cleaner.threads")
         }
         _ => Ok(()),
     }
@@ -114,14 +114,12 @@ fn check_replication(layers: &Layers<'_>) -> Result<(), ConfigError> {
     let wait = of(layers, "replica.fetch.wait.max.ms");
     if wait > of(layers, "replica.lag.time.max.ms") {
         return refuse(
-            "replica.fetch.wait.max.ms should always be less than or equal to replica.lag.time.max.ms to prevent \
-             frequent changes in ISR",
+            "replica.fetch.wait.max.ms is above replica.lag.time.max.ms: idle followers would seem to lag",
         );
     }
     if wait > of(layers, "replica.socket.timeout.ms") {
         return refuse(
-            "replica.socket.timeout.ms should always be at least replica.fetch.wait.max.ms to prevent unnecessary \
-             socket timeouts",
+            "replica.fetch.wait.max.ms is above replica.socket.timeout.ms: idle fetches would time out",
         );
     }
     Ok(())
@@ -130,7 +128,7 @@ fn check_replication(layers: &Layers<'_>) -> Result<(), ConfigError> {
 fn check_network(layers: &Layers<'_>) -> Result<(), ConfigError> {
     let queued = of(layers, "queued.max.request.bytes");
     if queued > 0 && queued < of(layers, "socket.request.max.bytes") {
-        return refuse("queued.max.request.bytes must be larger or equal to socket.request.max.bytes");
+        return refuse("queued.max.request.bytes has no room for one request of socket.request.max.bytes");
     }
     let security = SecurityConfig::resolve(layers);
     // With a limit of 0, no client could connect to undo the change.
@@ -139,7 +137,7 @@ fn check_network(layers: &Layers<'_>) -> Result<(), ConfigError> {
             security.listeners().map(|(listener, _)| of_listener(listener, key)).chain([key.to_owned()]);
         if let Some(name) = names.find(|name| layers.set(name).is_some_and(|value| value.to_string() == "0"))
         {
-            return refuse(format!("Invalid {name} 0: it must be at least 1"));
+            return refuse(format!("{name}=0 would lock every client out; use 1 or more"));
         }
     }
     Ok(())
@@ -149,14 +147,14 @@ fn check_addresses(layers: &Layers<'_>) -> Result<(), ConfigError> {
     let overrides = layers.set(OVERRIDES).map(|value| value.to_string()).unwrap_or_default();
     if of(layers, "max.connections.per.ip") == 0 && overrides.is_empty() {
         return refuse(
-            "max.connections.per.ip can be set to zero only if max.connections.per.ip.overrides property is set.",
+            "max.connections.per.ip=0 locks out every host that max.connections.per.ip.overrides lacks",
         );
     }
     for entry in overrides.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
         let limit = entry.rsplit_once(':').and_then(|(_, limit)| limit.trim().parse::<u32>().ok());
         if limit.is_none() {
             return refuse(format!(
-                "Invalid value {overrides} for configuration {OVERRIDES}: {entry} is not of the form host:limit"
+                "{OVERRIDES}={overrides} is invalid: {entry} is not of the form host:limit"
             ));
         }
     }
@@ -168,9 +166,7 @@ fn check_groups(layers: &Layers<'_>) -> Result<(), ConfigError> {
     if let Some(protocols) = list("group.coordinator.rebalance.protocols")
         && !protocols.elements().iter().any(|protocol| **protocol == *"classic")
     {
-        return refuse(
-            "group.coordinator.rebalance.protocols: disabling the 'classic' protocol is not supported.",
-        );
+        return refuse("group.coordinator.rebalance.protocols must include classic");
     }
     if let Some(assignors) = list("group.consumer.assignors")
         && let Some(unknown) = assignors.elements().iter().find(|name| assignor(name).is_none())
@@ -193,9 +189,7 @@ fn check_shares(layers: &Layers<'_>) -> Result<(), ConfigError> {
         );
     }
     if of(layers, "group.share.max.share.sessions") < of(layers, "group.share.max.size") {
-        return refuse(
-            "group.share.max.share.sessions must be greater than or equal to group.share.max.size",
-        );
+        return refuse("group.share.max.share.sessions is below group.share.max.size");
     }
     check_codec(layers, "share.coordinator.state.topic.compression.codec")?;
     ["delivery.count.limit", "partition.max.record.locks", "record.lock.duration.ms"]
@@ -207,7 +201,7 @@ fn check_codec(layers: &Layers<'_>, name: &str) -> Result<(), ConfigError> {
     let codec = of(layers, name);
     if !CODECS.contains(&codec) {
         return refuse(format!(
-            "{name}: unknown compression type id {codec}; it is 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd)"
+            "{name}={codec} is no codec; use 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd)"
         ));
     }
     Ok(())
@@ -219,13 +213,13 @@ fn check_bounds(layers: &Layers<'_>, kind: &str, what: &str) -> Result<(), Confi
     let (low, high) = (format!("group.{kind}.min.{what}"), format!("group.{kind}.max.{what}"));
     let (value, min, max) = (of(layers, &name), of(layers, &low), of(layers, &high));
     if max < min {
-        return refuse(format!("{high} must be greater than or equal to {low}"));
+        return refuse(format!("{high} is below {low}"));
     }
     if value < min {
-        return refuse(format!("{name} must be greater than or equal to {low}"));
+        return refuse(format!("{name} is below {low}"));
     }
     if value > max {
-        return refuse(format!("{name} must be less than or equal to {high}"));
+        return refuse(format!("{name} is above {high}"));
     }
     Ok(())
 }
@@ -271,24 +265,29 @@ mod tests {
 
     #[test]
     fn what_kafka_does_not_start_with_is_refused() {
-        assert!(fault(&[("log.retention.hours", "0")]).starts_with("log.retention.hours must be unlimited"));
+        assert!(
+            fault(&[("log.retention.hours", "0")]).starts_with("log.retention.hours=0 would keep nothing")
+        );
         let both = [("log.retention.hours", "0"), ("log.retention.ms", "0")];
-        assert!(fault(&both).starts_with("log.retention.ms must be unlimited (-1)"));
+        assert!(fault(&both).starts_with("log.retention.ms=0 would keep nothing"));
         assert!(fault(&[("log.roll.ms", "0")]).starts_with("log.roll.ms must be"));
-        assert!(fault(&[("log.cleaner.dedupe.buffer.size", "1048576")]).contains("1MB per cleaner thread"));
+        assert!(fault(&[("log.cleaner.dedupe.buffer.size", "1048576")]).contains("over 1 MiB for each"));
         let halves = [("log.cleaner.dedupe.buffer.size", "2097152"), ("log.cleaner.threads", "2")];
-        assert!(fault(&halves).contains("1MB per cleaner thread"));
+        assert!(fault(&halves).contains("over 1 MiB for each"));
         assert!(fault(&[("log.cleaner.threads", "0")]).contains("at least 1"));
         assert!(fault(&[("replica.lag.time.max.ms", "1")]).starts_with("replica.fetch.wait.max.ms"));
-        assert!(fault(&[("replica.socket.timeout.ms", "100")]).starts_with("replica.socket.timeout.ms"));
+        assert!(fault(&[("replica.socket.timeout.ms", "100")]).contains("above replica.socket.timeout.ms"));
         assert!(fault(&[("queued.max.request.bytes", "5")]).starts_with("queued.max.request.bytes"));
-        assert!(fault(&[("max.connections.per.ip", "0")]).starts_with("max.connections.per.ip can be set"));
+        assert!(fault(&[("max.connections.per.ip", "0")]).starts_with("max.connections.per.ip=0 locks out"));
         assert!(fault(&[("max.connections.per.ip.overrides", "a:b")]).contains("host:limit"));
         for protocols in ["share", "consumer"] {
-            assert!(fault(&[("group.coordinator.rebalance.protocols", protocols)]).contains("'classic'"));
+            assert!(
+                fault(&[("group.coordinator.rebalance.protocols", protocols)])
+                    .contains("must include classic")
+            );
         }
         assert!(fault(&[("group.consumer.assignors", "org.foo.Bar")]).contains("no assignor org.foo.Bar"));
-        assert!(fault(&[("offsets.topic.compression.codec", "9")]).contains("id 9"));
+        assert!(fault(&[("offsets.topic.compression.codec", "9")]).contains("=9 is no codec"));
     }
 
     #[test]
@@ -297,16 +296,16 @@ mod tests {
             let text = fault(&[(name, value)]);
             assert!(text.starts_with(name) && text.contains(says), "{text}");
         };
-        bound("group.consumer.heartbeat.interval.ms", "100", "greater than or equal to group.consumer.min.");
-        bound("group.consumer.heartbeat.interval.ms", "16000", "less than or equal to group.consumer.max.");
-        bound("group.consumer.max.session.timeout.ms", "100", "greater than or equal to group.consumer.min.");
-        bound("group.consumer.session.timeout.ms", "70000", "less than or equal to group.consumer.max.");
-        bound("group.share.heartbeat.interval.ms", "1", "greater than or equal to group.share.min.");
-        bound("group.share.record.lock.duration.ms", "1000", "greater than or equal to group.share.min.");
-        bound("group.share.partition.max.record.locks", "5000", "less than or equal to group.share.max.");
-        bound("group.share.max.share.sessions", "10", "greater than or equal to group.share.max.size");
+        bound("group.consumer.heartbeat.interval.ms", "100", "is below group.consumer.min.");
+        bound("group.consumer.heartbeat.interval.ms", "16000", "is above group.consumer.max.");
+        bound("group.consumer.max.session.timeout.ms", "100", "is below group.consumer.min.");
+        bound("group.consumer.session.timeout.ms", "70000", "is above group.consumer.max.");
+        bound("group.share.heartbeat.interval.ms", "1", "is below group.share.min.");
+        bound("group.share.record.lock.duration.ms", "1000", "is below group.share.min.");
+        bound("group.share.partition.max.record.locks", "5000", "is above group.share.max.");
+        bound("group.share.max.share.sessions", "10", "is below group.share.max.size");
         bound("group.share.assignors", "range", "exactly one assignor");
-        bound("group.streams.session.timeout.ms", "1", "greater than or equal to group.streams.min.");
+        bound("group.streams.session.timeout.ms", "1", "is below group.streams.min.");
         let late =
             [("group.consumer.session.timeout.ms", "5000"), ("group.consumer.min.session.timeout.ms", "1")];
         assert!(fault(&late).ends_with("must be less than group.consumer.session.timeout.ms"));

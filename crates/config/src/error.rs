@@ -1,4 +1,4 @@
-//! Configuration errors. Their messages are shown to clients and operators, and follow Kafka's wording.
+//! Configuration errors. Their messages are shown to clients and operators.
 
 use chronik_types::ErrorCode;
 
@@ -6,7 +6,7 @@ use chronik_types::ErrorCode;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// There is no such key in this scope.
-    #[error("Unknown {scope} config name: {name}{}", nearest.map(|key| format!(" (did you mean {key}?)")).unwrap_or_default())]
+    #[error("there is no {scope} setting {name}{}", nearest.map(|key| format!(" (did you mean {key}?)")).unwrap_or_default())]
     Unknown {
         /// The name that was given.
         name: String,
@@ -16,7 +16,7 @@ pub enum ConfigError {
         nearest: Option<&'static str>,
     },
     /// The value is invalid for the key.
-    #[error("Invalid value {value} for configuration {name}{}", if reason.is_empty() { String::new() } else { format!(": {reason}") })]
+    #[error("{name}={value} is invalid{}", if reason.is_empty() { String::new() } else { format!(": {reason}") })]
     Invalid {
         /// The key.
         name: String,
@@ -35,6 +35,9 @@ pub enum ConfigError {
         /// The missing feature.
         what: &'static str,
     },
+    /// A key without a default is not set.
+    #[error("{0} is not set, and the node cannot start without it")]
+    Missing(String),
     /// The keys contradict each other, or the change is not allowed.
     #[error("{0}")]
     Conflict(String),

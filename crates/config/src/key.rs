@@ -72,7 +72,7 @@ pub enum Scope {
 }
 
 impl Scope {
-    /// Returns the scope's name as it appears in Kafka's error messages.
+    /// Returns the scope's name as it appears in error messages.
     pub fn word(self) -> &'static str {
         match self {
             Scope::Broker => "broker",

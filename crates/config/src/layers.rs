@@ -133,5 +133,5 @@ impl FileReader<'_> {
 }
 
 pub(super) fn missing(name: &str) -> ConfigError {
-    ConfigError::Conflict(format!("Missing required configuration \"{name}\" which has no default value."))
+    ConfigError::Missing(name.to_owned())
 }

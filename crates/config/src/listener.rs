@@ -206,7 +206,9 @@ fn protocol_map(
             return Err(conflict(format!("{NAME}: {entry} is not of the form listener:protocol")));
         };
         let Some(known) = SecurityProtocol::from_name(protocol.trim()) else {
-            return Err(conflict(format!("Invalid security protocol `{protocol}` defined in {NAME}")));
+            return Err(conflict(format!(
+                "{NAME}: {protocol} is not PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"
+            )));
         };
         map.push((Arc::from(listener.trim().to_uppercase()), known));
     }
@@ -222,9 +224,7 @@ fn protocol_map(
 
 fn protocol_of(listener: &str, protocols: &Protocols) -> Result<SecurityProtocol, ConfigError> {
     protocols.iter().find(|(known, _)| **known == *listener).map(|(_, protocol)| *protocol).ok_or_else(|| {
-        conflict(format!(
-            "No security protocol defined for listener {listener}; name it in listener.security.protocol.map"
-        ))
+        conflict(format!("listener {listener} has no protocol; name it in listener.security.protocol.map"))
     })
 }
 
@@ -234,13 +234,13 @@ fn endpoints(key: &str, list: &[Arc<str>], protocols: &Protocols) -> Result<Vec<
     for text in list {
         let endpoint = parse_endpoint(text, protocols).map_err(|error| fail(error.to_string()))?;
         if all.iter().any(|other| other.listener == endpoint.listener) {
-            return Err(fail("Each listener must have a different name".to_owned()));
+            return Err(fail("two listeners have one name".to_owned()));
         }
         let clash = |other: &Endpoint| {
             other.port == endpoint.port && endpoint.port != 0 && !two_families(other, &endpoint)
         };
         if key == "listeners" && all.iter().any(clash) {
-            return Err(fail("Each listener must have a different port".to_owned()));
+            return Err(fail("two listeners have one port".to_owned()));
         }
         all.push(endpoint);
     }
@@ -261,13 +261,13 @@ fn check_roles(
     controller: &[Endpoint],
 ) -> Result<(), ConfigError> {
     let fault = if is_controller && controller.is_empty() {
-        "controller.listener.names must contain at least one value appearing in the 'listeners' configuration when running the KRaft controller role"
+        "this node is a controller, but none of its listeners is in controller.listener.names"
     } else if !is_controller && !controller.is_empty() {
-        "controller.listener.names must not contain a value appearing in the 'listeners' configuration when running KRaft with just the broker role"
+        "this node is no controller, but one of its listeners is in controller.listener.names"
     } else if !is_broker && !broker.is_empty() {
-        "The listeners config must only contain KRaft controller listeners from controller.listener.names when process.roles=controller"
+        "this node is no broker, but one of its listeners is not in controller.listener.names"
     } else if is_broker && broker.is_empty() {
-        "There must be at least one broker advertised listener. Perhaps all listeners appear in controller.listener.names?"
+        "clients cannot reach this broker: it advertises no listener outside controller.listener.names"
     } else {
         return Ok(());
     };
@@ -295,14 +295,14 @@ fn advertise(
         to_brokers.iter().chain(&for_controllers).find(|e| matches!(&*e.host, "0.0.0.0" | "::"))
     {
         return Err(conflict(format!(
-            "advertised.listeners cannot use the nonroutable meta-address {}. Use a routable IP address: \
+            "clients cannot connect to the advertised address {}; \
              set advertised.listeners={}://<host that clients can reach>:{}",
             endpoint.host, endpoint.listener, endpoint.port
         )));
     }
     if !broker.is_empty() && to_brokers.is_empty() {
         return Err(conflict(
-            "There must be at least one broker advertised listener. Perhaps all listeners appear in controller.listener.names?"
+            "clients cannot reach this broker: it advertises no listener outside controller.listener.names"
                 .to_owned(),
         ));
     }
@@ -322,7 +322,7 @@ fn inter_broker(
     let named = file.get("inter.broker.listener.name").is_some();
     if named && file.get("security.inter.broker.protocol").is_some() {
         return Err(conflict(
-            "Only one of inter.broker.listener.name and security.inter.broker.protocol should be set."
+            "inter.broker.listener.name and security.inter.broker.protocol are both set; remove one"
                 .to_owned(),
         ));
     }
@@ -334,14 +334,13 @@ fn inter_broker(
     let name: Arc<str> = name.unwrap_or_default().to_uppercase().into();
     if named && !protocols.iter().any(|(listener, _)| *listener == name) {
         return Err(conflict(format!(
-            "Listener with name {name} defined in inter.broker.listener.name not found in listener.security.protocol.map."
+            "inter.broker.listener.name is {name}, which listener.security.protocol.map lacks"
         )));
     }
     if is_broker && !advertised.iter().any(|endpoint| endpoint.listener == name) {
         let known: Vec<&str> = advertised.iter().map(|endpoint| &*endpoint.listener).collect();
         return Err(conflict(format!(
-            "inter.broker.listener.name must be a listener name defined in advertised.listeners. \
-             The valid options based on currently configured listeners are {}",
+            "brokers are to use the listener {name}, but this one advertises only {}; set inter.broker.listener.name",
             known.join(",")
         )));
     }
@@ -364,7 +363,7 @@ pub fn parse_endpoint(
     text: &str,
     protocols: &[(Arc<str>, SecurityProtocol)],
 ) -> Result<Endpoint, ConfigError> {
-    let unreadable = || conflict(format!("Unable to parse {text} to a broker endpoint"));
+    let unreadable = || conflict(format!("{text} is not of the form name://host:port"));
     let (listener, address) = text.trim().split_once("://").ok_or_else(unreadable)?;
     let (host, port) = parse_address(address).ok_or_else(unreadable)?;
     let listener = listener.to_uppercase();

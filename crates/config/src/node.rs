@@ -1,6 +1,6 @@
 //! A node's identity and addresses: the keys that need a restart to change, validated against each other.
 //!
-//! The checks and messages follow `KafkaConfig.validateValues`, with one difference: a controller with neither
+//! The checks follow `KafkaConfig.validateValues`, with one difference: a controller with neither
 //! `controller.quorum.voters` nor `controller.quorum.bootstrap.servers` forms a single-node quorum.
 
 use std::path::PathBuf;
@@ -157,7 +157,7 @@ fn node_id(file: &dyn Lookup) -> Result<NodeId, ConfigError> {
     let id = read.value("node.id")?.and_then(|value| value.as_integer());
     match (id, former) {
         (Some(id), Some(former)) if id != former => {
-            Err(ConfigError::Conflict("You must set `node.id` to the same value as `broker.id`.".to_owned()))
+            Err(ConfigError::Conflict("node.id and broker.id differ; remove broker.id".to_owned()))
         }
         (Some(id), _) | (None, Some(id)) => Ok(NodeId(id as i32)),
         (None, None) => Err(missing("node.id")),
@@ -168,20 +168,14 @@ fn check_quorum(quorum: &QuorumConfig, node_id: NodeId, is_controller: bool) -> 
     let ids: Vec<String> = quorum.voters.iter().map(|voter| voter.id.to_string()).collect();
     let is_voter = quorum.voters.iter().any(|voter| voter.id == node_id);
     let fault = if is_controller && !quorum.voters.is_empty() && !is_voter {
-        format!(
-            "If process.roles contains the 'controller' role, the node id {node_id} must be included in the set of \
-             voters controller.quorum.voters=Set({})",
-            ids.join(", ")
-        )
+        format!("node {node_id} is a controller, but controller.quorum.voters lists only {}", ids.join(", "))
     } else if !is_controller && is_voter {
         format!(
-            "If process.roles contains just the 'broker' role, the node id {node_id} must not be included in the set \
-             of voters controller.quorum.voters=Set({})",
+            "node {node_id} is no controller, but is among the controller.quorum.voters {}",
             ids.join(", ")
         )
     } else if !is_controller && quorum.is_standalone() {
-        "If using process.roles, either controller.quorum.bootstrap.servers must contain the set of bootstrap \
-         controllers or controller.quorum.voters must contain a parseable set of controllers."
+        "this broker knows no controller; set controller.quorum.bootstrap.servers or controller.quorum.voters"
             .to_owned()
     } else {
         return Ok(());
@@ -243,7 +237,7 @@ mod tests {
         let none: BTreeMap<&str, &str> = BTreeMap::new();
         assert_eq!(
             NodeConfig::resolve(&none).unwrap_err().to_string(),
-            "Missing required configuration \"process.roles\" which has no default value."
+            "process.roles is not set, and the node cannot start without it"
         );
         let role: BTreeMap<&str, &str> = [("process.roles", "broker")].into();
         assert!(NodeConfig::resolve(&role).unwrap_err().to_string().contains("\"node.id\""));
@@ -273,24 +267,21 @@ mod tests {
     fn listeners_that_contradict_each_other_are_refused() {
         let listeners = |text| fault(&[("listeners", text)]);
         assert!(
-            listeners("PLAINTEXT://:9092")
-                .contains("controller.listener.names must contain at least one value")
+            listeners("PLAINTEXT://:9092").contains("none of its listeners is in controller.listener.names")
         );
-        assert!(listeners("CONTROLLER://:9093").contains("at least one broker advertised listener"));
-        assert!(listeners("PLAINTEXT://:9092,CONTROLLER://:9092").contains("must have a different port"));
+        assert!(listeners("CONTROLLER://:9093").contains("it advertises no listener outside"));
+        assert!(listeners("PLAINTEXT://:9092,CONTROLLER://:9092").contains("two listeners have one port"));
         assert!(
-            listeners("PLAINTEXT://:1,PLAINTEXT://:2,CONTROLLER://:3").contains("must have a different name")
+            listeners("PLAINTEXT://:1,PLAINTEXT://:2,CONTROLLER://:3")
+                .contains("two listeners have one name")
         );
+        assert!(listeners("FOO://:9092,CONTROLLER://:9093").contains("listener FOO has no protocol"));
         assert!(
-            listeners("FOO://:9092,CONTROLLER://:9093")
-                .contains("No security protocol defined for listener FOO")
-        );
-        assert!(
-            listeners("PLAINTEXT//:9092,CONTROLLER://:9093").contains("Unable to parse PLAINTEXT//:9092")
+            listeners("PLAINTEXT//:9092,CONTROLLER://:9093").contains("PLAINTEXT//:9092 is not of the form")
         );
         assert!(
             listeners("PLAINTEXT://h:99999,CONTROLLER://:9093")
-                .contains("Unable to parse PLAINTEXT://h:99999")
+                .contains("PLAINTEXT://h:99999 is not of the form")
         );
         let open = with(&[("listeners", "PLAINTEXT://0.0.0.0:9092,CONTROLLER://:9093")]).unwrap().listeners;
         assert_eq!(
@@ -298,34 +289,29 @@ mod tests {
             (vec!["PLAINTEXT://:9092".to_owned()], vec!["PLAINTEXT".into()])
         );
         let meta = fault(&[("advertised.listeners", "PLAINTEXT://0.0.0.0:9092")]);
-        assert!(
-            meta.contains("advertised.listeners cannot use the nonroutable meta-address 0.0.0.0"),
-            "{meta}"
-        );
+        assert!(meta.contains("cannot connect to the advertised address 0.0.0.0"), "{meta}");
         assert!(
             fault(&[("inter.broker.listener.name", "CONTROLLER")])
-                .ends_with("The valid options based on currently configured listeners are PLAINTEXT")
+                .ends_with("advertises only PLAINTEXT; set inter.broker.listener.name")
         );
         let both =
             [("inter.broker.listener.name", "PLAINTEXT"), ("security.inter.broker.protocol", "PLAINTEXT")];
-        assert!(fault(&both).starts_with("Only one of inter.broker.listener.name"));
+        assert!(fault(&both).starts_with("inter.broker.listener.name and security.inter.broker.protocol"));
     }
 
     #[test]
     fn ids_and_voters_must_agree() {
-        assert_eq!(fault(&[("broker.id", "2")]), "You must set `node.id` to the same value as `broker.id`.");
+        assert_eq!(fault(&[("broker.id", "2")]), "node.id and broker.id differ; remove broker.id");
         assert!(
             fault(&[("controller.quorum.voters", "2@localhost:9093")])
-                .contains("the node id 1 must be included")
+                .contains("node 1 is a controller, but")
         );
-        assert!(fault(&[("controller.quorum.voters", "a")]).contains("`{id}@{host}:{port}`"));
-        assert!(fault(&[("controller.quorum.bootstrap.servers", "a")]).contains("\"{host}:{port}\""));
+        assert!(fault(&[("controller.quorum.voters", "a")]).contains("id@host:port"));
+        assert!(fault(&[("controller.quorum.bootstrap.servers", "a")]).contains("host:port"));
         let node = with(&[("controller.quorum.voters", "1@a:9093,2@b:9093")]).unwrap();
         assert_eq!(node.quorum.voters.len(), 2);
         let broker = [("process.roles", "broker"), ("listeners", "PLAINTEXT://localhost:9092")];
-        assert!(
-            fault(&broker).starts_with("If using process.roles, either controller.quorum.bootstrap.servers")
-        );
+        assert!(fault(&broker).starts_with("this broker knows no controller"));
         let broker =
             with(&[broker[0], broker[1], ("controller.quorum.bootstrap.servers", "c:9093")]).unwrap();
         assert!(broker.listeners.controller.is_empty() && !broker.is_controller);

@@ -73,18 +73,14 @@ fn voter(text: &str) -> Result<Voter, ConfigError> {
         Some(Voter { id: NodeId(id), host, port })
     });
     parsed.ok_or_else(|| {
-        ConfigError::Conflict(format!(
-            "Invalid configuration value {text} for controller.quorum.voters. \
-             Each entry should be in the form `{{id}}@{{host}}:{{port}}`."
-        ))
+        ConfigError::Conflict(format!("controller.quorum.voters: {text} is not of the form id@host:port"))
     })
 }
 
 fn server(text: &str) -> Result<(Arc<str>, u16), ConfigError> {
     parse_address(text).filter(|(host, _)| !host.is_empty()).ok_or_else(|| {
         ConfigError::Conflict(format!(
-            "Failed to parse host name from {text} for the configuration controller.quorum.bootstrap.servers. \
-             Each entry should be in the form \"{{host}}:{{port}}\""
+            "controller.quorum.bootstrap.servers: {text} is not of the form host:port"
         ))
     })
 }

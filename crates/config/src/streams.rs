@@ -112,7 +112,7 @@ pub(super) fn check_streams(layers: &Layers<'_>) -> Result<(), ConfigError> {
         ("min.task.offset.interval.ms", "task.offset.interval.ms"),
     ] {
         if number(low) > number(high) {
-            let message = format!("group.streams.{low} must be less than or equal to group.streams.{high}");
+            let message = format!("group.streams.{low} is above group.streams.{high}");
             return Err(ConfigError::Conflict(message));
         }
     }
@@ -154,8 +154,8 @@ mod tests {
     fn what_cannot_work_is_refused() {
         for (key, value, why) in [
             ("streams.assignor.name", "range", "an unknown assignor"),
-            ("streams.num.warmup.replicas", "21", "less than or equal"),
-            ("streams.task.offset.interval.ms", "1", "greater than or equal"),
+            ("streams.num.warmup.replicas", "21", "is above"),
+            ("streams.task.offset.interval.ms", "1", "is below"),
             (TAGS, "zone,zone", "twice"),
         ] {
             let error = check_overrides(Resource::Group, [(key, value)], &Layers::none()).unwrap_err();
@@ -163,7 +163,7 @@ mod tests {
         }
         for (key, value, why) in [
             ("group.streams.assignors", "sticky,com.example.Mine", "no assignor com.example.Mine"),
-            ("group.streams.num.standby.replicas", "3", "less than or equal"),
+            ("group.streams.num.standby.replicas", "3", "is above"),
             (BROKER_TAGS, "zone, zone", "twice"),
         ] {
             let file = BTreeMap::from([(key, value)]);

@@ -70,7 +70,8 @@ impl Subscription {
 
 /// Parses `selector=pattern`. As in Kafka, a pattern cannot contain `=`, and trailing ones are dropped.
 pub(super) fn pattern(entry: &str) -> Result<(Selector, (Translation, Regex)), ConfigError> {
-    let illegal = |why: &str| ConfigError::Conflict(format!("Illegal client matching pattern: {entry}{why}"));
+    let illegal =
+        |why: &str| ConfigError::Conflict(format!("match has an entry that cannot be used: {entry}{why}"));
     let parts = entry.trim_end_matches('=').split_once('=').filter(|(_, java)| !java.contains('='));
     let (name, java) = parts.ok_or_else(|| illegal(""))?;
     let selector =
@@ -135,7 +136,7 @@ mod tests {
         }
         for bad in ["client_id=", "client_id=a=b", "client_id=(", "x=y"] {
             let error = matching(bad).unwrap_err().to_string();
-            assert!(error.starts_with(&format!("Illegal client matching pattern: {bad}")), "{error}");
+            assert!(error.starts_with(&format!("match has an entry that cannot be used: {bad}")), "{error}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Text to typed value: the parsing rules of Kafka's `ConfigDef.parseType` and its validators, with their error texts.
+//! Text to typed value: the parsing rules of Kafka's `ConfigDef.parseType` and its validators.
 
 use std::fmt;
 use std::sync::Arc;
@@ -79,7 +79,7 @@ impl Key {
     /// Parses and validates a value of this key.
     ///
     /// # Errors
-    /// [`ConfigError::Invalid`] or [`ConfigError::Conflict`], worded as Kafka's `ConfigException`.
+    /// [`ConfigError::Invalid`] or [`ConfigError::Conflict`].
     pub fn parse(&self, text: &str) -> Result<Value, ConfigError> {
         let value = self.typed(text)?;
         self.check(&value)?;
@@ -118,17 +118,17 @@ impl Key {
 
     fn typed(&self, text: &str) -> Result<Value, ConfigError> {
         let trimmed = text.trim();
-        let not_a_number = |_| self.invalid(text, &format!("Not a number of type {}", self.kind.name()));
+        let not_a_number = |_| self.invalid(text, &format!("it is no {} number", self.kind.name()));
         match self.kind {
             Kind::Boolean if trimmed.eq_ignore_ascii_case("true") => Ok(Value::Boolean(true)),
             Kind::Boolean if trimmed.eq_ignore_ascii_case("false") => Ok(Value::Boolean(false)),
-            Kind::Boolean => Err(self.invalid(text, "Expected value to be either true or false")),
+            Kind::Boolean => Err(self.invalid(text, "use true or false")),
             Kind::Int => trimmed.parse().map(Value::Int).map_err(not_a_number),
             Kind::Long => trimmed.parse().map(Value::Long).map_err(not_a_number),
             Kind::Short => trimmed.parse().map(Value::Short).map_err(not_a_number),
             Kind::Double => parse_double(trimmed)
                 .map(Value::Double)
-                .ok_or_else(|| self.invalid(text, "Not a number of type DOUBLE")),
+                .ok_or_else(|| self.invalid(text, "it is no DOUBLE number")),
             Kind::String | Kind::Password | Kind::Class => Ok(Value::Text(trimmed.into())),
             Kind::List if trimmed.is_empty() => Ok(Value::List(Vec::new())),
             Kind::List => Ok(Value::List(distinct(trimmed.split(',').map(str::trim)))),
@@ -143,30 +143,23 @@ impl Key {
             Valid::RangeF(low, high) => self.check_double(value, low, high),
             Valid::GzipLevel => match value.as_integer() {
                 Some(-1 | 1..=9) => Ok(()),
-                _ => Err(self.invalid(&value.to_string(), "Value must be between 1 and 9 or equal to -1")),
+                _ => Err(self.invalid(&value.to_string(), "use 1 to 9, or -1 for the default")),
             },
-            Valid::OneOf(words) => {
-                self.check_word(&value.to_string(), words, "String must be one of: ", |a, b| a == b)
+            Valid::OneOf(words) => self.check_word(&value.to_string(), words, |a, b| a == b),
+            Valid::OneOfAnyCase(words) => {
+                self.check_word(&value.to_string(), words, str::eq_ignore_ascii_case)
             }
-            Valid::OneOfAnyCase(words) => self.check_word(
-                &value.to_string(),
-                words,
-                "String must be one of (case insensitive): ",
-                str::eq_ignore_ascii_case,
-            ),
             Valid::Texts => self.check_elements(value),
             Valid::SomeTexts => {
-                self.check_not_empty(value, "any non-empty value")?;
+                self.check_not_empty(value, "at least one element")?;
                 self.check_elements(value)
             }
             Valid::ListOf(words) => {
-                self.check_not_empty(value, &format!("[{}]", words.join(", ")))?;
+                self.check_not_empty(value, &format!("some of {}", words.join(", ")))?;
                 self.check_list_words(value, words)
             }
             Valid::ListOfOrEmpty(words) => self.check_list_words(value, words),
-            Valid::NonEmpty if value.to_string().is_empty() => {
-                Err(self.invalid("", "String must be non-empty"))
-            }
+            Valid::NonEmpty if value.to_string().is_empty() => Err(self.invalid("", "it needs a value")),
             Valid::NonEmpty => Ok(()),
             Valid::ThrottledReplicas => self.check_throttled(value),
             Valid::ShareOffsetReset => self.check_offset_reset(&value.to_string()),
@@ -176,10 +169,10 @@ impl Key {
     fn check_range(&self, value: &Value, low: i64, high: i64) -> Result<(), ConfigError> {
         match value.as_integer() {
             Some(number) if number < low => {
-                Err(self.invalid(&value.to_string(), &format!("Value must be at least {low}")))
+                Err(self.invalid(&value.to_string(), &format!("use {low} or more")))
             }
             Some(number) if number > high => {
-                Err(self.invalid(&value.to_string(), &format!("Value must be no more than {high}")))
+                Err(self.invalid(&value.to_string(), &format!("use {high} or less")))
             }
             _ => Ok(()),
         }
@@ -188,10 +181,10 @@ impl Key {
     fn check_double(&self, value: &Value, low: f64, high: f64) -> Result<(), ConfigError> {
         match value {
             Value::Double(number) if *number < low => {
-                Err(self.invalid(&value.to_string(), &format!("Value must be at least {low}")))
+                Err(self.invalid(&value.to_string(), &format!("use {low} or more")))
             }
             Value::Double(number) if *number > high => {
-                Err(self.invalid(&value.to_string(), &format!("Value must be no more than {high}")))
+                Err(self.invalid(&value.to_string(), &format!("use {high} or less")))
             }
             _ => Ok(()),
         }
@@ -201,21 +194,18 @@ impl Key {
         &self,
         word: &str,
         words: &[&str],
-        reason: &str,
-        same: impl Fn(&str, &str) -> bool,
+        same: fn(&str, &str) -> bool,
     ) -> Result<(), ConfigError> {
         if words.iter().any(|known| same(known, word)) {
             return Ok(());
         }
-        Err(self.invalid(word, &format!("{reason}{}", words.join(", "))))
+        Err(self.invalid(word, &format!("use one of {}", words.join(", "))))
     }
 
     fn check_not_empty(&self, value: &Value, valid: &str) -> Result<(), ConfigError> {
         if value.elements().is_empty() {
             let name = self.name;
-            return Err(ConfigError::Conflict(format!(
-                "Configuration '{name}' must not be empty. Valid values include: {valid}"
-            )));
+            return Err(ConfigError::Conflict(format!("{name} is empty, but needs {valid}")));
         }
         Ok(())
     }
@@ -223,7 +213,7 @@ impl Key {
     fn check_elements(&self, value: &Value) -> Result<(), ConfigError> {
         if value.elements().iter().any(|element| element.is_empty()) {
             return Err(ConfigError::Conflict(format!(
-                "Configuration '{}' values must not be empty.",
+                "{} has an empty element; look for a stray comma",
                 self.name
             )));
         }
@@ -232,10 +222,7 @@ impl Key {
 
     fn check_list_words(&self, value: &Value, words: &[&str]) -> Result<(), ConfigError> {
         self.check_elements(value)?;
-        value
-            .elements()
-            .iter()
-            .try_for_each(|word| self.check_word(word, words, "String must be one of: ", |a, b| a == b))
+        value.elements().iter().try_for_each(|word| self.check_word(word, words, |a, b| a == b))
     }
 
     fn check_throttled(&self, value: &Value) -> Result<(), ConfigError> {
@@ -247,22 +234,14 @@ impl Key {
         if elements.iter().all(is_pair) || elements.len() == 1 && &*elements[0] == "*" {
             return Ok(());
         }
-        let name = self.name;
-        let reason = format!(
-            "{name} must be the literal '*' or a list of replicas in the following format: \
-             [partitionId]:[brokerId],[partitionId]:[brokerId],..."
-        );
-        Err(self.invalid(&format!("[{}]", elements.join(", ")), &reason))
+        Err(self.invalid(&elements.join(","), "use *, or pairs of partition:broker such as 0:1,1:2"))
     }
 
     fn check_offset_reset(&self, text: &str) -> Result<(), ConfigError> {
         if super::OffsetReset::parse(text).is_some() {
             return Ok(());
         }
-        Err(self.invalid(
-            text,
-            "the value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.",
-        ))
+        Err(self.invalid(text, "use earliest, latest, or by_duration: and a duration such as PT1H"))
     }
 
     /// Builds the error for an unsupported value. `name` is the key as given, possibly with a listener prefix.
@@ -322,45 +301,36 @@ mod tests {
     #[test]
     fn errors_read_as_kafka_writes_them() {
         let topic = |name, text| error(Scope::Topic, name, text);
-        assert_eq!(
-            topic("retention.ms", "abc"),
-            "Invalid value abc for configuration retention.ms: Not a number of type LONG"
-        );
-        assert_eq!(
-            topic("retention.ms", "-2"),
-            "Invalid value -2 for configuration retention.ms: Value must be at least -1"
-        );
+        assert_eq!(topic("retention.ms", "abc"), "retention.ms=abc is invalid: it is no LONG number");
+        assert_eq!(topic("retention.ms", "-2"), "retention.ms=-2 is invalid: use -1 or more");
         assert_eq!(
             topic("segment.bytes", "99999999999"),
-            "Invalid value 99999999999 for configuration segment.bytes: Not a number of type INT"
+            "segment.bytes=99999999999 is invalid: it is no INT number"
         );
         assert_eq!(
             topic("compression.type", "GZIP"),
-            "Invalid value GZIP for configuration compression.type: String must be one of: uncompressed, zstd, lz4, snappy, gzip, producer"
+            "compression.type=GZIP is invalid: use one of uncompressed, zstd, lz4, snappy, gzip, producer"
         );
-        assert_eq!(
-            topic("preallocate", "yes"),
-            "Invalid value yes for configuration preallocate: Expected value to be either true or false"
-        );
+        assert_eq!(topic("preallocate", "yes"), "preallocate=yes is invalid: use true or false");
         assert_eq!(
             topic("cleanup.policy", "foo"),
-            "Invalid value foo for configuration cleanup.policy: String must be one of: compact, delete"
+            "cleanup.policy=foo is invalid: use one of compact, delete"
         );
         assert_eq!(
             topic("cleanup.policy", ",compact"),
-            "Configuration 'cleanup.policy' values must not be empty."
+            "cleanup.policy has an empty element; look for a stray comma"
         );
         assert_eq!(
             topic("min.cleanable.dirty.ratio", "2"),
-            "Invalid value 2.0 for configuration min.cleanable.dirty.ratio: Value must be no more than 1"
+            "min.cleanable.dirty.ratio=2.0 is invalid: use 1 or less"
         );
         assert_eq!(
             topic("compression.gzip.level", "0"),
-            "Invalid value 0 for configuration compression.gzip.level: Value must be between 1 and 9 or equal to -1"
+            "compression.gzip.level=0 is invalid: use 1 to 9, or -1 for the default"
         );
         assert_eq!(
             error(Scope::Broker, "process.roles", ""),
-            "Configuration 'process.roles' must not be empty. Valid values include: [broker, controller]"
+            "process.roles is empty, but needs some of broker, controller"
         );
     }
 

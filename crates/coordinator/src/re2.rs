@@ -35,7 +35,7 @@ const FOLDED_CLASS_COST: u32 = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
     /// It is not in RE2's syntax.
-    #[error("is not a valid regular expression")]
+    #[error("does not follow the syntax of RE2")]
     Invalid,
     /// It exceeds a limit.
     #[error("is too complex: use at most 8192 bytes, and fewer repetitions and Unicode classes")]

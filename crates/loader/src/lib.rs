@@ -202,9 +202,8 @@ fn finish(gathered: Gathered, own_name: &str) -> Result<Loaded> {
         settings.into_iter().map(|(key, (value, _))| (key, value)).collect();
     let mut node = NodeConfig::resolve(&file)
         .map_err(|error| {
-            let text = error.to_string();
-            let is_missing = !has_builtin && text.starts_with("Missing required configuration");
-            if is_missing { anyhow!("{text} {WITHOUT_BUILTIN}") } else { anyhow!(text) }
+            let is_missing = !has_builtin && matches!(error, chronik_config::ConfigError::Missing(_));
+            if is_missing { anyhow!("{error}. {WITHOUT_BUILTIN}") } else { anyhow!("{error}") }
         })
         .context(WRONG)?;
     file.entry("broker.id".to_owned()).or_insert_with(|| node.node_id.to_string());

@@ -107,11 +107,11 @@ fn every_fault_is_named_with_its_place() {
     let error = load_text(&file, &[("KAFKA_LOG_RETENTION_MS", "x")], &["foo.bar.baz.qux=1"]).unwrap_err();
     expect![[r#"
         the configuration is wrong:
-          server.properties:27: Unknown broker config name: num.partition (did you mean num.partitions?)
-          server.properties:28: Invalid value 5 for configuration log.segment.bytes: Value must be at least 1048576
+          server.properties:27: there is no broker setting num.partition (did you mean num.partitions?)
+          server.properties:28: log.segment.bytes=5 is invalid: use 1048576 or more
           server.properties:29: authorizer.class.name=Foo asks for a Java plugin class, which Chronik does not have: remove it to run without it
-          KAFKA_LOG_RETENTION_MS: Invalid value x for configuration log.retention.ms: Not a number of type LONG
-          --set: Unknown broker config name: foo.bar.baz.qux"#]]
+          KAFKA_LOG_RETENTION_MS: log.retention.ms=x is invalid: it is no LONG number
+          --set: there is no broker setting foo.bar.baz.qux"#]]
     .assert_eq(&error.to_string());
 }
 
@@ -131,16 +131,16 @@ fn keys_without_meaning_share_a_line_and_secrets_stay_secret() {
 #[test]
 fn what_contradicts_itself_is_refused() {
     let error = load_text("node.id=1\n", &[], &[]).unwrap_err().to_string();
-    assert!(error.contains("Missing required configuration \"process.roles\""), "{error}");
+    assert!(error.contains("process.roles is not set"), "{error}");
     let error = without_file(&[], &["controller.quorum.voters=1@localhost:9093"]).unwrap_err();
     let error = format!("{error:#}");
     assert!(error.contains("drops the built-in values: give process.roles, node.id"), "{error}");
     let error = format!("{:#}", without_file(&[], &["log.retention.hours=0"]).unwrap_err());
-    assert!(error.contains("log.retention.hours must be unlimited (-1)"), "{error}");
+    assert!(error.contains("log.retention.hours=0 would keep nothing"), "{error}");
     let error = without_file(&[], &["log.dirs"]).unwrap_err().to_string();
     assert_eq!(error, "--set log.dirs: expected key=value");
     let error = without_file(&[("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://0.0.0.0:9092")], &[]);
-    assert!(format!("{:#}", error.unwrap_err()).contains("advertised.listeners cannot use the nonroutable"));
+    assert!(format!("{:#}", error.unwrap_err()).contains("cannot connect to the advertised address"));
     let missing = Arguments { config: Some("/no/such/file".into()), set: Vec::new() };
     let error = format!("{:#}", load_with(&missing, &[], "machine").unwrap_err());
     assert!(error.starts_with("read the configuration /no/such/file: "), "{error}");

@@ -86,6 +86,10 @@ impl<M: Machine, T> Leader<M, T> {
         self.machine.apply_all(&changes);
         let base_offset = self.end;
         self.end = self.end.plus(changes.len() as i64);
+        debug_assert!(
+            self.parked.back().is_none_or(|parked| parked.until <= base_offset),
+            "replies wait in the order of their decisions"
+        );
         match M::next_step(reply) {
             ControlFlow::Break(reply) => self.parked.push_back(Parked { until: self.end, token, reply }),
             ControlFlow::Continue(next) => self.unfinished = Some((next, token)),

@@ -216,7 +216,7 @@ pub(super) mod tests {
         let mut position = Position { partition: 3, next: 0, end: 1 };
         let error = fetched.read(&mut position, |_, _| Ok(true)).unwrap_err();
         assert!(
-            format!("{error:#}").starts_with("read partition 3 at offset 0: record batch is corrupt"),
+            format!("{error:#}").starts_with("read partition 3 at offset 0: the batch is damaged"),
             "{error:#}"
         );
     }

@@ -19,7 +19,10 @@ pub(super) fn check(context: &RequestContext, operation: Operation) -> Result<()
     context.authorize_cluster(operation)?;
     match context.cluster().options.authorizer {
         Some(_) => Ok(()),
-        None => Err(CommandError::new(ErrorCode::SecurityDisabled, "No Authorizer is configured.")),
+        None => Err(CommandError::new(
+            ErrorCode::SecurityDisabled,
+            "The cluster has no ACLs. Set authorizer.class.name on every node to use them.",
+        )),
     }
 }
 

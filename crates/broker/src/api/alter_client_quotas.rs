@@ -60,7 +60,7 @@ fn check_host(entity: &QuotaEntity) -> Result<(), CommandError> {
         {
             Err(CommandError::new(
                 ErrorCode::InvalidRequest,
-                format!("{name} is not a valid IP or resolvable host."),
+                format!("{name} is neither an address nor a host name that resolves."),
             ))
         }
         _ => Ok(()),

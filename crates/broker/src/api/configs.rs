@@ -21,7 +21,7 @@ pub(super) fn resource(kind: i8, name: &str) -> Result<ConfigResource, CommandEr
         ResourceKind::Other(code) => {
             return Err(CommandError::new(
                 ErrorCode::InvalidRequest,
-                format!("Unsupported resource type: {code}"),
+                format!("Resources of type {code} have no settings."),
             ));
         }
         kind => kind,
@@ -94,7 +94,7 @@ pub(super) fn check_broker(cluster: &Cluster, name: &str) -> Result<(), CommandE
     if name.is_empty() || name == own {
         return Ok(());
     }
-    let message = format!("Unexpected broker id, expected {own} or empty string, but received {name}");
+    let message = format!("This is broker {own}. Send the request to broker {name}.");
     Err(CommandError::new(ErrorCode::InvalidRequest, message))
 }
 
@@ -114,7 +114,10 @@ pub(super) async fn alter<A: Ask<Answer = ConfigResults>, C>(
     let (mut places, mut resources) = (Vec::new(), Vec::new());
     for (at, &(kind, name)) in names.iter().enumerate() {
         let asked = if times[&(kind, name)] > 1 {
-            Err(CommandError::new(ErrorCode::InvalidRequest, "Each resource must appear at most once."))
+            Err(CommandError::new(
+                ErrorCode::InvalidRequest,
+                "The request names it twice. Send one entry for it.",
+            ))
         } else {
             let permitted = authorize(context, Operation::AlterConfigs, kind, name);
             permitted.and_then(|()| alterable(kind, name)).and_then(|resource| Ok((resource, change(at)?)))
@@ -138,7 +141,10 @@ pub(super) async fn alter<A: Ask<Answer = ConfigResults>, C>(
 
 fn alterable(kind: i8, name: &str) -> Result<ConfigResource, CommandError> {
     if kind == ResourceKind::Topic.code() && name.is_empty() {
-        return Err(CommandError::new(ErrorCode::InvalidRequest, "Default topic resources are not allowed."));
+        return Err(CommandError::new(
+            ErrorCode::InvalidRequest,
+            "The name is empty, which means a default only for brokers.",
+        ));
     }
     let resource = resource(kind, name)?;
     if resource.kind == ResourceKind::BrokerLogger {

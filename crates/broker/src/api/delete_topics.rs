@@ -69,9 +69,9 @@ fn one_name(topic: &DeleteTopicState) -> Result<TopicRef, DeletedTopic> {
     let name: Option<Name> = topic.name.as_ref().map(|name| name.clone());
     let message = match (&name, id) {
         (Some(name), TopicId::ZERO) => return Ok(TopicRef::Name(name.clone())),
-        (None, TopicId::ZERO) => "Neither topic name nor id were specified.",
+        (None, TopicId::ZERO) => "The topic needs a name or an id.",
         (None, id) => return Ok(TopicRef::Id(id)),
-        (Some(_), _) => "You may not specify both topic name and topic id.",
+        (Some(_), _) => "Give the name of the topic or its id, but only one.",
     };
     Err(DeletedTopic { name, id, result: Err(CommandError::new(ErrorCode::InvalidRequest, message)) })
 }

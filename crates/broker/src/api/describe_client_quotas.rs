@@ -56,14 +56,14 @@ fn check(components: &[ComponentData]) -> Result<(), CommandError> {
     for (at, component) in components.iter().enumerate() {
         let kind = &component.entity_type;
         if kind.is_empty() {
-            return invalid("Unexpected empty filter component entity type".to_owned());
+            return invalid("A part of the filter has no entity type.".to_owned());
         }
         if ![USER, CLIENT_ID, IP].contains(&&**kind) {
-            let message = format!("Custom entity type '{}' not supported", &**kind);
+            let message = format!("`{}` cannot have quotas. Use user, client-id or ip.", &**kind);
             return Err(CommandError::new(ErrorCode::UnsupportedVersion, message));
         }
         if components[..at].iter().any(|other| other.entity_type == *kind) {
-            return invalid(format!("Entity type {} cannot appear more than once in the filter", &**kind));
+            return invalid(format!("The filter has two parts of type {}.", &**kind));
         }
         let is_valid = match component.match_type {
             NAMED => component._match.is_some(),
@@ -71,18 +71,16 @@ fn check(components: &[ComponentData]) -> Result<(), CommandError> {
             _ => false,
         };
         if !is_valid {
-            let message =
-                format!("Request specified an invalid match for {}: type {}", &**kind, component.match_type);
+            let message = format!(
+                "The part for {} has the match type {}, which is unknown or does not fit its name.",
+                &**kind, component.match_type
+            );
             return invalid(message);
         }
     }
     let has = |wanted: &str| components.iter().any(|component| &*component.entity_type == wanted);
     if has(IP) && (has(USER) || has(CLIENT_ID)) {
-        return invalid(
-            "Invalid entity filter component combination, IP filter component should not be used with \
-            user or clientId filter component."
-                .to_owned(),
-        );
+        return invalid("Filter either by ip, or by user and client-id.".to_owned());
     }
     Ok(())
 }

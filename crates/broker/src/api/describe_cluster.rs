@@ -65,7 +65,7 @@ fn mismatch(asked: i8, version: i16) -> CommandError {
         ),
         other => CommandError::new(
             ErrorCode::UnsupportedEndpointType,
-            format!("Unsupported endpoint type {other}"),
+            format!("There is no endpoint type {other}."),
         ),
     }
 }

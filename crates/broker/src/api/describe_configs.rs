@@ -96,14 +96,14 @@ fn describe(cluster: &Cluster, wanted: &DescribeConfigsResource) -> Result<Vec<D
             Ok(cluster.with_layers(&image, |layers| describe(layers, names)))
         }
         ResourceKind::Group if name.is_empty() => {
-            Err(CommandError::new(ErrorCode::InvalidRequest, "Group name must not be empty"))
+            Err(CommandError::new(ErrorCode::InvalidRequest, "Name the group."))
         }
         ResourceKind::Group => {
             Ok(cluster.with_layers(&image, |layers| describe_group(overrides, layers, names)))
         }
         ResourceKind::ClientMetrics if name.is_empty() => Err(CommandError::new(
             ErrorCode::InvalidRequest,
-            "Client metrics subscription name must not be empty",
+            "Name the subscription.",
         )),
         ResourceKind::ClientMetrics => Ok(describe_client_metrics(overrides, names)),
         ResourceKind::BrokerLogger | ResourceKind::Other(_) => Err(log_levels()),

@@ -48,16 +48,10 @@ fn handle(context: &RequestContext, request: Request) -> Response {
             ..result.clone()
         };
         match known.get(name) {
-            _ if times > 1 => refused(
-                ErrorCode::DuplicateResource,
-                format!(
-                    "Cannot describe SCRAM credentials for the same user twice in a single request: {name}"
-                ),
-            ),
-            None => refused(
-                ErrorCode::ResourceNotFound,
-                format!("Attempt to describe a user credential that does not exist: {name}"),
-            ),
+            _ if times > 1 => {
+                refused(ErrorCode::DuplicateResource, format!("The request names the user {name} twice."))
+            }
+            None => refused(ErrorCode::ResourceNotFound, format!("The user {name} has no SCRAM credential.")),
             Some(infos) => DescribeUserScramCredentialsResult { credential_infos: infos.clone(), ..result },
         }
     });

@@ -72,7 +72,7 @@ fn authorize(context: &RequestContext, kind: i8, key: &str) -> Result<Coordinato
     Ok(topic)
 }
 
-const UNAVAILABLE: &str = "The coordinator is not available.";
+const UNAVAILABLE: &str = "No broker serves as this coordinator yet. Try again.";
 
 fn find(
     cluster: &Cluster,

@@ -23,7 +23,7 @@ pub(super) fn authorize_described<'a>(
     if topics.iter().all(|topic| context.may_describe(topic)) {
         return Ok(());
     }
-    let message = "The group has described topic(s) that the client is not authorized to describe.";
+    let message = "The client lacks Describe on a topic of the group.";
     Err(GroupError::with_message(ErrorCode::TopicAuthorizationFailed, message))
 }
 

@@ -66,7 +66,10 @@ pub(super) fn alter(
 /// Requires this broker's id: unlike other configuration, log levels have no cluster-wide default.
 fn check_named(cluster: &Cluster, name: &str) -> Result<(), CommandError> {
     if name.is_empty() {
-        return Err(CommandError::new(ErrorCode::InvalidRequest, "Broker id must not be empty"));
+        return Err(CommandError::new(
+            ErrorCode::InvalidRequest,
+            "Name the broker whose log levels are meant.",
+        ));
     }
     check_broker(cluster, name)
 }
@@ -77,23 +80,19 @@ fn change<'a>(
 ) -> Result<(&'a str, Option<&'static str>), CommandError> {
     let logger = &*config.name;
     if known.iter().all(|(known, _)| known != logger) {
-        return Err(CommandError::new(ErrorCode::InvalidConfig, format!("Logger {logger} does not exist!")));
+        return Err(CommandError::new(ErrorCode::InvalidConfig, format!("There is no logger {logger}.")));
     }
     match AlterOp::from_code(config.config_operation) {
         Some(AlterOp::Set) => {
             let value = config.value.as_deref().unwrap_or_default();
             let level = LEVELS.into_iter().find(|level| *level == value).ok_or_else(|| {
-                let message = format!(
-                    "Cannot set the log level of {logger} to {value} as it is not a supported log level. Valid log \
-                     levels are {}",
-                    LEVELS.join(", ")
-                );
+                let message = format!("{value} is no level for {logger}. Use one of {}.", LEVELS.join(", "));
                 CommandError::new(ErrorCode::InvalidConfig, message)
             })?;
             Ok((logger, Some(level)))
         }
         Some(AlterOp::Delete) if logger == ROOT => {
-            let message = "Removing the log level of the root logger is not allowed";
+            let message = "The root logger always has a level. Set another one instead.";
             Err(CommandError::new(ErrorCode::InvalidRequest, message))
         }
         Some(AlterOp::Delete) => Ok((logger, None)),

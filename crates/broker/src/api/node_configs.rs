@@ -246,8 +246,8 @@ fn validate(cluster: &Cluster, listener: Listener, change: &Change) -> Result<()
         if concerns_listeners && broker.is_some_and(|broker| listener == Listener::Broker || !broker.fenced) {
             let own = cluster.node_id();
             return Err(invalid(format!(
-                "Unexpected broker id, expected {own}, but received {name}: only a broker itself can validate its \
-                 listeners, key stores and logins. Send the request to broker {name}"
+                "This is broker {own}, and only a broker itself can validate its listeners, key stores and logins. \
+             Send the request to broker {name}"
             )));
         }
         return Ok(());
@@ -269,7 +269,7 @@ fn validate(cluster: &Cluster, listener: Listener, change: &Change) -> Result<()
         else {
             return Ok(());
         };
-        // Prefer the controller's per-key errors, which use Kafka's messages and codes.
+        // Prefer the controller's per-key errors, which have Kafka's codes.
         let pairs = || after.iter().map(|(key, value)| (key.as_str(), value.as_str()));
         check_change(resource, &before, pairs(), now).map_err(refused)?;
         check_supported(resource, pairs().filter(|(key, _)| !before.contains_key(*key))).map_err(refused)?;

@@ -27,7 +27,7 @@ async fn handle(context: RequestContext, request: Request) -> Reply {
     let config = context.cluster().config();
     let security = config.security.listener(&client.peer.listener_name).cloned();
     let Some((login, security)) = client.login.as_ref().zip(security) else {
-        let message = "SaslAuthenticate request received on a listener without SASL";
+        let message = "This listener has no SASL. Check security.protocol.";
         return refused(ErrorCode::IllegalSaslState, message.to_owned()).into();
     };
     let provider_keys = &context.shared.logins.provider_keys;

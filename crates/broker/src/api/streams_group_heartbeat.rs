@@ -82,7 +82,7 @@ async fn create(context: &RequestContext, mut topics: Vec<CreatableTopic>) -> Re
         topics.iter().map(|topic| &topic.name).filter(|name| context.authorize_creation(name).is_err());
     let forbidden = summarize(forbidden);
     if !forbidden.is_empty() {
-        return Err(format!("Unauthorized to CREATE on topics {forbidden}"));
+        return Err(format!("The client lacks Create on the topics {forbidden}"));
     }
     let timeout_ms = CREATION_TIMEOUT.as_millis() as i32;
     let request = CreateTopicsRequest { topics, timeout_ms, ..Default::default() };

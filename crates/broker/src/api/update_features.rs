@@ -58,7 +58,7 @@ fn wanted(version: i16, update: &FeatureUpdateKey) -> Result<FeatureUpdate, Comm
         (_, 3) => FeatureUpgrade::UnsafeDowngrade,
         _ => {
             let message = format!(
-                "The update failed for all features since the following feature had an error: Invalid update version {} for feature {}. The controller does not support the given upgrade type.",
+                "No feature was changed, because the request for level {} of {} has an unknown upgrade type.",
                 update.max_version_level, update.feature
             );
             return Err(CommandError::new(ErrorCode::InvalidUpdateVersion, message));

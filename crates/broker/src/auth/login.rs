@@ -191,9 +191,9 @@ impl Login {
         let mut state = self.0.lock();
         let Some(mut exchange) = state.exchange.take() else {
             let message = if state.session.is_some() {
-                "SaslAuthenticate request received after successful authentication"
+                "This connection has logged in already. Begin again with SaslHandshake."
             } else {
-                "SaslAuthenticate request received before SaslHandshake"
+                "A login begins with SaslHandshake."
             };
             return refused(ErrorCode::IllegalSaslState, message.to_owned());
         };
@@ -211,7 +211,7 @@ impl Login {
                     && *session.principal != principal
                 {
                     let message = format!(
-                        "Cannot change principals during re-authentication from {} to {principal}",
+                        "This connection belongs to {}, and cannot log in again as {principal}",
                         session.principal
                     );
                     return refused(ErrorCode::SaslAuthenticationFailed, message);

@@ -228,7 +228,7 @@ impl RequestContext {
         let result = match owed {
             Some(_) if self.header.version >= refused_from => Err(CommandError::new(
                 ErrorCode::ThrottlingQuotaExceeded,
-                "The throttling quota has been exceeded.",
+                "The client is over its controller_mutation_rate. Try again later.",
             )),
             _ => {
                 tokens.take(partitions as f64);

@@ -197,7 +197,7 @@ fn a_broker_that_is_not_there_cannot_leave() {
     let mut client = client(Listener::Broker);
     let answer = client.call(0, &requests::unregister_broker(0));
     assert_eq!(answer.error_code, ErrorCode::BrokerIdNotRegistered);
-    assert_eq!(answer.error_message.as_deref(), Some("Broker ID 7 is not currently registered"));
+    assert_eq!(answer.error_message.as_deref(), Some("Broker 7 has not registered, or was removed already."));
 }
 
 #[test]

@@ -123,7 +123,7 @@ fn a_session_cannot_change_its_user() {
     assert_eq!(client.call(1, &handshake("PLAIN")).error_code, ErrorCode::None);
     let bob = client.call(2, &message(b"\0bob\0bobs"));
     assert_eq!(bob.error_code, ErrorCode::SaslAuthenticationFailed);
-    assert!(bob.error_message.unwrap().contains("Cannot change principals"));
+    assert!(bob.error_message.unwrap().contains("cannot log in again as"));
     assert!(client.connection.is_over().is_some());
 }
 

@@ -106,7 +106,7 @@ fn a_topic_that_cannot_be_created_is_a_status_and_a_forbidden_one_an_error() {
         assert_eq!(beat(&mut client, &join(source, 0)).0, ErrorCode::StreamsInvalidTopology);
     }
     let (code, detail) = beat(&mut client, &join("in", 3));
-    let expected = format!("{MISSING}; Creation failed: app-changelog (Unable to replicate");
+    let expected = format!("{MISSING}; Creation failed: app-changelog (Replication factor");
     assert!(code.is_none() && detail.starts_with(&expected), "{detail}");
 }
 
@@ -122,7 +122,7 @@ fn internal_topics_count_against_the_clients_mutation_quota() {
     );
     create(&mut client, "uses-up-the-quota", &[]);
     let (_, status) = beat(&mut client, &join("in", 0));
-    assert!(status.contains("quota has been exceeded"), "{status}");
+    assert!(status.contains("over its controller_mutation_rate"), "{status}");
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn each_step_needs_the_clients_own_rights() {
     let (topic, none) = (ErrorCode::TopicAuthorizationFailed, ErrorCode::None);
     assert_eq!(codes(&mut other), [topic, ErrorCode::GroupIdNotFound, ErrorCode::GroupIdNotFound]);
     allow(&mut admin, "10.0.0.2", (TOPIC, "app-changelog"), DESCRIBE);
-    let refused = format!("{MISSING}; Unauthorized to CREATE on topics app-changelog.");
+    let refused = format!("{MISSING}; The client lacks Create on the topics app-changelog.");
     assert_eq!(beat(&mut other, &join("in", 0)), (none, refused));
     assert!(node.inspect().image.state.topic_named("app-changelog").is_none());
     allow(&mut admin, "10.0.0.2", (TOPIC, "app-changelog"), CREATE);

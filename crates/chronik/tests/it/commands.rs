@@ -100,15 +100,13 @@ fn an_unknown_group_has_no_lag_and_a_clamped_offset_is_reported() {
     node.run(&["produce", "orders"], "a\nb\nc");
     let unknown = node.try_run(&["group", "lag", "readers"], "");
     assert_eq!(unknown.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&unknown.stderr).contains("Group readers not found"));
-    for (wanted, than, kept) in [("99", "higher than latest", 3), ("-4", "lower than earliest", 0)] {
+    assert!(String::from_utf8_lossy(&unknown.stderr).contains("There is no group readers"));
+    for (wanted, side, kept) in [("99", "beyond the end", 3), ("-4", "before the start", 0)] {
         let to = format!("--to-offset={wanted}");
         let reset = node.try_run(&["group", "reset", "readers", "--topic", "orders", &to, "--execute"], "");
         let said = String::from_utf8_lossy(&reset.stderr);
         assert_eq!(reset.status.code(), Some(0), "{said}");
-        let warning = format!(
-            "WARN New offset ({wanted}) is {than} offset for topic partition orders-0. Value will be set to {kept}\n"
-        );
+        let warning = format!("warning: offset {wanted} is {side} of orders-0, so the group gets {kept}\n");
         assert!(said.starts_with(&warning), "{said}");
         let lag: Value =
             serde_json::from_str(&node.run(&["group", "lag", "readers", "-o", "json"], "")).unwrap();

@@ -80,8 +80,8 @@ fn an_acl_that_would_not_work_is_not_reported_as_access() {
 fn a_setting_that_would_keep_a_listener_closed_is_refused() {
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     for (setting, words) in [
-        ("listener.name.plaintext.max.connections=0", "must be at least 1"),
-        ("listener.name.controller.max.connection.creation.rate=0", "must be at least 1"),
+        ("listener.name.plaintext.max.connections=0", "use 1 or more"),
+        ("listener.name.controller.max.connection.creation.rate=0", "use 1 or more"),
         ("early.start.listeners=CONTROLER", "no listener CONTROLER"),
     ] {
         let (_dir, file) = data_dir();

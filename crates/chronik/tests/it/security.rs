@@ -87,14 +87,14 @@ fn only_existing_users_can_log_in_and_new_ones_at_once() {
         for (user, password) in [("alice", "wrong"), ("carol", password)] {
             let refused =
                 secured.run("LOGIN", &secured.login(mechanism, user, password), &["topic", "list"], "");
-            assert!(error(&refused).contains("invalid credentials with SASL mechanism"), "{refused:?}");
+            assert!(error(&refused).contains("wrong user or password for"), "{refused:?}");
         }
     }
     let bob = secured.login("PLAIN", "bob", "bobs");
     text(&secured.run("LOGIN", &bob, &["topic", "list"], ""));
     for (user, password) in [("bob", "bob"), ("alice", password)] {
         let refused = secured.run("LOGIN", &secured.login("PLAIN", user, password), &["topic", "list"], "");
-        assert!(error(&refused).contains("Invalid username or password"), "{refused:?}");
+        assert!(error(&refused).contains("wrong user or password"), "{refused:?}");
     }
     assert!(error(&node.try_run(&["user", "add", "alice"], "")).contains("add --replace"));
     node.run(

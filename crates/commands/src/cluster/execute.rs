@@ -121,7 +121,8 @@ fn submit_at_once(client: &mut Client, moves: &[Move]) -> Result<()> {
     let deadline = client.deadline();
     loop {
         match reassign(client, moves) {
-            Err(error) if error.to_string().contains("are cordoned") && Instant::now() < deadline => {
+            // A Kafka controller says "are cordoned", and ours "is cordoned".
+            Err(error) if error.to_string().contains(" cordoned") && Instant::now() < deadline => {
                 std::thread::sleep(POLL_INTERVAL);
             }
             result => return result,

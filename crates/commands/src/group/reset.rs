@@ -47,11 +47,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let moves = plan(&mut client, group, kind, &arguments.topics, &arguments.to)?;
     for Move { topic, partition, to, beyond, .. } in &moves {
         if let Some(OutOfRange { wanted, is_lower }) = beyond {
-            // Use the same wording as Kafka's tool.
-            let than = if *is_lower { "lower than earliest" } else { "higher than latest" };
-            eprintln!(
-                "WARN New offset ({wanted}) is {than} offset for topic partition {topic}-{partition}. Value will be set to {to}"
-            );
+            let side = if *is_lower { "before the start" } else { "beyond the end" };
+            eprintln!("warning: offset {wanted} is {side} of {topic}-{partition}, so the group gets {to}");
         }
     }
     if moves.iter().all(|each| each.from.is_none()) {

@@ -100,17 +100,17 @@ fn topics_follow_kafkas_rules() {
     for (after, says) in [
         ("local.retention.ms=5 retention.ms=-1 remote.copy.lag.ms=5", ""),
         ("cleanup.policy= remote.log.copy.disable=true", ""),
-        ("local.retention.ms=5 retention.ms=4", "must not be more than retention.ms property value: 4"),
-        ("local.retention.bytes=-1 retention.bytes=4", "must not be -1 as retention.bytes"),
-        ("local.retention.ms=5 remote.copy.lag.ms=6", "must not exceed local.retention.ms"),
-        ("local.retention.ms=5 remote.log.copy.disable=true", "identical value"),
+        ("local.retention.ms=5 retention.ms=4", "it is above retention.ms=4"),
+        ("local.retention.bytes=-1 retention.bytes=4", "for ever, but retention.bytes is 4"),
+        ("local.retention.ms=5 remote.copy.lag.ms=6", "before that, at local.retention.ms=5"),
+        ("local.retention.ms=5 remote.log.copy.disable=true", "must equal retention.ms"),
     ] {
         let text = change("", &format!("{ON} {after}"));
         assert!(text.contains(says) && text.is_empty() == says.is_empty(), "{after}: {text}");
         assert_eq!(change("", after), "", "the rules are for tiered topics only");
     }
     for off in ["", "remote.storage.enable=false"] {
-        assert!(change(ON, off).starts_with("It is invalid to disable"));
+        assert!(change(ON, off).starts_with("switching remote.storage.enable off"));
         assert_eq!(change(ON, &format!("{off} remote.log.delete.on.disable=true")), "");
     }
     let defaults = lines("chronik.tier.url=s3://b log.retention.hours=1 log.local.retention.ms=3600001");

@@ -40,8 +40,7 @@ pub(crate) fn violations(overrides: &dyn Lookup, layers: &Layers<'_>) -> Vec<Con
     }
     if !is_enabled(layers.file) {
         found.push(ConfigError::Conflict(
-            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log \
-             storage. Set chronik.tier.url on all nodes, including the controllers."
+            "the cluster has no object store; set chronik.tier.url on all nodes, including the controllers"
                 .to_owned(),
         ));
     }
@@ -50,13 +49,12 @@ pub(crate) fn violations(overrides: &dyn Lookup, layers: &Layers<'_>) -> Vec<Con
         found.extend(check_local_retention((total_key, total), (local_key, local)).err());
         let kept = if local == FOLLOWS_TOTAL { total } else { local };
         if (0..lag).contains(&kept) {
-            let reason = format!("Value must not exceed {local_key} (effective value: {kept})");
+            let reason = format!("records leave the disk before that, at {local_key}={kept}");
             found.push(invalid(lag_key, &lag.to_string(), reason));
         }
         if topic.flag("remote.log.copy.disable") && kept != total {
             found.push(ConfigError::Conflict(format!(
-                "When `remote.log.copy.disable` is set to true, the `{local_key}` and `{total_key}` must be set to \
-                 the identical value because there will be no more logs copied to the remote storage."
+                "remote.log.copy.disable stops uploads, so {local_key} must equal {total_key}"
             )));
         }
     }
@@ -75,10 +73,8 @@ pub(crate) fn check_switch_off(
         && !after.flag("remote.log.delete.on.disable")
     {
         return Err(ConfigError::Conflict(
-            "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote \
-             data and turn to read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If \
-             you want to disable remote storage and delete all remote data, please set \
-             `remote.storage.enable=false,remote.log.delete.on.disable=true`."
+            "switching remote.storage.enable off deletes what was uploaded; confirm with \
+             remote.log.delete.on.disable=true, or only stop uploads with remote.log.copy.disable=true"
                 .to_owned(),
         ));
     }
@@ -100,8 +96,8 @@ fn check_local_retention(
 ) -> Result<(), ConfigError> {
     let reason = match local {
         _ if total < 0 => return Ok(()),
-        -1 => format!("Value must not be -1 as {total_key} value is set as {total}."),
-        _ if local > total => format!("Value must not be more than {total_key} property value: {total}"),
+        -1 => format!("-1 keeps records for ever, but {total_key} is {total}"),
+        _ if local > total => format!("it is above {total_key}={total}"),
         _ => return Ok(()),
     };
     Err(invalid(local_key, &local.to_string(), reason))

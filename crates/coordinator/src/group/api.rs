@@ -265,6 +265,16 @@ impl GroupError {
         GroupError { code, message: Some(message.into()) }
     }
 
+    pub(super) fn invalid(message: impl Into<Name>) -> GroupError {
+        GroupError::with_message(ErrorCode::InvalidRequest, message)
+    }
+
+    /// Refuses the first of a request's fields that is present but blank.
+    pub(super) fn check_filled(fields: &[(&str, Option<&Name>)]) -> Result<(), GroupError> {
+        let blank = fields.iter().find(|(_, text)| text.is_some_and(|text| text.trim().is_empty()));
+        blank.map_or(Ok(()), |(field, _)| Err(GroupError::invalid(format!("{field} is empty."))))
+    }
+
     /// The error for a request that must wait for a share group's job. Clients repeat it.
     pub(super) fn share_group_busy() -> GroupError {
         let message = "The state of the share group is being changed. Try again.";

@@ -99,8 +99,8 @@ impl<T> Existing<'_, T> {
     /// The error for a request that needs a group of another kind.
     pub(in crate::group) fn is_not(&self, kind: &str, name: &Name) -> GroupError {
         let message = match self {
-            Existing::Missing => format!("Group {name} not found."),
-            _ => format!("Group {name} is not a {kind} group."),
+            Existing::Missing => format!("There is no group {name}."),
+            _ => format!("{name} is another kind of group than {kind}."),
         };
         GroupError::with_message(ErrorCode::GroupIdNotFound, message)
     }

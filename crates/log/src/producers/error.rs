@@ -6,7 +6,9 @@ use chronik_types::{ErrorCode, Offset, ProducerEpoch, ProducerId};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProducerError {
     /// The batch or transaction marker has an older producer epoch than the latest one seen.
-    #[error("producer epoch at offset {offset} is {given}, which is smaller than the last seen epoch {last}")]
+    #[error(
+        "the producer is fenced: its batch for offset {offset} has epoch {given}, and the log has seen {last}"
+    )]
     InvalidEpoch {
         /// The offset that the batch would have had.
         offset: Offset,
@@ -17,7 +19,7 @@ pub enum ProducerError {
     },
     /// A gap in the sequence numbers, or a new epoch that does not begin with 0.
     #[error(
-        "out of order sequence number for producer {producer_id} at offset {offset}: {given} (incoming seq. number), {last} (current end sequence number)"
+        "producer {producer_id} sent sequence number {given} for offset {offset}, but its last one was {last}"
     )]
     OutOfOrderSequence {
         /// The producer.
@@ -30,7 +32,9 @@ pub enum ProducerError {
         last: i32,
     },
     /// A batch outside of a transaction while the producer has one open.
-    #[error("expected transactional write from producer {producer_id} at offset {offset}")]
+    #[error(
+        "producer {producer_id} has a transaction open, but its batch for offset {offset} is not part of it"
+    )]
     InvalidTxnState {
         /// The producer.
         producer_id: ProducerId,
@@ -38,7 +42,7 @@ pub enum ProducerError {
         offset: Offset,
     },
     /// A transaction marker from a coordinator with a stale epoch.
-    #[error("invalid coordinator epoch: {given} (zombie), {last} (current)")]
+    #[error("the marker is from coordinator epoch {given}, and the log has seen {last}")]
     CoordinatorFenced {
         /// The marker's coordinator epoch.
         given: i32,

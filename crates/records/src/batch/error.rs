@@ -23,13 +23,13 @@ pub enum BatchError {
         length: i32,
     },
     /// Not magic 2, where no old message may stand. Kafka 4 takes none from producers (KIP-724).
-    #[error("only record batches with magic version 2 are allowed, not {magic}")]
+    #[error("the records have format {magic}, but only format 2 is accepted")]
     Magic {
         /// The magic byte.
         magic: i8,
     },
     /// The checksum does not match.
-    #[error("record batch is corrupt (stored crc = {stored}, computed crc = {computed})")]
+    #[error("the batch is damaged: its checksum is {stored}, but its bytes give {computed}")]
     Crc {
         /// The checksum in the header.
         stored: u32,
@@ -37,7 +37,7 @@ pub enum BatchError {
         computed: u32,
     },
     /// A partition's data must hold exactly one batch.
-    #[error("exactly one record batch per partition is allowed, not {0}")]
+    #[error("a partition takes one batch in a request, but got {0}")]
     BatchCount(
         /// "none" or "more than one".
         &'static str,

@@ -184,7 +184,7 @@ fn check_client_header(header: Header<'_>) -> Result<(), BatchError> {
         return Err(BatchError::Header("record count is larger than the batch can hold"));
     }
     if header.is_control() {
-        return Err(BatchError::Header("clients are not allowed to write control records"));
+        return Err(BatchError::Header("only a broker writes control records"));
     }
     if header.has_producer() && header.base_sequence() < 0 {
         return Err(BatchError::Header("a batch with a producer id needs a sequence number"));
@@ -241,17 +241,14 @@ impl RecordErrors {
         let (earliest, latest) = timestamp_range(options);
         let batch_index = seen.index as i32;
         if options.keys_required && !seen.has_key {
-            self.add(batch_index, || "Compacted topic cannot accept message without key".to_owned());
+            self.add(batch_index, || "the topic is compacted, so each record needs a key".to_owned());
         } else if options.timestamp_type == TimestampType::CreateTime
             && timestamp != Millis::NONE
             && !(earliest..=latest).contains(&timestamp.0)
         {
             self.is_timestamp = true;
             self.add(batch_index, || {
-                format!(
-                    "Timestamp {timestamp} of message with offset {batch_index} is out of range. The timestamp \
-                     should be within [{earliest}, {latest}]"
-                )
+                format!("the topic takes timestamps from {earliest} to {latest}, but not {timestamp}")
             });
         }
     }
@@ -271,7 +268,9 @@ impl RecordErrors {
             return Ok(());
         }
         if self.is_timestamp {
-            let message = "One or more records have been rejected due to invalid timestamp".to_owned();
+            let message = "A timestamp is too far from the broker's clock. Check the producer's, or raise \
+                message.timestamp.before.max.ms or message.timestamp.after.max.ms"
+                .to_owned();
             return Err(BatchError::Records { code: ErrorCode::InvalidTimestamp, message, errors });
         }
         let shown: Vec<_> = errors
@@ -280,8 +279,7 @@ impl RecordErrors {
             .map(|error| format!("record {}: {}", error.batch_index, error.message))
             .collect();
         let message = format!(
-            "One or more records have been rejected due to {} record errors in total, and only showing the first \
-             three errors at most: [{}]",
+            "The batch is refused for {} of its records, first for [{}]",
             self.total,
             shown.join(", ")
         );
@@ -474,8 +472,7 @@ mod tests {
             assert_eq!(only.batch_index, 2);
             assert_eq!(
                 only.message,
-                "Timestamp 1700003600001 of message with offset 2 is out of range. The timestamp should be within \
-                 [-9223370336854775807, 1700003600000]"
+                "the topic takes timestamps from -9223370336854775807 to 1700003600000, but not 1700003600001"
             );
         }
     }
@@ -535,7 +532,7 @@ mod tests {
         let options = ValidateOptions { keys_required: true, ..options() };
         let error = validate(builder.build(), &options).unwrap_err();
         assert_eq!(error.record_errors().len(), ERRORS_MAX);
-        assert!(error.to_string().contains("3000 record errors in total"), "{error}");
+        assert!(error.to_string().contains("3000 of its records"), "{error}");
     }
 
     #[test]

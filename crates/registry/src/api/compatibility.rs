@@ -135,7 +135,7 @@ pub(super) fn require(call: &mut Call<'_>, subject: &str, new: &Candidate) -> Re
         return Ok(());
     }
     Err(Code::Incompatible.with(format!(
-        "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{}]",
+        "The schema breaks the compatibility level of subject \"{subject}\", details: [{}]",
         messages.join(", ")
     )))
 }

@@ -175,8 +175,5 @@ fn check_authorization(authorization: &str, user: &str) -> Result<(), Failed> {
     if authorization.is_empty() || authorization == user {
         return Ok(());
     }
-    Err(Failed(
-        "Authentication failed: Client requested an authorization id that is different from username"
-            .to_owned(),
-    ))
+    Err(Failed("Authentication failed: a user cannot act as another".to_owned()))
 }

@@ -8,16 +8,16 @@ pub(super) fn check(message: &[u8], accounts: &dyn Accounts) -> Result<Step, Fai
     let text = std::str::from_utf8(message).map_err(|_| fail("the message is not text"))?;
     let parts: Vec<&str> = text.split('\0').collect();
     let [authorization, user, password] = parts[..] else {
-        return Err(fail("Invalid SASL/PLAIN response: expected 3 tokens"));
+        return Err(fail("a PLAIN message has three parts"));
     };
     if user.is_empty() {
-        return Err(fail("username not specified"));
+        return Err(fail("the user is empty"));
     }
     if password.is_empty() {
-        return Err(fail("password not specified"));
+        return Err(fail("the password is empty"));
     }
     if !accounts.has_password(user, password) {
-        return Err(fail("Invalid username or password"));
+        return Err(fail("wrong user or password"));
     }
     check_authorization(authorization, user)?;
     Ok(Step::Done(Identity { principal: Principal::user(user), expires: None }, Vec::new()))

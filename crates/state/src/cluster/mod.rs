@@ -1,7 +1,7 @@
 //! The cluster state machine: the controller's decisions, and the state that every node derives from them.
 //!
 //! `commands` has one file per command. A command that carries epochs (broker epoch, partition epoch, ...) is rejected
-//! if they are stale. Error messages use Kafka's wording, since Kafka's tools display them.
+//! if they are stale.
 
 mod commands;
 mod configuration;
@@ -18,6 +18,7 @@ use std::ops::ControlFlow;
 
 use crate::machine::{Decision, DecisionContext, Machine};
 use crate::records::Change;
+use crate::records::Record;
 
 pub use chronik_types::check_topic_name;
 pub use commands::*;
@@ -59,6 +60,25 @@ impl ClusterMachine {
     pub fn options(&self) -> &ClusterOptions {
         &self.options
     }
+
+    /// Checks the state after a batch, as far as one of its changes concerns it.
+    fn assert_no_fenced_leader(&self, change: &Change) {
+        match &change.record {
+            Record::BrokerRegistrationChange(record) if record.fenced == 1 => {
+                assert!(
+                    !self.state.leads(record.broker_id),
+                    "a broker has lost its leaderships when it is fenced"
+                );
+            }
+            Record::PartitionChange(record) if record.leader.0 >= 0 => {
+                assert!(
+                    self.state.broker(record.leader).is_some_and(|broker| !broker.fenced),
+                    "no fenced broker is elected"
+                );
+            }
+            _ => {}
+        }
+    }
 }
 
 impl Machine for ClusterMachine {
@@ -76,6 +96,10 @@ impl Machine for ClusterMachine {
 
     fn apply_all(&mut self, changes: &[Change]) {
         self.state.apply_all(changes);
+        // Only the active controller's own decisions come this way, never records that were read from the log.
+        if cfg!(debug_assertions) {
+            changes.iter().for_each(|change| self.assert_no_fenced_leader(change));
+        }
     }
 
     fn next_step(reply: CommandReply) -> ControlFlow<CommandReply, Command> {

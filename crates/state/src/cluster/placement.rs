@@ -41,18 +41,18 @@ pub struct Placement {
     pub replication_factor: i16,
 }
 
-/// Why placement failed. The messages are Kafka's.
+/// Why placement failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlacementError {
     /// The replication factor is zero or negative.
-    #[error("Invalid replication factor {0}: the replication factor must be positive.")]
+    #[error("a partition cannot have {0} replicas.")]
     NotPositive(i16),
     /// No broker can lead.
-    #[error("All brokers are currently fenced.")]
+    #[error("every broker is down.")]
     AllFenced,
     /// More replicas than brokers.
     #[error(
-        "The target replication factor of {wanted} cannot be reached because only {brokers} broker(s) are registered or some brokers have all their log directories cordoned."
+        "{wanted} replicas need as many brokers, but those that are registered and not cordoned number {brokers}."
     )]
     TooFewBrokers {
         /// How many replicas were asked for.
@@ -176,6 +176,7 @@ impl Cluster {
             });
             self.seat(follower.expect("the caller counted the brokers"), &mut nodes);
         }
+        assert!(!self.loads[leader].fenced, "a fenced broker is never the preferred leader");
         nodes
     }
 
@@ -193,6 +194,7 @@ impl Cluster {
 
     fn seat(&mut self, at: usize, nodes: &mut Nodes) {
         let seat = &mut self.loads[at];
+        assert!(!nodes.contains(&seat.id), "a broker has at most one replica of a partition");
         seat.replicas += 1;
         self.racks[seat.rack].replicas += 1;
         self.racks[seat.rack].of_partition += 1;
@@ -219,22 +221,16 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_in_kafkas_words() {
+    fn refusals_say_why() {
         let one = [slot(1, None, false)];
         let refused = |slots: &[Slot], rf| {
             let placement = Placement { partitions: 1, replication_factor: rf };
             place(placement, slots, &mut Random::new(Seed(1))).expect_err("it cannot be placed").to_string()
         };
-        assert_eq!(
-            refused(&one, 0),
-            "Invalid replication factor 0: the replication factor must be positive."
-        );
-        assert_eq!(refused(&[slot(1, None, true)], 1), "All brokers are currently fenced.");
-        assert!(
-            refused(&one, 3)
-                .starts_with("The target replication factor of 3 cannot be reached because only 1 ")
-        );
-        assert_eq!(refused(&[], 1), "All brokers are currently fenced.");
+        assert_eq!(refused(&one, 0), "a partition cannot have 0 replicas.");
+        assert_eq!(refused(&[slot(1, None, true)], 1), "every broker is down.");
+        assert!(refused(&one, 3).starts_with("3 replicas need as many brokers"));
+        assert_eq!(refused(&[], 1), "every broker is down.");
     }
 
     /// Returns the difference between the highest and the lowest count of any broker in `taken`.

@@ -147,6 +147,7 @@ impl ImageBuilder {
         if self.state.in_transaction() {
             return None;
         }
+        assert!(self.end >= self.published.end, "images are published in the order of the log");
         let recent = self.published.recent.after(&self.delta, &self.state, self.end);
         let recent = recent.map_or_else(|| Arc::clone(&self.published.recent), Arc::new);
         let image =

@@ -144,34 +144,36 @@ fn topics_are_refused_in_kafkas_words() {
         .collect();
     expect![[r#"
         a.b: TOPIC_ALREADY_EXISTS Topic 'a.b' already exists.
-        a_b: INVALID_TOPIC_EXCEPTION Topic 'a_b' collides with existing topic: a.b
-        : INVALID_TOPIC_EXCEPTION Topic name is invalid: the empty string is not allowed
-        .: INVALID_TOPIC_EXCEPTION Topic name is invalid: '.' is not allowed
-        foo/x: INVALID_TOPIC_EXCEPTION Topic name is invalid: 'foo/x' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'
+        a_b: INVALID_TOPIC_EXCEPTION a_b and the topic a.b would share their metrics, where '.' becomes '_'.
+        : INVALID_TOPIC_EXCEPTION '' cannot be the name of a topic
+        .: INVALID_TOPIC_EXCEPTION '.' cannot be the name of a topic
+        foo/x: INVALID_TOPIC_EXCEPTION 'foo/x' cannot be the name of a topic: use only a-z, A-Z, 0-9, '.', '_' and '-'
         __cluster_metadata: INVALID_REQUEST __cluster_metadata is the name of the metadata log. Choose another name for the topic.
-        dup: INVALID_REQUEST Duplicate topic name.
-        p0: INVALID_PARTITIONS Number of partitions was set to an invalid non-positive value.
-        p-2: INVALID_PARTITIONS Number of partitions was set to an invalid non-positive value.
-        r0: INVALID_REPLICATION_FACTOR Replication factor must be larger than 0, or -1 to use the default value.
-        r3: INVALID_REPLICATION_FACTOR Unable to replicate the partition 3 time(s): The target replication factor of 3 cannot be reached because only 2 broker(s) are registered or some brokers have all their log directories cordoned.
-        gap: INVALID_REPLICA_ASSIGNMENT partitions should be a consecutive 0-based integer sequence
-        twice: INVALID_REPLICA_ASSIGNMENT Found multiple manual partition assignments for partition 0
-        empty: INVALID_REPLICA_ASSIGNMENT The manual partition assignment includes an empty replica list.
-        unknown: INVALID_REPLICA_ASSIGNMENT The manual partition assignment includes broker 7, but no such broker is registered.
-        same: INVALID_REPLICA_ASSIGNMENT The manual partition assignment includes the broker 1 more than once.
-        uneven: INVALID_REPLICA_ASSIGNMENT The manual partition assignment includes a partition with 2 replica(s), but this is not consistent with previous partitions, which have 1 replica(s).
-        count: INVALID_REQUEST A manual partition assignment was specified, but numPartitions was not set to -1.
-        factor: INVALID_REQUEST A manual partition assignment was specified, but replication factor was not set to -1.
-        key: INVALID_CONFIG Unknown topic config name: nosuch
-        value: INVALID_CONFIG Invalid value abc for configuration retention.ms: Not a number of type LONG
-        null: INVALID_CONFIG Null value not supported for topic configs: retention.ms
+        dup: INVALID_REQUEST The request names it twice. Send one entry for it.
+        p0: INVALID_PARTITIONS A topic needs at least one partition. Send -1 for num.partitions.
+        p-2: INVALID_PARTITIONS A topic needs at least one partition. Send -1 for num.partitions.
+        r0: INVALID_REPLICATION_FACTOR A topic needs at least one replica. Send -1 for default.replication.factor.
+        r3: INVALID_REPLICATION_FACTOR Replication factor 3 is not possible: 3 replicas need as many brokers, but those that are registered and not cordoned number 2.
+        gap: INVALID_REPLICA_ASSIGNMENT Number the partitions from 0 on, without gaps.
+        twice: INVALID_REPLICA_ASSIGNMENT The replicas of partition 0 are listed twice.
+        empty: INVALID_REPLICA_ASSIGNMENT A partition needs at least one replica.
+        unknown: INVALID_REPLICA_ASSIGNMENT Broker 7 has not registered, so it takes no replicas.
+        same: INVALID_REPLICA_ASSIGNMENT Broker 1 is listed twice for one partition.
+        uneven: INVALID_REPLICA_ASSIGNMENT The replica lists differ in length: 1 and 2.
+        count: INVALID_REQUEST Either list the replicas, or give the number of partitions and replicas, but not both.
+        factor: INVALID_REQUEST Either list the replicas, or give the number of partitions and replicas, but not both.
+        key: INVALID_CONFIG there is no topic setting nosuch
+        value: INVALID_CONFIG retention.ms=abc is invalid: it is no LONG number
+        null: INVALID_CONFIG These settings have no value: retention.ms
     "#]].assert_eq(&refused.concat());
     let too_many = cluster.ask(create(vec![topic("x", 6000, 1), topic("y", 6000, 1)]));
     assert!(too_many.iter().all(|(_, result)| {
         *result
             == Err(CommandError {
                 code: ErrorCode::PolicyViolation,
-                message: Some("Excessively large number of partitions per request.".to_owned()),
+                message: Some(
+                    "One request can create 10000 partitions. Add the rest with further requests.".to_owned(),
+                ),
             })
     }));
 }
@@ -200,14 +202,15 @@ fn partitions_are_refused_in_kafkas_words() {
     more("t", 20_003, None);
     expect![[r#"
         UNKNOWN_TOPIC_OR_PARTITION: -
-        INVALID_PARTITIONS: Topic already has 2 partition(s).
-        INVALID_PARTITIONS: The topic t currently has 2 partition(s); 1 would not be an increase.
-        INVALID_REPLICA_ASSIGNMENT: Attempted to add 2 additional partition(s), but only 1 assignment(s) were specified.
-        INVALID_REPLICA_ASSIGNMENT: The manual partition assignment includes broker 9, but no such broker is registered.
-        INVALID_REPLICA_ASSIGNMENT: The manual partition assignment includes a partition with 2 replica(s), but this is not consistent with previous partitions, which have 1 replica(s).
-        INVALID_REPLICA_ASSIGNMENT: The manual partition assignment includes an empty replica list.
-        POLICY_VIOLATION: Excessively large number of partitions per request.
-    "#]].assert_eq(&refused);
+        INVALID_PARTITIONS: Topic t already has 2 partitions, and their number can only grow.
+        INVALID_PARTITIONS: Topic t already has 2 partitions, and their number can only grow.
+        INVALID_REPLICA_ASSIGNMENT: The request adds 2 partitions, but lists replicas for 1.
+        INVALID_REPLICA_ASSIGNMENT: Broker 9 has not registered, so it takes no replicas.
+        INVALID_REPLICA_ASSIGNMENT: The replica lists differ in length: 1 and 2.
+        INVALID_REPLICA_ASSIGNMENT: A partition needs at least one replica.
+        POLICY_VIOLATION: One request can create 10000 partitions. Add the rest with further requests.
+    "#]]
+    .assert_eq(&refused);
 }
 
 #[test]
@@ -227,7 +230,7 @@ fn topics_that_are_not_there_or_named_twice_are_not_deleted() {
     transcript(
         &cluster,
         &expect![[r#"
-            -> [DeletedTopic { name: Some("nonesuch"), id: AAAAAAAAAAAAAAAAAAAAAA, result: Err(CommandError { code: UNKNOWN_TOPIC_OR_PARTITION, message: None }) }, DeletedTopic { name: None, id: AAAAAAAAAAAAAAAAAAAATQ, result: Err(CommandError { code: UNKNOWN_TOPIC_ID, message: None }) }, DeletedTopic { name: Some("t"), id: vdcyJi_rTpWiIKg5ex3Nrw, result: Err(CommandError { code: INVALID_REQUEST, message: Some("Duplicate topic id.") }) }]
+            -> [DeletedTopic { name: Some("nonesuch"), id: AAAAAAAAAAAAAAAAAAAAAA, result: Err(CommandError { code: UNKNOWN_TOPIC_OR_PARTITION, message: None }) }, DeletedTopic { name: None, id: AAAAAAAAAAAAAAAAAAAATQ, result: Err(CommandError { code: UNKNOWN_TOPIC_ID, message: None }) }, DeletedTopic { name: Some("t"), id: vdcyJi_rTpWiIKg5ex3Nrw, result: Err(CommandError { code: INVALID_REQUEST, message: Some("The request names it twice. Send one entry for it.") }) }]
         "#]],
     );
 }
@@ -318,21 +321,21 @@ fn configurations_are_refused_in_kafkas_words() {
     alter(ClientMetrics, "", "interval.ms", AlterOp::Set, Some("1000"));
     alter(Topic, "t", "follower.replication.throttled.replicas", AlterOp::Set, Some(&"1:1,".repeat(9000)));
     expect![[r#"
-        UNKNOWN_TOPIC_OR_PARTITION: The topic 'nonesuch' does not exist.
-        INVALID_REQUEST: Default topic resources are not allowed.
-        INVALID_TOPIC_EXCEPTION: Topic name is invalid: 'a/b' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'
-        INVALID_CONFIG: Unknown topic config name: nosuch
-        INVALID_CONFIG: Invalid value x for configuration retention.ms: Not a number of type LONG
-        INVALID_REQUEST: Null value not supported for : retention.ms
-        INVALID_CONFIG: Can't APPEND to key retention.ms because its type is not LIST.
-        BROKER_ID_NOT_REGISTERED: No broker with id 9 found.
-        INVALID_REQUEST: Unable to parse broker name as a base 10 number.
-        INVALID_REQUEST: Cannot update these configs dynamically: [node.id]
-        INVALID_CONFIG: Broker-level min.insync.replicas cannot be altered while ELR is enabled.
-        INVALID_CONFIG: Cluster-level min.insync.replicas cannot be removed while ELR is enabled.
-        INVALID_REQUEST: Default group resources are not allowed.
-        INVALID_REQUEST: Subscription name can't be empty
-        INVALID_CONFIG: The configuration value cannot be added because it exceeds the maximum value size of 32767 bytes.
+        UNKNOWN_TOPIC_OR_PARTITION: There is no topic nonesuch.
+        INVALID_REQUEST: The name is empty, which means a default only for brokers.
+        INVALID_TOPIC_EXCEPTION: 'a/b' cannot be the name of a topic: use only a-z, A-Z, 0-9, '.', '_' and '-'
+        INVALID_CONFIG: there is no topic setting nosuch
+        INVALID_CONFIG: retention.ms=x is invalid: it is no LONG number
+        INVALID_REQUEST: retention.ms has no value; to remove the key, use DELETE
+        INVALID_CONFIG: retention.ms is no list, so APPEND does not work on it; use SET
+        BROKER_ID_NOT_REGISTERED: Node 9 has not registered.
+        INVALID_REQUEST: `abc` is not a node id. Give a number, or no name for all brokers.
+        INVALID_REQUEST: only a restart changes node.id: edit the node's file
+        INVALID_CONFIG: Eligible leader replicas are on, so set min.insync.replicas for all brokers or a topic.
+        INVALID_CONFIG: Eligible leader replicas are on, so the cluster's min.insync.replicas must keep a value.
+        INVALID_REQUEST: The name is empty, which means a default only for brokers.
+        INVALID_REQUEST: The name is empty, which means a default only for brokers.
+        INVALID_CONFIG: The value of follower.replication.throttled.replicas has 36000 bytes. The limit is 32767.
     "#]].assert_eq(&refused);
     let operations = vec![
         (name("retention.ms"), AlterOp::Set, Some(name("1"))),
@@ -342,7 +345,7 @@ fn configurations_are_refused_in_kafkas_words() {
     let twice = cluster.ask(AlterConfigs { resources: vec![(t.clone(), operations)], validate_only: false });
     assert_eq!(
         twice[0].1,
-        Err(CommandError::new(ErrorCode::InvalidRequest, "Error due to duplicate config keys"))
+        Err(CommandError::new(ErrorCode::InvalidRequest, "The request changes retention.ms twice."))
     );
     let resources = vec![(t.clone(), Vec::new()), (t, Vec::new())];
     let twice = cluster.ask(AlterConfigs { resources, validate_only: false });
@@ -378,8 +381,8 @@ fn a_broker_that_dies_hands_its_partitions_over_and_comes_back() {
             -> Ok(())
             20 REGISTER_BROKER_RECORD v4 1 fenced=true epoch=20
             -> Ok(20)
-            -> Err(CommandError { code: STALE_BROKER_EPOCH, message: Some("Expected broker epoch 20, but got broker epoch 9") })
-            -> Err(CommandError { code: STALE_BROKER_EPOCH, message: Some("Expected broker epoch 20, but got broker epoch 9") })
+            -> Err(CommandError { code: STALE_BROKER_EPOCH, message: Some("The broker is registered with epoch 20, not 9.") })
+            -> Err(CommandError { code: STALE_BROKER_EPOCH, message: Some("The broker is registered with epoch 20, not 9.") })
             21 BROKER_REGISTRATION_CHANGE_RECORD v0 1 fenced=-1 in_controlled_shutdown=0
             -> Ok(BrokerStatus { is_caught_up: true, is_fenced: false, in_controlled_shutdown: false, should_shut_down: false })
         "#]],
@@ -488,15 +491,16 @@ fn registrations_are_refused_in_kafkas_words() {
     old.iter_mut().filter(|f| &*f.name == METADATA_VERSION).for_each(|f| f.max_supported_version = 29);
     register(RegisterBroker { features: old, ..registration(3) });
     expect![[r#"
-        INCONSISTENT_CLUSTER_ID: Expected cluster ID the-cluster, but got cluster ID another
-        DUPLICATE_BROKER_REGISTRATION: Another broker is registered with that broker id. If the broker was recently restarted this should self-resolve once the heartbeat manager expires the broker's session.
-        INVALID_REGISTRATION: No directories specified in request
-        INVALID_REGISTRATION: Reserved directory ID in request
-        INVALID_REGISTRATION: Duplicate directory ID in request
-        INVALID_REGISTRATION: Broker 2 is already registered with directory AAAAAQAAAAAAAAAAAAAAAg
-        INVALID_REGISTRATION: Request features do not contain 'metadata.version'
-        UNSUPPORTED_VERSION: Unable to register because the broker does not support finalized version 33 of metadata.version. The broker wants a version between 7 and 29, inclusive.
-    "#]].assert_eq(&refused);
+        INCONSISTENT_CLUSTER_ID: This is cluster the-cluster, but the broker belongs to another.
+        DUPLICATE_BROKER_REGISTRATION: A running broker has this id. Stop it, or choose another node.id.
+        INVALID_REGISTRATION: The broker has no log directory.
+        INVALID_REGISTRATION: A directory.id of the broker is a reserved value.
+        INVALID_REGISTRATION: Two log directories of the broker have one directory.id.
+        INVALID_REGISTRATION: directory.id AAAAAQAAAAAAAAAAAAAAAg belongs to broker 2. Was it copied?
+        INVALID_REGISTRATION: The broker does not say which levels of metadata.version it knows.
+        UNSUPPORTED_VERSION: The cluster uses metadata.version 33, but node 3 knows only the levels 7 to 29.
+    "#]]
+    .assert_eq(&refused);
     let same = cluster.ask(registration(1)).unwrap();
     assert_eq!(same, cluster.epoch(1), "the same process keeps its epoch");
     assert!(!cluster.state().broker(NodeId(1)).unwrap().fenced);
@@ -586,8 +590,8 @@ fn producer_ids_are_given_in_blocks() {
             -> Ok(ProducerIdBlock { first: 0, count: 1000 })
             12 PRODUCER_IDS_RECORD v0 broker_id: 1, broker_epoch: 9, next_producer_id: 2000
             -> Ok(ProducerIdBlock { first: 1000, count: 1000 })
-            -> Err(CommandError { code: STALE_BROKER_EPOCH, message: Some("Expected broker epoch 9, but got broker epoch 8") })
-            -> Err(CommandError { code: STALE_BROKER_EPOCH, message: Some("No broker registration found for broker id 2") })
+            -> Err(CommandError { code: STALE_BROKER_EPOCH, message: Some("The broker is registered with epoch 9, not 8.") })
+            -> Err(CommandError { code: STALE_BROKER_EPOCH, message: Some("Broker 2 has not registered.") })
         "#]],
     );
 }
@@ -601,7 +605,7 @@ fn features_change_and_are_refused_in_kafkas_words() {
         let result = cluster.ask(UpdateFeatures { updates, validate_only: false, controller: NodeId(1) });
         let why =
             result.map_or_else(|why| format!("{} {}", why.code, why.message.unwrap()), |()| "OK".to_owned());
-        let prefix = "The update failed for all features since the following feature had an error: ";
+        let prefix = "No feature was changed, because ";
         writeln!(transcript, "{}", why.replace(prefix, "")).unwrap();
     };
     use FeatureUpgrade::{SafeDowngrade, UnsafeDowngrade, Upgrade};
@@ -622,20 +626,20 @@ fn features_change_and_are_refused_in_kafkas_words() {
     update("eligible.leader.replicas.version", 0, SafeDowngrade);
     update("eligible.leader.replicas.version", 1, Upgrade);
     expect![[r#"
-        INVALID_UPDATE_VERSION Invalid update version 1 for feature nosuch. Local controller 1 does not support this feature.
-        INVALID_UPDATE_VERSION Invalid update version 9 for feature group.version. Local controller 1 only supports versions 0-1
-        INVALID_UPDATE_VERSION Invalid update version 1 for feature transaction.version. Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.
-        INVALID_UPDATE_VERSION Invalid update version 20 for feature metadata.version. Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.
-        INVALID_UPDATE_VERSION Unsupported metadata.version downgrade from 33 to 20. Refusing to perform the requested downgrade because it might delete metadata information.
-        INVALID_UPDATE_VERSION Unsupported metadata.version downgrade from 33 to 20. Unsafe metadata downgrade is not supported in this version.
-        INVALID_UPDATE_VERSION Invalid update version 34 for feature metadata.version. Local controller 1 only supports versions 7-33
-        INVALID_UPDATE_VERSION Unsupported metadata.version downgrade from 33 to 32. Refusing to perform the requested downgrade because it might delete metadata information.
+        INVALID_UPDATE_VERSION nosuch cannot go to level 1: node 1 does not know the feature
+        INVALID_UPDATE_VERSION group.version cannot go to level 9: node 1 knows only the levels 0 to 1
+        INVALID_UPDATE_VERSION transaction.version cannot go to level 1: it is at 2, and the request does not ask for a downgrade
+        INVALID_UPDATE_VERSION metadata.version cannot go to level 20: it is at 33, and the request does not ask for a downgrade
+        INVALID_UPDATE_VERSION metadata.version cannot go to level 20: that level cannot hold all metadata of level 33
+        INVALID_UPDATE_VERSION metadata.version cannot go to level 20: that level cannot hold all metadata of level 33
+        INVALID_UPDATE_VERSION metadata.version cannot go to level 34: node 1 knows only the levels 7 to 33
+        INVALID_UPDATE_VERSION metadata.version cannot go to level 32: that level cannot hold all metadata of level 33
         OK
-        INVALID_UPDATE_VERSION Invalid update version 0 for feature kraft.version. Can't downgrade the version of this feature.
+        INVALID_UPDATE_VERSION kraft.version cannot go to level 0: voters that are stored in the log cannot become static again
         OK
         OK
         OK
-        INVALID_UPDATE_VERSION Invalid update version 2 for feature transaction.version. Can't downgrade to a newer version.
+        INVALID_UPDATE_VERSION transaction.version cannot go to level 2: it is at 1, and the request asks for a downgrade
         OK
         OK
     "#]].assert_eq(&transcript);

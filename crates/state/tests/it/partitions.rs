@@ -109,17 +109,17 @@ fn preferred_leaders_are_elected_where_they_can_be() {
         20 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-2 isr=[3] leader=3
         21 BROKER_REGISTRATION_CHANGE_RECORD v0 1 fenced=1 in_controlled_shutdown=0
         -> Ok(())
-        -> [("t", [(0, Err(CommandError { code: PREFERRED_LEADER_NOT_AVAILABLE, message: Some("The preferred leader was not available.") })), (1, Err(CommandError { code: ELECTION_NOT_NEEDED, message: Some("Leader election not needed for topic partition.") })), (9, Err(CommandError { code: UNKNOWN_TOPIC_OR_PARTITION, message: Some("No such partition as t-9") }))])]
+        -> [("t", [(0, Err(CommandError { code: PREFERRED_LEADER_NOT_AVAILABLE, message: Some("The first replica is down or not in sync.") })), (1, Err(CommandError { code: ELECTION_NOT_NEEDED, message: Some("This election would not change the leader.") })), (9, Err(CommandError { code: UNKNOWN_TOPIC_OR_PARTITION, message: Some("Topic t has no partition 9.") }))])]
         22 REGISTER_BROKER_RECORD v4 1 fenced=true epoch=22
         -> Ok(22)
         23 BROKER_REGISTRATION_CHANGE_RECORD v0 1 fenced=-1 in_controlled_shutdown=0
         -> Ok(BrokerStatus { is_caught_up: true, is_fenced: false, in_controlled_shutdown: false, should_shut_down: false })
-        -> [("t", [(0, Err(CommandError { code: PREFERRED_LEADER_NOT_AVAILABLE, message: Some("The preferred leader was not available.") }))])]
+        -> [("t", [(0, Err(CommandError { code: PREFERRED_LEADER_NOT_AVAILABLE, message: Some("The first replica is down or not in sync.") }))])]
         24 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-0 isr=[1, 2]
         25 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-0 leader=1
-        -> [("t", [(0, Ok(())), (0, Err(CommandError { code: ELECTION_NOT_NEEDED, message: Some("Leader election not needed for topic partition.") }))])]
-        -> [("t", [(2, Err(CommandError { code: PREFERRED_LEADER_NOT_AVAILABLE, message: Some("The preferred leader was not available.") }))])]
-        -> [("nonesuch", [(0, Err(CommandError { code: UNKNOWN_TOPIC_OR_PARTITION, message: Some("No such topic as nonesuch") }))])]
+        -> [("t", [(0, Ok(())), (0, Err(CommandError { code: ELECTION_NOT_NEEDED, message: Some("This election would not change the leader.") }))])]
+        -> [("t", [(2, Err(CommandError { code: PREFERRED_LEADER_NOT_AVAILABLE, message: Some("The first replica is down or not in sync.") }))])]
+        -> [("nonesuch", [(0, Err(CommandError { code: UNKNOWN_TOPIC_OR_PARTITION, message: Some("There is no topic nonesuch.") }))])]
     "#]],
     );
 }
@@ -166,11 +166,11 @@ fn an_unclean_election_is_asked_for_or_configured() {
         21 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-1 isr=[] elr=[1] last_known_elr=[1] leader=-1
         22 BROKER_REGISTRATION_CHANGE_RECORD v0 1 fenced=1 in_controlled_shutdown=0
         -> Ok(())
-        -> [("t", [(0, Err(CommandError { code: PREFERRED_LEADER_NOT_AVAILABLE, message: Some("The preferred leader was not available.") }))])]
+        -> [("t", [(0, Err(CommandError { code: PREFERRED_LEADER_NOT_AVAILABLE, message: Some("The first replica is down or not in sync.") }))])]
         -> Elected { partitions: 0, more: false }
         23 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-0 isr=[2] elr=[] last_known_elr=[] leader=2 recovering=true
         -> [("t", [(0, Ok(()))])]
-        -> [("t", [(0, Err(CommandError { code: ELECTION_NOT_NEEDED, message: Some("Leader election not needed for topic partition.") }))])]
+        -> [("t", [(0, Err(CommandError { code: ELECTION_NOT_NEEDED, message: Some("This election would not change the leader.") }))])]
         24 CONFIG_RECORD v0 resource_type: 2, resource_name: "t", name: "unclean.leader.election.enable", value: Some("true")
         -> [(Topic("t"), Ok(()))]
         25 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-1 isr=[3] elr=[] last_known_elr=[] leader=3 recovering=true
@@ -194,7 +194,7 @@ fn an_unclean_election_needs_a_live_replica() {
         19 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-0 isr=[] elr=[2] last_known_elr=[2] leader=-1
         20 BROKER_REGISTRATION_CHANGE_RECORD v0 2 fenced=1 in_controlled_shutdown=0
         -> Ok(())
-        -> [("t", [(0, Err(CommandError { code: ELIGIBLE_LEADERS_NOT_AVAILABLE, message: Some("Eligible topic partition leaders are not available.") }))])]
+        -> [("t", [(0, Err(CommandError { code: ELIGIBLE_LEADERS_NOT_AVAILABLE, message: Some("Every replica of the partition is down.") }))])]
     "#]],
     );
 }
@@ -310,7 +310,7 @@ fn a_broker_leaves_for_good() {
         20 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-1 isr=[3]
         21 UNREGISTER_BROKER_RECORD v0 broker_id: 1, broker_epoch: 9
         -> Ok(())
-        -> Err(CommandError { code: BROKER_ID_NOT_REGISTERED, message: Some("Broker ID 1 is not currently registered") })
+        -> Err(CommandError { code: BROKER_ID_NOT_REGISTERED, message: Some("Broker 1 has not registered, or was removed already.") })
         22 REGISTER_BROKER_RECORD v4 1 fenced=true epoch=22
         -> Ok(22)
         23 BROKER_REGISTRATION_CHANGE_RECORD v0 1 fenced=-1 in_controlled_shutdown=0
@@ -389,7 +389,7 @@ fn a_move_is_cancelled_or_replaced() {
     assert_transcript(
         &cluster,
         &expect![[r#"
-        -> [("t", [(0, Err(CommandError { code: NO_REASSIGNMENT_IN_PROGRESS, message: Some("No partition reassignment is in progress.") }))])]
+        -> [("t", [(0, Err(CommandError { code: NO_REASSIGNMENT_IN_PROGRESS, message: Some("The partition is not being moved, so there is nothing to cancel.") }))])]
         19 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-0 replicas=[3, 4, 1, 2] adding=[3, 4] removing=[1, 2] directories=[3, 4, 1, 2]
         -> [("t", [(0, Ok(()))])]
         20 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-0 isr=[1, 2, 3]
@@ -417,7 +417,7 @@ fn a_move_is_not_cancelled_at_the_cost_of_records() {
     assert_transcript(
         &cluster,
         &expect![[r#"
-        -> [("t", [(0, Err(CommandError { code: INVALID_REPLICA_ASSIGNMENT, message: Some("Unable to revert partition assignment for t:0 because it would require an unclean leader election.") }))])]
+        -> [("t", [(0, Err(CommandError { code: INVALID_REPLICA_ASSIGNMENT, message: Some("Cancelling could lose records: none of the former replicas of t-0 is in sync.") }))])]
         23 CONFIG_RECORD v0 resource_type: 2, resource_name: "t", name: "unclean.leader.election.enable", value: Some("true")
         -> [(Topic("t"), Ok(()))]
         24 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-0 isr=[1] replicas=[1] adding=[] removing=[] directories=[1] leader=1
@@ -442,12 +442,12 @@ fn moves_are_refused_in_kafkas_words() {
     assert_transcript(
         &cluster,
         &expect![[r#"
-        -> [("t", [(7, Err(CommandError { code: UNKNOWN_TOPIC_OR_PARTITION, message: Some("Unable to find partition t:7.") }))])]
-        -> [("t", [(0, Err(CommandError { code: INVALID_REPLICA_ASSIGNMENT, message: Some("The manual partition assignment includes an empty replica list.") }))])]
-        -> [("t", [(0, Err(CommandError { code: INVALID_REPLICA_ASSIGNMENT, message: Some("The manual partition assignment includes broker 9, but no such broker is registered.") }))])]
-        -> [("t", [(0, Err(CommandError { code: INVALID_REPLICA_ASSIGNMENT, message: Some("The manual partition assignment includes the broker 1 more than once.") }))])]
-        -> [("t", [(0, Err(CommandError { code: INVALID_REPLICATION_FACTOR, message: Some("The replication factor is changed from 2 to 1") }))]), ("nonesuch", [(0, Err(CommandError { code: UNKNOWN_TOPIC_OR_PARTITION, message: Some("Unable to find a topic named nonesuch.") }))])]
-        -> [("t", [(0, Err(CommandError { code: INVALID_REQUEST, message: Some("The partition t:0 is named more than once.") })), (0, Err(CommandError { code: INVALID_REQUEST, message: Some("The partition t:0 is named more than once.") }))])]
+        -> [("t", [(7, Err(CommandError { code: UNKNOWN_TOPIC_OR_PARTITION, message: Some("Topic t has no partition 7.") }))])]
+        -> [("t", [(0, Err(CommandError { code: INVALID_REPLICA_ASSIGNMENT, message: Some("A partition needs at least one replica.") }))])]
+        -> [("t", [(0, Err(CommandError { code: INVALID_REPLICA_ASSIGNMENT, message: Some("Broker 9 has not registered, so it takes no replicas.") }))])]
+        -> [("t", [(0, Err(CommandError { code: INVALID_REPLICA_ASSIGNMENT, message: Some("Broker 1 is listed twice for one partition.") }))])]
+        -> [("t", [(0, Err(CommandError { code: INVALID_REPLICATION_FACTOR, message: Some("The partition has 2 replicas, and the request forbids going to 1.") }))]), ("nonesuch", [(0, Err(CommandError { code: UNKNOWN_TOPIC_OR_PARTITION, message: Some("There is no topic nonesuch.") }))])]
+        -> [("t", [(0, Err(CommandError { code: INVALID_REQUEST, message: Some("The request names it twice. Send one entry for it.") })), (0, Err(CommandError { code: INVALID_REQUEST, message: Some("The request names it twice. Send one entry for it.") }))])]
     "#]],
     );
 }
@@ -492,8 +492,8 @@ fn a_broker_says_where_its_replicas_are() {
         19 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-0 isr=[2] leader=2
         20 BROKER_REGISTRATION_CHANGE_RECORD v2 1 fenced=0 in_controlled_shutdown=0
         -> Ok(BrokerStatus { is_caught_up: true, is_fenced: false, in_controlled_shutdown: false, should_shut_down: false })
-        -> [("t", [(0, Err(CommandError { code: ELECTION_NOT_NEEDED, message: Some("Leader election not needed for topic partition.") }))])]
-        -> [("t", [(0, Err(CommandError { code: PREFERRED_LEADER_NOT_AVAILABLE, message: Some("The preferred leader was not available.") }))])]
+        -> [("t", [(0, Err(CommandError { code: ELECTION_NOT_NEEDED, message: Some("This election would not change the leader.") }))])]
+        -> [("t", [(0, Err(CommandError { code: PREFERRED_LEADER_NOT_AVAILABLE, message: Some("The first replica is down or not in sync.") }))])]
         21 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-0 directories=[1, 1]
         -> Ok([(00000001-0000-0000-0000-000000000001, [(vdcyJi_rTpWiIKg5ex3Nrw, [(0, Ok(()))])])])
         22 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-0 isr=[2, 1]

@@ -98,44 +98,34 @@ impl<T> GroupShard<T> {
 
     /// Validates the request's fields (`throwIfConsumerGroupHeartbeatRequestIsInvalid`).
     fn check_heartbeat(&self, request: &ConsumerHeartbeat) -> Result<(), GroupError> {
-        let invalid = |message: &str| Err(GroupError::with_message(ErrorCode::InvalidRequest, message));
-        let is_blank = |text: &Option<Name>| text.as_ref().is_some_and(|text| text.trim().is_empty());
         let joins = request.member_epoch == JOIN_EPOCH;
-        if request.member_id.trim().is_empty() && (request.version >= 1 || !joins) {
-            return invalid("MemberId can't be empty.");
-        }
-        if request.group_id.trim().is_empty() {
-            return invalid("GroupId can't be empty.");
-        }
-        if is_blank(&request.instance_id) {
-            return invalid("InstanceId can't be empty.");
-        }
-        if is_blank(&request.rack_id) {
-            return invalid("RackId can't be empty.");
-        }
-        if joins {
-            if request.rebalance_timeout_ms == -1 {
-                return invalid("RebalanceTimeoutMs must be provided in first request.");
+        GroupError::check_filled(&[
+            ("MemberId", Some(&request.member_id).filter(|_| request.version >= 1 || !joins)),
+            ("GroupId", Some(&request.group_id)),
+            ("InstanceId", request.instance_id.as_ref()),
+            ("RackId", request.rack_id.as_ref()),
+        ])?;
+        let subscribes = request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
+        let fault = match request.member_epoch {
+            JOIN_EPOCH if request.rebalance_timeout_ms == -1 => Some("A join needs RebalanceTimeoutMs."),
+            JOIN_EPOCH if !request.topic_partitions.as_ref().is_some_and(Vec::is_empty) => {
+                Some("A join needs an empty list of TopicPartitions.")
             }
-            if !request.topic_partitions.as_ref().is_some_and(Vec::is_empty) {
-                return invalid("TopicPartitions must be empty when (re-)joining.");
+            JOIN_EPOCH if !subscribes => Some("A join needs SubscribedTopicNames or SubscribedTopicRegex."),
+            STATIC_LEAVE_EPOCH if request.instance_id.is_none() => {
+                Some("MemberEpoch -2 needs an InstanceId.")
             }
-            if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() {
-                return invalid(
-                    "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
-                );
-            }
-        } else if request.member_epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_none() {
-            return invalid("InstanceId can't be null.");
-        } else if request.member_epoch < STATIC_LEAVE_EPOCH {
-            return invalid("MemberEpoch is invalid.");
+            ..STATIC_LEAVE_EPOCH => Some("MemberEpoch is below -2."),
+            _ => None,
+        };
+        if let Some(fault) = fault {
+            return Err(GroupError::invalid(fault));
         }
         let known = &self.options.consumer_assignors;
         match &request.server_assignor {
             Some(name) if !known.iter().any(|of| **of == **name) => {
                 let known = known.join(", ");
-                let message =
-                    format!("ServerAssignor {name} is not supported. Supported assignors: {known}.");
+                let message = format!("There is no assignor {name}. Use one of {known}.");
                 Err(GroupError::with_message(ErrorCode::UnsupportedAssignor, message))
             }
             _ => Ok(()),

@@ -25,7 +25,7 @@ impl<T> GroupShard<T> {
                 ..Default::default()
             }),
             Err(_) if name.is_empty() => {
-                Err(GroupError::with_message(ErrorCode::InvalidGroupId, "GroupId can't be empty."))
+                Err(GroupError::with_message(ErrorCode::InvalidGroupId, "GroupId is empty."))
             }
             Err(error) => Err(error),
         };

@@ -93,7 +93,7 @@ impl<T> GroupShard<T> {
     ) -> Result<Decision, GroupError> {
         let (name, joins) = (&request.group_id, sender.epoch == JOIN_EPOCH);
         if !joins && matches!(self.existing(name), Existing::Missing) {
-            let message = format!("Share group {name} not found.");
+            let message = format!("There is no share group {name}.");
             return Err(GroupError::with_message(ErrorCode::GroupIdNotFound, message));
         }
         // The group must stay empty while its offsets are reset or deleted.
@@ -225,20 +225,16 @@ impl<T> GroupShard<T> {
 /// Validates the request's fields (`throwIfShareGroupHeartbeatRequestIsInvalid`).
 fn check(request: &ShareHeartbeat) -> Result<(), GroupError> {
     let subscribes = request.subscribed_topic_names.as_ref().is_some_and(|names| !names.is_empty());
-    let message = if request.member_id.trim().is_empty() {
-        "MemberId can't be empty."
-    } else if request.group_id.trim().is_empty() {
-        "GroupId can't be empty."
-    } else if request.rack_id.as_ref().is_some_and(|rack| rack.trim().is_empty()) {
-        "RackId can't be empty."
-    } else if request.member_epoch == JOIN_EPOCH && !subscribes {
-        "A join needs SubscribedTopicNames."
-    } else if request.member_epoch < LEAVE_EPOCH {
-        "MemberEpoch is invalid."
-    } else {
-        return Ok(());
-    };
-    Err(GroupError::with_message(ErrorCode::InvalidRequest, message))
+    GroupError::check_filled(&[
+        ("MemberId", Some(&request.member_id)),
+        ("GroupId", Some(&request.group_id)),
+        ("RackId", request.rack_id.as_ref()),
+    ])?;
+    match request.member_epoch {
+        JOIN_EPOCH if !subscribes => Err(GroupError::invalid("A join needs SubscribedTopicNames.")),
+        ..LEAVE_EPOCH => Err(GroupError::invalid("MemberEpoch is below -1.")),
+        _ => Ok(()),
+    }
 }
 
 /// Merges the request into the member's metadata. Fields that the request omits keep their values.

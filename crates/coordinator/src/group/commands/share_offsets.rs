@@ -23,7 +23,7 @@ use crate::group::records::{Change, GroupKey};
 use crate::group::share::{JobKind, JobPartition, Share, ShareJob, ShareRequester, Start};
 use crate::view::{EventContext, TopicView};
 
-const UNKNOWN: &str = "This server does not host this topic-partition.";
+const UNKNOWN: &str = "There is no such topic or partition.";
 
 /// The records of an admin request, and the job that follows them.
 struct Plan {
@@ -124,12 +124,13 @@ impl<T> GroupShard<T> {
     fn draft_empty(&self, name: &Name, creates: bool) -> Result<Draft<'_, Share>, GroupError> {
         let draft = self.draft::<Share>(name, creates);
         match draft {
-            Ok(draft) if !draft.group().members.is_empty() => {
-                Err(GroupError::with_message(ErrorCode::NonEmptyGroup, "The group is not empty."))
-            }
+            Ok(draft) if !draft.group().members.is_empty() => Err(GroupError::with_message(
+                ErrorCode::NonEmptyGroup,
+                "The group has members. Stop them first.",
+            )),
             Ok(_) if self.shares.is_running(name) => Err(GroupError::share_group_busy()),
             _ if name.is_empty() => {
-                Err(GroupError::with_message(ErrorCode::InvalidGroupId, "The group id is invalid."))
+                Err(GroupError::with_message(ErrorCode::InvalidGroupId, "GroupId is empty."))
             }
             draft => draft,
         }
@@ -225,7 +226,7 @@ impl<T> GroupShard<T> {
         let available = if failed.values().any(|code| *code == ErrorCode::CoordinatorNotAvailable) {
             Err(GroupError::with_message(
                 ErrorCode::CoordinatorNotAvailable,
-                "The share coordinator is not available.",
+                "The share coordinator does not answer. Try again.",
             ))
         } else {
             Ok(())

@@ -32,7 +32,7 @@ pub(in crate::group) fn check_pattern(
         None => Pattern::new(pattern).map(drop),
     };
     checked.map_err(|error| {
-        let message = format!("SubscribedTopicRegex `{pattern}` {error}.");
+        let message = format!("The pattern `{pattern}` {error}.");
         GroupError::with_message(ErrorCode::InvalidRegularExpression, message)
     })
 }

@@ -54,8 +54,7 @@ impl<T> GroupShard<T> {
         let max = P::limits(&self.options).max_size;
         let members = &draft.group().members;
         if members.len() >= max && !members.contains_key(id) {
-            let message =
-                format!("The {} group has reached its maximum capacity of {max} members.", P::KIND.name());
+            let message = format!("The group is full: group.{}.max.size is {max}.", P::KIND.name());
             return Err(GroupError::with_message(ErrorCode::GroupMaxSizeReached, message));
         }
         Ok(())
@@ -135,10 +134,8 @@ impl<T> GroupShard<T> {
         let group = draft.group();
         let member = group.members.get(id).expect("the heartbeat has written the member's metadata");
         if member.state == MemberState::Unknown && !input.owned.is_some_and(BTreeMap::is_empty) {
-            let message = format!(
-                "The {} group member is in an unknown state. The member must abandon all its partitions and rejoin.",
-                P::KIND.name()
-            );
+            let message =
+                "A newer broker has stored this member's state. Give up everything, and join again.";
             return Err(GroupError::with_message(ErrorCode::FencedMemberEpoch, message));
         }
         let has_owner = |key: &P::Key, partition| group.owner_epoch(key, partition).is_some();

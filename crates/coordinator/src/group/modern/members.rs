@@ -43,9 +43,7 @@ impl<P: Policy> Draft<'_, P> {
         // A classic member never sends the static leave epoch, so it may be replaced without one. This happens in a
         // rolling upgrade.
         if member.epoch != STATIC_LEAVE_EPOCH && !member.is_classic() {
-            let message = format!(
-                "Static member {id} with instance id {instance} cannot join the group because the instance id is owned by {former} member."
-            );
+            let message = format!("Member {former} still uses the instance id {instance}. Stop it first.");
             return Err(GroupError::with_message(ErrorCode::UnreleasedInstanceId, message));
         }
         let (former, member) = (former.clone(), member.clone());
@@ -61,15 +59,13 @@ impl<P: Policy> Draft<'_, P> {
         let unknown = |message| GroupError::with_message(ErrorCode::UnknownMemberId, message);
         let Some(instance) = instance else {
             let member = self.group().members.get(id);
-            return member
-                .ok_or_else(|| unknown(format!("Member {id} is not a member of group {}.", self.name)));
+            return member.ok_or_else(|| unknown(format!("Group {} has no member {id}.", self.name)));
         };
         match self.group().static_member(instance) {
-            None => Err(unknown(format!("Instance id {instance} is unknown."))),
+            None => Err(unknown(format!("No member has the instance id {instance}."))),
             Some((holder, member)) if holder == id => Ok(member),
             Some((holder, _)) => {
-                let message =
-                    format!("Static member {id} with instance id {instance} was fenced by member {holder}.");
+                let message = format!("Member {holder} has taken over the instance id {instance}.");
                 Err(GroupError::with_message(ErrorCode::FencedInstanceId, message))
             }
         }
@@ -101,12 +97,8 @@ fn check_epoch<P: Policy>(member: &Member<P>, sender: &Sender<'_, P::Key>) -> Re
     if epoch == member.epoch || (epoch < member.epoch && is_behind) {
         return Ok(());
     }
-    let than = if epoch > member.epoch { "greater" } else { "smaller" };
-    let message = format!(
-        "The {} group member has a {than} member epoch ({epoch}) than the one known by the group coordinator ({}). The member must abandon all its partitions and rejoin.",
-        P::KIND.name(),
-        member.epoch
-    );
+    let message =
+        format!("The member is at epoch {}, not {epoch}. Give up everything, and join again.", member.epoch);
     Err(GroupError::with_message(ErrorCode::FencedMemberEpoch, message))
 }
 

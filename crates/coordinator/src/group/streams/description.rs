@@ -39,11 +39,10 @@ impl<T> GroupShard<T> {
 
     /// Returns the topology's new record, unless it has this description already.
     fn description_change(&self, request: &Update) -> Result<Option<Change>, GroupError> {
-        for (field, text) in [("MemberId", &request.member_id), ("GroupId", &request.group_id)] {
-            if text.trim().is_empty() {
-                return invalid(format!("{field} can't be empty."));
-            }
-        }
+        GroupError::check_filled(&[
+            ("MemberId", Some(&request.member_id)),
+            ("GroupId", Some(&request.group_id)),
+        ])?;
         let draft = self.draft::<Streams>(&request.group_id, false)?;
         draft.known_member(&request.member_id, None)?;
         let (pushed, own) = (request.topology_epoch, &draft.group().own);
@@ -98,7 +97,10 @@ impl Live {
 fn check(description: &TopologyDescription) -> Result<(), GroupError> {
     let mut nodes = description.subtopologies.iter().flat_map(|of| &of.nodes);
     if let Some(node) = nodes.find(|node| ![SOURCE, PROCESSOR, SINK].contains(&node.node_type)) {
-        return invalid(format!("Unknown topology node type: {}", node.node_type));
+        return invalid(format!(
+            "A node has the type {}, which is no source, processor or sink.",
+            node.node_type
+        ));
     }
     let mut stores = description.global_stores.iter();
     if stores.any(|store| store.source.node_type != SOURCE || store.processor.node_type != PROCESSOR) {

@@ -19,21 +19,17 @@ const TASK_OFFSETS_MAX: usize = 10_000;
 const CLIENT_TAGS_MAX: usize = 1000;
 
 pub(super) fn invalid<T>(message: impl Into<Name>) -> Result<T, GroupError> {
-    Err(GroupError::with_message(ErrorCode::InvalidRequest, message))
+    Err(GroupError::invalid(message))
 }
 
 /// Checks which fields are present (`throwIfStreamsGroupHeartbeatRequestIsInvalid`).
 pub(super) fn check(request: &StreamsHeartbeat) -> Result<(), GroupError> {
-    for (field, text) in [
+    GroupError::check_filled(&[
         ("MemberId", Some(&request.member_id)),
         ("GroupId", Some(&request.group_id)),
         ("InstanceId", request.instance_id.as_ref()),
         ("RackId", request.rack_id.as_ref()),
-    ] {
-        if text.is_some_and(|text| text.trim().is_empty()) {
-            return invalid(format!("{field} can't be empty."));
-        }
-    }
+    ])?;
     if request.client_tags.as_ref().is_some_and(|tags| tags.len() > CLIENT_TAGS_MAX) {
         return invalid(format!("ClientTags can't have more than {CLIENT_TAGS_MAX} entries."));
     }
@@ -49,7 +45,7 @@ pub(super) fn check(request: &StreamsHeartbeat) -> Result<(), GroupError> {
             None if request.topology.is_none() => invalid("A join needs a Topology."),
             None => Ok(()),
         },
-        STATIC_LEAVE_EPOCH if request.instance_id.is_none() => invalid("InstanceId can't be null."),
+        STATIC_LEAVE_EPOCH if request.instance_id.is_none() => invalid("MemberEpoch -2 needs an InstanceId."),
         epoch @ ..STATIC_LEAVE_EPOCH => invalid(format!("MemberEpoch {epoch} is below -2.")),
         _ if lists.iter().any(|(_, tasks)| tasks.is_some() != request.active_tasks.is_some()) => {
             invalid("Send all three lists of tasks, or none.")

@@ -69,7 +69,7 @@ const ID_BYTES_MAX: usize = 64;
 /// Checks that some set of topics could serve the topology.
 pub(super) fn check(value: &TopologyValue) -> Result<(), String> {
     if value.epoch < 0 {
-        return Err("Topology epoch must be non-negative.".to_owned());
+        return Err("The epoch of the topology is negative.".to_owned());
     }
     if value.subtopologies.len() > SUBTOPOLOGIES_MAX
         || value.subtopologies.iter().any(|of| of.id.len() > ID_BYTES_MAX)

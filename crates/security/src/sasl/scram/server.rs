@@ -122,7 +122,5 @@ impl Server {
 /// reveal whether the user exists.
 fn refused(hash: Hash) -> Failed {
     let mechanism = Mechanism::Scram(hash);
-    Failed(format!(
-        "Authentication failed during authentication due to invalid credentials with SASL mechanism {mechanism}"
-    ))
+    Failed(format!("Authentication failed: wrong user or password for {mechanism}"))
 }

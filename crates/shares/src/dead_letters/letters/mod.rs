@@ -257,6 +257,7 @@ impl Letter<'_> {
         let Letter { form, offset, range } = self;
         let [partition, at, count] = [form.source.partition.0.into(), offset.0, range.delivery_count.into()]
             .map(|number| number.to_string());
+        // These are values of a header, which readers of the topic compare with those that Kafka's brokers write (KIP-1191).
         let message = match range.cause {
             Cause::Rejected => "Offset rejected by client.",
             Cause::Exhausted => "Offset delivery count exceeded the threshold.",

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use chronik_config::{NoOverrides, TopicConfig};
 
 use super::{Change, Context, Decision};
+use crate::cluster::ConfigResource;
 use crate::cluster::configuration;
 use crate::cluster::{
     ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, SUPPORTED_FEATURES,
@@ -136,11 +137,10 @@ pub(super) fn decide(context: &Context<'_>, command: Activate) -> Decision<Chang
 /// depend on one node's file.
 pub(super) fn min_insync_replicas(context: &Context<'_>) -> Change {
     let config = TopicConfig::resolve(&NoOverrides, &configuration::layers(context));
-    Change::new(ConfigRecord {
-        resource_type: crate::cluster::ResourceKind::Broker.code(),
-        resource_name: Name::from(""),
-        name: Name::from(super::MIN_INSYNC_REPLICAS),
-        value: Some(Name::from(config.min_insync_replicas.to_string())),
-        ..Default::default()
-    })
+    let value = config.min_insync_replicas.to_string();
+    super::alter_configs::record(
+        &ConfigResource::all_brokers(),
+        super::MIN_INSYNC_REPLICAS,
+        Some(value.into()),
+    )
 }

@@ -42,12 +42,12 @@ pub(super) fn decide(
     let lowest = TransactionConfig::producer_id_min(&configuration::layers(context));
     let first = context.state.next_producer_id().max(lowest);
     let Some(next) = first.0.checked_add(i64::from(PRODUCER_ID_BLOCK)) else {
-        let message = format!(
-            "Exhausted all producerIds as the next block's end producerId has exceeded the int64 type limit: {first}"
-        );
+        let message =
+            format!("No producer ids are left: a block from {first} on would not fit into 64 bits.");
         return Decision::reply(Err(CommandError::new(ErrorCode::UnknownServerError, message)));
     };
     let next_producer_id = ProducerId(next);
+    assert!(next_producer_id > context.state.next_producer_id(), "no producer id is given twice");
     let record =
         ProducerIdsRecord { broker_id: broker, broker_epoch, next_producer_id, ..Default::default() };
     Decision {

@@ -72,21 +72,21 @@ fn invalid<T>(message: impl Into<String>) -> Result<T, CommandError> {
 
 fn check_entity(entity: &QuotaEntity) -> Result<(), CommandError> {
     if entity.is_empty() {
-        return invalid("Invalid empty client quota entity");
+        return invalid("A quota needs an entity: a user, a client-id or an ip.");
     }
     for (at, (kind, name)) in entity.iter().enumerate() {
         if ![USER, CLIENT_ID, IP].contains(&&**kind) {
-            return invalid(format!("Unhandled client quota entity type: {kind}"));
+            return invalid(format!("`{kind}` cannot have quotas. Use user, client-id or ip."));
         }
         if entity[..at].iter().any(|(other, _)| other == kind) {
-            return invalid(format!("Duplicate client quota entity type: {kind}"));
+            return invalid(format!("The entity has two parts of type {kind}."));
         }
         if name.as_ref().is_some_and(|name| name.is_empty()) {
-            return invalid(format!("Empty {kind} not supported"));
+            return invalid(format!("The name of the {kind} is empty. For the default, send null."));
         }
     }
     if entity.len() > 1 && entity.iter().any(|(kind, _)| &**kind == IP) {
-        return invalid("Invalid quota entity combination, ip entity should not be combined with others");
+        return invalid("A quota is either for an ip, or for users and client ids.");
     }
     Ok(())
 }
@@ -94,18 +94,16 @@ fn check_entity(entity: &QuotaEntity) -> Result<(), CommandError> {
 fn check_value(entity: &QuotaEntity, key: &str, value: f64) -> Result<(), CommandError> {
     let is_ip_quota = entity.iter().any(|(kind, _)| &**kind == IP);
     let known = QuotaKey::from_name(key).filter(|key| key.is_ip_quota() == is_ip_quota);
-    let Some(key) = known else { return invalid(format!("Invalid configuration key {key}")) };
+    let Some(key) = known else { return invalid(format!("This kind of entity has no quota {key}.")) };
     if value.is_nan() || value <= 0.0 {
-        return invalid(format!("Quota {} must be greater than 0", key.name()));
+        return invalid(format!("{} needs a positive value. To lift the limit, remove the key.", key.name()));
     }
-    if key == QuotaKey::Connection && value > f64::from(i32::MAX) {
-        return invalid(format!("Proposed value for {} is too large for an INT.", key.name()));
-    }
-    if !key.may_be_fraction() && value > i64::MAX as f64 {
-        return invalid(format!("Proposed value for {} is too large for a LONG.", key.name()));
+    let max = if key == QuotaKey::Connection { i64::from(i32::MAX) } else { i64::MAX };
+    if !key.may_be_fraction() && value > max as f64 {
+        return invalid(format!("{} can be at most {max}.", key.name()));
     }
     if !key.may_be_fraction() && value.fract() > 1e-6 {
-        return invalid(format!("{} cannot be a fractional value.", key.name()));
+        return invalid(format!("{} takes whole numbers only.", key.name()));
     }
     Ok(())
 }

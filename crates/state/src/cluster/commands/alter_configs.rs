@@ -11,6 +11,7 @@ use super::{
     Change, CommandError, Context, Decision, MIN_INSYNC_REPLICAS, compacted_tiering, guard_internal_topics,
     repeated,
 };
+use super::{each_once, too_old};
 use crate::cluster::configuration;
 use crate::cluster::{ConfigResource, ELIGIBLE_LEADER_REPLICAS_VERSION, ResourceKind, check_topic_name};
 use crate::records::{ClearElrRecord, ConfigRecord, Name};
@@ -34,36 +35,20 @@ pub struct AlterConfigs {
 }
 
 pub(super) fn decide(context: &Context<'_>, command: AlterConfigs) -> Decision<Change, ConfigResults> {
-    each(command.resources, command.validate_only, |resource, operations| {
-        alter_one(context, resource, &operations)
-    })
+    each_once(
+        command.resources,
+        |(resource, _)| resource.clone(),
+        command.validate_only,
+        |(resource, operations), changes| {
+            alter_one(context, resource, operations).map(|decided| changes.extend(decided))
+        },
+    )
 }
 
-/// Runs `decide_one` on every resource; one that is named twice is refused.
-pub(super) fn each<O>(
-    resources: Vec<(ConfigResource, O)>,
-    validate_only: bool,
-    mut decide_one: impl FnMut(&ConfigResource, O) -> Result<Vec<Change>, CommandError>,
-) -> Decision<Change, ConfigResults> {
-    let repeated = repeated(resources.iter().map(|(resource, _)| resource.clone()));
-    let mut changes = Vec::new();
-    let mut results = ConfigResults::new();
-    let mut answered = std::collections::BTreeSet::new();
-    for (resource, operations) in resources {
-        if !answered.insert(resource.clone()) {
-            continue;
-        }
-        let result = if repeated.contains(&resource) {
-            Err(CommandError::new(ErrorCode::InvalidRequest, "Each resource must appear at most once."))
-        } else {
-            decide_one(&resource, operations).map(|decided| changes.extend(decided))
-        };
-        results.push((resource, result));
-    }
-    if validate_only {
-        changes.clear();
-    }
-    Decision { changes, reply: results }
+/// Refuses a request that has a key twice for one resource.
+pub(super) fn check_distinct<'a>(keys: impl Iterator<Item = &'a Name>) -> Result<(), CommandError> {
+    let Some(key) = repeated(keys).pop_first() else { return Ok(()) };
+    Err(CommandError::new(ErrorCode::InvalidRequest, format!("The request changes {key} twice.")))
 }
 
 fn alter_one(
@@ -72,9 +57,7 @@ fn alter_one(
     operations: &[ConfigChange],
 ) -> Result<Vec<Change>, CommandError> {
     let kind = check_resource(context, resource)?;
-    if !repeated(operations.iter().map(|(key, _, _)| key)).is_empty() {
-        return Err(CommandError::new(ErrorCode::InvalidRequest, "Error due to duplicate config keys"));
-    }
+    check_distinct(operations.iter().map(|(key, _, _)| key))?;
     let overrides = context.state.config(resource);
     let mut altered = Vec::new();
     for (key, operation, operand) in operations {
@@ -103,9 +86,8 @@ pub(super) fn accept(
     for (key, value) in &altered {
         match value {
             Some(value) if value.len() > VALUE_MAX => {
-                let message = format!(
-                    "The configuration value cannot be added because it exceeds the maximum value size of {VALUE_MAX} bytes."
-                );
+                let message =
+                    format!("The value of {key} has {} bytes. The limit is {VALUE_MAX}.", value.len());
                 return Err(CommandError::new(ErrorCode::InvalidConfig, message));
             }
             Some(value) => overrides.insert(key.clone(), value.clone()),
@@ -123,8 +105,10 @@ pub(super) fn accept(
         &**key == "cordoned.log.dirs" && value.as_ref().is_some_and(|value| !value.trim().is_empty())
     };
     if altered.iter().any(cordons) && !context.state.metadata_version().has_cordoned_directories() {
-        let message = "The cordoned.log.dirs configuration value cannot be set because it requires metadata.version >= 4.3-IV0";
-        return Err(CommandError::new(ErrorCode::InvalidConfig, message));
+        return Err(CommandError {
+            code: ErrorCode::InvalidConfig,
+            ..too_old("cordoned.log.dirs", "4.3-IV0")
+        });
     }
     let clears_elr = check_min_insync_replicas(context, resource, &altered)?;
     let mut changes: Vec<Change> =
@@ -160,11 +144,11 @@ fn check_min_insync_replicas(
     let invalid = |message: &str| Err(CommandError::new(ErrorCode::InvalidConfig, message));
     match resource.kind {
         ResourceKind::Broker if !resource.name.is_empty() => {
-            invalid("Broker-level min.insync.replicas cannot be altered while ELR is enabled.")
+            invalid("Eligible leader replicas are on, so set min.insync.replicas for all brokers or a topic.")
         }
-        ResourceKind::Broker if value.is_none() => {
-            invalid("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")
-        }
+        ResourceKind::Broker if value.is_none() => invalid(
+            "Eligible leader replicas are on, so the cluster's min.insync.replicas must keep a value.",
+        ),
         ResourceKind::Broker | ResourceKind::Topic => {
             let topic_name = resource.name.clone();
             Ok(Some(Change::new(ClearElrRecord { topic_name, ..Default::default() })))
@@ -182,45 +166,36 @@ pub(super) fn check_resource(
     context: &Context<'_>,
     resource: &ConfigResource,
 ) -> Result<Resource, CommandError> {
-    let request = |message: String| Err(CommandError::new(ErrorCode::InvalidRequest, message));
     let name = &resource.name;
+    let request = |message: String| Err(CommandError::new(ErrorCode::InvalidRequest, message));
     match resource.kind {
-        ResourceKind::Topic if name.is_empty() => {
-            request("Default topic resources are not allowed.".to_owned())
+        ResourceKind::BrokerLogger | ResourceKind::Other(_) => {
+            request(format!("The controller stores no settings for {:?}.", resource.kind))
+        }
+        ResourceKind::Broker if name.is_empty() => Ok(Resource::AllBrokers),
+        _ if name.is_empty() => {
+            request("The name is empty, which means a default only for brokers.".to_owned())
         }
         ResourceKind::Topic => {
             check_topic_name(name).map_err(|why| CommandError::new(ErrorCode::InvalidTopicException, why))?;
             let unknown = || {
-                let message = format!("The topic '{name}' does not exist.");
-                CommandError::new(ErrorCode::UnknownTopicOrPartition, message)
+                CommandError::new(ErrorCode::UnknownTopicOrPartition, format!("There is no topic {name}."))
             };
-            context.state.topic_id(name).ok_or_else(unknown)?;
-            Ok(Resource::Topic)
+            context.state.topic_id(name).map(|_| Resource::Topic).ok_or_else(unknown)
         }
-        ResourceKind::Broker if name.is_empty() => Ok(Resource::AllBrokers),
         ResourceKind::Broker => match name.parse().map(NodeId) {
-            Err(_) => request("Unable to parse broker name as a base 10 number.".to_owned()),
-            Ok(id)
-                if context.state.broker(id).is_none()
-                    && context.state.controllers().all(|known| known.id != id) =>
-            {
-                Err(CommandError::new(
-                    ErrorCode::BrokerIdNotRegistered,
-                    format!("No broker with id {id} found."),
-                ))
+            Err(_) => {
+                request(format!("`{name}` is not a node id. Give a number, or no name for all brokers."))
             }
-            Ok(_) => Ok(Resource::Broker),
+            Ok(id) if context.state.broker(id).is_some() || context.state.controller(id).is_some() => {
+                Ok(Resource::Broker)
+            }
+            Ok(id) => Err(CommandError::new(
+                ErrorCode::BrokerIdNotRegistered,
+                format!("Node {id} has not registered."),
+            )),
         },
-        ResourceKind::Group if name.is_empty() => {
-            request("Default group resources are not allowed.".to_owned())
-        }
         ResourceKind::Group => Ok(Resource::Group),
-        ResourceKind::ClientMetrics if name.is_empty() => {
-            request("Subscription name can't be empty".to_owned())
-        }
         ResourceKind::ClientMetrics => Ok(Resource::ClientMetrics),
-        ResourceKind::BrokerLogger | ResourceKind::Other(_) => {
-            request(format!("Unexpected resource type {:?}.", resource.kind))
-        }
     }
 }

@@ -104,6 +104,11 @@ fn alter(
     if let Some(Change { record: Record::PartitionChange(record), .. }) = &change {
         now.merge(record);
     }
+    debug_assert!(now.leader_epoch >= partition.leader_epoch, "a leader epoch never decreases");
+    debug_assert!(
+        change.is_none() || now.partition_epoch > partition.partition_epoch,
+        "every change raises the partition epoch"
+    );
     Ok((change, now))
 }
 

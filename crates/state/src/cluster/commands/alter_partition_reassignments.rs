@@ -12,6 +12,7 @@ use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 
 use super::assignment::{Assigner, Replicas};
 use super::{Change, CommandError, Context, Decision, repeated};
+use super::{find_partition, named_twice};
 use crate::cluster::leadership::{Rules, Target, TopicRules, may_lead};
 use crate::cluster::{Partition, Topic};
 use crate::records::Name;
@@ -45,38 +46,25 @@ pub(super) fn decide(
     for (name, partitions) in command.topics {
         let altered = partitions.into_iter().map(|(index, replicas)| {
             if twice.contains(&(name.clone(), index)) {
-                let message = format!("The partition {name}:{index} is named more than once.");
-                return (index, Err(CommandError::new(ErrorCode::InvalidRequest, message)));
+                return (index, Err(named_twice()));
             }
-            let altered = find(context, &name, index).and_then(|(topic, partition)| match replicas {
-                None => cancel(context, &topic_rules, topic, (index, partition)),
-                Some(replicas) => {
-                    let wanted = assigner.check_replicas(&replicas, &partition.replicas, None)?;
-                    if !command.allow_replication_factor_change {
-                        check_factor_unchanged(partition, wanted.len())?;
+            let altered =
+                find_partition(context, &name, index).and_then(|(topic, _, partition)| match replicas {
+                    None => cancel(context, &topic_rules, topic, index, partition),
+                    Some(replicas) => {
+                        let wanted = assigner.check_replicas(&replicas, &partition.replicas, None)?;
+                        if !command.allow_replication_factor_change {
+                            check_factor_unchanged(partition, wanted.len())?;
+                        }
+                        Ok(reassign(context, &topic_rules, topic, index, partition, &wanted))
                     }
-                    Ok(reassign(context, &topic_rules, topic, (index, partition), &wanted))
-                }
-            });
+                });
             (index, altered.map(|change| changes.extend(change)))
         });
         let altered = altered.collect();
         results.push((name, altered));
     }
     Decision { changes, reply: results }
-}
-
-fn find<'a>(
-    context: &Context<'a>,
-    name: &str,
-    index: PartitionIndex,
-) -> Result<(&'a Topic, &'a Partition), CommandError> {
-    let unknown = |message| CommandError::new(ErrorCode::UnknownTopicOrPartition, message);
-    let topic = context.state.topic_named(name);
-    let topic = topic.ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
-    let partition = topic.partition(index);
-    let partition = partition.ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
-    Ok((topic, partition))
 }
 
 /// Checks that `wanted` equals the replication factor that the partition has once any reassignment in progress
@@ -87,7 +75,7 @@ fn check_factor_unchanged(partition: &Partition, wanted: usize) -> Result<(), Co
     if present == wanted {
         return Ok(());
     }
-    let message = format!("The replication factor is changed from {present} to {wanted}");
+    let message = format!("The partition has {present} replicas, and the request forbids going to {wanted}.");
     Err(CommandError::new(ErrorCode::InvalidReplicationFactor, message))
 }
 
@@ -95,19 +83,16 @@ pub(super) fn reassign(
     context: &Context<'_>,
     topic_rules: &TopicRules<'_>,
     topic: &Topic,
-    (index, partition): (PartitionIndex, &Partition),
+    index: PartitionIndex,
+    partition: &Partition,
     wanted: &Replicas,
 ) -> Option<Change> {
     let present = &partition.replicas;
-    let sorted = |nodes: Vec<NodeId>| {
-        let mut nodes = nodes;
-        nodes.sort_unstable();
-        nodes
-    };
-    let removing: Vec<NodeId> =
-        sorted(present.iter().copied().filter(|node| !wanted.contains(node)).collect());
+    let mut removing: Vec<NodeId> = present.iter().copied().filter(|node| !wanted.contains(node)).collect();
     let is_added = |node: &NodeId| !present.contains(node) || partition.rare.adding_replicas.contains(node);
-    let adding = sorted(wanted.iter().copied().filter(is_added).collect());
+    let mut adding: Vec<NodeId> = wanted.iter().copied().filter(is_added).collect();
+    removing.sort_unstable();
+    adding.sort_unstable();
     let replicas = wanted.iter().chain(&removing).copied().collect();
     let mut target = Target::of(partition);
     for node in wanted.iter().filter(|node| !present.contains(node)) {
@@ -124,10 +109,11 @@ fn cancel(
     context: &Context<'_>,
     topic_rules: &TopicRules<'_>,
     topic: &Topic,
-    (index, partition): (PartitionIndex, &Partition),
+    index: PartitionIndex,
+    partition: &Partition,
 ) -> Result<Option<Change>, CommandError> {
     if !partition.is_reassigning() {
-        let message = "No partition reassignment is in progress.";
+        let message = "The partition is not being moved, so there is nothing to cancel.";
         return Err(CommandError::new(ErrorCode::NoReassignmentInProgress, message));
     }
     let refused = |message| Err(CommandError::new(ErrorCode::InvalidReplicaAssignment, message));
@@ -137,11 +123,11 @@ fn cancel(
     let rules = topic_rules.of(topic);
     if isr.is_empty() {
         let Some(first) = replicas.first() else {
-            return refused("Invalid replica assignment: addingReplicas contains all replicas.".to_owned());
+            return refused("The partition has none of its former replicas to go back to.".to_owned());
         };
         if !rules.unclean {
             return refused(format!(
-                "Unable to revert partition assignment for {}:{index} because it would require an unclean leader election.",
+                "Cancelling could lose records: none of the former replicas of {}-{index} is in sync.",
                 topic.name
             ));
         }

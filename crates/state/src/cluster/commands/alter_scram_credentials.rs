@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use chronik_types::ErrorCode;
 
+use super::too_old;
 use super::{Change, CommandError, Context, Decision};
 use crate::records::{Name, RemoveUserScramCredentialRecord, UserScramCredentialRecord};
 
@@ -37,7 +38,7 @@ pub(super) fn decide(
             if context.state.scram_credential(&name, mechanism).is_some() {
                 return Ok(());
             }
-            let message = "Attempt to delete a user credential that does not exist";
+            let message = "The user has no credential for this mechanism.";
             Err(CommandError::new(ErrorCode::ResourceNotFound, message))
         });
         let record = RemoveUserScramCredentialRecord { name: name.clone(), mechanism, ..Default::default() };
@@ -54,7 +55,7 @@ pub(super) fn decide(
             // Only the first error is reported.
             Some(Err(refused)) => Err(refused),
             Some(Ok(_)) => {
-                let message = "A user credential cannot be altered twice in the same request";
+                let message = "The request names this user twice. Send one request for each credential.";
                 Err(CommandError::new(ErrorCode::DuplicateResource, message))
             }
         };
@@ -68,23 +69,24 @@ pub(super) fn decide(
 
 fn check(context: &Context<'_>, name: &str, mechanism: i8) -> Result<(), CommandError> {
     if !context.state.metadata_version().has_scram() {
-        let message = "The current metadata.version does not support SCRAM";
-        return Err(CommandError::new(ErrorCode::UnsupportedVersion, message));
+        return Err(too_old("SCRAM", "3.5-IV2"));
     }
     if name.is_empty() {
-        return Err(CommandError::new(ErrorCode::UnacceptableCredential, "Username must not be empty"));
+        return Err(CommandError::new(ErrorCode::UnacceptableCredential, "The user has no name."));
     }
     if !MECHANISMS.contains(&mechanism) {
-        return Err(CommandError::new(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism"));
+        return Err(CommandError::new(
+            ErrorCode::UnsupportedSaslMechanism,
+            "Use SCRAM-SHA-256 or SCRAM-SHA-512.",
+        ));
     }
     Ok(())
 }
 
 fn check_iterations(iterations: i32) -> Result<(), CommandError> {
-    let fault = match iterations {
-        few if few < *ITERATIONS.start() => "Too few iterations",
-        many if many > *ITERATIONS.end() => "Too many iterations",
-        _ => return Ok(()),
-    };
-    Err(CommandError::new(ErrorCode::UnacceptableCredential, fault))
+    if ITERATIONS.contains(&iterations) {
+        return Ok(());
+    }
+    let message = format!("Use {} to {} iterations.", ITERATIONS.start(), ITERATIONS.end());
+    Err(CommandError::new(ErrorCode::UnacceptableCredential, message))
 }

@@ -5,6 +5,7 @@
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId, PartitionIndex, TopicId};
 use uuid::Uuid;
 
+use super::too_old;
 use super::{Change, CommandError, Context, Decision, broker_in_epoch};
 use crate::cluster::leadership::{self, Event, Rules, Target, TopicRules, may_lead};
 use crate::cluster::{LOST_DIRECTORY, Located, UNAVAILABLE_DIRECTORY};
@@ -34,8 +35,7 @@ pub(super) fn decide(
     command: AssignReplicasToDirs,
 ) -> Decision<Change, Result<DirectoryResults, CommandError>> {
     if !context.state.metadata_version().has_directories() {
-        let message = "Directory assignment is not supported yet.";
-        return Decision::reply(Err(CommandError::new(ErrorCode::UnsupportedVersion, message)));
+        return Decision::reply(Err(too_old("Recording log directories", "3.7-IV2")));
     }
     let broker = match broker_in_epoch(context, command.broker, command.broker_epoch) {
         Ok(broker) => broker,
@@ -52,7 +52,7 @@ pub(super) fn decide(
         for (topic, partitions) in topics {
             let assigned = partitions.into_iter().map(|index| {
                 let found = find(context, topic, index, command.broker).map(|located| {
-                    changes.extend(assign(context, &topic_rules, located, (command.broker, directory)));
+                    changes.extend(assign(context, &topic_rules, located, command.broker, directory));
                     if directory == LOST_DIRECTORY {
                         lost.push(located);
                     } else if !works {
@@ -70,7 +70,7 @@ pub(super) fn decide(
     // elected.
     let broker = command.broker;
     for (mut gone, event) in [(offline, Event::Gone(vec![broker])), (lost, Event::Crashed(broker))] {
-        gone.sort_by_key(|(topic, index, _)| (topic.id, *index));
+        gone.sort_unstable_by_key(|(topic, index, _)| (topic.id, *index));
         gone.dedup_by_key(|(topic, index, _)| (topic.id, *index));
         changes.extend(leadership::changes_of(context, &event, gone.into_iter()).map(|(_, change)| change));
     }
@@ -100,7 +100,8 @@ fn assign(
     context: &Context<'_>,
     topic_rules: &TopicRules<'_>,
     (topic, index, partition): Located<'_>,
-    (broker, directory): (NodeId, Uuid),
+    broker: NodeId,
+    directory: Uuid,
 ) -> Option<Change> {
     let rules = Rules { unclean: false, ..topic_rules.of(topic) };
     let is_back =

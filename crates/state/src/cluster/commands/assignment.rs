@@ -37,7 +37,7 @@ impl<'a> Assigner<'a> {
         random: &mut Random,
     ) -> Result<Vec<Replicas>, CommandError> {
         let refused = |why: &str| {
-            let message = format!("Unable to replicate the partition {replication_factor} time(s): {why}");
+            let message = format!("Replication factor {replication_factor} is not possible: {why}");
             CommandError::new(ErrorCode::InvalidReplicationFactor, message)
         };
         let placed = place(Placement { partitions, replication_factor }, &self.slots, random)
@@ -50,7 +50,7 @@ impl<'a> Assigner<'a> {
             })?;
         let has_active = |replicas: &Replicas| replicas.iter().any(|id| self.is_active(*id));
         if !placed.iter().all(has_active) {
-            return Err(refused("All brokers are currently fenced or in controlled shutdown."));
+            return Err(refused("every broker is down or shutting down."));
         }
         Ok(placed)
     }
@@ -65,9 +65,8 @@ impl<'a> Assigner<'a> {
     ) -> Result<Replicas, CommandError> {
         let replicas = self.check_replicas(replicas, &[], factor)?;
         if !replicas.iter().any(|id| self.is_active(*id)) {
-            let message = format!(
-                "All brokers specified in the manual partition assignment for partition {index} are fenced or in controlled shutdown."
-            );
+            let message =
+                format!("Partition {index} would have no leader: its brokers are down or shutting down.");
             return Err(CommandError::new(ErrorCode::InvalidReplicaAssignment, message));
         }
         Ok(replicas)
@@ -83,34 +82,23 @@ impl<'a> Assigner<'a> {
     ) -> Result<Replicas, CommandError> {
         let refused = |message: String| Err(CommandError::new(ErrorCode::InvalidReplicaAssignment, message));
         if replicas.is_empty() {
-            return refused("The manual partition assignment includes an empty replica list.".to_owned());
+            return refused("A partition needs at least one replica.".to_owned());
         }
-        let mut sorted = replicas.to_vec();
-        sorted.sort_unstable();
-        for (at, id) in sorted.iter().enumerate() {
+        for (at, id) in replicas.iter().enumerate() {
             let Some(broker) = self.context.state.broker(*id) else {
-                return refused(format!(
-                    "The manual partition assignment includes broker {id}, but no such broker is registered."
-                ));
+                return refused(format!("Broker {id} has not registered, so it takes no replicas."));
             };
             if broker.is_cordoned() && !present.contains(id) {
                 return refused(format!(
-                    "The manual partition assignment includes broker {id}, but all its log directories are cordoned."
+                    "Broker {id} is cordoned, so it takes no new replicas. Lift that with `chronik cluster uncordon {id}`."
                 ));
             }
-            if at > 0 && sorted[at - 1] == *id {
-                return refused(format!(
-                    "The manual partition assignment includes the broker {id} more than once."
-                ));
+            if replicas[..at].contains(id) {
+                return refused(format!("Broker {id} is listed twice for one partition."));
             }
         }
-        if let Some(factor) = factor
-            && factor != replicas.len()
-        {
-            return refused(format!(
-                "The manual partition assignment includes a partition with {} replica(s), but this is not consistent with previous partitions, which have {factor} replica(s).",
-                replicas.len()
-            ));
+        if let Some(factor) = factor.filter(|factor| *factor != replicas.len()) {
+            return refused(format!("The replica lists differ in length: {factor} and {}.", replicas.len()));
         }
         Ok(Nodes::from_slice(replicas))
     }
@@ -122,9 +110,10 @@ impl<'a> Assigner<'a> {
     /// Builds a new partition: the active replicas form the ISR, and the first of them leads.
     pub(super) fn partition(&self, replicas: Replicas) -> Partition {
         let isr: Nodes = replicas.iter().copied().filter(|id| self.is_active(*id)).collect();
+        let leader = *isr.first().expect("a new partition has an active replica to lead it");
         Partition {
             directories: replicas.iter().map(|id| self.default_directory(*id)).collect(),
-            leader: isr.first().copied().unwrap_or(NodeId::NONE),
+            leader,
             isr,
             replicas,
             rare: Sparse::default(),

@@ -29,7 +29,7 @@ pub struct Elected {
 pub(super) fn decide(context: &Context<'_>, _: BalanceLeaders) -> Decision<Change, Elected> {
     let topic_rules = TopicRules::open(context);
     let elections = context.state.imbalanced().filter_map(|(topic, index, partition)| {
-        elect(context, &topic_rules, Election::Preferred, topic, (index, partition)).ok()
+        elect(context, &topic_rules, Election::Preferred, topic, index, partition).ok()
     });
     bounded(elections)
 }

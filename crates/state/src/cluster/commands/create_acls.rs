@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use chronik_types::acl::ResourceType;
 use chronik_types::{ErrorCode, Network};
 
+use super::too_old;
 use super::{Change, CommandError, Context, Decision};
 use crate::acl::{Acl, CLUSTER_NAME};
 use crate::cluster::{MetadataVersion, Random, Seed};
@@ -43,18 +44,17 @@ pub(super) fn decide(
 fn check(acl: &Acl, version: MetadataVersion) -> Result<(), CommandError> {
     let invalid = |message: &str| Err(CommandError::new(ErrorCode::InvalidRequest, message));
     if acl.resource == ResourceType::Cluster && &*acl.name != CLUSTER_NAME {
-        return invalid(&format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}"));
+        return invalid(&format!("In an ACL the cluster is called {CLUSTER_NAME}, not {}", acl.name));
     }
     if acl.name.is_empty() {
-        return invalid("Invalid empty resource name");
+        return invalid("The resource has no name: `*` means every resource");
     }
     if acl.host.is_empty() {
         return invalid("Invalid empty host: `*` means every host");
     }
     if acl.host.contains('/') && !version.has_acl_networks() {
         // An older Kafka node would compare the host as text, and so not apply the entry.
-        let message = "CIDR-based ACL host patterns require metadata version 4.4-IV1 or higher.";
-        return Err(CommandError::new(ErrorCode::UnsupportedVersion, message));
+        return Err(too_old("A network as the host", "4.4-IV1"));
     }
     if let Some(error) = acl.host.parse::<Network>().err().filter(|_| acl.host.contains('/')) {
         return invalid(&format!("Invalid host `{}`: {error}", acl.host));

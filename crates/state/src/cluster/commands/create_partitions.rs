@@ -9,7 +9,7 @@ use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 
 use super::assignment::Assigner;
 use super::create_topics::{PARTITIONS_MAX, excessive};
-use super::{Change, CommandError, Context, Decision, guard_internal_topics, repeated};
+use super::{Change, CommandError, Context, Decision, each_once, guard_internal_topics};
 use crate::cluster::{Random, Seed, Topic};
 use crate::records::Name;
 
@@ -40,25 +40,12 @@ type Results = Vec<(Name, Result<(), CommandError>)>;
 pub(super) fn decide(context: &Context<'_>, command: CreatePartitions) -> Decision<Change, Results> {
     let mut random = Random::new(command.seed);
     let assigner = Assigner::new(context);
-    let repeated = repeated(command.topics.iter().map(|topic| topic.name.clone()));
-    let mut answered = BTreeSet::new();
-    let mut changes = Vec::new();
-    let mut results = Results::new();
-    for topic in command.topics {
-        if !answered.insert(topic.name.clone()) {
-            continue;
-        }
-        let result = if repeated.contains(&topic.name) {
-            Err(CommandError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
-        } else {
-            extend(context, &assigner, &topic, &mut random, &mut changes)
-        };
-        results.push((topic.name, result));
-    }
-    if command.validate_only {
-        changes.clear();
-    }
-    Decision { changes, reply: results }
+    each_once(
+        command.topics,
+        |topic| topic.name.clone(),
+        command.validate_only,
+        |topic, changes| extend(context, &assigner, topic, &mut random, changes),
+    )
 }
 
 fn extend(
@@ -74,7 +61,12 @@ fn extend(
         .topic_named(&more.name)
         .ok_or(CommandError::code(ErrorCode::UnknownTopicOrPartition))?;
     let existing = topic.partitions.len() as i32;
-    let additional = additional(&more.name, existing, more.count)?;
+    if more.count <= existing {
+        let message =
+            format!("Topic {} already has {existing} partitions, and their number can only grow.", more.name);
+        return Err(CommandError::new(ErrorCode::InvalidPartitions, message));
+    }
+    let additional = more.count - existing;
     if i64::from(additional) + changes.len() as i64 > PARTITIONS_MAX {
         return Err(excessive());
     }
@@ -84,9 +76,8 @@ fn extend(
         Some(assignments) => {
             if assignments.len() != additional as usize {
                 let given = assignments.len();
-                let message = format!(
-                    "Attempted to add {additional} additional partition(s), but only {given} assignment(s) were specified."
-                );
+                let message =
+                    format!("The request adds {additional} partitions, but lists replicas for {given}.");
                 return Err(CommandError::new(ErrorCode::InvalidReplicaAssignment, message));
             }
             let check = |(at, replicas): (usize, &Vec<NodeId>)| {
@@ -96,23 +87,12 @@ fn extend(
         }
     };
     let version = context.state.metadata_version();
+    assert_eq!(assigned.len(), additional as usize, "a topic's partitions are numbered without gaps");
     for (at, replicas) in assigned.into_iter().enumerate() {
         let index = PartitionIndex(existing + at as i32);
         changes.push(assigner.partition(replicas).to_change(topic.id, index, version));
     }
     Ok(())
-}
-
-fn additional(name: &str, existing: i32, wanted: i32) -> Result<i32, CommandError> {
-    if wanted > existing {
-        return Ok(wanted - existing);
-    }
-    let message = if wanted == existing {
-        format!("Topic already has {existing} partition(s).")
-    } else {
-        format!("The topic {name} currently has {existing} partition(s); {wanted} would not be an increase.")
-    };
-    Err(CommandError::new(ErrorCode::InvalidPartitions, message))
 }
 
 /// Returns the replication factor for new partitions: that of the first partition, not counting replicas being added.

@@ -10,8 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_config::{Resource, check_overrides, check_supported};
 use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
 
+use super::alter_configs::record;
 use super::assignment::{self, Assigner};
-use super::{Change, CommandError, Context, Decision, guard_internal_topics, repeated};
+use super::{Change, CommandError, Context, Decision, each_once, guard_internal_topics};
+use crate::cluster::ConfigResource;
 use crate::cluster::configuration;
 use crate::cluster::state::collision_key;
 use crate::cluster::{Random, Seed, check_topic_name};
@@ -66,29 +68,18 @@ pub(super) fn decide(context: &Context<'_>, command: CreateTopics) -> Decision<C
     }
     let mut random = Random::new(command.seed);
     let assigner = Assigner::new(context);
-    let repeated = repeated(command.topics.iter().map(|topic| topic.name.clone()));
-    let mut answered = BTreeSet::new();
-    let mut changes = Vec::new();
-    let mut results = Results::new();
-    for topic in command.topics {
-        if !answered.insert(topic.name.clone()) {
-            continue;
-        }
-        let result = if repeated.contains(&topic.name) {
-            Err(CommandError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
-        } else {
-            create(context, &assigner, &topic, &mut random, &mut changes)
-        };
-        results.push((topic.name, result));
-    }
-    if command.validate_only {
-        changes.clear();
-    }
-    Decision { changes, reply: results }
+    each_once(
+        command.topics,
+        |topic| topic.name.clone(),
+        command.validate_only,
+        |topic, changes| create(context, &assigner, topic, &mut random, changes),
+    )
 }
 
 pub(super) fn excessive() -> CommandError {
-    CommandError::new(ErrorCode::PolicyViolation, "Excessively large number of partitions per request.")
+    let message =
+        format!("One request can create {PARTITIONS_MAX} partitions. Add the rest with further requests.");
+    CommandError::new(ErrorCode::PolicyViolation, message)
 }
 
 fn too_many(context: &Context<'_>, topics: &[NewTopic]) -> bool {
@@ -123,15 +114,8 @@ fn create(
         id = TopicId(random.id());
     }
     changes.push(Change::new(TopicRecord { name: topic.name.clone(), topic_id: id, ..Default::default() }));
-    changes.extend(configs.iter().map(|(key, value)| {
-        Change::new(ConfigRecord {
-            resource_type: crate::cluster::ResourceKind::Topic.code(),
-            resource_name: topic.name.clone(),
-            name: key.clone(),
-            value: Some(value.clone()),
-            ..Default::default()
-        })
-    }));
+    let resource = ConfigResource::topic(topic.name.clone());
+    changes.extend(configs.iter().map(|(key, value)| record(&resource, key, Some(value.clone()))));
     let created = CreatedTopic {
         id,
         partitions: assigned.len() as i32,
@@ -154,16 +138,16 @@ fn check_name(context: &Context<'_>, name: &Name) -> Result<(), CommandError> {
     guard_internal_topics::check_creation(context, name)?;
     check_topic_name(name).map_err(|why| CommandError::new(ErrorCode::InvalidTopicException, why))?;
     if context.state.topic_id(name).is_some() {
-        return Err(CommandError::new(
-            ErrorCode::TopicAlreadyExists,
-            format!("Topic '{name}' already exists."),
-        ));
+        // Scripts around `kafka-topics.sh` look for "already exists".
+        let message = format!("Topic '{name}' already exists.");
+        return Err(CommandError::new(ErrorCode::TopicAlreadyExists, message));
     }
     let colliding = collision_key(name).and_then(|key| context.state.collisions.get(&key)?.get_min());
     // A client's topic must not keep an internal one from being created.
     match colliding.filter(|_| guard_internal_topics::find(context, name).is_none()) {
         Some(other) => {
-            let message = format!("Topic '{name}' collides with existing topic: {other}");
+            let message =
+                format!("{name} and the topic {other} would share their metrics, where '.' becomes '_'.");
             Err(CommandError::new(ErrorCode::InvalidTopicException, message))
         }
         None => Ok(()),
@@ -174,7 +158,7 @@ fn check_configs(context: &Context<'_>, topic: &NewTopic) -> Result<Vec<(Name, N
     let without_value: Vec<&str> =
         topic.configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| &**key).collect();
     if !without_value.is_empty() {
-        let message = format!("Null value not supported for topic configs: {}", without_value.join(","));
+        let message = format!("These settings have no value: {}", without_value.join(","));
         return Err(CommandError::new(ErrorCode::InvalidConfig, message));
     }
     let mut overrides: BTreeMap<String, String> = topic
@@ -197,11 +181,11 @@ fn check_configs(context: &Context<'_>, topic: &NewTopic) -> Result<Vec<(Name, N
 
 fn check_counts(topic: &NewTopic) -> Result<(), CommandError> {
     if topic.replication_factor < -1 || topic.replication_factor == 0 {
-        let message = "Replication factor must be larger than 0, or -1 to use the default value.";
+        let message = "A topic needs at least one replica. Send -1 for default.replication.factor.";
         return Err(CommandError::new(ErrorCode::InvalidReplicationFactor, message));
     }
     if topic.partitions < -1 || topic.partitions == 0 {
-        let message = "Number of partitions was set to an invalid non-positive value.";
+        let message = "A topic needs at least one partition. Send -1 for num.partitions.";
         return Err(CommandError::new(ErrorCode::InvalidPartitions, message));
     }
     Ok(())
@@ -212,21 +196,16 @@ fn manual_assignment(
     assigner: &Assigner<'_>,
     topic: &NewTopic,
 ) -> Result<Vec<assignment::Replicas>, CommandError> {
-    let refused = |what: &str| {
-        let message = format!("A manual partition assignment was specified, but {what} was not set to -1.");
-        Err(CommandError::new(ErrorCode::InvalidRequest, message))
-    };
-    if topic.replication_factor != -1 {
-        return refused("replication factor");
-    }
-    if topic.partitions != -1 {
-        return refused("numPartitions");
+    if topic.replication_factor != -1 || topic.partitions != -1 {
+        let message =
+            "Either list the replicas, or give the number of partitions and replicas, but not both.";
+        return Err(CommandError::new(ErrorCode::InvalidRequest, message));
     }
     let mut by_index: BTreeMap<PartitionIndex, assignment::Replicas> = BTreeMap::new();
     let mut factor = None;
     for (index, replicas) in &topic.assignments {
         if by_index.contains_key(index) {
-            let message = format!("Found multiple manual partition assignments for partition {index}");
+            let message = format!("The replicas of partition {index} are listed twice.");
             return Err(CommandError::new(ErrorCode::InvalidReplicaAssignment, message));
         }
         let replicas = assigner.check(replicas, *index, factor)?;
@@ -234,7 +213,7 @@ fn manual_assignment(
         by_index.insert(*index, replicas);
     }
     if by_index.keys().enumerate().any(|(at, index)| index.0 != at as i32) {
-        let message = "partitions should be a consecutive 0-based integer sequence";
+        let message = "Number the partitions from 0 on, without gaps.";
         return Err(CommandError::new(ErrorCode::InvalidReplicaAssignment, message));
     }
     Ok(by_index.into_values().collect())

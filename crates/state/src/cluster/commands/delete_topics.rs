@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use chronik_types::{ErrorCode, TopicId};
 
+use super::named_twice;
 use super::{Change, CommandError, Context, Decision, guard_internal_topics};
 use crate::records::{Name, RemoveTopicRecord};
 
@@ -57,11 +58,7 @@ pub(super) fn decide(context: &Context<'_>, command: DeleteTopics) -> Decision<C
             continue;
         };
         if let Some(&at) = found.get(&topic.id) {
-            let message = match reference {
-                TopicRef::Name(_) => "Duplicate topic name.",
-                TopicRef::Id(_) => "Duplicate topic id.",
-            };
-            results[at].result = Err(CommandError::new(ErrorCode::InvalidRequest, message));
+            results[at].result = Err(named_twice());
         } else {
             found.insert(topic.id, results.len());
             let result = guard_internal_topics::check_deletion(context, &topic.name);

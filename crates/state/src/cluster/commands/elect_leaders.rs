@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use chronik_types::{ErrorCode, PartitionIndex};
 
+use super::find_partition;
 use super::{Change, CommandError, Context, Decision};
 use crate::cluster::leadership::{Rules, Target, TopicRules, may_lead};
 use crate::cluster::{Partition, Topic};
@@ -51,11 +52,11 @@ fn named(
     let mut results = ElectionResults::new();
     for (name, indexes) in partitions {
         let elected = indexes.into_iter().map(|index| {
-            let result = find(context, &name, index).and_then(|(topic, partition)| {
+            let result = find_partition(context, &name, index).and_then(|(topic, _, partition)| {
                 if !decided.insert((topic.id, index)) {
                     return Err(not_needed());
                 }
-                elect(context, &topic_rules, election, topic, (index, partition))
+                elect(context, &topic_rules, election, topic, index, partition)
             });
             (index, result.map(|change| changes.push(change)))
         });
@@ -71,7 +72,7 @@ fn all(context: &Context<'_>, election: Election) -> Decision<Change, ElectionRe
     let mut results = ElectionResults::new();
     // The imbalanced index also covers leaderless partitions, so no partition outside it needs an election.
     for (topic, index, partition) in context.state.imbalanced() {
-        let result = match elect(context, &topic_rules, election, topic, (index, partition)) {
+        let result = match elect(context, &topic_rules, election, topic, index, partition) {
             Err(refused) if refused.code == ErrorCode::ElectionNotNeeded => continue,
             result => result.map(|change| changes.push(change)),
         };
@@ -83,26 +84,14 @@ fn all(context: &Context<'_>, election: Election) -> Decision<Change, ElectionRe
     Decision { changes, reply: results }
 }
 
-fn find<'a>(
-    context: &Context<'a>,
-    name: &str,
-    index: PartitionIndex,
-) -> Result<(&'a Topic, &'a Partition), CommandError> {
-    let unknown = |message| CommandError::new(ErrorCode::UnknownTopicOrPartition, message);
-    let topic = context.state.topic_named(name);
-    let topic = topic.ok_or_else(|| unknown(format!("No such topic as {name}")))?;
-    let partition = topic.partition(index);
-    let partition = partition.ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;
-    Ok((topic, partition))
-}
-
 /// The change that gives one partition a leader (`ReplicationControlManager.electLeader`).
 pub(super) fn elect(
     context: &Context<'_>,
     topic_rules: &TopicRules<'_>,
     election: Election,
     topic: &Topic,
-    (index, partition): (PartitionIndex, &Partition),
+    index: PartitionIndex,
+    partition: &Partition,
 ) -> Result<Change, CommandError> {
     let needed = match election {
         Election::Preferred => !partition.is_led_by_preferred(),
@@ -118,19 +107,18 @@ pub(super) fn elect(
     target.change(topic.id, index, &rules, &acceptable).ok_or_else(|| none(election))
 }
 
-// Send the messages of Kafka's `Errors` explicitly. Without a message, Kafka's tools print the same exception several
-// times.
+// Each refusal needs a message: without one, Kafka's tools print the same exception several times.
 fn not_needed() -> CommandError {
-    CommandError::new(ErrorCode::ElectionNotNeeded, "Leader election not needed for topic partition.")
+    CommandError::new(ErrorCode::ElectionNotNeeded, "This election would not change the leader.")
 }
 
 fn none(election: Election) -> CommandError {
     let (code, why) = match election {
         Election::Preferred => {
-            (ErrorCode::PreferredLeaderNotAvailable, "The preferred leader was not available.")
+            (ErrorCode::PreferredLeaderNotAvailable, "The first replica is down or not in sync.")
         }
         Election::Unclean => {
-            (ErrorCode::EligibleLeadersNotAvailable, "Eligible topic partition leaders are not available.")
+            (ErrorCode::EligibleLeadersNotAvailable, "Every replica of the partition is down.")
         }
     };
     CommandError::new(code, why)

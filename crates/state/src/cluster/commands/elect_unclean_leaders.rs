@@ -18,6 +18,6 @@ pub(super) fn decide(context: &Context<'_>, _: ElectUncleanLeaders) -> Decision<
     let topic_rules = TopicRules::open(context);
     let allowed = context.state.leaderless().filter(|(topic, _, _)| topic_rules.of(topic).unclean);
     bounded(allowed.filter_map(|(topic, index, partition)| {
-        elect(context, &topic_rules, Election::Unclean, topic, (index, partition)).ok()
+        elect(context, &topic_rules, Election::Unclean, topic, index, partition).ok()
     }))
 }

@@ -49,6 +49,10 @@ pub(super) fn fence(
     brokers: &[(NodeId, BrokerEpoch)],
     command: &(impl Clone + Into<Command>),
 ) -> Result<Vec<Change>, Box<Unfinished>> {
+    let is_current = |(id, epoch): &(NodeId, BrokerEpoch)| {
+        context.state.broker(*id).is_some_and(|it| it.epoch == *epoch && !it.fenced)
+    };
+    assert!(brokers.iter().all(is_current), "a broker is fenced once, in its current epoch");
     let ids: Vec<NodeId> = brokers.iter().map(|(id, _)| *id).collect();
     let mut changes = with_partitions(context, Vec::new(), Event::Gone(ids), command)?;
     changes.extend(brokers.iter().map(|(id, epoch)| {

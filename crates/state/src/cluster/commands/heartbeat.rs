@@ -68,6 +68,10 @@ pub(super) fn decide(
     let is_caught_up = command.metadata_offset.0 >= broker.epoch.0;
     let now = stage(broker);
     let next = next_stage(context.state, &command, now, is_caught_up);
+    assert!(
+        now != Stage::Fenced || next != Stage::Unfenced || is_caught_up,
+        "a broker serves only once it knows its own registration"
+    );
     let changes = match (now, next) {
         (Stage::Fenced, Stage::Unfenced) => unfence(context, &command)?,
         (Stage::Unfenced, Stage::ControlledShutdown) => enter_controlled_shutdown(context, &command)?,

@@ -81,7 +81,7 @@ pub(super) fn decide(context: &Context<'_>, command: MaintainInternalTopics) -> 
             Some(record(&ConfigResource::topic(topic.name.clone()), key, Some(value.into())))
         }
         Step::Reassign { index, partition, replicas } => {
-            reassign(context, &topic_rules, topic, (index, partition), &replicas)
+            reassign(context, &topic_rules, topic, index, partition, &replicas)
         }
         Step::Delete => Some(Change::new(RemoveTopicRecord { topic_id: topic.id, ..Default::default() })),
     };

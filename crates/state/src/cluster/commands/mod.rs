@@ -37,11 +37,13 @@ mod update_features;
 
 use std::collections::BTreeSet;
 
-use chronik_types::{BrokerEpoch, ErrorCode, NodeId};
+use chronik_types::{BrokerEpoch, ErrorCode, NodeId, PartitionIndex};
 
 use super::{Broker, Context};
+use super::{KRAFT_VERSION, Located};
 use crate::machine::Decision;
 use crate::records::Change;
+use crate::records::FeatureRangeRecord;
 
 pub use activate::{Activate, Activated, InitialLevels};
 pub use allocate_producer_ids::{AllocateProducerIds, PRODUCER_ID_BLOCK, ProducerIdBlock};
@@ -127,7 +129,7 @@ fn finish<R>(outcome: next_step::Outcome<R>, wrap: fn(R) -> CommandReply) -> Dec
     }
 }
 
-/// Why a command was rejected: an error code and, where Kafka has one, a message.
+/// Why a command was rejected: an error code, and a message unless the code says it all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommandError {
     pub code: ErrorCode,
@@ -160,15 +162,89 @@ fn broker_in_epoch<'a>(
     epoch: BrokerEpoch,
 ) -> Result<&'a Broker, CommandError> {
     let stale = |message: String| CommandError::new(ErrorCode::StaleBrokerEpoch, message);
-    let broker = context
-        .state
-        .broker(id)
-        .ok_or_else(|| stale(format!("No broker registration found for broker id {id}")))?;
+    let broker = context.state.broker(id).ok_or_else(|| stale(format!("Broker {id} has not registered.")))?;
     if broker.epoch == epoch {
         Ok(broker)
     } else {
-        Err(stale(format!("Expected broker epoch {}, but got broker epoch {epoch}", broker.epoch)))
+        Err(stale(format!("The broker is registered with epoch {}, not {epoch}.", broker.epoch)))
     }
+}
+
+/// Returns a partition that a request names.
+fn find_partition<'a>(
+    context: &Context<'a>,
+    name: &str,
+    index: PartitionIndex,
+) -> Result<Located<'a>, CommandError> {
+    let unknown = |message| CommandError::new(ErrorCode::UnknownTopicOrPartition, message);
+    let topic =
+        context.state.topic_named(name).ok_or_else(|| unknown(format!("There is no topic {name}.")))?;
+    let partition =
+        topic.partition(index).ok_or_else(|| unknown(format!("Topic {name} has no partition {index}.")))?;
+    Ok((topic, index, partition))
+}
+
+/// Checks that a registering node supports every finalized feature level, and can serve all topics.
+fn check_features(
+    context: &Context<'_>,
+    id: NodeId,
+    features: &[FeatureRangeRecord],
+) -> Result<(), CommandError> {
+    for (name, level) in context.state.features().filter(|(name, _)| &***name != KRAFT_VERSION) {
+        let (min, max) = supported_levels(features, name).unwrap_or((0, 0));
+        if level < min || level > max {
+            let message = format!(
+                "The cluster uses {name} {level}, but node {id} knows only the levels {min} to {max}."
+            );
+            return Err(CommandError::new(ErrorCode::UnsupportedVersion, message));
+        }
+    }
+    compacted_tiering::check_node(context, id, features)
+}
+
+/// Returns the lowest and the highest level of a feature that a node has announced.
+fn supported_levels(features: &[FeatureRangeRecord], name: &str) -> Option<(i16, i16)> {
+    let range = features.iter().find(|feature| &*feature.name == name)?;
+    Some((range.min_supported_version, range.max_supported_version))
+}
+
+/// The refusal of something that needs a newer `metadata.version`.
+fn too_old(what: &str, needed: &str) -> CommandError {
+    let message = format!("{what} needs metadata.version {needed} or newer. See `chronik cluster features`.");
+    CommandError::new(ErrorCode::UnsupportedVersion, message)
+}
+
+/// Decides the entries of a request one by one, and refuses those whose key it names twice. `decide_one` adds an
+/// entry's records to those of the entries before it.
+fn each_once<E, K: Ord + Clone, R>(
+    entries: Vec<E>,
+    key_of: fn(&E) -> K,
+    validate_only: bool,
+    mut decide_one: impl FnMut(&E, &mut Vec<Change>) -> Result<R, CommandError>,
+) -> Decision<Change, Vec<(K, Result<R, CommandError>)>> {
+    let repeated = repeated(entries.iter().map(key_of));
+    let mut answered = BTreeSet::new();
+    let mut changes = Vec::new();
+    let mut reply = Vec::new();
+    for entry in entries {
+        let key = key_of(&entry);
+        let before = changes.len();
+        if !repeated.contains(&key) {
+            let result = decide_one(&entry, &mut changes);
+            assert!(result.is_ok() || changes.len() == before, "a refused entry writes nothing");
+            reply.push((key, result));
+        } else if answered.insert(key.clone()) {
+            reply.push((key, Err(named_twice())));
+        }
+    }
+    if validate_only {
+        changes.clear();
+    }
+    Decision { changes, reply }
+}
+
+fn named_twice() -> CommandError {
+    CommandError::new(ErrorCode::InvalidRequest, "The request names it twice. Send one entry for it.")
 }
 
 /// Returns the keys that occur more than once.

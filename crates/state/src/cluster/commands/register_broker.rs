@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::next_step::{Outcome, with_partitions};
 use super::{CommandError, Context, Decision, compacted_tiering};
+use super::{check_features, supported_levels};
 use crate::cluster::leadership::Event;
 use crate::cluster::{
     Broker, ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, METADATA_VERSION, RESERVED_DIRECTORIES,
@@ -75,6 +76,7 @@ pub(super) fn decide(
         log_dirs: command.log_dirs,
         cordoned_log_dirs: None,
     };
+    assert!(broker.fenced || same_process.is_some(), "a new process is fenced until it has caught up");
     changes.push(broker.to_change(context.state.metadata_version()));
     Ok(Decision { changes, reply: Ok(epoch) })
 }
@@ -89,16 +91,20 @@ fn end_of_previous_incarnation(context: &Context<'_>, id: NodeId, clean: bool) -
 fn check(context: &Context<'_>, command: &RegisterBroker, replaces: bool) -> Result<(), CommandError> {
     if command.cluster_id != context.options.cluster_id {
         let expected = &context.options.cluster_id;
-        let message = format!("Expected cluster ID {expected}, but got cluster ID {}", command.cluster_id);
+        let message =
+            format!("This is cluster {expected}, but the broker belongs to {}.", command.cluster_id);
         return Err(CommandError::new(ErrorCode::InconsistentClusterId, message));
     }
     if replaces && command.session_is_valid {
-        let message = "Another broker is registered with that broker id. If the broker was recently restarted this should self-resolve once the heartbeat manager expires the broker's session.";
+        let message = "A running broker has this id. Stop it, or choose another node.id.";
         return Err(CommandError::new(ErrorCode::DuplicateBrokerRegistration, message));
     }
     check_directories(context, command)?;
-    check_features(context, command)?;
-    compacted_tiering::check_node(context, command.id, &command.features)
+    if supported_levels(&command.features, METADATA_VERSION).is_none() {
+        let message = format!("The broker does not say which levels of {METADATA_VERSION} it knows.");
+        return Err(CommandError::new(ErrorCode::InvalidRegistration, message));
+    }
+    check_features(context, command.id, &command.features)
 }
 
 fn check_directories(context: &Context<'_>, command: &RegisterBroker) -> Result<(), CommandError> {
@@ -107,40 +113,21 @@ fn check_directories(context: &Context<'_>, command: &RegisterBroker) -> Result<
     }
     let refused = |message: String| Err(CommandError::new(ErrorCode::InvalidRegistration, message));
     if command.log_dirs.is_empty() {
-        return refused("No directories specified in request".to_owned());
+        return refused("The broker has no log directory.".to_owned());
     }
     if command.log_dirs.iter().any(|directory| *directory < RESERVED_DIRECTORIES) {
-        return refused("Reserved directory ID in request".to_owned());
+        return refused("A directory.id of the broker is a reserved value.".to_owned());
     }
     let distinct: BTreeSet<_> = command.log_dirs.iter().collect();
     if distinct.len() != command.log_dirs.len() {
-        return refused("Duplicate directory ID in request".to_owned());
+        return refused("Two log directories of the broker have one directory.id.".to_owned());
     }
     for other in context.state.brokers().filter(|broker| broker.id != command.id) {
         if let Some(taken) = other.log_dirs.iter().find(|directory| distinct.contains(directory)) {
             let directory = uuid_to_text(*taken);
-            return refused(format!("Broker {} is already registered with directory {directory}", other.id));
-        }
-    }
-    Ok(())
-}
-
-/// Checks that the broker supports every finalized feature level.
-fn check_features(context: &Context<'_>, command: &RegisterBroker) -> Result<(), CommandError> {
-    let unsupported = |message| Err(CommandError::new(ErrorCode::UnsupportedVersion, message));
-    if !command.features.iter().any(|feature| &*feature.name == METADATA_VERSION) {
-        return Err(CommandError::new(
-            ErrorCode::InvalidRegistration,
-            format!("Request features do not contain '{METADATA_VERSION}'"),
-        ));
-    }
-    for (name, level) in context.state.features().filter(|(name, _)| &***name != KRAFT_VERSION) {
-        let range = command.features.iter().find(|feature| feature.name == *name);
-        let (min, max) =
-            range.map_or((0, 0), |range| (range.min_supported_version, range.max_supported_version));
-        if level < min || level > max {
-            return unsupported(format!(
-                "Unable to register because the broker does not support finalized version {level} of {name}. The broker wants a version between {min} and {max}, inclusive."
+            return refused(format!(
+                "directory.id {directory} belongs to broker {}. Was it copied?",
+                other.id
             ));
         }
     }

@@ -4,6 +4,7 @@ use chronik_types::{ErrorCode, NodeId};
 use uuid::Uuid;
 
 use super::{Change, CommandError, Context, Decision, compacted_tiering};
+use super::{check_features, too_old};
 use crate::cluster::{Controller, KRAFT_VERSION};
 use crate::records::{EndpointRecord, FeatureRangeRecord};
 
@@ -27,21 +28,9 @@ pub(super) fn decide(
     command: RegisterController,
 ) -> Decision<Change, Result<(), CommandError>> {
     if !context.state.metadata_version().has_controller_registration() {
-        let message = "The current MetadataVersion is too old to support controller registrations.";
-        return Decision::reply(Err(CommandError::new(ErrorCode::UnsupportedVersion, message)));
+        return Decision::reply(Err(too_old("Registering a controller", "3.7-IV0")));
     }
-    for (name, level) in context.state.features().filter(|(name, _)| &***name != KRAFT_VERSION) {
-        let range = command.features.iter().find(|feature| feature.name == *name);
-        let (min, max) =
-            range.map_or((0, 0), |range| (range.min_supported_version, range.max_supported_version));
-        if level < min || level > max {
-            let message = format!(
-                "Unable to register because the controller does not support finalized version {level} of {name}. The controller wants a version between {min} and {max}, inclusive."
-            );
-            return Decision::reply(Err(CommandError::new(ErrorCode::UnsupportedVersion, message)));
-        }
-    }
-    if let Err(refused) = compacted_tiering::check_node(context, command.id, &command.features) {
+    if let Err(refused) = check_features(context, command.id, &command.features) {
         return Decision::reply(Err(refused));
     }
     let controller = Controller {

@@ -2,8 +2,8 @@
 
 use chronik_types::ErrorCode;
 
-use super::alter_configs::{ConfigResults, accept, check_resource, each};
-use super::{Change, CommandError, Context, Decision, repeated};
+use super::alter_configs::{ConfigResults, accept, check_distinct, check_resource};
+use super::{Change, CommandError, Context, Decision, each_once};
 use crate::cluster::ConfigResource;
 use crate::records::Name;
 
@@ -20,7 +20,14 @@ pub struct ReplaceConfigs {
 }
 
 pub(super) fn decide(context: &Context<'_>, command: ReplaceConfigs) -> Decision<Change, ConfigResults> {
-    each(command.resources, command.validate_only, |resource, wanted| replace_one(context, resource, &wanted))
+    each_once(
+        command.resources,
+        |(resource, _)| resource.clone(),
+        command.validate_only,
+        |(resource, wanted), changes| {
+            replace_one(context, resource, wanted).map(|decided| changes.extend(decided))
+        },
+    )
 }
 
 fn replace_one(
@@ -29,14 +36,10 @@ fn replace_one(
     wanted: &[ConfigValue],
 ) -> Result<Vec<Change>, CommandError> {
     let kind = check_resource(context, resource)?;
-    if !repeated(wanted.iter().map(|(key, _)| key)).is_empty() {
-        return Err(CommandError::new(ErrorCode::InvalidRequest, "Error due to duplicate config keys"));
-    }
+    check_distinct(wanted.iter().map(|(key, _)| key))?;
     if let Some((key, _)) = wanted.iter().find(|(_, value)| value.is_none()) {
-        return Err(CommandError::new(
-            ErrorCode::InvalidRequest,
-            format!("Null value not supported for : {key}"),
-        ));
+        let message = format!("{key} has no value. Leave the key out to get its default.");
+        return Err(CommandError::new(ErrorCode::InvalidRequest, message));
     }
     let overrides = context.state.config(resource).cloned().unwrap_or_default();
     let is_new = |(key, value): &&ConfigValue| overrides.get(key) != value.as_ref();

@@ -21,7 +21,7 @@ pub struct UnregisterBroker {
 pub(super) fn decide(context: &Context<'_>, command: UnregisterBroker) -> Outcome<Result<(), CommandError>> {
     let UnregisterBroker { id } = command;
     let Some(broker) = context.state.broker(id) else {
-        let message = format!("Broker ID {id} is not currently registered");
+        let message = format!("Broker {id} has not registered, or was removed already.");
         return Ok(Decision::reply(Err(CommandError::new(ErrorCode::BrokerIdNotRegistered, message))));
     };
     let mut changes = with_partitions(context, Vec::new(), Event::Unregistered(id), &command)?;

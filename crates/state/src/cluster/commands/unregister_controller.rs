@@ -5,6 +5,7 @@
 
 use chronik_types::{ErrorCode, NodeId};
 
+use super::too_old;
 use super::{Change, CommandError, Context, Decision};
 use crate::records::UnregisterControllerRecord;
 
@@ -24,14 +25,13 @@ pub(super) fn decide(
     let UnregisterController { id, active } = command;
     let refused = |code, message: &str| Decision::reply(Err(CommandError::new(code, message)));
     if id == active {
-        return refused(ErrorCode::InvalidRequest, "Controller cannot unregister itself while it is active.");
+        return refused(ErrorCode::InvalidRequest, "This is the active controller. Stop it first.");
     }
     if !context.state.metadata_version().has_controller_unregistration() {
-        let message = "The current MetadataVersion is too old to support controller unregistration.";
-        return refused(ErrorCode::UnsupportedVersion, message);
+        return Decision::reply(Err(too_old("Unregistering a controller", "4.4-IV2")));
     }
     if context.state.controller(id).is_none() {
-        let message = format!("Controller ID {id} is not currently registered.");
+        let message = format!("Controller {id} has not registered, or was removed already.");
         return refused(ErrorCode::ControllerIdNotRegistered, &message);
     }
     let record = UnregisterControllerRecord { controller_id: id, ..Default::default() };

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use chronik_types::ErrorCode;
 
 use super::activate::min_insync_replicas;
+use super::supported_levels;
 use super::{Change, CommandError, Context, Decision, MIN_INSYNC_REPLICAS};
 use crate::cluster::{
     ConfigResource, ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, METADATA_VERSION, MetadataVersion,
@@ -62,8 +63,10 @@ pub(super) fn decide(
     for update in &command.updates {
         let outcome = check(context, &command, update).and_then(|()| check_dependencies(update, &levels));
         if let Err(why) = outcome {
-            let message =
-                format!("The update failed for all features since the following feature had an error: {why}");
+            let message = format!(
+                "No feature was changed, because {} cannot go to level {}: {why}",
+                update.name, update.level
+            );
             return Decision::reply(Err(CommandError::new(ErrorCode::InvalidUpdateVersion, message)));
         }
         if &*update.name != KRAFT_VERSION {
@@ -102,63 +105,54 @@ fn changes_to_enable_elr(context: &Context<'_>, update: &FeatureUpdate) -> Vec<C
     changes
 }
 
+/// Errors: the reason, as the end of a sentence.
 fn check(context: &Context<'_>, command: &UpdateFeatures, update: &FeatureUpdate) -> Result<(), String> {
     let FeatureUpdate { name, level, upgrade } = update;
-    let invalid = |why: &str| Err(format!("Invalid update version {level} for feature {name}. {why}"));
     if *level < 0 {
-        return invalid("A feature version cannot be less than 0.");
+        return Err("levels begin at 0".to_owned());
     }
-    if let Some(why) = unsupported(context, command, update) {
-        return invalid(&why);
-    }
-    if &**name == KRAFT_VERSION {
-        // Level 0 is always refused: voters that are stored in the log cannot become static again.
-        return if *level == 0 { invalid("Can't downgrade the version of this feature.") } else { Ok(()) };
-    }
+    check_supported(context, command, update)?;
     let current = context.state.feature_level(name);
-    if *level < current && *upgrade == FeatureUpgrade::Upgrade {
-        return invalid(
-            "Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.",
-        );
-    }
-    if *level > current && *upgrade != FeatureUpgrade::Upgrade {
-        return invalid("Can't downgrade to a newer version.");
-    }
-    let lossy = MetadataVersion(current).changed_since(MetadataVersion(*level));
-    if &**name == METADATA_VERSION && *level < current && lossy {
-        let why = match upgrade {
-            FeatureUpgrade::UnsafeDowngrade => "Unsafe metadata downgrade is not supported in this version.",
-            _ => "Refusing to perform the requested downgrade because it might delete metadata information.",
-        };
-        return Err(format!("Unsupported metadata.version downgrade from {current} to {level}. {why}"));
-    }
-    Ok(())
+    let is_lossy = || MetadataVersion(current).changed_since(MetadataVersion(*level));
+    Err(match (&**name, upgrade) {
+        (KRAFT_VERSION, _) if *level == 0 => {
+            "voters that are stored in the log cannot become static again".to_owned()
+        }
+        (KRAFT_VERSION, _) => return Ok(()),
+        (_, FeatureUpgrade::Upgrade) if *level < current => {
+            format!("it is at {current}, and the request does not ask for a downgrade")
+        }
+        (_, FeatureUpgrade::SafeDowngrade | FeatureUpgrade::UnsafeDowngrade) if *level > current => {
+            format!("it is at {current}, and the request asks for a downgrade")
+        }
+        (METADATA_VERSION, _) if *level < current && is_lossy() => {
+            format!("that level cannot hold all metadata of level {current}")
+        }
+        _ => return Ok(()),
+    })
 }
 
-/// Returns Kafka's error message for the first node that does not support the new level, if any.
-fn unsupported(context: &Context<'_>, command: &UpdateFeatures, update: &FeatureUpdate) -> Option<String> {
-    let says = |who: String, range: Option<(i16, i16)>| match range {
-        None if update.level == 0 => None,
-        None => Some(format!("{who} does not support this feature.")),
-        Some((min, max)) if update.level < min || update.level > max => {
-            Some(format!("{who} only supports versions {min}-{max}"))
-        }
-        Some(_) => None,
-    };
-    let range_in = |features: &[FeatureRangeRecord]| {
-        let range = features.iter().find(|feature| feature.name == update.name)?;
-        Some((range.min_supported_version, range.max_supported_version))
-    };
+/// Checks that this controller and every registered node know the new level.
+fn check_supported(
+    context: &Context<'_>,
+    command: &UpdateFeatures,
+    update: &FeatureUpdate,
+) -> Result<(), String> {
     let own = SUPPORTED_FEATURES.iter().find(|feature| *feature.name == *update.name);
-    says(format!("Local controller {}", command.controller), own.map(|feature| (feature.min, feature.max)))
-        .or_else(|| {
-            let others = context.state.controllers().filter(|controller| controller.id != command.controller);
-            others.map(|c| says(format!("Controller {}", c.id), range_in(&c.features))).find_map(|why| why)
-        })
-        .or_else(|| {
-            let brokers = context.state.brokers();
-            brokers.map(|b| says(format!("Broker {}", b.id), range_in(&b.features))).find_map(|why| why)
-        })
+    let controllers = context.state.controllers().filter(|controller| controller.id != command.controller);
+    let controllers = controllers.map(|controller| (controller.id, &controller.features));
+    let others = controllers.chain(context.state.brokers().map(|broker| (broker.id, &broker.features)));
+    let others = others.map(|(id, features)| (id, supported_levels(features, &update.name)));
+    for (id, levels) in [(command.controller, own.map(|own| (own.min, own.max)))].into_iter().chain(others) {
+        match levels {
+            None if update.level != 0 => return Err(format!("node {id} does not know the feature")),
+            Some((min, max)) if !(min..=max).contains(&update.level) => {
+                return Err(format!("node {id} knows only the levels {min} to {max}"));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// Checks the dependencies between feature levels (`FeatureVersion.dependencies`).

@@ -77,6 +77,7 @@ pub(crate) fn next_step(context: &Context<'_>, rest: &Rest) -> Step {
         let partitions = concerned(context, event, first).filter(|it| Pass::of(context, event, it) == pass);
         for (next, change) in changes_of(context, event, partitions) {
             if changes.len() == context.options.step_partitions {
+                assert!(pass > rest.pass || next >= rest.next, "the steps of an event only move forward");
                 return Step { changes, rest: Some(Rest { event: event.clone(), pass, next }) };
             }
             changes.push(change);

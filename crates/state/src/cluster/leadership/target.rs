@@ -113,6 +113,10 @@ impl<'a> Target<'a> {
         {
             record.leader_recovery_state = i8::from(self.recovering);
         }
+        assert!(
+            rules.elr || record.isr.as_ref().is_none_or(|isr| !isr.is_empty()),
+            "without eligible leader replicas, an ISR is never emptied"
+        );
         let nothing = PartitionChangeRecord { partition_id: index, topic_id: topic, ..Default::default() };
         (record != nothing).then(|| Change::versioned(record, rules.version))
     }
@@ -175,6 +179,12 @@ impl<'a> Target<'a> {
                 record.leader_recovery_state = 1;
             }
         }
+        assert!(leader == NodeId::NONE || self.isr.contains(&leader), "a leader is in its ISR");
+        debug_assert!(leader == NodeId::NONE || acceptable(leader), "only a broker that may lead is elected");
+        assert!(
+            !unclean || rules.unclean || self.partition.rare.last_known_elr[..] == [leader],
+            "an election that may lose records needs the topic's consent, or takes the last leader"
+        );
         if leader != self.partition.leader {
             record.leader = leader;
         }
@@ -224,6 +234,14 @@ impl<'a> Target<'a> {
     }
 
     fn record_elr(&self, record: &mut PartitionChangeRecord) {
+        debug_assert!(
+            self.elr.iter().all(|node| !self.isr.contains(node)),
+            "no replica is in both the ISR and the ELR"
+        );
+        assert!(
+            self.unclean_shutdown.is_none_or(|node| !self.elr.contains(&node)),
+            "a replica that may have lost records is not eligible to lead"
+        );
         if self.elr != self.partition.rare.elr {
             record.eligible_leader_replicas = Some(self.elr.to_vec());
         }

@@ -79,13 +79,12 @@ pub fn unsupported_level(name: &str, level: i16) -> Option<String> {
     ))
 }
 
-/// Returns Kafka's error message if this level of the feature needs a newer metadata version
+/// Returns the reason if this level of the feature needs a newer metadata version
 /// (`FeatureVersion.dependencies`).
 pub fn missing_dependency(name: &str, level: i16, metadata: MetadataVersion) -> Option<String> {
     let needed = MetadataVersion::ELR.0;
-    (name == ELIGIBLE_LEADER_REPLICAS_VERSION && level > 0 && !metadata.has_elr()).then(|| {
-        format!("{name} could not be set to {level} because it depends on {METADATA_VERSION} level {needed}")
-    })
+    (name == ELIGIBLE_LEADER_REPLICAS_VERSION && level > 0 && !metadata.has_elr())
+        .then(|| format!("{name} {level} needs {METADATA_VERSION} {needed} or newer"))
 }
 
 /// The level of `metadata.version`.

@@ -32,7 +32,7 @@ fn a_task_moves_after_its_revocation_and_its_state_stays_open_as_a_standby() {
         b falls silent
         a: epoch 3, active [0_0 1_0], standby [1_1]
         a: epoch 4, active [0_0 0_1 1_0 1_1], standby []
-        b: UNKNOWN_MEMBER_ID Member b is not a member of group app.
+        b: UNKNOWN_MEMBER_ID Group app has no member b.
     "]]
     .assert_eq(&(told + &threads[1].told(&mut world)));
 }
@@ -138,12 +138,13 @@ fn a_static_members_tasks_wait_for_its_successor() {
     told += &Thread { epoch: 3, ..successor }.told(&mut world);
     expect![[r"
         a: epoch 3, active [0_0 1_0], standby [1_1]
-        twin: UNRELEASED_INSTANCE_ID Static member twin with instance id i cannot join the group because the instance id is owned by a member.
+        twin: UNRELEASED_INSTANCE_ID Member a still uses the instance id i. Stop it first.
         b: epoch 3, active [0_1 1_1], standby [1_0]
         same-process: epoch 3, active [0_0 1_0], standby [1_1]
         new-process: epoch 4, active [0_0 1_0], standby [1_1]
-        same-process: FENCED_INSTANCE_ID Static member same-process with instance id i was fenced by member new-process.
-    "]].assert_eq(&told);
+        same-process: FENCED_INSTANCE_ID Member new-process has taken over the instance id i.
+    "]]
+    .assert_eq(&told);
 }
 
 #[test]
@@ -257,20 +258,21 @@ fn malformed_heartbeats_are_refused() {
         format!("{} {}\n", error.code, error.message.unwrap())
     });
     expect![[r"
-        INVALID_REQUEST MemberId can't be empty.
+        INVALID_REQUEST MemberId is empty.
         INVALID_REQUEST A join needs RebalanceTimeoutMs.
         INVALID_REQUEST A join needs an empty list of StandbyTasks.
         INVALID_REQUEST A join needs a Topology.
-        GROUP_MAX_SIZE_REACHED The streams group has reached its maximum capacity of 1 members.
-        INVALID_REQUEST InstanceId can't be null.
+        GROUP_MAX_SIZE_REACHED The group is full: group.streams.max.size is 1.
+        INVALID_REQUEST MemberEpoch -2 needs an InstanceId.
         INVALID_REQUEST MemberEpoch -3 is below -2.
-        FENCED_MEMBER_EPOCH The streams group member has a greater member epoch (9) than the one known by the group coordinator (2). The member must abandon all its partitions and rejoin.
+        FENCED_MEMBER_EPOCH The member is at epoch 2, not 9. Give up everything, and join again.
         INVALID_REQUEST Send all three lists of tasks, or none.
         INVALID_REQUEST Only a join may carry a Topology.
         INVALID_REQUEST The topology has no subtopology 7.
         INVALID_REQUEST Subtopology 1 has no task 1: its task count is 1.
-        GROUP_ID_NOT_FOUND Group other not found.
-    "]].assert_eq(&told.concat());
+        GROUP_ID_NOT_FOUND There is no group other.
+    "]]
+    .assert_eq(&told.concat());
     assert_eq!((world.log.len(), world.shard.streams.len()), (records, 1));
 }
 
