@@ -101,6 +101,7 @@ pub struct Ledger<S: State, T, R> {
 impl<S: State, T, R> Ledger<S, T, R> {
     /// Creates the ledger of a new leader, with a machine that was loaded from the log.
     pub fn new(machine: Machine<S>, log: Log) -> Self {
+        assert!(log.committed <= log.end, "only what the log has can be committed");
         Ledger {
             machine,
             epoch: log.epoch,
@@ -165,14 +166,24 @@ impl<S: State, T, R> Ledger<S, T, R> {
         S::Change: 'a,
     {
         let base_offset = self.end;
+        let undos = self.unwritten.len();
         for entry in entries {
             self.unwritten.push_back(self.machine.apply(&entry));
         }
+        assert_eq!(
+            self.unwritten.len() - undos,
+            records.len(),
+            "every record can be undone until it is appended"
+        );
         self.end = self.end.plus(records.len() as i64);
         if !records.is_empty() {
             self.appends.push(Append { base_offset, epoch: self.epoch, kind, records });
         }
         if let Some((token, reply)) = caller {
+            assert!(
+                self.waiting.back().is_none_or(|last| last.until <= self.end),
+                "replies wait in the order of their decisions"
+            );
             self.waiting.push_back(Waiting { until: self.end, token, reply });
         }
     }
@@ -185,6 +196,7 @@ impl<S: State, T, R> Ledger<S, T, R> {
 
     /// Records that everything below `until` has been appended, and so can no longer be rolled back.
     pub fn written(&mut self, until: Offset) {
+        assert!(until <= self.end, "only what was decided is appended");
         let first = self.end.0 - self.unwritten.len() as i64;
         let count = usize::try_from(until.0 - first).unwrap_or(0);
         self.unwritten.drain(..count.min(self.unwritten.len()));
@@ -196,6 +208,7 @@ impl<S: State, T, R> Ledger<S, T, R> {
     pub fn refused(&mut self) -> (Vec<T>, Vec<S::Change>) {
         self.appends.clear();
         self.end = self.end.plus(-(self.unwritten.len() as i64));
+        debug_assert!(self.committed <= self.end, "nothing that is committed is rolled back");
         let mut undone = Vec::new();
         while let Some(undo) = self.unwritten.pop_back() {
             undone.extend(self.machine.undo(undo));
@@ -206,6 +219,7 @@ impl<S: State, T, R> Ledger<S, T, R> {
 
     /// The log is committed up to (excluding) `committed`; an offset below an earlier one changes nothing.
     pub fn committed(&mut self, committed: Offset) {
+        assert!(committed <= self.end, "only what was decided is committed");
         self.committed = self.committed.max(committed);
     }
 

@@ -190,16 +190,18 @@ impl<S: State> Machine<S> {
                 vec![change]
             }
             Undo::Pending { producer, opened } => {
+                let (_, changes) = self.pending.get_mut(&producer).expect("later entries were undone first");
+                changes.pop();
                 if opened {
+                    debug_assert!(changes.is_empty(), "a transaction ends with the change that opened it");
                     self.pending.remove(&producer);
-                } else if let Some((_, changes)) = self.pending.get_mut(&producer) {
-                    changes.pop();
                 }
                 Vec::new()
             }
             Undo::End(producer, pending, changes) => {
                 if let Some(pending) = pending {
-                    self.pending.insert(producer, pending);
+                    let later = self.pending.insert(producer, pending);
+                    assert!(later.is_none(), "the producer's next transaction was undone first");
                 }
                 changes.iter().rev().for_each(|change| self.state.apply(change));
                 changes

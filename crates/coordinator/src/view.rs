@@ -111,7 +111,7 @@ fn racks(state: &ClusterState, topic: TopicId, partition: PartitionIndex) -> Opt
     let partition = state.topic(topic)?.partition(partition)?;
     let rack = |id| state.broker(id).and_then(|broker| broker.rack.clone());
     let mut racks: Vec<Name> = partition.replicas.iter().filter_map(|id| rack(*id)).collect();
-    racks.sort();
+    racks.sort_unstable();
     racks.dedup();
     Some(racks)
 }

@@ -5,7 +5,7 @@
 //! protocol do not send this: the group coordinator adds the partition during TxnOffsetCommit.
 
 use chronik_coordinator::Producer;
-use chronik_coordinator::transaction::{Partitions, TransactionReply, TransactionRequest};
+use chronik_coordinator::transaction::{Inclusion, Partitions};
 use chronik_host::coordinators::topics::CoordinatorTopic;
 use chronik_host::coordinators::transactions::map_producer_fenced;
 use chronik_types::ErrorCode;
@@ -32,13 +32,7 @@ async fn add(context: &RequestContext, request: &Request) -> Result<(), ErrorCod
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let id = request.transactional_id.clone();
     let partitions = vec![partition.ok_or(ErrorCode::CoordinatorNotAvailable)?];
-    let asked = TransactionRequest::AddPartitions(Partitions { id: id.clone(), producer, partitions }, false);
-    match coordinators.ask_transaction(&context.client.writes, &id, asked).await? {
-        TransactionReply::Partitions(codes) => match codes[..] {
-            [ErrorCode::None] => Ok(()),
-            [code, ..] => Err(code),
-            [] => unreachable!("there is an answer for the one partition"),
-        },
-        other => unreachable!("a shard answers what it was asked, not {other:?}"),
-    }
+    let asked = Partitions { id: id.clone(), producer, partitions, inclusion: Inclusion::Add };
+    let codes = coordinators.ask_transaction(&context.client.writes, &id, asked).await?;
+    codes.into_iter().find(|code| !code.is_none()).map_or(Ok(()), Err)
 }

@@ -7,7 +7,7 @@
 //! All partitions must exist. Only brokers can add partitions of internal topics, which they do for offset commits.
 
 use chronik_coordinator::Producer;
-use chronik_coordinator::transaction::{Partitions, TransactionReply, TransactionRequest};
+use chronik_coordinator::transaction::{Inclusion, Partitions};
 use chronik_host::coordinators::transactions::map_producer_fenced;
 use chronik_state::cluster::is_internal_topic;
 use chronik_types::acl::{Operation, ResourceType};
@@ -34,11 +34,13 @@ async fn handle(context: RequestContext, request: Request) -> Response {
         async move {
             let producer = Producer { id: transaction.producer_id, epoch: transaction.producer_epoch };
             let partitions = partitions(&transaction.topics);
-            let asked = Partitions { id: transaction.transactional_id.clone(), producer, partitions };
+            let inclusion = if transaction.verify_only { Inclusion::Verify } else { Inclusion::AddV2 };
+            let asked =
+                Partitions { id: transaction.transactional_id.clone(), producer, partitions, inclusion };
             let count = asked.partitions.len();
             let codes = match refusals(context, &asked.partitions, |_| Ok(())) {
                 Some(codes) => Ok(codes),
-                None => ask(context, asked, !transaction.verify_only, true).await,
+                None => ask(context, asked).await,
             };
             let codes = codes.unwrap_or_else(|code| vec![code; count]);
             AddPartitionsToTxnResult {
@@ -70,7 +72,7 @@ async fn of_producer(context: &RequestContext, request: Request) -> Response {
     } else {
         let count = partitions.len();
         let id = request.v3_and_below_transactional_id.clone();
-        let codes = ask(context, Partitions { id, producer, partitions }, true, false).await;
+        let codes = ask(context, Partitions { id, producer, partitions, inclusion: Inclusion::Add }).await;
         codes.unwrap_or_else(|code| vec![code; count])
     };
     let codes: Vec<ErrorCode> =
@@ -96,25 +98,12 @@ fn refusals(
 }
 
 /// Sends the add or verify request to the transaction coordinator. Returns one error code per partition.
-async fn ask(
-    context: &RequestContext,
-    asked: Partitions,
-    adds: bool,
-    is_newer: bool,
-) -> Result<Vec<ErrorCode>, ErrorCode> {
+async fn ask(context: &RequestContext, asked: Partitions) -> Result<Vec<ErrorCode>, ErrorCode> {
     if asked.id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }
     let id = asked.id.clone();
-    let request = if adds {
-        TransactionRequest::AddPartitions(asked, is_newer)
-    } else {
-        TransactionRequest::Verify(asked)
-    };
-    match context.coordinators().ask_transaction(&context.client.writes, &id, request).await? {
-        TransactionReply::Partitions(codes) => Ok(codes),
-        other => unreachable!("a shard answers what it was asked, not {other:?}"),
-    }
+    context.coordinators().ask_transaction(&context.client.writes, &id, asked).await
 }
 
 fn partitions(topics: &[AddPartitionsToTxnTopic]) -> Vec<TopicPartition> {

@@ -1,6 +1,6 @@
 //! DescribeTransactions (65), version 0 (KIP-664).
 
-use chronik_coordinator::transaction::{Transaction, TransactionReply, TransactionRequest};
+use chronik_coordinator::transaction::{Describe, Transaction};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Name, TopicPartition};
 use chronik_wire::messages::describe_transactions_response::{TopicData, TransactionState};
@@ -51,9 +51,6 @@ async fn find(context: &RequestContext, id: &Name) -> Result<Transaction, ErrorC
         return Err(ErrorCode::InvalidRequest);
     }
     context.authorize(Operation::Describe, ResourceType::TransactionalId, id)?;
-    let request = TransactionRequest::Describe(id.clone());
-    match context.coordinators().ask_transaction(&context.client.writes, id, request).await? {
-        TransactionReply::Described(found) => found.ok_or(ErrorCode::TransactionalIdNotFound),
-        other => unreachable!("a shard answers what it was asked, not {other:?}"),
-    }
+    let found = context.coordinators().ask_transaction(&context.client.writes, id, Describe(id.clone())).await?;
+    found.ok_or(ErrorCode::TransactionalIdNotFound)
 }

@@ -6,7 +6,7 @@
 //! ([`chronik_host::coordinators::producer_connections`]).
 
 use chronik_coordinator::Producer;
-use chronik_coordinator::transaction::{EndTransaction, TransactionRequest};
+use chronik_coordinator::transaction::EndTransaction;
 use chronik_host::coordinators::transactions::map_producer_fenced;
 use chronik_types::acl::{Operation, ResourceType};
 
@@ -33,15 +33,7 @@ async fn handle(context: RequestContext, request: Request) -> Response {
     let id = request.transactional_id.clone();
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let commit = request.committed;
-    let asked = |fresh| {
-        TransactionRequest::EndTransaction(EndTransaction {
-            id: id.clone(),
-            producer,
-            commit,
-            raises_epoch,
-            fresh,
-        })
-    };
+    let asked = |fresh| EndTransaction { id: id.clone(), producer, commit, raises_epoch, fresh };
     let permitted = context.authorize(Operation::Write, ResourceType::TransactionalId, &id);
     let ended = match permitted {
         Ok(()) => context.coordinators().ask_producer(&context.client.writes, &id, asked).await,

@@ -5,7 +5,7 @@
 //! Kafka. With one, the request goes to the transaction coordinator.
 
 use chronik_coordinator::Producer;
-use chronik_coordinator::transaction::{InitProducerId, TransactionRequest};
+use chronik_coordinator::transaction::InitProducerId;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, ProducerEpoch, ProducerId};
 
@@ -45,8 +45,6 @@ async fn producer(context: &RequestContext, request: &Request) -> Result<Produce
     let expected = (id >= 0).then_some(Producer { id: ProducerId(id), epoch });
     context.authorize(Operation::Write, ResourceType::TransactionalId, of)?;
     let timeout_ms = request.transaction_timeout_ms;
-    let asked = |fresh| {
-        TransactionRequest::InitProducerId(InitProducerId { id: of.clone(), timeout_ms, expected, fresh })
-    };
+    let asked = |fresh| InitProducerId { id: of.clone(), timeout_ms, expected, fresh };
     context.coordinators().ask_producer(&context.client.writes, of, asked).await
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use chronik_coordinator::Pattern;
-use chronik_coordinator::transaction::{List, Listed, Status, TransactionReply, TransactionRequest};
+use chronik_coordinator::transaction::{List, Listed, Status};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Name, ProducerId};
 use chronik_wire::messages::list_transactions_response::TransactionState;
@@ -34,16 +34,9 @@ async fn handle(context: RequestContext, request: Request) -> Response {
         older_than_ms: (request.duration_filter >= 0).then_some(request.duration_filter),
     };
     let mut states = Vec::new();
-    for listed in join_all(
-        context
-            .coordinators()
-            .ask_every_transaction_shard(&context.client.writes, &TransactionRequest::List(asked)),
-    )
-    .await
-    {
+    for listed in join_all(context.coordinators().list_transactions(&context.client.writes, &asked)).await {
         match listed {
-            Ok(TransactionReply::Listed(listed)) => states.extend(listed),
-            Ok(other) => unreachable!("a shard answers what it was asked, not {other:?}"),
+            Ok(listed) => states.extend(listed),
             // The shard has moved to another broker, which will list its transactions.
             Err(ErrorCode::NotCoordinator) => {}
             Err(code) => return Response { error_code: code, ..answer },

@@ -199,8 +199,8 @@ fn join_transaction(
     let context = context.clone();
     Started::Preparing(Box::pin(async move {
         let partitions = first_batches.iter().map(|first_batch| first_batch.at.clone()).collect();
-        let asked = membership::of_producer(&transaction.id, producer, partitions);
-        let codes = membership::ask(context.coordinators(), &asked, adds).await;
+        let asked = membership::of_producer(&transaction.id, producer, partitions, adds);
+        let codes = membership::ask(context.coordinators(), &asked).await;
         for (FirstBatch { topic, partition, .. }, code) in first_batches.into_iter().zip(codes) {
             let stage = &mut checked[topic].partitions[partition].2;
             if code.is_none() {

@@ -111,8 +111,8 @@ async fn verify(
     if !adds && !coordinators.cluster.config.load().transactions.verifies_partitions {
         return Ok(Some(verification));
     }
-    let asked = membership::of_producer(id, producer, vec![at]);
-    match membership::ask(coordinators, &asked, adds).await.first() {
+    let asked = membership::of_producer(id, producer, vec![at], adds);
+    match membership::ask(coordinators, &asked).await.first() {
         Some(ErrorCode::None) => Ok(Some(verification)),
         code => {
             partition.end_verification(producer.id, membership::after(producer));

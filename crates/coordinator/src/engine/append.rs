@@ -31,6 +31,11 @@ pub(super) fn append(
     let fits = fits(pending, bytes_max);
     let first = pending.first().expect("the caller has something to append");
     let fence = Fence { epoch: first.epoch, end: Some(first.base_offset) };
+    debug_assert!(
+        pending[..fits]
+            .is_sorted_by(|one, next| one.base_offset.plus(one.records.len() as i64) == next.base_offset),
+        "decisions are appended at the offsets that they were made for"
+    );
     let mut batch = build(&pending[..fits], codec, now);
     let options = AppendOptions {
         origin: Origin::Coordinator,
@@ -62,6 +67,10 @@ fn fits(pending: &[Append], bytes_max: usize) -> usize {
 }
 
 fn build(appends: &[Append], codec: Codec, now: Millis) -> Validated {
+    assert!(
+        appends.len() == 1 || appends[0].kind == BatchKind::Plain,
+        "a transaction shares its batch with nobody"
+    );
     let mut builder = match appends[0].kind {
         BatchKind::Plain => BatchBuilder::new(Compression::of(codec)),
         BatchKind::Transactional(producer) => {

@@ -83,13 +83,13 @@ pub trait Coordinator: Send + Sized + 'static {
     /// Decides a request.
     fn handle(&mut self, at: &EventContext<'_>, request: Self::Request, token: Token<Self>);
     /// Handles the deletion of topics.
-    fn topics_deleted(&mut self, topics: &[(TopicId, Name)]);
+    fn topics_deleted(&mut self, _topics: &[(TopicId, Name)]) {}
     /// Fires the timers that are due.
     fn tick(&mut self, at: &EventContext<'_>);
     /// Returns the earliest timer deadline, on the monotonic clock.
     fn next_deadline(&self) -> Option<Millis>;
     /// Reports that heartbeats could not be handled for `ms` milliseconds, so that sessions can be extended.
-    fn writes_were_blocked(&mut self, ms: i64);
+    fn writes_were_blocked(&mut self, _ms: i64) {}
     /// Returns the ledger of pending writes and waiting callers.
     fn ledger(&mut self) -> &mut Ledger<Self::State, Token<Self>, Self::Reply>;
     /// Rolls back the decisions since the last append, which the log refused. Returns the callers whose requests

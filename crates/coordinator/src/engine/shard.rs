@@ -124,6 +124,7 @@ impl<C: Coordinator> Shard<C> {
     /// Starts serving requests, after the log was replayed up to `end`.
     pub(super) fn serve<B: Broker>(&self, broker: &B, machine: Machine<C::State>, end: Offset) {
         let config = broker.config();
+        assert!(!matches!(*self.state.lock(), State::Serving(_)), "a shard is loaded once");
         let Ok(in_flight) = append::loaded(&self.partition, self.epoch, end) else {
             // Leadership is already lost.
             return self.resign(ErrorCode::NotCoordinator);
@@ -441,6 +442,7 @@ impl<C: Coordinator> Serving<C> {
             if self.pending.is_empty() {
                 break;
             }
+            assert!(self.in_flight.is_none(), "at most one batch waits for its commit");
             let (until, in_flight) = match append::append(partition, &mut self.pending, self.codec, now) {
                 Ok(appended) => appended,
                 Err(refusal) if is_lead_lost(refusal.code()) => return Err(refusal.code()),

@@ -37,6 +37,10 @@ fn merge(mut lists: [&[StateBatch]; 2], start: Offset) -> Vec<StateBatch> {
         let before_other = heads().filter(|head| head.first > first).map(|head| head.first.plus(-1));
         let other_ends = heads().map(|head| head.last);
         let last = before_other.chain(other_ends).fold(winner.last, Offset::min);
+        debug_assert!(
+            first <= last && merged.last().is_none_or(|previous| previous.last < first),
+            "combined batches ascend and do not overlap"
+        );
         match merged.last_mut() {
             Some(previous)
                 if previous.last.next() == first

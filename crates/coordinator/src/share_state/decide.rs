@@ -128,6 +128,8 @@ impl Context<'_> {
 
     /// Returns the record for an update: a snapshot if one is due and fits into a record batch.
     fn update_or_snapshot(&self, stored: &Snapshot, update: Update) -> Change {
+        assert!(update.leader_epoch >= stored.leader_epoch, "a replaced leader writes nothing");
+        assert!(update.start_offset >= stored.start_offset, "only a reset lowers the start offset");
         if stored.updates >= self.updates_per_snapshot {
             let mut snapshot =
                 Snapshot { snapshot_epoch: stored.snapshot_epoch.wrapping_add(1), ..stored.clone() };
@@ -140,6 +142,14 @@ impl Context<'_> {
     }
 
     fn taken_now(&self, snapshot: Snapshot) -> Change {
+        assert!(
+            self.stored.is_none_or(|stored| stored.state_epoch <= snapshot.state_epoch),
+            "a state epoch never decreases"
+        );
+        assert!(
+            self.stored.is_none_or(|stored| stored.leader_epoch <= snapshot.leader_epoch),
+            "the fence against former leaders outlives a reset"
+        );
         let snapshot =
             Snapshot { created: self.at.now, written: self.at.now, updates: 0, at: self.offset, ..snapshot };
         Change::Snapshot(self.key.clone(), Some(snapshot))

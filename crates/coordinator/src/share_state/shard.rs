@@ -155,16 +155,18 @@ impl Coordinator for ShareStates {
         }
         if self.next_prune <= at.clock {
             self.next_prune = Millis(at.clock.0 + self.options.prune_interval_ms);
-            self.prune = self.prune.or(Some((self.ledger.end(), Prune(self.oldest_needed()))));
+            let start = self.oldest_needed();
+            assert!(
+                start <= self.ledger.end(),
+                "a prune waits for the commit of every snapshot that it relies on"
+            );
+            self.prune = self.prune.or(Some((self.ledger.end(), Prune(start))));
         }
     }
 
     fn next_deadline(&self) -> Option<Millis> {
         Some(self.next_cold_snapshots.min(self.next_prune))
     }
-
-    /// Nothing to do: there are no sessions.
-    fn writes_were_blocked(&mut self, _: i64) {}
 
     fn ledger(&mut self) -> &mut Ledger<ShareState, Token<Self>, Outcome> {
         &mut self.ledger

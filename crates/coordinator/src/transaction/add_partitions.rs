@@ -3,6 +3,7 @@
 
 use chronik_types::{ErrorCode, Name};
 
+use super::requests::Inclusion;
 use super::requests::{Partitions, TransactionReply};
 use super::shard::Transactions;
 use super::state::{Status, Transaction};
@@ -10,13 +11,7 @@ use crate::ledger::Producer;
 use crate::view::EventContext;
 
 impl<T> Transactions<T> {
-    pub(super) fn add_partitions(
-        &mut self,
-        at: &EventContext<'_>,
-        request: Partitions,
-        is_newer: bool,
-        token: T,
-    ) {
+    pub(super) fn add_partitions(&mut self, at: &EventContext<'_>, request: Partitions, token: T) {
         let count = request.partitions.len();
         let known = match self.transaction_of(&request.id, request.producer) {
             Ok(known) => known,
@@ -34,7 +29,7 @@ impl<T> Transactions<T> {
             status: Status::Ongoing,
             updated: at.now,
             started: if is_open { known.started } else { at.now },
-            client_version: if is_newer { 2 } else { 0 },
+            client_version: if request.inclusion == Inclusion::AddV2 { 2 } else { 0 },
             ..known.clone()
         };
         next.partitions.extend(request.partitions);
@@ -65,7 +60,7 @@ impl<T> Transactions<T> {
     /// transaction is completing.
     fn transaction_of(&self, id: &Name, producer: Producer) -> Result<&Transaction, ErrorCode> {
         let known = self.state().get(id).ok_or(ErrorCode::InvalidProducerIdMapping)?;
-        if known.status.is_prepared() && producer == known.successor() {
+        if known.status.is_prepared() && [known.producer, known.successor()].contains(&producer) {
             return Err(ErrorCode::ConcurrentTransactions);
         }
         if known.producer.id != producer.id {

@@ -1,4 +1,5 @@
-//! Implements the engine's `Coordinator` trait for transactions.
+//! Implements the engine's `Coordinator` trait for transactions. They keep their deleted partitions, which need no
+//! marker, and their timeouts run on while writes are blocked.
 
 use std::sync::Arc;
 
@@ -48,9 +49,6 @@ impl Coordinator for TransactionShard {
         self.handle(at, request, token);
     }
 
-    /// Nothing to do: transactions keep their partitions, and a deleted partition needs no marker.
-    fn topics_deleted(&mut self, _: &[(TopicId, Name)]) {}
-
     fn tick(&mut self, at: &EventContext<'_>) {
         self.tick(at);
     }
@@ -58,9 +56,6 @@ impl Coordinator for TransactionShard {
     fn next_deadline(&self) -> Option<Millis> {
         Some(self.next_deadline())
     }
-
-    /// Nothing to do: transaction timeouts run on the wall clock and are not extended.
-    fn writes_were_blocked(&mut self, _: i64) {}
 
     fn ledger(&mut self) -> &mut Ledger<TransactionState, Token<Self>, TransactionReply> {
         &mut self.ledger

@@ -34,13 +34,13 @@ impl<T> Transactions<T> {
         let end = if request.raises_epoch { newer(&known, &request) } else { older(&known, &request) };
         match end {
             Err(code) => self.refuse(token, code),
-            Ok(End::Already) => self.reply_as_leader(token, TransactionReply::Producer(Ok(known.producer))),
+            Ok(End::Already) => self.reply_as_leader(token, TransactionReply::Producer(Some(known.producer))),
             Ok(End::Now) => {
                 let needs_id = request.raises_epoch && is_exhausted(known.producer.epoch);
                 let next_id = match request.fresh {
                     _ if !needs_id => NO_ID,
                     Some(fresh) => fresh,
-                    None => return self.reply(token, TransactionReply::NeedsProducerId),
+                    None => return self.reply(token, TransactionReply::Producer(None)),
                 };
                 self.prepare(at, &request, &known, next_id, token);
             }
@@ -57,6 +57,8 @@ impl<T> Transactions<T> {
     ) {
         let epoch = known.producer.epoch;
         let raised = if request.raises_epoch { ProducerEpoch(epoch.0.saturating_add(1)) } else { epoch };
+        assert_eq!(request.producer, known.producer, "only its own producer ends a transaction");
+        assert!(!request.commit || known.status == Status::Ongoing, "only an open transaction commits");
         let (prepared, _) = Status::of_end(request.commit);
         let prepared = Transaction {
             producer: Producer { id: known.producer.id, epoch: raised },
@@ -71,7 +73,7 @@ impl<T> Transactions<T> {
         if request.raises_epoch {
             self.former_epochs.insert(request.id.clone(), epoch);
         }
-        let reply = TransactionReply::Producer(Ok(prepared.successor()));
+        let reply = TransactionReply::Producer(Some(prepared.successor()));
         self.write_end(at, &request.id, prepared, Some((token, reply)));
     }
 
@@ -94,6 +96,7 @@ impl<T> Transactions<T> {
 
     /// Aborts an open transaction whose producer did not ask for it, and fences the producer.
     pub(super) fn fence(&mut self, at: &EventContext<'_>, id: &Name, known: &Transaction) {
+        assert_eq!(known.status, Status::Ongoing, "only an open transaction is aborted for its producer");
         let epoch = known.producer.epoch;
         let is_newer = at.view.transaction_version() >= 2;
         // With transaction version 2 the producer may continue, so remember the epoch that identifies it.

@@ -30,7 +30,7 @@ impl<T> Transactions<T> {
         }
         let Some(known) = self.state().get(&request.id).cloned() else {
             let Some(fresh) = request.fresh else {
-                return self.reply(token, TransactionReply::NeedsProducerId);
+                return self.reply(token, TransactionReply::Producer(None));
             };
             return self.begin_id(at, &request, fresh, token);
         };
@@ -55,7 +55,7 @@ impl<T> Transactions<T> {
             }
             Status::Empty | Status::CompleteCommit | Status::CompleteAbort => {
                 let Some(next) = next(&known, former, request.expected, request.fresh) else {
-                    return self.reply(token, TransactionReply::NeedsProducerId);
+                    return self.reply(token, TransactionReply::Producer(None));
                 };
                 let producer = match next {
                     Next::Same => known.producer,
@@ -87,7 +87,7 @@ impl<T> Transactions<T> {
     }
 
     fn answer_producer(&mut self, request: &InitProducerId, transaction: Transaction, token: T) {
-        let reply = TransactionReply::Producer(Ok(transaction.producer));
+        let reply = TransactionReply::Producer(Some(transaction.producer));
         if let Err(Some(token)) = self.write(&request.id, vec![transaction], Some((token, reply))) {
             self.refuse(token, ErrorCode::UnknownServerError);
         }

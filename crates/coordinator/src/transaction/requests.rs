@@ -16,7 +16,7 @@ pub struct InitProducerId {
     pub timeout_ms: i32,
     /// The producer's former id and epoch, if it continues after an error (v3).
     pub expected: Option<Producer>,
-    /// An unused producer id, in case one is needed. Without it the reply may be [`TransactionReply::NeedsProducerId`].
+    /// An unused producer id, in case one is needed. Without it the reply may ask for one.
     pub fresh: Option<ProducerId>,
 }
 
@@ -29,7 +29,23 @@ pub struct Partitions {
     pub producer: Producer,
     /// The partitions to add or verify.
     pub partitions: Vec<TopicPartition>,
+    pub inclusion: Inclusion,
 }
+
+/// What is to happen with [`Partitions`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Inclusion {
+    /// They are added for a producer of the older protocol.
+    Add,
+    /// They are added for a producer that uses `transaction.version` 2.
+    AddV2,
+    /// They must be in the transaction already.
+    Verify,
+}
+
+/// DescribeTransactions (65), for one transactional id.
+#[derive(Clone, Debug)]
+pub struct Describe(pub Name);
 
 /// EndTxn (26).
 #[derive(Clone, Debug)]
@@ -60,16 +76,12 @@ pub struct List {
 pub enum TransactionRequest {
     /// A producer starts, and the former one with its transactional id is fenced.
     InitProducerId(InitProducerId),
-    /// Adds partitions to a transaction. The flag is whether the producer uses transaction version 2.
-    AddPartitions(Partitions, bool),
-    /// Checks that these partitions are in the transaction.
-    Verify(Partitions),
+    Partitions(Partitions),
     /// A transaction ends.
     EndTransaction(EndTransaction),
     /// Every partition of a prepared transaction has its marker.
     MarkersWritten(Name, Producer),
-    /// DescribeTransactions (65), for one transactional id.
-    Describe(Name),
+    Describe(Describe),
     /// The transactions of this shard.
     List(List),
 }
@@ -77,10 +89,10 @@ pub enum TransactionRequest {
 /// The reply to a [`TransactionRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum TransactionReply {
-    /// The producer's id and epoch from now on.
-    Producer(Result<Producer, ErrorCode>),
-    /// The request needs a new producer id: send it again with `fresh` set.
-    NeedsProducerId,
+    /// The producer's id and epoch from now on; `None` if that needs a new id: send the request again with `fresh` set.
+    Producer(Option<Producer>),
+    /// The request has changed nothing.
+    Refused(ErrorCode),
     /// An error for each partition, in the request's order.
     Partitions(Vec<ErrorCode>),
     /// Acknowledges [`TransactionRequest::MarkersWritten`].
@@ -89,6 +101,44 @@ pub enum TransactionReply {
     Described(Option<Transaction>),
     /// The transactions that match the filters.
     Listed(Vec<Listed>),
+}
+
+/// A request, paired with the type of its reply.
+pub trait TransactionCall: Into<TransactionRequest> {
+    type Reply;
+
+    /// Errors: the shard has refused the request as a whole.
+    fn reply(reply: TransactionReply) -> Result<Self::Reply, ErrorCode>;
+}
+
+macro_rules! calls {
+    ($($call:ident -> $variant:ident($reply:ty);)*) => {$(
+        impl From<$call> for TransactionRequest {
+            fn from(call: $call) -> Self {
+                TransactionRequest::$call(call)
+            }
+        }
+
+        impl TransactionCall for $call {
+            type Reply = $reply;
+
+            fn reply(reply: TransactionReply) -> Result<$reply, ErrorCode> {
+                match reply {
+                    TransactionReply::$variant(reply) => Ok(reply),
+                    TransactionReply::Refused(code) => Err(code),
+                    _ => Err(ErrorCode::UnknownServerError),
+                }
+            }
+        }
+    )*};
+}
+
+calls! {
+    InitProducerId -> Producer(Option<Producer>);
+    EndTransaction -> Producer(Option<Producer>);
+    Partitions -> Partitions(Vec<ErrorCode>);
+    Describe -> Described(Option<Transaction>);
+    List -> Listed(Vec<Listed>);
 }
 
 /// A transaction in a list.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use chronik_config::TransactionConfig;
 use chronik_types::{ErrorCode, Millis, Name, Offset, ProducerEpoch};
 
+use super::requests::{Describe, Inclusion};
 use super::requests::{Markers, TransactionReply, TransactionRequest};
 use super::state::{Change, NO_ID, Status, Transaction, TransactionState};
 use super::waiting::WaitingRequests;
@@ -73,16 +74,16 @@ impl<T> Transactions<T> {
     pub(super) fn decide(&mut self, at: &EventContext<'_>, request: TransactionRequest, token: T) {
         match request {
             TransactionRequest::InitProducerId(request) => self.init_producer_id(at, request, token),
-            TransactionRequest::AddPartitions(request, is_newer) => {
-                self.add_partitions(at, request, is_newer, token);
-            }
-            TransactionRequest::Verify(request) => self.verify(&request, token),
+            TransactionRequest::Partitions(request) => match request.inclusion {
+                Inclusion::Verify => self.verify(&request, token),
+                Inclusion::Add | Inclusion::AddV2 => self.add_partitions(at, request, token),
+            },
             TransactionRequest::EndTransaction(request) => self.end_transaction(at, request, token),
             TransactionRequest::MarkersWritten(id, producer) => {
                 self.markers_written(at, &id, producer, token);
                 self.ended(at, &id);
             }
-            TransactionRequest::Describe(id) => {
+            TransactionRequest::Describe(Describe(id)) => {
                 let transaction = self.state().get(&id).cloned();
                 self.reply(token, TransactionReply::Described(transaction));
             }
@@ -167,7 +168,7 @@ impl<T> Transactions<T> {
     }
 
     pub(super) fn refuse(&mut self, token: T, code: ErrorCode) {
-        self.refuse_with(token, code, TransactionReply::Producer(Err(code)));
+        self.refuse_with(token, code, TransactionReply::Refused(code));
     }
 
     /// Writes the transaction's new states as one batch, and answers the caller once that is committed.
@@ -179,6 +180,10 @@ impl<T> Transactions<T> {
         steps: Vec<Transaction>,
         caller: Option<(T, TransactionReply)>,
     ) -> Result<(), Option<T>> {
+        let mut before = self.state().get(id);
+        for step in &steps {
+            step.assert_follows(before.replace(step));
+        }
         let change = |transaction| Change { id: id.clone(), transaction: Some(transaction) };
         let changes: Vec<Change> = steps.into_iter().map(change).collect();
         let bytes: usize = changes.iter().map(|change| TransactionState::encode(change).bytes()).sum();
@@ -202,6 +207,7 @@ impl<T> Transactions<T> {
         let unused = self.state().iter().filter(|(_, transaction)| is_unused(transaction));
         let unused: BTreeSet<Name> = unused.map(|(id, _)| id.clone()).collect();
         for id in unused {
+            debug_assert!(!self.is_ending(&id), "an id is kept until its markers are written");
             self.former_epochs.remove(&id);
             self.ledger.write(&[Change { id, transaction: None }], None);
         }
@@ -210,6 +216,10 @@ impl<T> Transactions<T> {
 
 /// Returns the Empty state for the producer of `of`.
 pub(super) fn idle(of: &Transaction, timeout_ms: i32, now: Millis) -> Transaction {
+    assert!(
+        of.status != Status::Ongoing && !of.status.is_prepared(),
+        "a new producer begins only after the markers of the former one"
+    );
     Transaction {
         previous_id: of.producer.id,
         next_id: NO_ID,
@@ -224,4 +234,35 @@ pub(super) fn idle(of: &Transaction, timeout_ms: i32, now: Millis) -> Transactio
 
 fn after(at: &EventContext<'_>, ms: i64) -> Millis {
     Millis(at.clock.0.saturating_add(ms))
+}
+
+impl Transaction {
+    /// Checks a state that this coordinator is about to write against the one that it replaces.
+    fn assert_follows(&self, before: Option<&Transaction>) {
+        let is_complete = matches!(self.status, Status::CompleteCommit | Status::CompleteAbort);
+        let is_idle = is_complete || self.status == Status::Empty;
+        assert!(!is_idle || self.partitions.is_empty(), "no partition is left without its marker");
+        let Some(before) = before else {
+            assert_eq!(self.status, Status::Empty, "a transactional id begins without a transaction");
+            return;
+        };
+        assert_eq!(
+            is_complete,
+            before.status.is_prepared(),
+            "a decision is followed by its completion, and by nothing else"
+        );
+        assert!(
+            !is_complete
+                || (self.status == Status::CompleteCommit) == (before.status == Status::PrepareCommit),
+            "the outcome of a transaction is fixed by its decision"
+        );
+        debug_assert!(
+            self.producer.id != before.producer.id || self.producer.epoch >= before.producer.epoch,
+            "a producer's epoch never decreases"
+        );
+        debug_assert!(
+            before.status != Status::Ongoing || self.partitions.is_superset(&before.partitions),
+            "an open transaction keeps its partitions"
+        );
+    }
 }

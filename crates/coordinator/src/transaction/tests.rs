@@ -112,14 +112,11 @@ impl World {
         request: impl Fn(Option<ProducerId>) -> TransactionRequest,
     ) -> Result<Producer, ErrorCode> {
         let mut reply = self.ask(request(None));
-        if reply == TransactionReply::NeedsProducerId {
+        if reply == TransactionReply::Producer(None) {
             self.next_id += 1;
             reply = self.ask(request(Some(ProducerId(self.next_id))));
         }
-        match reply {
-            TransactionReply::Producer(outcome) => outcome,
-            other => panic!("{other:?}"),
-        }
+        EndTransaction::reply(reply).map(Option::unwrap)
     }
 
     fn init(&mut self, expected: Option<Producer>) -> Result<Producer, ErrorCode> {
@@ -147,8 +144,9 @@ impl World {
 
     fn add(&mut self, producer: Producer, partition: i32, is_newer: bool) -> ErrorCode {
         let partitions = vec![TopicPartition::new("orders", partition)];
-        let request = Partitions { id: ID.into(), producer, partitions };
-        match self.ask(TransactionRequest::AddPartitions(request, is_newer)) {
+        let inclusion = if is_newer { Inclusion::AddV2 } else { Inclusion::Add };
+        let request = Partitions { id: ID.into(), producer, partitions, inclusion };
+        match self.ask(request.into()) {
             TransactionReply::Partitions(codes) => codes[0],
             other => panic!("{other:?}"),
         }
@@ -156,7 +154,9 @@ impl World {
 
     fn verify(&mut self, producer: Producer, partition: i32) -> ErrorCode {
         let partitions = vec![TopicPartition::new("orders", partition)];
-        match self.ask(TransactionRequest::Verify(Partitions { id: ID.into(), producer, partitions })) {
+        match self
+            .ask(Partitions { id: ID.into(), producer, partitions, inclusion: Inclusion::Verify }.into())
+        {
             TransactionReply::Partitions(codes) => codes[0],
             other => panic!("{other:?}"),
         }
@@ -263,7 +263,7 @@ fn what_comes_while_a_transaction_ends_is_served_in_order_when_it_has_ended() {
     let at = EventContext { now: Millis(1_000_000), clock: Millis(0), view: &Level(0) };
     world.shard.handle(
         &at,
-        TransactionRequest::AddPartitions(Partitions { id: ID.into(), producer, partitions }, false),
+        Partitions { id: ID.into(), producer, partitions, inclusion: Inclusion::Add }.into(),
         2,
     );
     world.shard.handle(&at, TransactionRequest::EndTransaction(end.clone()), 3);
@@ -275,7 +275,7 @@ fn what_comes_while_a_transaction_ends_is_served_in_order_when_it_has_ended() {
     let done = TransactionReply::Partitions(vec![ErrorCode::None]);
     assert_eq!(
         answers,
-        [(5, TransactionReply::Done), (2, done), (3, TransactionReply::Producer(Ok(producer)))]
+        [(5, TransactionReply::Done), (2, done), (3, TransactionReply::Producer(Some(producer)))]
     );
     let markers = world.markers.remove(0);
     assert!(!markers.commit && markers.partitions == [TopicPartition::new("orders", 1)]);
@@ -284,7 +284,7 @@ fn what_comes_while_a_transaction_ends_is_served_in_order_when_it_has_ended() {
     assert_eq!(world.answers(), []);
     let at = EventContext { now: Millis(1_000_000), clock: Millis(100), view: &Level(0) };
     world.shard.tick(&at);
-    assert_eq!(world.answers(), [(4, TransactionReply::Producer(Err(ErrorCode::InvalidTxnState)))]);
+    assert_eq!(world.answers(), [(4, TransactionReply::Refused(ErrorCode::InvalidTxnState))]);
 }
 
 #[test]
@@ -299,7 +299,7 @@ fn a_successor_is_answered_when_its_predecessors_transaction_is_aborted() {
     assert_eq!(world.settle(), None);
     let markers = world.markers.remove(0);
     world.shard.handle(&at, TransactionRequest::MarkersWritten(markers.id, markers.producer), 3);
-    let new = TransactionReply::Producer(Ok(raised(raised(old))));
+    let new = TransactionReply::Producer(Some(raised(raised(old))));
     assert_eq!(world.answers(), [(3, TransactionReply::Done), (2, new)]);
 }
 
@@ -421,14 +421,18 @@ fn a_coordinator_that_cannot_commit_gives_no_final_answer() {
             fresh: None,
         })
     };
-    let partitions =
-        |producer| Partitions { id: ID.into(), producer, partitions: vec![TopicPartition::new("orders", 0)] };
+    let partitions = |producer, inclusion| Partitions {
+        inclusion,
+        id: ID.into(),
+        producer,
+        partitions: vec![TopicPartition::new("orders", 0)],
+    };
     for request in [
         commit(ID, producer),
         commit(ID, later),
         commit("new", producer),
-        TransactionRequest::AddPartitions(partitions(later), false),
-        TransactionRequest::Verify(partitions(producer)),
+        partitions(later, Inclusion::Add).into(),
+        partitions(producer, Inclusion::Verify).into(),
     ] {
         let mut world = World::new(2);
         assert_eq!(world.init(None), Ok(producer));

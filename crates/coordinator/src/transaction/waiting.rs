@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use chronik_types::{Millis, Name};
 
+use super::requests::Inclusion;
 use super::requests::TransactionRequest;
 use super::shard::Transactions;
 use crate::view::EventContext;
@@ -68,7 +69,7 @@ impl<T> WaitingRequests<T> {
 fn waits_for(request: &TransactionRequest) -> Option<&Name> {
     match request {
         TransactionRequest::InitProducerId(request) => Some(&request.id),
-        TransactionRequest::AddPartitions(request, false) => Some(&request.id),
+        TransactionRequest::Partitions(request) if request.inclusion == Inclusion::Add => Some(&request.id),
         TransactionRequest::EndTransaction(request) => Some(&request.id),
         _ => None,
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use chronik_client::peers::Purpose;
 use chronik_coordinator::Producer;
-use chronik_coordinator::transaction::{Partitions, TransactionReply, TransactionRequest, TransactionShard};
+use chronik_coordinator::transaction::{Inclusion, Partitions, TransactionCall, TransactionShard};
 use chronik_types::{ErrorCode, Name, PartitionIndex, ProducerEpoch, TopicPartition};
 use chronik_wire::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
@@ -26,17 +26,18 @@ const PAUSE_MIN: Duration = Duration::from_millis(1);
 /// The timeout for a request to a remote coordinator.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// Asks the transaction coordinator to add the partitions or, without `adds`, to verify them. Returns one error code
+/// Asks the transaction coordinator to add the partitions or to verify them. Returns one error code
 /// per partition.
-pub async fn ask(coordinators: &Arc<Coordinators>, request: &Partitions, adds: bool) -> Vec<ErrorCode> {
+pub async fn ask(coordinators: &Arc<Coordinators>, request: &Partitions) -> Vec<ErrorCode> {
     let config = coordinators.cluster.config.load_full();
     let began = coordinators.cluster.env.elapsed();
     let deadline = began + Duration::from_millis(config.transactions.retry_max_ms);
     let pause_max = Duration::from_millis(config.transactions.retry_pause_ms);
     loop {
-        let codes = once(coordinators, request, adds).await;
+        let codes = once(coordinators, request).await;
         let codes = codes.unwrap_or_else(|code| vec![code; request.partitions.len()]);
-        let may_change = adds && codes.contains(&ErrorCode::ConcurrentTransactions);
+        let may_change =
+            request.inclusion != Inclusion::Verify && codes.contains(&ErrorCode::ConcurrentTransactions);
         let now = coordinators.cluster.env.elapsed();
         let pause = (now.saturating_sub(began) / 4).min(pause_max).max(PAUSE_MIN);
         if !may_change || now + pause > deadline {
@@ -46,31 +47,18 @@ pub async fn ask(coordinators: &Arc<Coordinators>, request: &Partitions, adds: b
     }
 }
 
-async fn once(
-    coordinators: &Arc<Coordinators>,
-    request: &Partitions,
-    adds: bool,
-) -> Result<Vec<ErrorCode>, ErrorCode> {
+async fn once(coordinators: &Arc<Coordinators>, request: &Partitions) -> Result<Vec<ErrorCode>, ErrorCode> {
     let leader = CoordinatorTopic::TRANSACTIONS.leader(&coordinators.cluster.image().state, &request.id);
     let leader = leader.ok_or(ErrorCode::CoordinatorNotAvailable)?;
     if leader == coordinators.cluster.node_id() {
         let shard = coordinators.shard_of::<TransactionShard>(&request.id)?;
-        let request = request.clone();
-        let asked = if adds {
-            TransactionRequest::AddPartitions(request, true)
-        } else {
-            TransactionRequest::Verify(request)
-        };
-        return match shard.ask(&**coordinators, asked).await? {
-            TransactionReply::Partitions(codes) => Ok(codes),
-            other => unreachable!("a shard answers what it was asked, not {other:?}"),
-        };
+        return shard.ask(&**coordinators, request.clone().into()).await.and_then(Partitions::reply);
     }
     let channel = coordinators
         .cluster
         .channel_to(leader, Purpose::Transactions)
         .ok_or(ErrorCode::CoordinatorNotAvailable)?;
-    let message = message(request, adds);
+    let message = message(request);
     let answer = channel.ask(ANSWER_MAX, move |_| message).await.map_err(|error| {
         tracing::debug!(%leader, %error, "the transaction coordinator did not respond");
         ErrorCode::NetworkException
@@ -78,7 +66,7 @@ async fn once(
     codes(request, &answer)
 }
 
-fn message(request: &Partitions, adds: bool) -> AddPartitionsToTxnRequest {
+fn message(request: &Partitions) -> AddPartitionsToTxnRequest {
     let topics = by_topic(&request.partitions)
         .into_iter()
         .map(|(topic, partitions)| AddPartitionsToTxnTopic { name: topic.clone(), partitions });
@@ -86,7 +74,7 @@ fn message(request: &Partitions, adds: bool) -> AddPartitionsToTxnRequest {
         transactional_id: request.id.clone(),
         producer_id: request.producer.id,
         producer_epoch: request.producer.epoch,
-        verify_only: !adds,
+        verify_only: request.inclusion == Inclusion::Verify,
         topics: topics.collect(),
     };
     AddPartitionsToTxnRequest { transactions: vec![transaction], ..Default::default() }
@@ -153,7 +141,13 @@ pub fn after(producer: Producer) -> ProducerEpoch {
     ProducerEpoch(producer.epoch.0.saturating_add(1))
 }
 
-/// Builds the request to add or verify a producer's partitions.
-pub fn of_producer(id: &str, producer: Producer, partitions: Vec<TopicPartition>) -> Partitions {
-    Partitions { id: id.into(), producer, partitions }
+/// Builds the request to add a producer's partitions or, without `adds`, to verify them.
+pub fn of_producer(
+    id: &str,
+    producer: Producer,
+    partitions: Vec<TopicPartition>,
+    adds: bool,
+) -> Partitions {
+    let inclusion = if adds { Inclusion::AddV2 } else { Inclusion::Verify };
+    Partitions { id: id.into(), producer, partitions, inclusion }
 }

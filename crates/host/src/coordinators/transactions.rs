@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use chronik_coordinator::Producer;
 use chronik_coordinator::engine::Shard;
-use chronik_coordinator::transaction::{Markers, TransactionReply, TransactionRequest, TransactionShard};
+use chronik_coordinator::transaction::{
+    Inclusion, List, Listed, Markers, Partitions, TransactionCall, TransactionRequest, TransactionShard,
+};
 use chronik_types::{ErrorCode, ProducerId};
 
 use super::{Coordinators, Hosted, markers};
@@ -31,28 +33,29 @@ impl Coordinators {
     /// in order.
     ///
     /// Errors: `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`, `COORDINATOR_NOT_AVAILABLE`.
-    pub async fn ask_transaction(
+    pub async fn ask_transaction<C: TransactionCall>(
         &self,
         writes: &Writes,
         id: &str,
-        request: TransactionRequest,
-    ) -> Result<TransactionReply, ErrorCode> {
+        call: C,
+    ) -> Result<C::Reply, ErrorCode> {
         let shard = self.shard_of::<TransactionShard>(id)?;
-        if let TransactionRequest::AddPartitions(_, false) = request {
+        let request = call.into();
+        if let TransactionRequest::Partitions(Partitions { inclusion: Inclusion::Add, .. }) = request {
             self.producer_connections.record(id, writes.connection, self.cluster.env.elapsed());
         }
-        self.ask_shard(writes, &shard, request, Some(COMMIT_MAX))?.get().await
+        self.ask_shard(writes, &shard, request, Some(COMMIT_MAX))?.get().await.and_then(C::reply)
     }
 
-    /// Submits the request to every transaction shard on this broker.
-    pub fn ask_every_transaction_shard(
+    /// Lists the transactions of every shard on this broker.
+    pub fn list_transactions(
         &self,
         writes: &Writes,
-        request: &TransactionRequest,
-    ) -> Vec<impl Future<Output = Result<TransactionReply, ErrorCode>> + Send + use<>> {
+        request: &List,
+    ) -> Vec<impl Future<Output = Result<Vec<Listed>, ErrorCode>> + Send + use<>> {
         let ask = |shard: Arc<Shard<TransactionShard>>| {
-            let asked = self.ask_shard(writes, &shard, request.clone(), Some(COMMIT_MAX));
-            async move { asked?.get().await }
+            let asked = self.ask_shard(writes, &shard, request.clone().into(), Some(COMMIT_MAX));
+            async move { asked?.get().await.and_then(List::reply) }
         };
         self.engine.shards().all().into_iter().map(ask).collect()
     }
@@ -61,11 +64,11 @@ impl Coordinators {
     /// resubmits.
     ///
     /// Errors: those of [`Coordinators::ask_transaction`], and the coordinator's own error for the request.
-    pub async fn ask_producer(
+    pub async fn ask_producer<C: TransactionCall<Reply = Option<Producer>>>(
         self: &Arc<Coordinators>,
         writes: &Writes,
         id: &str,
-        request: impl Fn(Option<ProducerId>) -> TransactionRequest,
+        request: impl Fn(Option<ProducerId>) -> C,
     ) -> Result<Producer, ErrorCode> {
         if id.is_empty() {
             return Err(ErrorCode::InvalidRequest);
@@ -73,9 +76,8 @@ impl Coordinators {
         let mut fresh = None;
         loop {
             match self.ask_transaction(writes, id, request(fresh)).await? {
-                TransactionReply::Producer(outcome) => return outcome,
-                TransactionReply::NeedsProducerId => fresh = Some(self.next_producer_id().await?),
-                other => unreachable!("a shard answers what it was asked, not {other:?}"),
+                Some(producer) => return Ok(producer),
+                None => fresh = Some(self.next_producer_id().await?),
             }
         }
     }

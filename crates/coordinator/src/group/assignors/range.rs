@@ -13,9 +13,7 @@ use super::{Assignment, Spec, Subscriber};
 /// Assigns each subscriber a contiguous range of each topic's partitions.
 pub(in crate::group) fn range(spec: &Spec) -> BTreeMap<Name, Assignment> {
     let mut order: Vec<(&Name, &Subscriber)> = spec.members.iter().collect();
-    order.sort_by_key(|(id, member)| {
-        (member.instance_id.is_none(), member.instance_id.clone(), (*id).clone())
-    });
+    order.sort_unstable_by_key(|&(id, member)| (member.instance_id.is_none(), &member.instance_id, id));
     let mut assigned: BTreeMap<Name, Assignment> =
         spec.members.keys().map(|id| (id.clone(), Assignment::new())).collect();
     for (topic, count) in &spec.partitions {
@@ -33,6 +31,10 @@ pub(in crate::group) fn range(spec: &Spec) -> BTreeMap<Name, Assignment> {
             }
             next += quota;
         }
+        assert!(
+            subscribers.is_empty() || next == *count,
+            "every partition of a subscribed topic has an owner"
+        );
     }
     assigned
 }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_types::{Name, PartitionIndex, TopicId};
 
+use super::uniform::by_topic;
 use super::{Assignment, Subscriber};
 
 type Partition = (TopicId, PartitionIndex);
@@ -35,13 +36,7 @@ pub(in crate::group) fn simple(
         };
         assign_pool(&subscribers, pool, &pool.iter().flat_map(of_topic).collect::<Vec<_>>(), &mut owned);
     }
-    let by_topic = |owned: BTreeSet<Partition>| {
-        let mut assignment = Assignment::new();
-        for (topic, index) in owned {
-            assignment.entry(topic).or_default().push(index);
-        }
-        assignment
-    };
+
     members.keys().cloned().zip(owned.into_iter().map(by_topic)).collect()
 }
 

@@ -102,7 +102,7 @@ fn assign_free(spec: &Spec, owned: &mut BTreeMap<Name, Owned>, free: Owned, is_h
 fn balance(spec: &Spec, owned: &mut BTreeMap<Name, Owned>) {
     loop {
         let mut order: Vec<(usize, Name)> = owned.iter().map(|(id, mine)| (mine.len(), id.clone())).collect();
-        order.sort();
+        order.sort_unstable();
         let Some((one, from, to)) = best_move(spec, owned, &order) else { return };
         owned.entry(from).or_default().remove(&one);
         owned.entry(to).or_default().insert(one);
@@ -130,7 +130,7 @@ fn best_move(
     None
 }
 
-fn by_topic(owned: Owned) -> Assignment {
+pub(super) fn by_topic(owned: Owned) -> Assignment {
     let mut assignment = Assignment::new();
     for (topic, partition) in owned {
         assignment.entry(topic).or_default().push(partition);

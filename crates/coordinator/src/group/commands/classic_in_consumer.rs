@@ -40,7 +40,8 @@ impl<T> GroupShard<T> {
                     protocol_name: request.protocols.first().map(|protocol| protocol.name.clone()),
                     ..join_error(ErrorCode::None, id.clone())
                 };
-                self.take_step(at, &name, &stepped, Some((token, GroupReply::JoinGroup(answer))));
+                self.take_step(at, &name, &stepped);
+                self.reply(token, GroupReply::JoinGroup(answer));
                 // The member must send SyncGroup within its rebalance timeout.
                 self.timers.set(Timer::ConsumerRejoin(name.clone(), id), super::after(at, timeout_ms));
                 let group = self.state().consumer(&name).filter(|group| self.should_downgrade(group));
@@ -258,26 +259,35 @@ fn supported<'a>(group: &ConsumerGroup, request: &'a JoinGroup) -> Option<&'a By
 }
 
 fn updated_metadata(before: &MemberValue, request: &JoinGroup, subscription: Subscription) -> MemberValue {
-    let mut topics = subscription.topics;
-    topics.sort();
-    topics.dedup();
+    let classic = classic_metadata(subscription, &request.protocols, request.session_timeout_ms);
+    MemberValue {
+        instance_id: request.group_instance_id.clone().or_else(|| before.instance_id.clone()),
+        rack_id: classic.rack_id.or_else(|| before.rack_id.clone()),
+        client_id: request.client_id.clone(),
+        client_host: request.client_host.clone(),
+        rebalance_timeout_ms: request.rebalance_timeout_ms,
+        server_assignor: before.server_assignor.clone(),
+        ..classic
+    }
+}
+
+/// Returns the part of a member's metadata that the classic protocol expresses in its own way.
+pub(super) fn classic_metadata(
+    subscription: Subscription,
+    protocols: &[JoinGroupRequestProtocol],
+    session_timeout_ms: i32,
+) -> MemberValue {
     let protocol = |JoinGroupRequestProtocol { name, metadata }: &_| ClassicProtocol {
         name: name.clone(),
         metadata: metadata.clone(),
     };
-    let classic = ClassicMember {
-        session_timeout_ms: request.session_timeout_ms,
-        supported_protocols: request.protocols.iter().map(protocol).collect(),
-    };
+    let supported_protocols = protocols.iter().map(protocol).collect();
     MemberValue {
-        instance_id: request.group_instance_id.clone().or_else(|| before.instance_id.clone()),
-        rack_id: subscription.rack.or_else(|| before.rack_id.clone()),
-        client_id: request.client_id.clone(),
-        client_host: request.client_host.clone(),
-        subscribed_topic_names: topics,
+        rack_id: subscription.rack,
+        subscribed_topic_names: super::distinct(subscription.topics),
         subscribed_topic_regex: Some("".into()),
-        rebalance_timeout_ms: request.rebalance_timeout_ms,
-        server_assignor: before.server_assignor.clone(),
-        classic: Some(classic),
+        server_assignor: None,
+        classic: Some(ClassicMember { session_timeout_ms, supported_protocols }),
+        ..MemberValue::default()
     }
 }

@@ -29,62 +29,41 @@ impl<T> GroupShard<T> {
     pub(in crate::group) fn consumer_heartbeat(
         &mut self,
         at: &EventContext<'_>,
-        request: ConsumerHeartbeat,
-        token: T,
-    ) {
-        if let Err(refused) = self.check_heartbeat(&request) {
-            return self.reply(token, GroupReply::ConsumerHeartbeat(Err(refused)));
-        }
-        if request.member_epoch < JOIN_EPOCH {
-            return self.leave_consumer(at, &request, token);
-        }
-        match self.step_consumer(at, &request) {
-            Err(refused) => self.reply(token, GroupReply::ConsumerHeartbeat(Err(refused))),
-            Ok(stepped) => {
-                let is_full = request.member_epoch == JOIN_EPOCH
-                    || request.rebalance_timeout_ms != -1
-                        && (request.subscribed_topic_names.is_some()
-                            || request.subscribed_topic_regex.is_some())
-                        && request.topic_partitions.is_some();
-                let sends_assignment = is_full || stepped.before.assigned != stepped.after.assigned;
-                let reply = ConsumerGroupHeartbeatResponse {
-                    member_id: Some(stepped.id.clone()),
-                    member_epoch: stepped.after.epoch,
-                    heartbeat_interval_ms: self.heartbeat_interval_ms::<Consumer>(at, &request.group_id),
-                    assignment: sends_assignment.then(|| assignment(&stepped.after)),
-                    ..Default::default()
-                };
-                self.take_step(
-                    at,
-                    &request.group_id,
-                    &stepped,
-                    Some((token, GroupReply::ConsumerHeartbeat(Ok(reply)))),
-                );
-            }
-        }
-    }
-
-    /// Handles a heartbeat with a leave epoch.
-    fn leave_consumer(&mut self, at: &EventContext<'_>, request: &ConsumerHeartbeat, token: T) {
-        let (id, epoch) = (&request.member_id, request.member_epoch);
-        let sender = Sender { id, instance: request.instance_id.as_ref(), epoch, owned: None };
-        let left = self.leave_member::<Consumer>(at, &request.group_id, &sender).map(|()| {
-            ConsumerGroupHeartbeatResponse {
-                member_id: Some(id.clone()),
+        request: &ConsumerHeartbeat,
+    ) -> Result<ConsumerGroupHeartbeatResponse, GroupError> {
+        self.check_heartbeat(request)?;
+        let epoch = request.member_epoch;
+        if epoch < JOIN_EPOCH {
+            let sender =
+                Sender { id: &request.member_id, instance: request.instance_id.as_ref(), epoch, owned: None };
+            self.leave_member::<Consumer>(at, &request.group_id, &sender)?;
+            let member_id = Some(request.member_id.clone());
+            return Ok(ConsumerGroupHeartbeatResponse {
+                member_id,
                 member_epoch: epoch,
                 ..Default::default()
-            }
-        });
-        self.reply(token, GroupReply::ConsumerHeartbeat(left));
+            });
+        }
+        let stepped = self.step_consumer(at, request)?;
+        self.take_step(at, &request.group_id, &stepped);
+        let is_full = epoch == JOIN_EPOCH
+            || request.rebalance_timeout_ms != -1
+                && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
+                && request.topic_partitions.is_some();
+        let sends_assignment = is_full || stepped.before.assigned != stepped.after.assigned;
+        Ok(ConsumerGroupHeartbeatResponse {
+            member_epoch: stepped.after.epoch,
+            heartbeat_interval_ms: self.heartbeat_interval_ms::<Consumer>(at, &request.group_id),
+            assignment: sends_assignment.then(|| assignment(&stepped.after)),
+            member_id: Some(stepped.id),
+            ..Default::default()
+        })
     }
 
     /// Removes members and bumps the group epoch, so that the remaining members get a new assignment. If only classic
     /// members remain, the group may be downgraded instead.
     pub(in crate::group) fn fence_consumers(&mut self, at: &EventContext<'_>, name: &Name, ids: &[Name]) {
-        let mut draft = Draft::new(self.state(), name);
-        for id in ids {
-            draft.remove(id);
-        }
+        let mut draft = Draft::without(self.state(), name, ids);
         if self.should_downgrade(draft.group()) {
             let left = draft.group().clone();
             return self.downgrade(at, name, &left, true);
@@ -240,11 +219,7 @@ pub(super) struct Step<'a> {
 
 /// Merges the request into the member's metadata. Fields that the request omits keep their values.
 fn updated_metadata(before: &MemberValue, request: &ConsumerHeartbeat) -> MemberValue {
-    let names = request.subscribed_topic_names.clone().map(|mut names| {
-        names.sort();
-        names.dedup();
-        names
-    });
+    let names = request.subscribed_topic_names.clone().map(super::distinct);
     let timeout_ms = request.rebalance_timeout_ms;
     MemberValue {
         instance_id: request.instance_id.clone().or_else(|| before.instance_id.clone()),

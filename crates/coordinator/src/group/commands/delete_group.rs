@@ -9,6 +9,7 @@ use crate::group::GroupShard;
 use crate::group::api::GroupReply;
 use crate::group::kind::Existing;
 use crate::group::records::{Change, GroupKey};
+use crate::group::shard::ClassicGroup;
 use crate::group::shard::Timer;
 use crate::view::EventContext;
 
@@ -42,22 +43,27 @@ impl<T> GroupShard<T> {
     pub(super) fn forget_group(&mut self, name: &Name) {
         self.delete_modern_group(name);
         if self.classic.contains_key(name) || self.state().classic(name).is_some() {
-            let changes = self.classic_tombstones(name);
-            self.write(&changes);
+            let waiting = self.take_classic(name).and_then(|group| group.into_waiting_callers().next());
+            debug_assert!(waiting.is_none(), "nobody waits in a group that is deleted");
+            self.write(&[Change::Group(GroupKey { group: name.clone() }, None)]);
         }
     }
 
-    /// Removes a classic group, which must have no waiting members, from memory and returns its tombstone.
-    pub(super) fn classic_tombstones(&mut self, name: &Name) -> Vec<Change> {
-        self.classic.remove(name);
+    /// Removes a classic group from memory, with the timers of its rebalance.
+    pub(super) fn take_classic(&mut self, name: &Name) -> Option<ClassicGroup<T>> {
+        let group = self.classic.remove(name)?;
         self.initial.remove(name);
         self.timers.cancel(&Timer::Join(name.clone()));
         self.timers.cancel(&Timer::Sync(name.clone()));
-        vec![Change::Group(GroupKey { group: name.clone() }, None)]
+        Some(group)
     }
 
     /// Deletes the group's records unless it is a classic group.
     pub(super) fn delete_modern_group(&mut self, name: &Name) {
+        debug_assert!(
+            self.state().modern(name).is_none_or(|group| !group.has_members()),
+            "only an empty group is deleted"
+        );
         self.hashed.remove(name);
         let changes = self.modern_tombstones(name);
         self.write_many(changes);

@@ -14,22 +14,22 @@ use crate::group::consumer::{Consumer, ConsumerGroup, ConsumerMember, assignor_n
 use crate::view::EventContext;
 
 impl<T> GroupShard<T> {
-    pub(in crate::group) fn describe_consumer_group(&mut self, at: &EventContext<'_>, name: &Name, token: T) {
-        let described = match self.group::<Consumer>(name) {
-            Ok(group) => Ok(DescribedGroup {
-                group_state: group.reconciliation_state().into(),
-                group_epoch: group.epoch,
-                assignment_epoch: group.target_epoch,
-                assignor_name: assignor_name(group, &self.options).into(),
-                members: group.members.iter().map(|(id, member)| described(at, group, id, member)).collect(),
-                ..Default::default()
-            }),
-            Err(_) if name.is_empty() => {
-                Err(GroupError::with_message(ErrorCode::InvalidGroupId, "GroupId is empty."))
-            }
-            Err(error) => Err(error),
-        };
-        self.reply(token, GroupReply::DescribeConsumerGroup(described));
+    pub(in crate::group) fn describe_consumer_group(
+        &self,
+        at: &EventContext<'_>,
+        name: &Name,
+    ) -> Result<DescribedGroup, GroupError> {
+        let unnamed = GroupError::with_message(ErrorCode::InvalidGroupId, "GroupId is empty.");
+        let group =
+            self.group::<Consumer>(name).map_err(|error| if name.is_empty() { unnamed } else { error })?;
+        Ok(DescribedGroup {
+            group_state: group.reconciliation_state().into(),
+            group_epoch: group.epoch,
+            assignment_epoch: group.target_epoch,
+            assignor_name: assignor_name(group, &self.options).into(),
+            members: group.members.iter().map(|(id, member)| described(at, group, id, member)).collect(),
+            ..Default::default()
+        })
     }
 }
 

@@ -11,12 +11,7 @@ use crate::group::kind::Existing;
 use crate::group::shard::{ClassicGroup, ClassicState};
 
 impl<T> GroupShard<T> {
-    pub(in crate::group) fn describe_group(&mut self, name: &Name, token: T) {
-        let described = self.describe(name);
-        self.reply(token, GroupReply::DescribeGroup(described));
-    }
-
-    fn describe(&self, name: &Name) -> Result<DescribedGroup, GroupError> {
+    pub(in crate::group) fn describe_group(&self, name: &Name) -> Result<DescribedGroup, GroupError> {
         match self.existing(name) {
             Existing::Classic(group) => Ok(described(group)),
             Existing::Simple => {

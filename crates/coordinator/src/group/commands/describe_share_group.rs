@@ -7,36 +7,43 @@ use chronik_wire::messages::share_group_describe_response::{
 };
 
 use crate::group::GroupShard;
+use crate::group::api::GroupError;
 use crate::group::api::GroupReply;
 use crate::group::modern::Policy;
 use crate::group::share::{Share, ShareMember};
 use crate::view::{EventContext, TopicView};
 
 impl<T> GroupShard<T> {
-    pub(in crate::group) fn describe_share_group(&mut self, at: &EventContext<'_>, name: &Name, token: T) {
-        let group =
-            if name.is_empty() { Err(ErrorCode::InvalidGroupId.into()) } else { self.group::<Share>(name) };
-        let described = group.map(|group| DescribedGroup {
+    pub(in crate::group) fn describe_share_group(
+        &self,
+        at: &EventContext<'_>,
+        name: &Name,
+    ) -> Result<DescribedGroup, GroupError> {
+        if name.is_empty() {
+            return Err(ErrorCode::InvalidGroupId.into());
+        }
+        self.group::<Share>(name).map(|group| DescribedGroup {
             group_state: Share::state_name(group).into(),
             group_epoch: group.epoch,
             assignment_epoch: group.target_epoch,
             assignor_name: "simple".into(),
             members: group.members.iter().map(|(id, member)| described(at, id, member)).collect(),
             ..Default::default()
-        });
-        self.reply(token, GroupReply::DescribeShareGroup(described));
+        })
     }
 
-    /// Answers with the group's initialized partitions. As in Kafka, an unknown group has none.
-    pub(in crate::group) fn list_share_partitions(&mut self, at: &EventContext<'_>, name: &Name, token: T) {
-        let mut topics: Vec<(TopicView, Vec<PartitionIndex>)> = Vec::new();
-        if let Some(group) = self.state().share.get(name) {
-            let known = &group.own.partitions;
-            let existing = known.topics().into_iter().filter_map(|id| at.view.topic_by_id(id));
-            topics.extend(existing.map(|topic| (topic.clone(), known.initialized(topic.id).collect())));
-            topics.retain(|(_, partitions)| !partitions.is_empty());
-        }
-        self.reply(token, GroupReply::ListSharePartitions(topics));
+    /// Returns the group's initialized partitions. As in Kafka, an unknown group has none.
+    pub(in crate::group) fn list_share_partitions(
+        &self,
+        at: &EventContext<'_>,
+        name: &Name,
+    ) -> Vec<(TopicView, Vec<PartitionIndex>)> {
+        let Some(known) = self.state().share.get(name).map(|group| &group.own.partitions) else {
+            return Vec::new();
+        };
+        let existing = known.topics().into_iter().filter_map(|id| at.view.topic_by_id(id));
+        let topics = existing.map(|topic| (topic.clone(), Vec::from_iter(known.initialized(topic.id))));
+        topics.filter(|(_, partitions)| !partitions.is_empty()).collect()
     }
 }
 

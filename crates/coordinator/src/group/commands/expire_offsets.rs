@@ -19,11 +19,15 @@ use crate::view::EventContext;
 impl<T> GroupShard<T> {
     /// Expires the offsets of all groups, and schedules the next check.
     pub(in crate::group) fn expire_offsets(&mut self, at: &EventContext<'_>) {
-        let interval_ms = i32::try_from(self.options.offsets_retention_check_interval_ms).unwrap_or(i32::MAX);
-        self.timers.set(Timer::Expiry, after(at, interval_ms));
+        self.schedule_expiry(at);
         for name in self.group_ids() {
             self.expire_group(at, &name);
         }
+    }
+
+    pub(in crate::group) fn schedule_expiry(&mut self, at: &EventContext<'_>) {
+        let interval_ms = i32::try_from(self.options.offsets_retention_check_interval_ms).unwrap_or(i32::MAX);
+        self.timers.set(Timer::Expiry, after(at, interval_ms));
     }
 
     fn expire_group(&mut self, at: &EventContext<'_>, name: &Name) {
@@ -32,11 +36,7 @@ impl<T> GroupShard<T> {
         let mut all = pending.is_empty();
         let is_subscribed = self.subscriptions(name);
         for (topic, partition, value) in self.state().offsets(name).into_iter().flat_map(|of| of.iter()) {
-            let base = match self.expiry_base(name) {
-                ExpiryBase::Never => None,
-                ExpiryBase::Since(since) => Some(since),
-                ExpiryBase::Commit => Some(Millis(value.commit_timestamp)),
-            };
+            let base = self.expiry_base(name, Millis(value.commit_timestamp));
             let retention_ms = self.options.offsets_retention_ms;
             let is_pending = || pending.contains(&(topic.clone(), partition));
             #[cfg(debug_assertions)]
@@ -65,23 +65,17 @@ impl<T> GroupShard<T> {
         }
     }
 
-    /// Returns the time from which retention counts for the group's offsets (`ClassicGroup.offsetExpirationCondition`).
-    fn expiry_base(&self, name: &Name) -> ExpiryBase {
-        let Some(group) = self.classic.get(name) else { return ExpiryBase::Commit };
+    /// Returns the time from which retention counts for an offset that was `committed` then; `None` if it is kept.
+    fn expiry_base(&self, name: &Name, committed: Millis) -> Option<Millis> {
+        let Some(group) = self.classic.get(name).filter(|group| group.protocol_type.is_some()) else {
+            return Some(committed);
+        };
         match group.state {
-            _ if group.protocol_type.is_none() => ExpiryBase::Commit,
-            ClassicState::Empty if group.since == Millis::NONE => ExpiryBase::Commit,
-            ClassicState::Empty => ExpiryBase::Since(group.since),
+            ClassicState::Empty => Some(if group.since == Millis::NONE { committed } else { group.since }),
             ClassicState::Stable if group.has_consumer_protocol() && group.topics.is_some() => {
-                ExpiryBase::Commit
+                Some(committed)
             }
-            _ => ExpiryBase::Never,
+            _ => None,
         }
     }
-}
-
-enum ExpiryBase {
-    Never,
-    Since(Millis),
-    Commit,
 }

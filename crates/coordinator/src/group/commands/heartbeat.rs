@@ -10,15 +10,19 @@ use crate::group::shard::ClassicState;
 use crate::view::EventContext;
 
 impl<T> GroupShard<T> {
-    pub(in crate::group) fn heartbeat(&mut self, at: &EventContext<'_>, request: HeartbeatRequest, token: T) {
+    pub(in crate::group) fn heartbeat(
+        &mut self,
+        at: &EventContext<'_>,
+        request: &HeartbeatRequest,
+    ) -> ErrorCode {
         let outcome = if request.group_id.is_empty() {
             Err(ErrorCode::InvalidGroupId)
         } else if self.state().consumer(&request.group_id).is_some() {
-            self.heartbeat_consumer_group(at, &request)
+            self.heartbeat_consumer_group(at, request)
         } else {
-            self.beat(at, &request)
+            self.beat(at, request)
         };
-        self.reply(token, GroupReply::Heartbeat(outcome.err().unwrap_or(ErrorCode::None)));
+        outcome.err().unwrap_or(ErrorCode::None)
     }
 
     fn beat(&mut self, at: &EventContext<'_>, request: &HeartbeatRequest) -> Result<(), ErrorCode> {

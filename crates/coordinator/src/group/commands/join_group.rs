@@ -190,19 +190,8 @@ impl<T> GroupShard<T> {
         let was_leader = group.is_leader(former);
         let was_pending = group.pending_syncs.contains(former);
         let Some(mut old) = group.remove(former) else { return };
-        let member = ClassicMember {
-            instance_id: old.instance_id.clone(),
-            client_id: old.client_id.clone(),
-            client_host: old.client_host.clone(),
-            rebalance_timeout_ms: old.rebalance_timeout_ms,
-            session_timeout_ms: old.session_timeout_ms,
-            protocols: std::mem::take(&mut old.protocols),
-            assignment: old.assignment.clone(),
-            is_new: old.is_new,
-            joining: None,
-            syncing: None,
-        };
-        group.add(&id, member);
+        let answers = removal_replies(&mut old, former.clone(), ErrorCode::FencedInstanceId);
+        group.add(&id, old);
         if was_leader {
             group.leader = Some(id.clone());
         }
@@ -210,7 +199,7 @@ impl<T> GroupShard<T> {
             group.pending_syncs.insert(id.clone());
         }
         self.timers.cancel(&Timer::Session(name.clone(), former.clone()));
-        let answers = removal_replies(old, former.clone(), ErrorCode::FencedInstanceId);
+
         self.answer(answers);
         self.update_member(&request, &id, token);
         self.renew_session(at, &name, &id);
@@ -228,7 +217,7 @@ impl<T> GroupShard<T> {
                 }
                 let record = group.record(&name);
                 let token = group.members.get_mut(&id).and_then(|member| member.joining.take());
-                self.submit(&[record], token.map(|token| (token, GroupReply::JoinGroup(answer))));
+                self.ledger().write(&[record], token.map(|token| (token, GroupReply::JoinGroup(answer))));
             }
             ClassicState::PreparingRebalance => self.complete_join_if_all(at, &name),
             _ => self.prepare_rebalance(at, &name),

@@ -17,17 +17,15 @@ impl<T> GroupShard<T> {
         &mut self,
         at: &EventContext<'_>,
         request: LeaveGroupRequest,
-        token: T,
-    ) {
+    ) -> LeaveGroupResponse {
         let name = request.group_id.clone();
-        let left = if name.is_empty() {
+        if name.is_empty() {
             LeaveGroupResponse { error_code: ErrorCode::InvalidGroupId, ..Default::default() }
         } else if self.state().consumer(&name).is_some() {
             self.leave_consumer_group(at, request)
         } else {
             self.leave(at, &name, request.members)
-        };
-        self.reply(token, GroupReply::LeaveGroup(left));
+        }
     }
 
     /// Removes members of a classic group. If the group does not exist, each member gets UNKNOWN_MEMBER_ID and there is
@@ -48,13 +46,7 @@ impl<T> GroupShard<T> {
             });
         }
         if left.iter().any(|member| member.error_code.is_none()) {
-            match self.classic.get(name).map(|group| group.state) {
-                Some(ClassicState::Stable | ClassicState::CompletingRebalance) => {
-                    self.rebalance_or_complete(at, name);
-                }
-                Some(ClassicState::PreparingRebalance) => self.complete_join_if_all(at, name),
-                _ => {}
-            }
+            self.member_left(at, name);
         }
         LeaveGroupResponse { members: left, ..Default::default() }
     }

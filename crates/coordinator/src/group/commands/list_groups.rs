@@ -11,7 +11,7 @@ use crate::group::kind::Existing;
 use crate::group::shard::ClassicState;
 
 impl<T> GroupShard<T> {
-    pub(in crate::group) fn list_groups(&mut self, request: &ListGroupsRequest, token: T) {
+    pub(in crate::group) fn list_groups(&self, request: &ListGroupsRequest) -> Vec<ListedGroup> {
         let is_asked = |filter: &[Name], value: &str| {
             // Kafka knows the state `NotReady` as `not_ready`.
             filter.is_empty() || filter.iter().any(|one| one.replace('_', "").eq_ignore_ascii_case(value))
@@ -21,7 +21,7 @@ impl<T> GroupShard<T> {
             is_asked(&request.states_filter, &group.group_state)
                 && is_asked(&request.types_filter, &group.group_type)
         });
-        self.reply(token, GroupReply::ListGroups(groups));
+        groups
     }
 
     /// Lists every group of the shard.

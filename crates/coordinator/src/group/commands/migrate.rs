@@ -12,6 +12,8 @@ use chronik_types::Name;
 use chronik_types::{ErrorCode, PartitionIndex, TopicId};
 use chronik_wire::messages::join_group_request::JoinGroupRequestProtocol;
 
+use super::classic_in_consumer::classic_metadata;
+use super::rebalance::removal_replies;
 use crate::group::GroupShard;
 use crate::group::api::{GroupError, GroupReply};
 use crate::group::consumer::{Consumer, ConsumerGroup, ConsumerMember};
@@ -69,10 +71,7 @@ impl<T> GroupShard<T> {
     /// Drops the in-memory classic group after an upgrade. Its parked requests fail with REBALANCE_IN_PROGRESS, and its
     /// members' sessions continue in the consumer group.
     pub(in crate::group) fn dissolve_classic(&mut self, at: &EventContext<'_>, name: &Name) {
-        let Some(mut group) = self.classic.remove(name) else { return };
-        self.initial.remove(name);
-        self.timers.cancel(&Timer::Join(name.clone()));
-        self.timers.cancel(&Timer::Sync(name.clone()));
+        let Some(mut group) = self.take_classic(name) else { return };
         for id in &group.pending_joins {
             self.timers.cancel(&Timer::Session(name.clone(), id.clone()));
         }
@@ -81,11 +80,7 @@ impl<T> GroupShard<T> {
             self.timers.cancel(&Timer::Session(name.clone(), id.clone()));
             let deadline = super::after(at, member.session_timeout_ms);
             self.timers.set(Timer::MemberSession(name.clone(), id.clone()), deadline);
-            let error = ErrorCode::RebalanceInProgress;
-            let refused = GroupReply::JoinGroup(join_error(error, id.clone()));
-            answers.extend(member.joining.take().map(|token| (token, refused)));
-            let refused = GroupReply::SyncGroup(sync_error(error));
-            answers.extend(member.syncing.take().map(|token| (token, refused)));
+            answers.extend(removal_replies(member, id.clone(), ErrorCode::RebalanceInProgress));
         }
         self.answer(answers);
     }
@@ -109,6 +104,10 @@ impl<T> GroupShard<T> {
         rebalances: bool,
     ) {
         let mut classic = ClassicGroup::new(at.now);
+        assert!(
+            left.members.values().all(ConsumerMember::is_classic),
+            "a classic group has only classic members"
+        );
         classic.generation = left.epoch;
         classic.protocol_type = Some(CONSUMER.into());
         classic.state = ClassicState::Stable;
@@ -155,27 +154,12 @@ fn upgraded<T>(
         }
         topics
     };
-    let mut topics = subscription.topics;
-    topics.sort();
-    topics.dedup();
-    let protocol = |JoinGroupRequestProtocol { name, metadata }: &_| ClassicProtocol {
-        name: name.clone(),
-        metadata: metadata.clone(),
-    };
-    let classic = ClassicMetadata {
-        session_timeout_ms: member.session_timeout_ms,
-        supported_protocols: member.protocols.iter().map(protocol).collect(),
-    };
     let metadata = MemberValue {
         instance_id: member.instance_id.clone(),
-        rack_id: subscription.rack,
         client_id: member.client_id.clone(),
         client_host: member.client_host.clone(),
-        subscribed_topic_names: topics,
-        subscribed_topic_regex: Some("".into()),
         rebalance_timeout_ms: member.rebalance_timeout_ms,
-        server_assignor: None,
-        classic: Some(classic),
+        ..classic_metadata(subscription, &member.protocols, member.session_timeout_ms)
     };
     let assigned = with_ids(at, &given)
         .into_iter()

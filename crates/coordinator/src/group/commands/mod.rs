@@ -21,8 +21,17 @@ mod share_offsets;
 mod sync_group;
 mod too_long;
 
+use chronik_types::Name;
+
 pub(in crate::group) use offset_commit::check_member_commit;
 pub(in crate::group) use offset_fetch::check_member_fetch;
 pub use offset_fetch::no_offset;
 pub(in crate::group) use rebalance::after;
 pub(in crate::group) use too_long::too_long;
+
+/// Sorts the topics of a subscription, and drops repeated ones.
+fn distinct(mut names: Vec<Name>) -> Vec<Name> {
+    names.sort_unstable();
+    names.dedup();
+    names
+}

@@ -26,11 +26,15 @@ const OFFSET_OVERHEAD: usize = 96;
 const ATOMIC_MAX: usize = 1000;
 
 impl<T> GroupShard<T> {
-    pub(in crate::group) fn offset_commit(&mut self, at: &EventContext<'_>, request: OffsetCommit, token: T) {
-        let count = partitions(&request).count();
-        let (errors, changes) = match self.check_commit(&request) {
+    pub(in crate::group) fn offset_commit(
+        &mut self,
+        at: &EventContext<'_>,
+        request: &OffsetCommit,
+    ) -> Vec<ErrorCode> {
+        let count = partitions(request).count();
+        let (errors, changes) = match self.check_commit(request) {
             Err(error) => (vec![error; count], Vec::new()),
-            Ok(()) => self.commit(at, &request, count),
+            Ok(()) => self.commit(at, request, count),
         };
         let group = self.classic.get(&request.group_id);
         if group.is_some_and(|group| keeps_session(group) && group.members.contains_key(&request.member_id))
@@ -39,23 +43,27 @@ impl<T> GroupShard<T> {
             self.renew_session(at, &request.group_id, &request.member_id);
         }
         let texts =
-            partitions(&request).map(|(topic, partition)| topic.name.len() + metadata(partition).len());
+            partitions(request).map(|(topic, partition)| topic.name.len() + metadata(partition).len());
         let bytes = texts.sum::<usize>() + count * (request.group_id.len() + OFFSET_OVERHEAD);
         // Skip the exact size check if the upper bound is within the limit.
         if bytes + BATCH_OVERHEAD > self.options.batch_bytes_max && !self.fits(&changes) {
             let is_divisible = request.producer.is_none() && count > ATOMIC_MAX;
             if is_divisible && changes.chunks(1).all(|change| self.fits(change)) {
                 self.write_many(changes);
-                return self.reply(token, GroupReply::OffsetCommit(errors));
+                return errors;
             }
-            let errors = vec![ErrorCode::InvalidCommitOffsetSize; count];
-            return self.reply(token, GroupReply::OffsetCommit(errors));
+            return vec![ErrorCode::InvalidCommitOffsetSize; count];
         }
-        let caller = (token, GroupReply::OffsetCommit(errors));
+        assert_eq!(
+            changes.len(),
+            errors.iter().filter(|error| error.is_none()).count(),
+            "an offset is acknowledged if and only if it is written"
+        );
         match request.producer {
-            Some(producer) => self.submit_pending(producer, &changes, caller),
-            None => self.submit(&changes, Some(caller)),
+            Some(producer) => self.ledger().write_pending(producer, &changes, None),
+            None => self.write(&changes),
         }
+        errors
     }
 
     fn commit(
@@ -195,7 +203,7 @@ pub(in crate::group) fn check_member_commit<P: Policy>(
     // A commit with an older epoch is valid if the member has owned all the partitions in it since that epoch
     // (KIP-1251).
     let had = |(topic, partition): (&OffsetCommitRequestTopic, &OffsetCommitRequestPartition)| {
-        let since = P::owned_since(group, member, (&topic.name, topic.topic_id), partition.partition_index);
+        let since = P::owned_since(group, member, topic, partition.partition_index);
         since.is_some_and(|since| epoch >= since)
     };
     let is_good = epoch == member.epoch || (epoch < member.epoch && partitions(request).all(had));

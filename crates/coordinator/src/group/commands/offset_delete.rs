@@ -15,11 +15,12 @@ use crate::group::records::{Change, OffsetKey, OffsetValue};
 use crate::group::shard::ClassicState;
 
 impl<T> GroupShard<T> {
-    pub(in crate::group) fn offset_delete(&mut self, request: &OffsetDeleteRequest, token: T) {
+    pub(in crate::group) fn offset_delete(
+        &mut self,
+        request: &OffsetDeleteRequest,
+    ) -> Result<Vec<ErrorCode>, ErrorCode> {
         let name = &request.group_id;
-        if let Err(error) = self.check_offset_delete(name) {
-            return self.reply(token, GroupReply::OffsetDelete(Err(error)));
-        }
+        self.check_offset_delete(name)?;
         let mut errors = Vec::new();
         let mut deleted = BTreeSet::new();
         let pending = self.pending_partitions(name);
@@ -43,7 +44,7 @@ impl<T> GroupShard<T> {
         self.write_many(
             deleted.into_iter().map(|(topic, partition)| tombstone(name, topic, partition)).collect(),
         );
-        self.reply(token, GroupReply::OffsetDelete(Ok(errors)));
+        Ok(errors)
     }
 
     fn check_offset_delete(&self, name: &Name) -> Result<(), ErrorCode> {

@@ -18,14 +18,14 @@ use crate::group::records::OffsetValue;
 use crate::view::EventContext;
 
 impl<T> GroupShard<T> {
-    pub(in crate::group) fn offset_fetch(&mut self, at: &EventContext<'_>, request: &OffsetFetch, token: T) {
-        let fetched = self.check_fetch(&request.group).map(|()| self.fetch(at, request));
-        self.reply(token, GroupReply::OffsetFetch(fetched));
-    }
-
-    /// Members of classic groups need not identify themselves.
-    fn check_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {
-        self.state().modern(&request.group_id).map_or(Ok(()), |group| group.check_fetch(request))
+    pub(in crate::group) fn offset_fetch(
+        &self,
+        at: &EventContext<'_>,
+        request: &OffsetFetch,
+    ) -> Result<Vec<OffsetFetchResponseTopics>, ErrorCode> {
+        // Members of classic groups need not identify themselves.
+        let modern = self.state().modern(&request.group.group_id);
+        modern.map_or(Ok(()), |group| group.check_fetch(&request.group)).map(|()| self.fetch(at, request))
     }
 
     fn fetch(&self, at: &EventContext<'_>, request: &OffsetFetch) -> Vec<OffsetFetchResponseTopics> {

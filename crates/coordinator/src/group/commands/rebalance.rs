@@ -105,6 +105,14 @@ impl<T> GroupShard<T> {
     /// Notifies all members of the new generation.
     fn send_join_responses(&mut self, at: &EventContext<'_>, name: &Name) {
         let Some(group) = self.classic.get_mut(name) else { return };
+        debug_assert!(
+            group
+                .leader
+                .as_ref()
+                .and_then(|id| group.members.get(id))
+                .is_some_and(|leader| leader.joining.is_some()),
+            "a generation is led by a member that has joined it"
+        );
         let timeout_ms = group.rebalance_timeout_ms();
         let mut answers = Vec::new();
         let ids: Vec<Name> = group.members.keys().cloned().collect();
@@ -172,12 +180,14 @@ impl<T> GroupShard<T> {
         if !member.is_new && (member.joining.is_some() || member.syncing.is_some()) {
             return;
         }
-        let state = group.state;
         self.remove_classic_member(name, id, ErrorCode::UnknownMemberId);
-        match state {
-            ClassicState::Stable | ClassicState::CompletingRebalance => self.rebalance_or_complete(at, name),
-            ClassicState::PreparingRebalance => self.complete_join_if_all(at, name),
-            ClassicState::Empty => {}
+        self.member_left(at, name);
+    }
+
+    /// Like [`GroupShard::rebalance_or_complete`], but an empty group stays empty.
+    pub(super) fn member_left(&mut self, at: &EventContext<'_>, name: &Name) {
+        if self.classic.get(name).is_some_and(|group| group.state != ClassicState::Empty) {
+            self.rebalance_or_complete(at, name);
         }
     }
 
@@ -185,9 +195,8 @@ impl<T> GroupShard<T> {
     pub(super) fn remove_classic_member(&mut self, name: &Name, id: &Name, error: ErrorCode) {
         self.timers.cancel(&Timer::Session(name.clone(), id.clone()));
         let removed = self.classic.get_mut(name).and_then(|group| group.remove(id));
-        if let Some(member) = removed {
-            let answers = removal_replies(member, "".into(), error);
-            self.answer(answers);
+        if let Some(mut member) = removed {
+            self.answer(removal_replies(&mut member, "".into(), error));
         }
     }
 
@@ -206,11 +215,11 @@ pub(in crate::group) fn after(at: &EventContext<'_>, ms: i32) -> Millis {
 
 /// Builds the error responses to a removed member's parked JoinGroup and SyncGroup.
 pub(super) fn removal_replies<T>(
-    member: ClassicMember<T>,
+    member: &mut ClassicMember<T>,
     id: Name,
     error: ErrorCode,
 ) -> Vec<(T, GroupReply)> {
-    let joining = member.joining.map(|token| (token, GroupReply::JoinGroup(join_error(error, id))));
-    let syncing = member.syncing.map(|token| (token, GroupReply::SyncGroup(sync_error(error))));
+    let joining = member.joining.take().map(|token| (token, GroupReply::JoinGroup(join_error(error, id))));
+    let syncing = member.syncing.take().map(|token| (token, GroupReply::SyncGroup(sync_error(error))));
     joining.into_iter().chain(syncing).collect()
 }

@@ -180,7 +180,7 @@ impl<T> GroupShard<T> {
             Ok(decision) => decision,
             Err(refused) => return self.reply(token, GroupReply::ShareHeartbeat(Err(refused))),
         };
-        self.take_step(at, name, &stepped, None);
+        self.take_step(at, name, &stepped);
         let group = self.group::<Share>(name).expect("it has a member");
         let (state_epoch, is_assigning) = (group.epoch, group.epoch > group.target_epoch);
         if missing.is_some() {
@@ -239,11 +239,7 @@ fn check(request: &ShareHeartbeat) -> Result<(), GroupError> {
 
 /// Merges the request into the member's metadata. Fields that the request omits keep their values.
 fn updated_metadata(before: &ShareMemberValue, request: &ShareHeartbeat) -> ShareMemberValue {
-    let names = request.subscribed_topic_names.clone().map(|mut names| {
-        names.sort();
-        names.dedup();
-        names
-    });
+    let names = request.subscribed_topic_names.clone().map(super::distinct);
     ShareMemberValue {
         rack_id: request.rack_id.clone().or_else(|| before.rack_id.clone()),
         client_id: request.client_id.clone(),

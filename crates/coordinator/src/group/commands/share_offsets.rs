@@ -211,6 +211,7 @@ impl<T> GroupShard<T> {
 
     fn run_plan(&mut self, name: &Name, plan: Plan, token: T) {
         self.write(&plan.changes);
+        assert!(!self.existing(name).has_members(), "only an empty group's state is reset or deleted");
         if plan.partitions.is_empty() {
             let job = ShareJob { id: 0, group: name.clone(), kind: plan.kind, partitions: plan.partitions };
             self.answer_requester(&job, token, plan.requester);

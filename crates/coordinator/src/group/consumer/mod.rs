@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_config::GroupConfig;
 use chronik_types::{Name, PartitionIndex, TopicId};
+use chronik_wire::messages::offset_commit_request::OffsetCommitRequestTopic;
 
 pub(in crate::group) use patterns::{check_pattern, refresh_patterns};
 pub(in crate::group) use target::{assign, assignor_name};
@@ -144,10 +145,10 @@ impl Policy for Consumer {
     fn owned_since(
         _: &ConsumerGroup,
         member: &ConsumerMember,
-        (_, topic): (&Name, TopicId),
+        topic: &OffsetCommitRequestTopic,
         partition: PartitionIndex,
     ) -> Option<i32> {
-        member.since(&topic, partition)
+        member.since(&topic.topic_id, partition)
     }
 
     fn fence<T>(shard: &mut GroupShard<T>, at: &EventContext<'_>, name: &Name, ids: &[Name]) {

@@ -38,7 +38,7 @@ fn spec(group: &ConsumerGroup, view: &dyn View) -> Spec {
             spec.partitions.insert(topic.id, topic.partitions);
             topics.push(topic.id);
         }
-        topics.sort();
+        topics.sort_unstable();
         topics.dedup();
         let target = group.target.get(id).cloned().unwrap_or_default();
         let instance_id = member.metadata.instance_id.clone();

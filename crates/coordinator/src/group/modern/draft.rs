@@ -24,6 +24,16 @@ impl<'a, P: Policy> Draft<'a, P> {
         Draft { name: name.clone(), group, changes: Vec::new() }
     }
 
+    /// Starts a draft that removes members.
+    pub(in crate::group) fn without(state: &'a GroupState, name: &Name, ids: &[Name]) -> Self {
+        let mut draft = Draft::new(state, name);
+        for id in ids {
+            debug_assert!(draft.group.members.contains_key(id), "only a member leaves");
+            draft.remove(id);
+        }
+        draft
+    }
+
     /// The group with the changes so far; an empty one if it does not exist.
     pub(in crate::group) fn group(&self) -> &Group<P> {
         &self.group

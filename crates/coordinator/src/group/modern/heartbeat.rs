@@ -75,6 +75,7 @@ impl<T> GroupShard<T> {
         }
         let metadata_hash = metadata_hash(&P::topics(group), at.view);
         let epoch = if group.epoch == 0 { P::first_epoch(group) } else { group.epoch.saturating_add(1) };
+        assert!(epoch >= group.epoch, "a group epoch never decreases");
         (is_due || metadata_hash != group.metadata_hash).then(|| GroupEpoch {
             epoch,
             metadata_hash,
@@ -145,6 +146,16 @@ impl<T> GroupShard<T> {
                 && self.planted != Some(chronik_runtime::PlantedFault::GiveBeforeRevoked)
         };
         let after = reconcile(group, id, input, &has_owner);
+        assert!(
+            [member.epoch, group.target_epoch].contains(&after.epoch),
+            "a member moves only to the epoch of the target"
+        );
+        debug_assert!(
+            after.assigned.iter().all(|(key, of)| of
+                .keys()
+                .all(|at| member.since(key, *at).is_some() || !has_owner(key, *at))),
+            "a member gets a partition only when no other owns it"
+        );
         if after != *member {
             draft.set_current(id, &after);
         }
@@ -160,10 +171,13 @@ impl<T> GroupShard<T> {
         at: &EventContext<'_>,
         name: &Name,
         stepped: &StepOutcome<P>,
-        caller: Option<(T, GroupReply)>,
     ) {
         self.dissolve_classic(at, name);
-        self.submit(&stepped.changes, caller);
+        self.write(&stepped.changes);
+        debug_assert!(
+            P::groups(self.state()).get(name).is_some_and(|group| group.members.contains_key(&stepped.id)),
+            "a member is in the log before it gets an answer"
+        );
         self.hashed.insert(name.clone(), at.view.version());
         self.renew_member_session::<P>(at, name, &stepped.id);
         if stepped.before != stepped.after {
@@ -179,7 +193,21 @@ impl<P: Policy> Draft<'_, P> {
         at: &EventContext<'_>,
         assign: impl FnOnce(&Group<P>) -> BTreeMap<Name, Partitions<P::Key>>,
     ) {
-        for (id, target) in assign(self.group()) {
+        let targets = assign(self.group());
+        debug_assert!(
+            targets.keys().eq(self.group().members.keys()),
+            "every member has a target, and nobody else"
+        );
+        if cfg!(debug_assertions) {
+            let mut given = std::collections::BTreeSet::new();
+            for (key, partitions) in targets.values().flatten().filter(|(key, _)| P::is_exclusive(key)) {
+                assert!(
+                    partitions.iter().all(|at| given.insert((key, *at))),
+                    "an exclusive partition is in one target"
+                );
+            }
+        }
+        for (id, target) in targets {
             if self.group().target.get(&id) != Some(&target) {
                 self.set(Record::Target(id, Some(target)));
             }

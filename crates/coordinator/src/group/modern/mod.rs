@@ -19,6 +19,7 @@ use std::fmt::Debug;
 
 use chronik_config::{Bounded, GroupConfig};
 use chronik_types::{Name, PartitionIndex, TopicId};
+use chronik_wire::messages::offset_commit_request::OffsetCommitRequestTopic;
 
 pub(in crate::group) use draft::Draft;
 pub(in crate::group) use group::{Current, Epochs, Group, Member, MemberState, Partitions};
@@ -96,21 +97,17 @@ pub(in crate::group) trait Policy: Clone + Debug + Default + PartialEq + 'static
     }
 
     /// The epoch since which the member has owned a topic's partition, for validating its offset commits (KIP-1251).
-    fn owned_since(_: &Group<Self>, _: &Member<Self>, _: (&Name, TopicId), _: PartitionIndex) -> Option<i32> {
+    fn owned_since(
+        _: &Group<Self>,
+        _: &Member<Self>,
+        _: &OffsetCommitRequestTopic,
+        _: PartitionIndex,
+    ) -> Option<i32> {
         None
     }
 
     /// Removes members that left or timed out.
-    fn fence<T>(shard: &mut GroupShard<T>, at: &EventContext<'_>, name: &Name, ids: &[Name]) {
-        let mut draft = Draft::<Self>::new(shard.state(), name);
-        for id in ids {
-            draft.remove(id);
-        }
-        shard.raise_epoch(at, &mut draft, true);
-        let changes = draft.changes;
-        shard.write(&changes);
-        shard.cancel_member_timers(name, ids);
-    }
+    fn fence<T>(shard: &mut GroupShard<T>, at: &EventContext<'_>, name: &Name, ids: &[Name]);
 }
 
 /// The settings of a kind of group.

@@ -92,6 +92,10 @@ fn next<P: Policy>(
             }
         }
         updated.state = MemberState::UnrevokedPartitions;
+        debug_assert!(
+            revoked.iter().all(|(key, of)| of.keys().all(|at| member.since(key, *at).is_some())),
+            "a member revokes only what it was given"
+        );
         updated.assigned = kept;
         updated.pending_revocation = revoked;
         return updated;

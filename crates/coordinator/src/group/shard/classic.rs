@@ -165,6 +165,16 @@ impl<T> ClassicGroup<T> {
     }
 
     pub(in crate::group) fn enter(&mut self, state: ClassicState, now: Millis) {
+        debug_assert!(
+            match state {
+                ClassicState::PreparingRebalance => self.state != state,
+                ClassicState::CompletingRebalance | ClassicState::Empty =>
+                    self.state == ClassicState::PreparingRebalance,
+                ClassicState::Stable => self.state == ClassicState::CompletingRebalance,
+            },
+            "a rebalance goes through its phases in order, not from {:?} to {state:?}",
+            self.state
+        );
         self.previous = self.state;
         self.state = state;
         self.since = now;

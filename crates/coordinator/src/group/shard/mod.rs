@@ -88,8 +88,7 @@ impl<T> GroupShard<T> {
     }
 
     fn load(&mut self, at: &EventContext<'_>) {
-        let interval = self.options.offsets_retention_check_interval_ms;
-        self.timers.set(Timer::Expiry, after(at, i32::try_from(interval).unwrap_or(i32::MAX)));
+        self.schedule_expiry(at);
         let state = self.state();
         let modern = state.modern_groups().into_iter().map(|(name, _)| name);
         let names: BTreeSet<Name> = state.classic.keys().chain(modern).cloned().collect();
@@ -157,39 +156,60 @@ impl<T> GroupShard<T> {
         if too_long(&request) {
             return self.reply(token, GroupReply::Refused(ErrorCode::UnknownServerError));
         }
-        match request {
-            GroupRequest::JoinGroup(request) => self.join_group(at, request, token),
-            GroupRequest::SyncGroup(request) => self.sync_group(at, request, token),
-            GroupRequest::Heartbeat(request) => self.heartbeat(at, request, token),
-            GroupRequest::LeaveGroup(request) => self.leave_group(at, request, token),
-            GroupRequest::OffsetCommit(request) => self.offset_commit(at, request, token),
-            GroupRequest::OffsetFetch(request) => self.offset_fetch(at, &request, token),
-            GroupRequest::OffsetDelete(request) => self.offset_delete(&request, token),
-            GroupRequest::DeleteGroup(group) => self.delete_group(at, &group.0, token),
-            GroupRequest::DescribeGroup(group) => self.describe_group(&group.0, token),
-            GroupRequest::ListGroups(request) => self.list_groups(&request, token),
-            GroupRequest::DescribeConsumerGroup(group) => self.describe_consumer_group(at, &group.0, token),
-            GroupRequest::ConsumerHeartbeat(request) => self.consumer_heartbeat(at, request, token),
-            GroupRequest::ShareHeartbeat(request) => self.share_heartbeat(at, &request, token),
-            GroupRequest::DescribeShareGroup(group) => self.describe_share_group(at, &group.0, token),
-            GroupRequest::ListSharePartitions(group) => self.list_share_partitions(at, &group.0, token),
-            GroupRequest::AlterShareOffsets(request) => self.alter_share_offsets(at, &request, token),
-            GroupRequest::DeleteShareOffsets(request) => self.delete_share_offsets(at, &request, token),
-            GroupRequest::FinishShareJob(job) => self.finish_job(at, &job, token),
-            GroupRequest::StreamsHeartbeat(request) => self.streams_heartbeat(at, &request, token),
-            GroupRequest::DescribeStreamsGroup(request) => self.describe_streams_group(&request, token),
-            GroupRequest::UpdateDescription(request) => self.update_description(&request, token),
+        let reply = match request {
+            // These keep the token: their replies may wait for other members or for a job.
+            GroupRequest::JoinGroup(request) => return self.join_group(at, request, token),
+            GroupRequest::SyncGroup(request) => return self.sync_group(at, request, token),
+            GroupRequest::DeleteGroup(group) => return self.delete_group(at, &group.0, token),
+            GroupRequest::ShareHeartbeat(request) => return self.share_heartbeat(at, &request, token),
+            GroupRequest::AlterShareOffsets(request) => return self.alter_share_offsets(at, &request, token),
+            GroupRequest::DeleteShareOffsets(request) => {
+                return self.delete_share_offsets(at, &request, token);
+            }
+            GroupRequest::Heartbeat(request) => GroupReply::Heartbeat(self.heartbeat(at, &request)),
+            GroupRequest::LeaveGroup(request) => GroupReply::LeaveGroup(self.leave_group(at, request)),
+            GroupRequest::OffsetCommit(request) => GroupReply::OffsetCommit(self.offset_commit(at, &request)),
+            GroupRequest::OffsetFetch(request) => GroupReply::OffsetFetch(self.offset_fetch(at, &request)),
+            GroupRequest::OffsetDelete(request) => GroupReply::OffsetDelete(self.offset_delete(&request)),
+            GroupRequest::DescribeGroup(group) => GroupReply::DescribeGroup(self.describe_group(&group.0)),
+            GroupRequest::ListGroups(request) => GroupReply::ListGroups(self.list_groups(&request)),
+            GroupRequest::DescribeConsumerGroup(group) => {
+                GroupReply::DescribeConsumerGroup(self.describe_consumer_group(at, &group.0))
+            }
+            GroupRequest::ConsumerHeartbeat(request) => {
+                GroupReply::ConsumerHeartbeat(self.consumer_heartbeat(at, &request))
+            }
+            GroupRequest::DescribeShareGroup(group) => {
+                GroupReply::DescribeShareGroup(self.describe_share_group(at, &group.0))
+            }
+            GroupRequest::ListSharePartitions(group) => {
+                GroupReply::ListSharePartitions(self.list_share_partitions(at, &group.0))
+            }
+            GroupRequest::FinishShareJob(job) => {
+                self.finish_job(at, &job);
+                GroupReply::FinishShareJob(())
+            }
+            GroupRequest::StreamsHeartbeat(request) => {
+                GroupReply::StreamsHeartbeat(self.streams_heartbeat(at, &request))
+            }
+            GroupRequest::DescribeStreamsGroup(request) => {
+                GroupReply::DescribeStreamsGroup(self.describe_streams_group(&request))
+            }
+            GroupRequest::UpdateDescription(request) => {
+                GroupReply::UpdateDescription(self.update_description(&request))
+            }
             // This is a retried marker, and the producer's next transaction has written since.
-            GroupRequest::EndTransaction(TransactionResult { producer, raises_epoch: true, .. })
-                if self.ledger.machine().has_transaction(producer) =>
+            GroupRequest::EndTransaction(ending)
+                if ending.raises_epoch && self.ledger.machine().has_transaction(ending.producer) =>
             {
-                self.reply(token, GroupReply::EndTransaction(ErrorCode::InvalidProducerEpoch));
+                GroupReply::EndTransaction(ErrorCode::InvalidProducerEpoch)
             }
             GroupRequest::EndTransaction(ending) => {
-                self.ledger
-                    .end_transaction(ending, Some((token, GroupReply::EndTransaction(ErrorCode::None))));
+                self.ledger.end_transaction(ending, None);
+                GroupReply::EndTransaction(ErrorCode::None)
             }
-        }
+        };
+        self.reply(token, reply);
     }
 
     /// Fires the due timers: session timeouts, rebalance timeouts and offset expiry. The resulting records and replies
@@ -256,19 +276,9 @@ impl<T> GroupShard<T> {
         self.ledger.resign().into_iter().chain(waiting).chain(self.shares.into_waiting_callers()).collect()
     }
 
-    /// Writes changes as one batch, and answers once they are committed.
-    pub(super) fn submit(&mut self, changes: &[Change], caller: Option<(T, GroupReply)>) {
-        self.ledger.write(changes, caller);
-    }
-
-    /// Like [`GroupShard::submit`], for changes that take effect when the producer's transaction commits.
-    pub(super) fn submit_pending(&mut self, producer: Producer, changes: &[Change], caller: (T, GroupReply)) {
-        self.ledger.write_pending(producer, changes, Some(caller));
-    }
-
     /// Queues a reply, which is sent once all earlier decisions are committed.
     pub(super) fn reply(&mut self, token: T, reply: GroupReply) {
-        self.submit(&[], Some((token, reply)));
+        self.ledger.write(&[], Some((token, reply)));
     }
 
     /// Calls [`GroupShard::reply`] for each of several callers.
@@ -286,7 +296,7 @@ impl<T> GroupShard<T> {
 
     /// Writes changes as one batch.
     pub(super) fn write(&mut self, changes: &[Change]) {
-        self.submit(changes, None);
+        self.ledger.write(changes, None);
     }
 
     /// Writes changes that need not be atomic, split into as many batches as needed.

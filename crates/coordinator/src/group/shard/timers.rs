@@ -40,6 +40,7 @@ impl Timers {
             self.order.remove(&(before, timer.clone()));
         }
         self.order.insert((deadline, timer));
+        assert_eq!(self.order.len(), self.deadlines.len(), "a timer has one deadline");
     }
 
     pub(in crate::group) fn cancel(&mut self, timer: &Timer) {

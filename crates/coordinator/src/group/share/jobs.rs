@@ -162,6 +162,14 @@ impl<T> GroupShard<T> {
         partitions: Vec<JobPartition>,
         requester: Option<(T, ShareRequester)>,
     ) {
+        assert!(!partitions.is_empty(), "a job has something to do");
+        if let JobKind::Initialize { state_epoch } | JobKind::Reset { state_epoch } = kind {
+            debug_assert_eq!(
+                self.state().share.get(group).map(|group| group.epoch),
+                Some(state_epoch),
+                "a job writes state under the group epoch that is logged before it"
+            );
+        }
         self.shares.last_id += 1;
         let (id, until) = (self.shares.last_id, self.ledger().end());
         let before = self.shares.running.insert(group.clone(), (id, requester));
@@ -180,7 +188,7 @@ impl<T> GroupShard<T> {
     }
 
     /// Records a job's results and answers the requests that waited for it. A job that comes back twice is ignored.
-    pub(in crate::group) fn finish_job(&mut self, at: &EventContext<'_>, job: &ShareJob, token: T) {
+    pub(in crate::group) fn finish_job(&mut self, at: &EventContext<'_>, job: &ShareJob) {
         let name = &job.group;
         if self.shares.running.get(name).is_some_and(|(id, _)| *id == job.id) {
             let requester = self.shares.running.remove(name).and_then(|(_, requester)| requester);
@@ -196,7 +204,6 @@ impl<T> GroupShard<T> {
                 }
             }
         }
-        self.reply(token, GroupReply::FinishShareJob(()));
     }
 
     /// A topic counts as done only if all of its partitions are. Otherwise the others would later be taken for

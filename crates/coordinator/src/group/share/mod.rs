@@ -92,10 +92,7 @@ impl Policy for Share {
     }
 
     fn fence<T>(shard: &mut GroupShard<T>, at: &EventContext<'_>, name: &Name, ids: &[Name]) {
-        let mut draft = Draft::new(shard.state(), name);
-        for id in ids {
-            draft.remove(id);
-        }
+        let mut draft = Draft::without(shard.state(), name, ids);
         shard.raise_share_epoch(at, &mut draft);
         let is_empty = draft.group().members.is_empty();
         let changes = draft.changes;
@@ -164,5 +161,13 @@ pub(in crate::group) fn assign(group: &ShareGroup, view: &dyn View) -> BTreeMap<
         let target = group.target.get(id).cloned().unwrap_or_default();
         (id.clone(), Subscriber { instance_id: None, topics: topics.into_iter().collect(), target })
     };
-    simple(&group.members.iter().map(subscriber).collect(), &assignable(group, view))
+    let targets = simple(&group.members.iter().map(subscriber).collect(), &assignable(group, view));
+    debug_assert!(
+        targets
+            .values()
+            .flat_map(flatten)
+            .all(|(topic, index)| group.own.partitions.is_initialized(topic, index)),
+        "a partition is assigned only after its state is initialized"
+    );
+    targets
 }

@@ -57,11 +57,6 @@ impl GroupState {
     pub(super) fn consumer(&self, group: &str) -> Option<&ConsumerGroup> {
         self.consumer.get(group)
     }
-
-    /// Every classic group.
-    pub fn classic_groups(&self) -> impl ExactSizeIterator<Item = (&Name, &GroupValue)> {
-        self.classic.iter()
-    }
 }
 
 impl State for GroupState {

@@ -22,12 +22,10 @@ const UNREADABLE: i8 = 2;
 const AVAILABLE: i8 = 3;
 
 impl<T> GroupShard<T> {
-    pub(in crate::group) fn describe_streams_group(&mut self, request: &DescribeStreamsGroup, token: T) {
-        let described = self.described_streams(request);
-        self.reply(token, GroupReply::DescribeStreamsGroup(described));
-    }
-
-    fn described_streams(&self, request: &DescribeStreamsGroup) -> Result<DescribedGroup, GroupError> {
+    pub(in crate::group) fn describe_streams_group(
+        &self,
+        request: &DescribeStreamsGroup,
+    ) -> Result<DescribedGroup, GroupError> {
         if request.group_id.is_empty() {
             return Err(ErrorCode::InvalidGroupId.into());
         }

@@ -29,12 +29,12 @@ const PROCESSOR: i8 = 2;
 const SINK: i8 = 3;
 
 impl<T> GroupShard<T> {
-    pub(in crate::group) fn update_description(&mut self, request: &Update, token: T) {
+    pub(in crate::group) fn update_description(&mut self, request: &Update) -> Result<(), GroupError> {
         let updated = self.description_change(request).map(|change| self.write(change.as_slice()));
         if let Err(GroupError { code: ErrorCode::StreamsTopologyDescriptionUpdateFailed, .. }) = updated {
             self.streams.entry(request.group_id.clone()).or_default().description_refused = true;
         }
-        self.reply(token, GroupReply::UpdateDescription(updated));
+        updated
     }
 
     /// Returns the topology's new record, unless it has this description already.

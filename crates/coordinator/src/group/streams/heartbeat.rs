@@ -52,23 +52,20 @@ impl<T> GroupShard<T> {
         &mut self,
         at: &EventContext<'_>,
         request: &StreamsHeartbeat,
-        token: T,
-    ) {
+    ) -> Result<StreamsHeartbeatReply, GroupError> {
         let name = &request.group_id;
-        let reply = request::check(request).and_then(|()| {
-            let mut live = self.streams.remove(name).unwrap_or_default();
-            let reply = match request.member_epoch {
-                ..JOIN_EPOCH => self.leave_streams(at, request, &mut live),
-                _ => self.beat_streams(at, request, &mut live),
-            };
-            if reply.is_ok() && request.shutdown_application {
-                live.shutdown_by.get_or_insert_with(|| request.member_id.clone());
-            }
-            let reply = reply.map(|reply| with_shutdown(reply, &live));
-            self.keep_live(name, live);
-            reply
-        });
-        self.reply(token, GroupReply::StreamsHeartbeat(reply));
+        request::check(request)?;
+        let mut live = self.streams.remove(name).unwrap_or_default();
+        let reply = match request.member_epoch {
+            ..JOIN_EPOCH => self.leave_streams(at, request, &mut live),
+            _ => self.beat_streams(at, request, &mut live),
+        };
+        if reply.is_ok() && request.shutdown_application {
+            live.shutdown_by.get_or_insert_with(|| request.member_id.clone());
+        }
+        let reply = reply.map(|reply| with_shutdown(reply, &live));
+        self.keep_live(name, live);
+        reply
     }
 
     /// Puts a group's in-memory state back, unless it has no members.
@@ -100,10 +97,7 @@ impl<T> GroupShard<T> {
 
     /// Removes members and bumps the group epoch. With the last one, the empty target assignment is current.
     pub(super) fn fence_streams(&mut self, at: &EventContext<'_>, name: &Name, ids: &[Name]) {
-        let mut draft = Draft::<Streams>::new(self.state(), name);
-        for id in ids {
-            draft.remove(id);
-        }
+        let mut draft = Draft::<Streams>::without(self.state(), name, ids);
         self.raise_epoch(at, &mut draft, true);
         if draft.group().members.is_empty() {
             set_empty_target(draft.group().epoch, &mut draft);
@@ -140,7 +134,7 @@ impl<T> GroupShard<T> {
         let beat = Beat { request, owned: owned.as_ref(), config };
         let stepped = self.step_streams(at, &beat, live)?;
         self.count_rebalance(&stepped.changes);
-        self.take_step(at, name, &stepped, None);
+        self.take_step(at, name, &stepped);
         let group = &self.state().streams[name];
         if !stepped.changes.is_empty() {
             live.group_changed(group);
@@ -178,7 +172,7 @@ impl<T> GroupShard<T> {
         let is_new = !draft.group().members.contains_key(id);
         let is_due = is_new || request::affects_assignment(&before.metadata, &metadata);
         draft.set_metadata(id, metadata);
-        self.raise_streams_epoch(at, &mut draft, (&topology, config), live, is_due);
+        self.raise_streams_epoch(at, &mut draft, &topology, config, live, is_due);
 
         if let Some(owned) = owned.filter(|_| live.layout.is_ready()) {
             request::check_tasks(owned, &before, &live.layout)?;
@@ -249,7 +243,8 @@ impl<T> GroupShard<T> {
         &self,
         at: &EventContext<'_>,
         draft: &mut Draft<'_, Streams>,
-        (topology, config): (&Topology, &StreamsGroupConfig),
+        topology: &Topology,
+        config: &StreamsGroupConfig,
         live: &mut Live,
         is_due: bool,
     ) {

@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use chronik_config::GroupConfig;
 use chronik_types::{Name, PartitionIndex, TopicId};
+use chronik_wire::messages::offset_commit_request::OffsetCommitRequestTopic;
 
 pub(in crate::group) use live::Live;
 pub use status::{StreamsStatus, summarize};
@@ -153,10 +154,10 @@ impl Policy for Streams {
     fn owned_since(
         group: &StreamsGroup,
         member: &StreamsMember,
-        (topic, _): (&Name, TopicId),
+        topic: &OffsetCommitRequestTopic,
         partition: PartitionIndex,
     ) -> Option<i32> {
-        let subtopology = group.own.topology.as_ref()?.reader(topic)?;
+        let subtopology = group.own.topology.as_ref()?.reader(&topic.name)?;
         member.since(&(Role::Active, subtopology.clone()), partition)
     }
 

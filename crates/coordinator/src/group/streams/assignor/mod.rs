@@ -92,6 +92,7 @@ pub(super) fn assign(tasks: &[Task], members: &[Thread], standbys: usize) -> Vec
 
     let mut of_process = vec![Assigned::default(); processes.len()];
     for (task, (owner, replicas)) in owners.into_iter().zip(replicas).enumerate() {
+        debug_assert!(!replicas.contains(&owner), "no process has two replicas of a task");
         of_process[owner].active.push(task);
         for process in replicas {
             of_process[process].standby.push(task);
