@@ -27,14 +27,8 @@ const SLOT: usize = 64;
 /// The number of slots that are written together when one of them has changed in memory.
 const PAGE: usize = 64;
 const PAGES_PER_WRITE: usize = 16;
-/// The slot of the directory itself: `start` is one of the states below, `end` the broker's epoch.
+/// The slot that holds the [`DirState`].
 const DIR_SLOT: Key = (TopicId::ZERO, PartitionIndex(-1));
-/// Directory state: in use, and acknowledged records may be in the page cache only.
-const OPEN: Offset = Offset(0);
-/// Shut down cleanly.
-const CLOSED: Offset = Offset(1);
-/// In use; every acknowledged record is on disk.
-const OPEN_AND_DURABLE: Offset = Offset(2);
 /// The slots of the journal's files: `end` is 1 while the file must exist.
 const JOURNAL_SLOTS: [Key; 2] = [(TopicId::ZERO, PartitionIndex(-2)), (TopicId::ZERO, PartitionIndex(-3))];
 
@@ -47,6 +41,36 @@ pub struct Bounds {
     pub start: Offset,
     /// All records below this offset are on disk.
     pub end: Offset,
+}
+
+/// What the file records about the directory itself.
+#[derive(Clone, Copy)]
+struct DirState {
+    phase: Phase,
+    broker_epoch: BrokerEpoch,
+}
+
+/// The numbers are those in the file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// In use, and acknowledged records may be in the page cache only.
+    Open = 0,
+    /// Shut down cleanly.
+    Closed = 1,
+    /// In use, and every acknowledged record is on disk.
+    OpenAndDurable = 2,
+}
+
+impl DirState {
+    fn from_slot(slot: Bounds) -> DirState {
+        let known =
+            [Phase::Closed, Phase::OpenAndDurable].into_iter().find(|phase| *phase as i64 == slot.start.0);
+        DirState { phase: known.unwrap_or(Phase::Open), broker_epoch: BrokerEpoch(slot.end.0) }
+    }
+
+    fn to_slot(self) -> Bounds {
+        Bounds { start: Offset(self.phase as i64), end: Offset(self.broker_epoch.0) }
+    }
 }
 
 /// The bounds of a directory's logs.
@@ -204,8 +228,8 @@ impl LogBounds {
     /// Errors: `Io`, `DiskFull`.
     pub fn begin(&self, epoch: BrokerEpoch) -> Result<(), LogError> {
         let is_lossless = self.is_lossless.lock();
-        let state = if *is_lossless { OPEN_AND_DURABLE } else { OPEN };
-        self.keep(DIR_SLOT.0, DIR_SLOT.1, Bounds { start: state, end: Offset(epoch.0) })
+        let phase = if *is_lossless { Phase::OpenAndDurable } else { Phase::Open };
+        self.keep_dir_state(DirState { phase, broker_epoch: epoch })
     }
 
     /// Records that a log is about to acknowledge records before they are on disk (`flush.messages` above 1). For the
@@ -223,8 +247,8 @@ impl LogBounds {
 
     /// Durably records that acknowledged records of the recorded epoch may be lost, so that `lossless_epoch` is `None`.
     pub(crate) fn mark_lossy(&self) -> Result<(), LogError> {
-        let Some(dir_slot) = self.get(DIR_SLOT.0, DIR_SLOT.1) else { return Ok(()) };
-        match self.keep(DIR_SLOT.0, DIR_SLOT.1, Bounds { start: OPEN, ..dir_slot }) {
+        let Some(state) = self.dir_state() else { return Ok(()) };
+        match self.keep_dir_state(DirState { phase: Phase::Open, ..state }) {
             Err(error) if error.is_disk_full() => self.forget_all(),
             other => other,
         }
@@ -232,14 +256,21 @@ impl LogBounds {
 
     /// The broker's last epoch, if every record that it acknowledged in that epoch is known to be on disk.
     pub fn lossless_epoch(&self) -> Option<BrokerEpoch> {
-        self.get(DIR_SLOT.0, DIR_SLOT.1)
-            .filter(|dir_slot| dir_slot.start == OPEN_AND_DURABLE)
-            .and(self.epoch())
+        self.dir_state().filter(|state| state.phase == Phase::OpenAndDurable).map(|state| state.broker_epoch)
     }
 
     /// The broker's last epoch.
     pub fn epoch(&self) -> Option<BrokerEpoch> {
-        self.get(DIR_SLOT.0, DIR_SLOT.1).map(|dir_slot| BrokerEpoch(dir_slot.end.0))
+        self.dir_state().map(|state| state.broker_epoch)
+    }
+
+    fn dir_state(&self) -> Option<DirState> {
+        self.slots.lock().find(DIR_SLOT).map(|(_, slot)| DirState::from_slot(slot))
+    }
+
+    fn keep_dir_state(&self, state: DirState) -> Result<(), LogError> {
+        let (topic, partition) = DIR_SLOT;
+        self.keep(topic, partition, state.to_slot())
     }
 
     /// Whether the journal's file with this index (0 or 1) may hold the only copy of acknowledged records.
@@ -258,21 +289,21 @@ impl LogBounds {
     /// Records a clean shutdown in `epoch`. Called after all logs are closed and before the clean shutdown marker is
     /// written.
     pub fn close(&self, epoch: BrokerEpoch) -> Result<(), LogError> {
-        self.keep(DIR_SLOT.0, DIR_SLOT.1, Bounds { start: CLOSED, end: Offset(epoch.0) })
+        self.keep_dir_state(DirState { phase: Phase::Closed, broker_epoch: epoch })
     }
 
     /// Compares the clean shutdown marker found at startup (`is_clean`, `epoch`) with the state recorded here. A
     /// mismatch means that another process has used the directory, so all bounds are discarded.
     pub(crate) fn check(&self, is_clean: bool, epoch: Option<BrokerEpoch>) {
-        let dir_slot = self.get(DIR_SLOT.0, DIR_SLOT.1);
-        let is_closed = dir_slot.is_some_and(|dir_slot| dir_slot.start == CLOSED);
+        let closed = self.dir_state().filter(|state| state.phase == Phase::Closed);
         let is_ours =
-            if is_clean { epoch.is_none_or(|epoch| Some(epoch) == self.epoch()) } else { !is_closed };
+            if is_clean { epoch.is_none_or(|epoch| Some(epoch) == self.epoch()) } else { closed.is_none() };
         if !is_ours {
             let _ = self.forget_all();
-        } else if let Some(dir_slot) = dir_slot.filter(|_| is_closed) {
+        } else if let Some(state) = closed {
             // The marker is removed now. The clean shutdown synced everything of that epoch.
-            self.note(DIR_SLOT.0, DIR_SLOT.1, Bounds { start: OPEN_AND_DURABLE, ..dir_slot });
+            let reopened = DirState { phase: Phase::OpenAndDurable, ..state };
+            let _ = self.slots.lock().write(self, DIR_SLOT, reopened.to_slot());
         }
     }
 }

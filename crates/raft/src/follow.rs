@@ -295,7 +295,8 @@ impl Raft {
             response.error.known(),
             ErrorCode::SnapshotNotFound | ErrorCode::PositionOutOfRange | ErrorCode::UnknownServerError
         );
-        let fits = response.snapshot == asked.0 && response.position == asked.1;
+        let (id, position) = asked;
+        let fits = response.snapshot == id && response.position == position;
         let accepted = self.accept(now, peer, response.error, response.hint);
         let RoleState::Follower(following) = &mut self.role else { return };
         if following.snapshot != Some(asked) || self.installing.is_some() {
@@ -308,7 +309,7 @@ impl Raft {
         if accepted.is_none() {
             return;
         }
-        let end = asked.1 + response.bytes.len() as u64;
+        let end = position + response.bytes.len() as u64;
         if !fits || end > response.size || (response.bytes.is_empty() && end < response.size) {
             following.snapshot = None;
             self.suspect(Some(peer), "a FetchSnapshot response that does not fit the request");
@@ -317,8 +318,8 @@ impl Raft {
         }
         following.fetch_deadline = now + self.options.fetch_timeout;
         following.has_fetched = true;
-        following.snapshot = Some((asked.0, end));
-        let (id, position) = asked;
+        following.snapshot = Some((id, end));
+
         self.out.push(Action::WriteSnapshot { id, position, bytes: response.bytes });
         if end == response.size {
             self.installing = Some(id);

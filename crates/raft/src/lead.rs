@@ -12,6 +12,7 @@ use crate::{Action, AppendBatch, ControlRecord, Proposal, Raft, ReplicaKey, Resi
 
 impl Raft {
     pub(crate) fn append_proposed(&mut self, proposal: Proposal) -> Offset {
+        assert!(self.is_leader(), "only the leader proposes");
         let base_offset = self.log.end().offset;
         let epoch = self.state.epoch;
         self.log.append(epoch, base_offset.plus(i64::from(proposal.record_count) - 1), &[]);
@@ -21,6 +22,7 @@ impl Raft {
 
     /// Appends a control batch and returns its first offset.
     pub(crate) fn append_control(&mut self, now: Duration, records: Vec<ControlRecord>) -> Offset {
+        debug_assert!(self.is_leader(), "only the leader writes control records");
         let base_offset = self.log.end().offset;
         let epoch = self.state.epoch;
         let placed: Vec<_> = records

@@ -77,6 +77,7 @@ impl Raft {
 
     /// Starts an election in the next epoch, with its own vote on disk first.
     pub(crate) fn become_candidate(&mut self, now: Duration) {
+        debug_assert!(!self.is_leader(), "a leader resigns before it stands again");
         let deadline = now + self.election_timeout();
         let epoch = self.next_epoch().expect("only who may stand becomes a candidate");
         let state = QuorumState { epoch, leader: None, voted: Some(self.key()) };
@@ -130,6 +131,7 @@ impl Raft {
         endpoints: Endpoints,
     ) {
         let voted = if epoch == self.state.epoch { self.state.voted } else { None };
+        debug_assert!(leader != self.options.node_id, "a node never follows itself");
         let role = self.following(now);
         self.leader_endpoints = endpoints;
         let state = QuorumState { epoch, leader: Some(leader), voted };

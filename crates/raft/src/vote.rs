@@ -21,6 +21,10 @@ impl Raft {
             Ok(()) => {
                 let granted = self.would_grant(request);
                 if granted && !request.pre_vote {
+                    assert_eq!(
+                        request.epoch, self.state.epoch,
+                        "a vote is given in the epoch that is stored with it"
+                    );
                     self.give_vote(now, request.candidate);
                 } else if granted && let RoleState::Follower(following) = &mut self.role {
                     // Delay this node's own election, which would split the vote with the candidate that it just

@@ -68,6 +68,7 @@ pub fn expire(segments: &Segments, lineage: &Lineage, local: Local, limits: Limi
     let size = || segments.size_in(lineage) + local.bytes_not_uploaded;
     let mut excess = limits.bytes.map_or(0, |bytes| size().saturating_sub(bytes));
     let mut start = start_after_deletions(segments, lineage, local.start);
+    assert!(start >= lineage.start, "retention never lowers the start");
     for span in segments.spans(lineage, start) {
         // Local records before the span are not uploaded yet, and may be younger.
         if span.start > start.max(local.start) || span.end > local.high_watermark {
@@ -81,6 +82,7 @@ pub fn expire(segments: &Segments, lineage: &Lineage, local: Local, limits: Limi
             return Expiry { start, deadline };
         }
         excess = excess.saturating_sub(span.size_bytes());
+        debug_assert!(span.end > start, "the start moves forward, from one span to the next");
         start = span.end;
     }
     Expiry { start, deadline: None }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronik_config::BrokerConfig;
 use chronik_runtime::pending_reply::PendingReply;
-use chronik_types::{Millis, Name, TopicId};
+use chronik_types::Millis;
 
 use super::{Markers, TransactionReply, TransactionRequest, TransactionState, Transactions};
 use crate::engine::{Coordinator, Settings, Token};

@@ -142,12 +142,7 @@ pub fn after(producer: Producer) -> ProducerEpoch {
 }
 
 /// Builds the request to add a producer's partitions or, without `adds`, to verify them.
-pub fn of_producer(
-    id: &str,
-    producer: Producer,
-    partitions: Vec<TopicPartition>,
-    adds: bool,
-) -> Partitions {
+pub fn of_producer(id: &str, producer: Producer, partitions: Vec<TopicPartition>, adds: bool) -> Partitions {
     let inclusion = if adds { Inclusion::AddV2 } else { Inclusion::Verify };
     Partitions { id: id.into(), producer, partitions, inclusion }
 }

@@ -20,6 +20,7 @@ mod read;
 mod release;
 mod replay;
 mod resume;
+mod schedule;
 #[cfg(test)]
 mod tests;
 
@@ -31,6 +32,7 @@ use std::time::Duration;
 use chronik_types::Offset;
 use parking_lot::{Mutex, RwLock};
 
+use self::schedule::{Observed, flush_due, has_paused};
 use crate::bounds::LogBounds;
 use crate::disk::{File, FileSystem, Space, is_full};
 use crate::error::{LogError, SyncError};
@@ -62,18 +64,13 @@ const SINGLY_MAX: usize = 64;
 const INITIAL_LEN_DIVISOR: usize = 64;
 /// A file is only made, grown or kept while the disk has this many times its size free.
 const ROOM_FACTOR: u64 = 8;
-/// The journal is emptied this often, unless that is postponed.
-const FLUSH_INTERVAL: Duration = Duration::from_secs(10);
-/// It is also emptied when this many files of new logs are not synced.
-const CREATED_UNSYNCED_MAX: usize = 8192;
+
 /// How long a call of [`Journal::postpone`] holds, and how long such calls can delay one flush.
 const POSTPONEMENT: Duration = Duration::from_secs(3);
 const POSTPONED_MAX: Duration = Duration::from_secs(20);
 /// The interval of [`Journal::tick`], and the shorter one while there are write buffers.
 const TICK: Duration = Duration::from_secs(1);
 const TICK_WITH_BUFFERS: Duration = Duration::from_millis(200);
-/// The appends count as paused if there are more write buffers than this for each entry of the last tick.
-const PAUSED_BUFFERS_PER_ENTRY: usize = 1000;
 
 /// Tells a rotation whether to stop for now.
 type Yields<'a> = &'a dyn Fn() -> bool;
@@ -317,22 +314,24 @@ impl Journal {
     }
 
     /// Call this after each [`Journal::tick_interval`]. Notes the free disk space, and empties the journal like
-    /// [`Journal::flush`] every ten seconds, or sooner: if thousands of files have been created, or if there are write
-    /// buffers and the appends have nearly paused or space runs short. Returns whether it did. Blocks.
+    /// [`Journal::flush`] when that is due and not postponed. Returns whether it did. Blocks.
     ///
     /// Errors: as [`Journal::make_room`].
     pub fn tick(&self) -> Result<bool, LogError> {
         self.buffers.set_space(self.space());
-        let (interval, count) = (self.tick_interval(), self.buffers.count());
-        let is_short =
-            count > 0 && !self.buffers.has_room(0) || self.buffers.closed_unsynced() >= CREATED_UNSYNCED_MAX;
+        let interval = self.tick_interval();
+        let buffers = self.buffers.count();
+        let is_short_of_room = buffers > 0 && !self.buffers.has_room(0);
+        let created_unsynced = self.buffers.closed_unsynced();
         {
             let mut state = self.state.lock();
             state.age += interval;
             state.postponement = state.postponement.saturating_sub(interval);
             state.added_before = std::mem::take(&mut state.added);
-            let has_paused = count > state.added_before * PAUSED_BUFFERS_PER_ENTRY && !state.is_resumed;
-            let is_due = state.age >= FLUSH_INTERVAL || has_paused || is_short;
+            let State { age, added_before: added, is_resumed, .. } = *state;
+            let is_due =
+                flush_due(&Observed { age, buffers, added, is_resumed, is_short_of_room, created_unsynced })
+                    .is_some();
             if is_due {
                 state.age = Duration::ZERO;
             }
@@ -461,10 +460,10 @@ impl Journal {
         let pace = || {
             let (yields, buffers, state) = (yields(), self.buffers.count(), self.state.lock());
             let is_needed = state.is_rotation_needed();
-            let has_paused = buffers > state.added.max(state.added_before) * PAUSED_BUFFERS_PER_ENTRY;
+
             Pace {
                 is_urgent: is_needed || self.files.is_crowded(),
-                is_parallel: is_needed || has_paused,
+                is_parallel: is_needed || has_paused(buffers, state.added.max(state.added_before)),
                 yields,
                 is_last: state.is_closing,
             }
@@ -474,6 +473,10 @@ impl Journal {
         drop(self.releasing.write());
         self.refuse_if_failed()?;
         self.bounds.write_noted();
+        assert!(
+            self.state.lock().current.as_ref().is_none_or(|current| current.path != file.path),
+            "the file that takes entries is never reset"
+        );
         rotation.len = rotation.len.max(file.len);
         rotation.generation += 1;
         let is_kept = !rotation.is_closed && self.room() >= rotation.len;

@@ -122,6 +122,7 @@ impl Log {
     }
 
     pub(super) fn roll_at(&mut self, base: Offset, now: Millis) -> Result<(), LogError> {
+        assert!(base >= self.end, "a new segment begins behind all records");
         self.flush_buffer()?;
         self.write_indexes(true)?;
         self.write_snapshot(base)?;

@@ -132,9 +132,17 @@ impl Log {
     ) -> Result<Option<RemovalJob>, LogError> {
         let Offload::Due(base) = self.plan_offload(now, high_watermark, covered)? else { return Ok(None) };
         assert!(self.segments.len() > 1, "the active segment is never offloaded");
+        let end = self.segments[1].base();
+        assert!(
+            end <= covered.max(self.start),
+            "a local segment is deleted only if remote segments cover it"
+        );
+        assert!(end <= high_watermark, "only committed records leave the disk");
         self.leave_journal_below(base.next())?;
         let mut job = RemovalJob::new(self.files.disk(), &self.dir);
+        let start = self.start;
         self.mark_first_deleted(&mut job)?;
+        assert_eq!(self.start, start, "the start of a tiered log does not follow its files");
         Ok(Some(job))
     }
 

@@ -22,7 +22,7 @@ use indexmap::IndexMap;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::watch::{LastFetch, PartitionFetch, Watch};
-pub use session::{Session, Turn};
+pub use session::{Requeue, Session};
 
 /// A session must have been silent for this long before another may take its slot. A follower's session may replace a
 /// consumer's at any time.
@@ -344,7 +344,7 @@ mod tests {
         let full = sessions.open(request(0, 0, &[0, 1, 2]), ALL, Duration::ZERO, 7).unwrap();
         assert_eq!(pending(&full), [0, 1, 2]);
         keep(&full, &[0, 1, 2]);
-        full.session().unwrap().answered([(0, Turn::Used), (1, Turn::Kept), (2, Turn::Kept)]);
+        full.session().unwrap().answered([(0, Requeue::AtEnd), (1, Requeue::InPlace), (2, Requeue::InPlace)]);
         let next = sessions.open(request(7, 1, &[]), ALL, Duration::ZERO, 0).unwrap();
         assert_eq!(pending(&next), [1, 2, 0]);
     }

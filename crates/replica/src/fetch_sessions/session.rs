@@ -77,15 +77,15 @@ fn name_bytes(key: &PartitionKey) -> usize {
     }
 }
 
-/// What a response means for the next turn of a slot.
+/// When a slot is read again after a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum Requeue {
     /// The slot is read again only after a change.
-    Done,
-    /// The slot keeps its turn, because it got none of the records that it has.
-    Kept,
+    OnChange,
+    /// The slot keeps its place in the queue, because it got none of the records that it has.
+    InPlace,
     /// The slot is read again behind the others, because it got records or an error.
-    Used,
+    AtEnd,
 }
 
 /// A partition of a session.
@@ -265,13 +265,13 @@ impl Session {
     }
 
     /// Ends a pass with a response. `turns` has every slot that the pass has kept.
-    pub fn answered(&mut self, turns: impl IntoIterator<Item = (u32, Turn)>) {
+    pub fn answered(&mut self, turns: impl IntoIterator<Item = (u32, Requeue)>) {
         self.pending.answered();
         for (at, turn) in turns {
             match turn {
-                Turn::Done => {}
-                Turn::Kept => self.pending.keep(at),
-                Turn::Used => self.pending.push(at),
+                Requeue::OnChange => {}
+                Requeue::InPlace => self.pending.keep(at),
+                Requeue::AtEnd => self.pending.push(at),
             }
         }
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use chronik_state::cluster::Nodes;
 use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, PartitionEpoch};
 
+use super::leader::Leading;
 use super::{Partition, Role};
 use crate::watch::PartitionEvent;
 
@@ -50,11 +51,7 @@ impl Partition {
             state.advance();
             return None;
         }
-        let epoch_of = |id: NodeId| {
-            let replica = leading.others.iter().find(|replica| replica.id == id);
-            replica.map_or(BrokerEpoch(-1), |replica| replica.broker_epoch)
-        };
-        let with_epochs = isr.iter().map(|&id| if id == own.0 { own } else { (id, epoch_of(id)) }).collect();
+        let with_epochs = leading.with_epochs(&isr, own);
         let is_replica = |id: &NodeId| leading.others.iter().any(|replica| replica.id == *id);
         assert!(
             isr.iter().all(|id| leading.isr.contains(id) || is_replica(id)),
@@ -130,12 +127,15 @@ impl Partition {
     pub fn repropose(&self, own: (NodeId, BrokerEpoch)) -> Option<Proposal> {
         let state = self.open_state().ok()?;
         let Role::Leader(leading) = &state.role else { return None };
-        let epoch_of = |id: NodeId| {
-            let replica = leading.others.iter().find(|replica| replica.id == id);
-            replica.map_or(BrokerEpoch(-1), |replica| replica.broker_epoch)
-        };
-        let isr = leading.proposed.as_ref()?;
-        let isr = isr.iter().map(|&id| if id == own.0 { own } else { (id, epoch_of(id)) }).collect();
+        let isr = leading.with_epochs(leading.proposed.as_ref()?, own);
         Some(Proposal { leader_epoch: state.leader_epoch, partition_epoch: state.partition_epoch, isr })
+    }
+}
+
+impl Leading {
+    /// Pairs each replica with the broker epoch that it has fetched with. `own` is the pair of this broker.
+    fn with_epochs(&self, isr: &[NodeId], own: (NodeId, BrokerEpoch)) -> Vec<(NodeId, BrokerEpoch)> {
+        let known = || self.others.iter().map(|replica| (replica.id, replica.broker_epoch)).chain([own]);
+        isr.iter().map(|&id| known().find(|(of, _)| *of == id).unwrap_or((id, BrokerEpoch(-1)))).collect()
     }
 }

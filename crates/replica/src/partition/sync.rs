@@ -90,24 +90,24 @@ impl Partition {
         if state.sync != Sync::Idle {
             return state.dirty_bytes > 0;
         }
-        let Some(job) = state.begin_sync(env.now(), &self.dir()) else {
+        let Some((job, bytes)) = state.begin_sync(env.now(), &self.dir()) else {
             state.fail_durability_waits();
             return false;
         };
-        self.dir().syncs(job.1);
-        let urgency = urgency.unwrap_or(if job.1 <= INLINE_SYNC_BYTES && !state.waits.acks.is_empty() {
+        self.dir().syncs(bytes);
+        let urgency = urgency.unwrap_or(if bytes <= INLINE_SYNC_BYTES && !state.waits.acks.is_empty() {
             Urgency::Inline
         } else {
             Urgency::Background
         });
         drop(state);
         let urgency = self.dir().limit(urgency);
-        if job.0.is_journaled() || job.0.creates_files() || self.dir().file_rounds.is_crowded() {
-            sync_in_rounds(&self.dir(), vec![(Arc::<Self>::clone(self), job.0)], urgency, env);
+        if job.is_journaled() || job.creates_files() || self.dir().file_rounds.is_crowded() {
+            sync_in_rounds(&self.dir(), vec![(Arc::<Self>::clone(self), job)], urgency, env);
             return false;
         }
         let (this, after) = (Arc::clone(self), Arc::clone(env));
-        env.block(urgency, Box::new(move || this.run_syncs(job.0, urgency, &after)));
+        env.block(urgency, Box::new(move || this.run_syncs(job, urgency, &after)));
         false
     }
 

@@ -194,6 +194,7 @@ impl SharePartition {
 impl Rules {
     /// Ends an unsuccessful attempt. Returns whether it was the last one.
     fn give_back(&self, run: &mut Run) -> bool {
+        assert!(matches!(run.state, State::Acquired { .. }), "only a held record comes back");
         let is_exhausted = run.delivery_count >= self.delivery_count_limit;
         if is_exhausted {
             self.give_up(run, Cause::Exhausted);

@@ -110,7 +110,13 @@ impl SharePartition {
         self.expire(now);
         let mut plan = self.plan(demand);
         for (gap, batch) in std::mem::take(&mut plan.gaps) {
-            self.runs.update(gap, |_, run| run.decide(State::Archived));
+            self.runs.update(gap, |_, run| {
+                assert!(
+                    run.is_acquirable() || self.rules.is_planted(),
+                    "a held record ends only by its member's word, or with its lock"
+                );
+                run.decide(State::Archived);
+            });
             self.drop_if_spent(batch);
         }
         // The window follows the durable start, so a long gap must not wait for the next acknowledgement.
@@ -236,6 +242,15 @@ impl SharePartition {
     fn carry_out(&mut self, plan: &Plan, demand: &Demand, now: Duration) -> Delivery {
         let mut delivery = Delivery { records: plan.records, ..Delivery::default() };
         let Some(last) = plan.takes.last() else { return delivery };
+        assert!(last.offsets.end <= self.readable_end(), "only what the isolation level shows is delivered");
+        assert!(
+            !demand.is_record_limit || plan.records <= demand.records_max,
+            "a record limit is never exceeded"
+        );
+        debug_assert!(
+            plan.takes.is_sorted_by(|one, next| one.offsets.end <= next.offsets.start),
+            "records go out once, in the order of their offsets"
+        );
         for takes in plan.takes.chunk_by(|a, b| a.batch == b.batch) {
             let batch =
                 self.batches.get(takes[0].batch).expect("a batch stays while it has records to deliver");

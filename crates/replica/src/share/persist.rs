@@ -33,9 +33,11 @@ impl SharePartition {
             return None;
         }
         let start_offset = self.first_unfinished();
+        assert!(start_offset >= self.start(), "a write never lowers the start offset");
         let (mut finished, mut batches) = (0, Vec::<StateBatch>::new());
         for (range, run) in self.runs.within(start_offset..self.runs.end()) {
             finished += if run.is_finished() { len(&range) } else { 0 };
+            assert_ne!(run.storage, Storage::Writing, "one write is in flight at a time");
             if run.storage != Storage::Unwritten {
                 continue;
             }
@@ -61,7 +63,9 @@ impl SharePartition {
         self.is_writing = false;
         self.is_write_urgent |= !is_durable;
         self.move_storage(Storage::Writing, if is_durable { Storage::Durable } else { Storage::Unwritten });
+        let start = self.start();
         self.runs.advance();
+        assert!(is_durable || self.start() == start, "the start offset moves only with a durable write");
     }
 
     /// Returns the start offset plus the number of durably finished offsets above it. No write lowers that sum.

@@ -154,9 +154,19 @@ impl Runs {
         for (first, run) in self.by_first.range_mut(range.clone()) {
             let offsets = run.end.0 - first.0;
             self.totals.add(run, -offsets);
+            let delivery_count = run.delivery_count;
             change(offsets as u64, run);
+            debug_assert!(
+                run.delivery_count >= delivery_count,
+                "a delivery count never decreases, so a repeated write is harmless"
+            );
             self.totals.add(run, offsets);
         }
+        let Totals { acquirable, acquired, unwritten, dead_letters } = self.totals;
+        debug_assert!(
+            acquirable + acquired + unwritten + dead_letters <= self.end.0 - self.start.0,
+            "an offset is in one state at a time"
+        );
         self.merge(merge_from, range.end);
     }
 

@@ -156,6 +156,7 @@ impl Encoder {
 
     /// Joins the indexes. Each is encrypted as one chunk, but an empty one stays empty.
     fn finish(self, indexes: Five) -> Result<(Bytes, Written), String> {
+        assert_eq!(self.left_bytes, 0, "a manifest is written only after the whole log");
         let (cipher, envelope) = self.encryption.unzip();
         let (mut joined, mut places, mut crcs) = (Vec::new(), [None; 5], [0; 5]);
         for (at, index) in indexes.iter().enumerate() {

@@ -134,11 +134,6 @@ impl Segments {
         self.removed_end
     }
 
-    /// Returns the finished segment that holds an offset in an epoch.
-    pub fn find_in_epoch(&self, epoch: LeaderEpoch, offset: Offset) -> Option<Arc<RemoteSegment>> {
-        self.holder(epoch, offset).ok().map(|(segment, _)| Arc::clone(segment))
-    }
-
     /// Returns the span of a log that begins at `offset`, if a finished segment holds that offset.
     pub fn find(&self, lineage: &Lineage, offset: Offset) -> Option<Span> {
         let run = |at: Offset| {
@@ -151,6 +146,11 @@ impl Segments {
         while let Some((_, further)) = run(end).filter(|(next, _)| next.id == segment.id) {
             end = further;
         }
+        debug_assert_eq!(segment.state, SegmentState::CopyFinished, "only finished segments are read");
+        debug_assert!(
+            offset < end && end <= segment.end.min(lineage.end),
+            "a span lies within its segment and its log"
+        );
         Some(Span { segment: Arc::clone(segment), start: offset, end })
     }
 
@@ -245,6 +245,11 @@ impl Segments {
         } else {
             self.unfinished.insert(segment.id);
         }
+        assert_eq!(
+            self.entries.len() + 1,
+            self.finished.len() + self.unfinished.len(),
+            "a segment is either finished or unfinished"
+        );
         self.entries.insert(segment.id, Entry { segment, finished });
         true
     }
@@ -334,6 +339,7 @@ impl Segments {
 
     /// Gives offsets to a segment, and takes them from the segments that had them.
     fn assign(&mut self, epoch: LeaderEpoch, run: Range<Offset>, segment: &Arc<RemoteSegment>) {
+        assert!(!run.is_empty(), "a piece has offsets");
         for cut in [run.start, run.end] {
             if let Some(((of, _), before)) = self.pieces.range_mut(..(epoch, cut)).next_back()
                 && *of == epoch

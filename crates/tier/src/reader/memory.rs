@@ -65,7 +65,7 @@ pub(super) struct Reader {
     pub(super) search_failure: Option<ErrorCode>,
     pub(super) waiters: Vec<Waiter>,
     pub(super) task: Option<Waker>,
-    turn: Turn,
+    grant: Grant,
 }
 
 /// A reader's memory, in bytes.
@@ -96,7 +96,7 @@ impl Usage {
 
 /// Where a reader stands with the memory for its next range.
 #[derive(Clone, Copy)]
-enum Turn {
+enum Grant {
     None,
     Queued { ticket: u64, range_bytes: u64 },
     Granted { range_bytes: u64 },
@@ -200,7 +200,7 @@ impl Memory {
             search_failure: None,
             waiters: Vec::new(),
             task: None,
-            turn: Turn::None,
+            grant: Grant::None,
         };
         self.readers.insert(id, reader);
         self.by_partition.entry(key).or_default().push(id);
@@ -223,6 +223,10 @@ impl Memory {
         let account = self.account(&reader.client);
         account.readers -= 1;
         if account.readers == 0 {
+            debug_assert!(
+                account.usage.total() == 0 && account.queue.is_empty(),
+                "a client without readers holds no memory"
+            );
             self.accounts.remove(&reader.client);
         }
     }
@@ -296,20 +300,24 @@ impl Memory {
         let (range_bytes, window) = self.sizes(id)?;
         let reader = &self.readers[&id];
         let (client, usage) = (reader.client.clone(), reader.usage);
-        match reader.turn {
-            Turn::Queued { .. } => None,
-            Turn::Granted { range_bytes } => {
-                self.change(id, |reader| reader.turn = Turn::None);
+        match reader.grant {
+            Grant::Queued { .. } => None,
+            Grant::Granted { range_bytes } => {
+                self.change(id, |reader| reader.grant = Grant::None);
                 Some(range_bytes)
             }
-            Turn::None if reader.is_awaited && usage.reserved == 0 => {
+            Grant::None if reader.is_awaited && usage.reserved == 0 => {
                 let ticket = self.number();
-                self.change(id, |reader| reader.turn = Turn::Queued { ticket, range_bytes });
+                self.change(id, |reader| reader.grant = Grant::Queued { ticket, range_bytes });
                 self.account(&client).queue.insert(ticket, (id, cost(range_bytes)));
+                debug_assert_eq!(
+                    self.readers[&id].usage.reserved, 0,
+                    "a reader that queues holds no reservation"
+                );
                 self.queued.insert(client);
                 None
             }
-            Turn::None => {
+            Grant::None => {
                 let (account, bytes) = (&self.accounts[&client], cost(range_bytes));
                 let may = usage.held() + bytes <= window
                     && account.usage.held() + bytes <= self.allowance(account)
@@ -327,9 +335,9 @@ impl Memory {
     pub(super) fn cancel(&mut self, id: u64) {
         let left = self.change(id, |reader| {
             (reader.usage.reserved, reader.usage.partial) = (0, 0);
-            (reader.client.clone(), std::mem::replace(&mut reader.turn, Turn::None))
+            (reader.client.clone(), std::mem::replace(&mut reader.grant, Grant::None))
         });
-        if let Some((client, Turn::Queued { ticket, .. })) = left {
+        if let Some((client, Grant::Queued { ticket, .. })) = left {
             self.dequeue(&client, ticket);
         }
     }
@@ -359,8 +367,8 @@ impl Memory {
             self.dequeue(&client, ticket);
             self.charge(id, bytes);
             self.change(id, |reader| {
-                if let Turn::Queued { range_bytes, .. } = reader.turn {
-                    reader.turn = Turn::Granted { range_bytes };
+                if let Grant::Queued { range_bytes, .. } = reader.grant {
+                    reader.grant = Grant::Granted { range_bytes };
                 }
                 reader.wake_task();
             });

@@ -112,6 +112,10 @@ pub(super) fn reduce(mut segments: Vec<RemoteSegment>) -> Vec<RemoteSegment> {
         reached = reached.max(segment.end);
         adds
     });
+    debug_assert!(
+        segments.is_sorted_by(|one, next| one.start < next.start && one.end < next.end),
+        "no segment lies within another"
+    );
     segments
 }
 

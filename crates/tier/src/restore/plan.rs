@@ -96,6 +96,11 @@ impl Restorable {
             segment.origin.iter_mut().for_each(|origin| origin.log_start = start);
         }
         let end = segments.last().map_or(start, |segment| segment.end);
+        debug_assert!(holes(&segments).is_empty(), "a restored log has no holes");
+        assert!(
+            segments.iter().all(|segment| segment.origin.is_some()),
+            "restored objects are marked as another cluster's, so that they are never deleted"
+        );
         Restorable { start, end, segments, missing: (wanted < start).then_some(wanted..start), has_hole }
     }
 

@@ -86,6 +86,16 @@ impl MergeLimits {
             let joins = |at: usize| windows[at] == windows[from] && is_own(from) && is_own(at);
             let to = run_end(spans, from, self.bytes_max, joins);
             if let Some(run) = balanced(spans, from..to) {
+                assert!(
+                    (2..=INPUTS_MAX).contains(&run.len()),
+                    "a merge joins several segments, and not too many"
+                );
+                assert!(is_whole(&spans[run.end - 1]), "a replacement ends where a producer snapshot exists");
+                assert!(run.clone().all(is_own), "another cluster's segments are never merged");
+                debug_assert!(
+                    spans[run.clone()].is_sorted_by(|one, next| one.end == next.start),
+                    "no merge spans a hole"
+                );
                 let closes = Millis(windows[from].saturating_add(1).saturating_mul(self.window_ms));
                 let is_open = to == spans.len() && to - from < INPUTS_MAX && now < closes;
                 return if is_open { Merge::Later(Some(closes)) } else { Merge::Now(run) };

@@ -8,7 +8,7 @@ use chronik_host::limits::unsent::Unread;
 use chronik_host::replicas::{Replicas, replication};
 use chronik_log::ReadSlice;
 use chronik_replica::fetch_sessions::{
-    FetchContext, PartitionKey, ReportedState, Session, SessionTopic, Turn,
+    FetchContext, PartitionKey, ReportedState, Requeue, Session, SessionTopic,
 };
 use chronik_replica::partition::{Partition, Readable, Reader, ReaderKind};
 use chronik_replica::watch::{PartitionEvent, PartitionFetch};
@@ -521,13 +521,13 @@ fn has_failed(answer: &FetchedPartition) -> bool {
         || answer.preferred_read_replica != NodeId::NONE
 }
 
-fn turn(examined: Examined, answer: &FetchedPartition) -> Turn {
+fn turn(examined: Examined, answer: &FetchedPartition) -> Requeue {
     if !answer.records.is_empty() || has_failed(answer) {
-        Turn::Used
+        Requeue::AtEnd
     } else if examined.read_again {
-        Turn::Kept
+        Requeue::InPlace
     } else {
-        Turn::Done
+        Requeue::OnChange
     }
 }
 

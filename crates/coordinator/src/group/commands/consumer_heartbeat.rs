@@ -13,7 +13,7 @@ use chronik_wire::messages::ConsumerGroupHeartbeatResponse;
 use chronik_wire::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 
 use crate::group::GroupShard;
-use crate::group::api::{ConsumerHeartbeat, GroupError, GroupReply, Visible};
+use crate::group::api::{ConsumerHeartbeat, GroupError, Visible};
 use crate::group::consumer::{
     Consumer, ConsumerMember, assign, assignor_name, check_pattern, refresh_patterns,
 };

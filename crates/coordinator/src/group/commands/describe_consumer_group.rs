@@ -9,7 +9,7 @@ use chronik_wire::messages::consumer_group_describe_response::{
 };
 
 use crate::group::GroupShard;
-use crate::group::api::{GroupError, GroupReply};
+use crate::group::api::GroupError;
 use crate::group::consumer::{Consumer, ConsumerGroup, ConsumerMember, assignor_name};
 use crate::view::EventContext;
 

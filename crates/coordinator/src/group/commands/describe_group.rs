@@ -6,7 +6,7 @@ use chronik_wire::messages::describe_groups_response::DescribedGroup;
 use chronik_wire::messages::describe_groups_response::DescribedGroupMember;
 
 use crate::group::GroupShard;
-use crate::group::api::{GroupError, GroupReply};
+use crate::group::api::GroupError;
 use crate::group::kind::Existing;
 use crate::group::shard::{ClassicGroup, ClassicState};
 

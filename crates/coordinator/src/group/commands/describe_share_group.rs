@@ -8,7 +8,6 @@ use chronik_wire::messages::share_group_describe_response::{
 
 use crate::group::GroupShard;
 use crate::group::api::GroupError;
-use crate::group::api::GroupReply;
 use crate::group::modern::Policy;
 use crate::group::share::{Share, ShareMember};
 use crate::view::{EventContext, TopicView};

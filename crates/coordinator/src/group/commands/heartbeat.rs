@@ -5,7 +5,6 @@ use chronik_types::ErrorCode;
 use chronik_wire::messages::HeartbeatRequest;
 
 use crate::group::GroupShard;
-use crate::group::api::GroupReply;
 use crate::group::shard::ClassicState;
 use crate::view::EventContext;
 

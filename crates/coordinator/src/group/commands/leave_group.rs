@@ -8,8 +8,7 @@ use chronik_wire::messages::leave_group_response::MemberResponse;
 use chronik_wire::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
 use crate::group::GroupShard;
-use crate::group::api::GroupReply;
-use crate::group::shard::{ClassicState, Timer};
+use crate::group::shard::Timer;
 use crate::view::EventContext;
 
 impl<T> GroupShard<T> {

@@ -6,7 +6,6 @@ use chronik_wire::messages::ListGroupsRequest;
 use chronik_wire::messages::list_groups_response::ListedGroup;
 
 use crate::group::GroupShard;
-use crate::group::api::GroupReply;
 use crate::group::kind::Existing;
 use crate::group::shard::ClassicState;
 

@@ -15,15 +15,11 @@ use chronik_wire::messages::join_group_request::JoinGroupRequestProtocol;
 use super::classic_in_consumer::classic_metadata;
 use super::rebalance::removal_replies;
 use crate::group::GroupShard;
-use crate::group::api::{GroupError, GroupReply};
+use crate::group::api::GroupError;
 use crate::group::consumer::{Consumer, ConsumerGroup, ConsumerMember};
 use crate::group::modern::{Draft, GroupEpoch, MemberState, Policy, Record, metadata_hash};
-use crate::group::records::{
-    Change, ClassicMember as ClassicMetadata, ClassicProtocol, MemberValue, TargetEpochValue,
-};
-use crate::group::shard::{
-    CONSUMER, ClassicGroup, ClassicMember, ClassicState, Timer, join_error, sync_error,
-};
+use crate::group::records::{Change, MemberValue, TargetEpochValue};
+use crate::group::shard::{CONSUMER, ClassicGroup, ClassicMember, ClassicState, Timer};
 use crate::group::subscription;
 use crate::view::EventContext;
 

@@ -13,7 +13,7 @@ use chronik_wire::messages::offset_commit_request::{OffsetCommitRequestPartition
 
 use super::too_long::TEXT_BYTES_MAX;
 use crate::group::GroupShard;
-use crate::group::api::{GroupReply, OffsetCommit};
+use crate::group::api::OffsetCommit;
 use crate::group::kind::Existing;
 use crate::group::modern::{Group, Member, Policy};
 use crate::group::records::{Change, OffsetKey, OffsetValue};

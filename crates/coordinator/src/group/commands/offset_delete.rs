@@ -9,7 +9,6 @@ use chronik_types::{ErrorCode, PartitionIndex, TopicId};
 use chronik_wire::messages::OffsetDeleteRequest;
 
 use crate::group::GroupShard;
-use crate::group::api::GroupReply;
 use crate::group::kind::{Existing, Subscriptions};
 use crate::group::records::{Change, OffsetKey, OffsetValue};
 use crate::group::shard::ClassicState;

@@ -12,7 +12,7 @@ use chronik_wire::messages::offset_fetch_response::{
 
 use super::offset_commit::stale;
 use crate::group::GroupShard;
-use crate::group::api::{GroupReply, OffsetFetch};
+use crate::group::api::OffsetFetch;
 use crate::group::modern::{Group, Policy};
 use crate::group::records::OffsetValue;
 use crate::view::EventContext;

@@ -232,7 +232,7 @@ fn check(request: &ShareHeartbeat) -> Result<(), GroupError> {
     ])?;
     match request.member_epoch {
         JOIN_EPOCH if !subscribes => Err(GroupError::invalid("A join needs SubscribedTopicNames.")),
-        ..LEAVE_EPOCH => Err(GroupError::invalid("MemberEpoch is below -1.")),
+        epoch if epoch < LEAVE_EPOCH => Err(GroupError::invalid("MemberEpoch is below -1.")),
         _ => Ok(()),
     }
 }

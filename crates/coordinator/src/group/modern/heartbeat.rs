@@ -10,7 +10,7 @@ use super::{
     Draft, Group, GroupEpoch, Member, MemberState, Partitions, Policy, ReconcileInput, Record, metadata_hash,
 };
 use crate::group::GroupShard;
-use crate::group::api::{GroupError, GroupReply};
+use crate::group::api::GroupError;
 use crate::group::kind::Existing;
 use crate::group::records::{Change, TargetEpochValue};
 use crate::group::shard::ClassicState;

@@ -28,7 +28,7 @@ use super::share::ShareJobs;
 use super::state::GroupState;
 use super::streams::Live;
 use crate::group::api::{GroupReply, GroupRequest};
-use crate::ledger::{Ledger, Log, Producer, TransactionResult};
+use crate::ledger::{Ledger, Log};
 use crate::machine::Machine;
 use crate::view::EventContext;
 

@@ -13,7 +13,6 @@ use chronik_wire::messages::{AlterShareGroupOffsetsResponse, DeleteShareGroupOff
 
 use super::Share;
 use crate::group::GroupShard;
-use crate::group::api::GroupReply;
 use crate::group::commands::after;
 use crate::group::modern::Draft;
 use crate::view::EventContext;

@@ -11,7 +11,7 @@ use super::layout::Layout;
 use super::live::{Reported, TaskOffsets};
 use super::{Role, Streams, StreamsGroup, StreamsMember, TaskKey, description, in_role};
 use crate::group::GroupShard;
-use crate::group::api::{DescribeStreamsGroup, GroupError, GroupReply};
+use crate::group::api::{DescribeStreamsGroup, GroupError};
 use crate::group::modern::{Partitions, Policy};
 use crate::group::records::{self, InternalTopic, TopologyValue};
 

@@ -14,7 +14,7 @@ use chronik_wire::messages::streams_group_topology_description_update_request::T
 use super::request::invalid;
 use super::{Live, Streams, StreamsGroup, StreamsMember};
 use crate::group::GroupShard;
-use crate::group::api::{GroupError, GroupReply, StreamsHeartbeat};
+use crate::group::api::{GroupError, StreamsHeartbeat};
 use crate::group::modern::JOIN_EPOCH;
 use crate::group::records::{Change, TopologyValue};
 use crate::view::EventContext;

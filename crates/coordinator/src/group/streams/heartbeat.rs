@@ -20,7 +20,7 @@ use super::target::{assign, assignment_configs, tag};
 use super::topology::{self, Topology};
 use super::{Live, Role, Streams, StreamsGroup, StreamsMember, StreamsStatus, TaskKey, in_role};
 use crate::group::GroupShard;
-use crate::group::api::{GroupError, GroupReply, StreamsHeartbeat, StreamsHeartbeatReply};
+use crate::group::api::{GroupError, StreamsHeartbeat, StreamsHeartbeatReply};
 use crate::group::commands::after;
 use crate::group::modern::{
     Draft, GroupEpoch, JOIN_EPOCH, Owned, ReconcileInput, Record, STATIC_LEAVE_EPOCH, Sender, StepOutcome,

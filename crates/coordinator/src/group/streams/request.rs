@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_types::{ErrorCode, Name};
+use chronik_types::Name;
 use chronik_wire::messages::streams_group_heartbeat_request::TaskOffset;
 
 use super::layout::Layout;

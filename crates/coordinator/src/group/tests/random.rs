@@ -159,7 +159,7 @@ struct Member {
 }
 
 #[derive(Clone, Debug)]
-enum Turn {
+enum Action {
     Go(usize),
     Beat(usize),
     Commit(usize),
@@ -171,17 +171,17 @@ enum Turn {
     Refuse(i64),
 }
 
-fn turns() -> impl Strategy<Value = Vec<Turn>> {
+fn turns() -> impl Strategy<Value = Vec<Action>> {
     let member = 0usize..4;
     let turn = prop_oneof![
-        12 => member.clone().prop_map(Turn::Go),
-        4 => member.clone().prop_map(Turn::Beat),
-        4 => member.clone().prop_map(Turn::Commit),
-        1 => member.clone().prop_map(Turn::Crash),
-        1 => member.prop_map(Turn::Leave),
-        5 => (0i64..8_000).prop_map(Turn::Pass),
-        1 => Just(Turn::FailOver),
-        1 => (0i64..8_000).prop_map(Turn::Refuse),
+        12 => member.clone().prop_map(Action::Go),
+        4 => member.clone().prop_map(Action::Beat),
+        4 => member.clone().prop_map(Action::Commit),
+        1 => member.clone().prop_map(Action::Crash),
+        1 => member.prop_map(Action::Leave),
+        5 => (0i64..8_000).prop_map(Action::Pass),
+        1 => Just(Action::FailOver),
+        1 => (0i64..8_000).prop_map(Action::Refuse),
     ];
     proptest::collection::vec(turn, 1..100)
 }
@@ -228,17 +228,17 @@ impl Classics {
         }
     }
 
-    fn act(&mut self, world: &mut World, turn: &Turn, fresh: u128) {
+    fn act(&mut self, world: &mut World, turn: &Action, fresh: u128) {
         for at in 0..self.members.len() {
             self.take(world, at);
         }
         match turn {
-            Turn::Go(at) if self.members[*at].waits.is_none() && self.members[*at].assignment.is_none() => {
+            Action::Go(at) if self.members[*at].waits.is_none() && self.members[*at].assignment.is_none() => {
                 let id = self.members[*at].id.clone();
                 let token = world.start(GroupRequest::JoinGroup(join("g", &id, fresh)));
                 self.members[*at].waits = Some((token, true));
             }
-            Turn::Beat(at) if self.members[*at].assignment.is_some() => {
+            Action::Beat(at) if self.members[*at].assignment.is_some() => {
                 let member = &mut self.members[*at];
                 let request = HeartbeatRequest {
                     group_id: "g".into(),
@@ -252,7 +252,7 @@ impl Classics {
                     _ => *member = Member::default(),
                 }
             }
-            Turn::Commit(at) => {
+            Action::Commit(at) => {
                 let member = &self.members[*at];
                 let Some((generation, _)) = member.assignment else { return };
                 let next = self.committed + 1;
@@ -264,8 +264,8 @@ impl Classics {
                     self.committed = next;
                 }
             }
-            Turn::Crash(at) => self.members[*at] = Member::default(),
-            Turn::Leave(at) if self.members[*at].waits.is_none() => {
+            Action::Crash(at) => self.members[*at] = Member::default(),
+            Action::Leave(at) if self.members[*at].waits.is_none() => {
                 let id = self.members[*at].id.as_str().into();
                 let members = vec![MemberIdentity { member_id: id, group_instance_id: None, reason: None }];
                 world.ask(GroupRequest::LeaveGroup(LeaveGroupRequest {
@@ -275,12 +275,12 @@ impl Classics {
                 }));
                 self.members[*at] = Member::default();
             }
-            Turn::Pass(ms) => world.pass(*ms),
-            Turn::FailOver => {
+            Action::Pass(ms) => world.pass(*ms),
+            Action::FailOver => {
                 let lost = world.fail_over();
                 self.lose(&lost);
             }
-            Turn::Refuse(ms) => {
+            Action::Refuse(ms) => {
                 world.refuses = true;
                 world.pass(*ms);
                 for at in 0..self.members.len() {
@@ -331,10 +331,10 @@ proptest! {
         }
         for round in 0..40 {
             for at in 0..4 {
-                classics.act(&mut world, &Turn::Go(at), 10_000 + round * 4 + at as u128);
-                classics.act(&mut world, &Turn::Beat(at), 0);
+                classics.act(&mut world, &Action::Go(at), 10_000 + round * 4 + at as u128);
+                classics.act(&mut world, &Action::Beat(at), 0);
             }
-            classics.act(&mut world, &Turn::Pass(3000), 0);
+            classics.act(&mut world, &Action::Pass(3000), 0);
         }
         let generation = classics.members[0].assignment.as_ref().map(|(generation, _)| *generation);
         for member in &classics.members {

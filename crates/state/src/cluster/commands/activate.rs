@@ -17,8 +17,7 @@ use crate::cluster::{
     missing_dependency,
 };
 use crate::records::{
-    AbortTransactionRecord, BeginTransactionRecord, ConfigRecord, EndTransactionRecord, FeatureLevelRecord,
-    Name, Record,
+    AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord, FeatureLevelRecord, Name, Record,
 };
 
 /// Activates this controller.

@@ -3,8 +3,6 @@
 //! New partitions get as many replicas as the topic's partition 0 has, not counting those that a reassignment is
 //! adding.
 
-use std::collections::BTreeSet;
-
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 
 use super::assignment::Assigner;

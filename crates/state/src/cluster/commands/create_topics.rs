@@ -5,7 +5,7 @@
 //! '.' is replaced by '_', as it is in metric names. Topics of the same request are not checked against each other for
 //! this.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use chronik_config::{Resource, check_overrides, check_supported};
 use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
@@ -17,7 +17,7 @@ use crate::cluster::ConfigResource;
 use crate::cluster::configuration;
 use crate::cluster::state::collision_key;
 use crate::cluster::{Random, Seed, check_topic_name};
-use crate::records::{ConfigRecord, Name, TopicRecord};
+use crate::records::{Name, TopicRecord};
 
 /// How many partitions one request may create, since they are one batch of the metadata log.
 pub const PARTITIONS_MAX: i64 = 10_000;

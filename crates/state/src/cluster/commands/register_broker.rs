@@ -11,12 +11,10 @@ use chronik_types::{BrokerEpoch, ErrorCode, NodeId, uuid_to_text};
 use uuid::Uuid;
 
 use super::next_step::{Outcome, with_partitions};
-use super::{CommandError, Context, Decision, compacted_tiering};
+use super::{CommandError, Context, Decision};
 use super::{check_features, supported_levels};
 use crate::cluster::leadership::Event;
-use crate::cluster::{
-    Broker, ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, METADATA_VERSION, RESERVED_DIRECTORIES,
-};
+use crate::cluster::{Broker, ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, RESERVED_DIRECTORIES};
 use crate::records::{EndpointRecord, FeatureRangeRecord, Name};
 
 /// Registers a broker process.

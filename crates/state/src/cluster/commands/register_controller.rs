@@ -1,11 +1,11 @@
 //! ControllerRegistration (KIP-919).
 
-use chronik_types::{ErrorCode, NodeId};
+use chronik_types::NodeId;
 use uuid::Uuid;
 
-use super::{Change, CommandError, Context, Decision, compacted_tiering};
+use super::{Change, CommandError, Context, Decision};
 use super::{check_features, too_old};
-use crate::cluster::{Controller, KRAFT_VERSION};
+use crate::cluster::Controller;
 use crate::records::{EndpointRecord, FeatureRangeRecord};
 
 /// Registers a controller process.

@@ -15,7 +15,7 @@ use crate::cluster::{
     ConfigResource, ELIGIBLE_LEADER_REPLICAS_VERSION, KRAFT_VERSION, METADATA_VERSION, MetadataVersion,
     SUPPORTED_FEATURES, missing_dependency,
 };
-use crate::records::{FeatureLevelRecord, FeatureRangeRecord, Name};
+use crate::records::{FeatureLevelRecord, Name};
 
 /// Change levels of features, all or none.
 #[derive(Clone, Debug, PartialEq, Eq)]
