@@ -101,10 +101,9 @@ fn describe(cluster: &Cluster, wanted: &DescribeConfigsResource) -> Result<Vec<D
         ResourceKind::Group => {
             Ok(cluster.with_layers(&image, |layers| describe_group(overrides, layers, names)))
         }
-        ResourceKind::ClientMetrics if name.is_empty() => Err(CommandError::new(
-            ErrorCode::InvalidRequest,
-            "Name the subscription.",
-        )),
+        ResourceKind::ClientMetrics if name.is_empty() => {
+            Err(CommandError::new(ErrorCode::InvalidRequest, "Name the subscription."))
+        }
         ResourceKind::ClientMetrics => Ok(describe_client_metrics(overrides, names)),
         ResourceKind::BrokerLogger | ResourceKind::Other(_) => Err(log_levels()),
     }
