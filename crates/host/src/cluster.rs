@@ -21,7 +21,7 @@ use chronik_runtime::clocks::Clocks;
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::health::{Health, tick_interval};
 use chronik_runtime::tasks::Tasks;
-use chronik_runtime::wait::{Changes, Wait, unless, until};
+use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline, unless, until};
 use chronik_state::cluster::{Ask, ConfigResource, InternalTopic, ResourceKind, SHARE_VERSION};
 use chronik_state::image::MetadataImage;
 use chronik_types::{BrokerEpoch, ErrorCode, Name, NodeId, Offset};

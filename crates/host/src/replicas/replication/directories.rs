@@ -14,7 +14,6 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
 
 use chronik_client::peers::Purpose;
 use chronik_runtime::backoff::Backoff;
