@@ -37,8 +37,28 @@ pub use output::print::Printer;
 
 /// Declares a command from the table of its subcommands: each with its help, its arguments, and the function that runs
 /// it. Defines `Arguments` and `run`.
+///
+/// After `shared: TYPE;`, every subcommand also takes those options, and its function gets them as a second argument.
 #[macro_export]
 macro_rules! subcommands {
+    (shared: $shared:ty; $($(#[$help:meta])* $name:ident($arguments:ty) => $run:path,)*) => {
+        #[derive(clap::Args)]
+        pub struct Arguments {
+            #[command(subcommand)]
+            command: Command,
+        }
+
+        #[derive(clap::Subcommand)]
+        enum Command {
+            $($(#[$help])* $name { #[command(flatten)] own: $arguments, #[command(flatten)] shared: $shared },)*
+        }
+
+        pub fn run(arguments: &Arguments, printer: &mut $crate::Printer) -> anyhow::Result<()> {
+            match &arguments.command {
+                $(Command::$name { own, shared } => $run(own, shared, printer),)*
+            }
+        }
+    };
     ($($(#[$help:meta])* $name:ident($arguments:ty) => $run:path,)*) => {
         #[derive(clap::Args)]
         pub struct Arguments {

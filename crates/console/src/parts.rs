@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::{Result, ensure};
 use chronik_admin::text::{plural, size};
 use chronik_types::NodeId;
 use maud::{Markup, html};
@@ -101,6 +102,13 @@ pub(crate) fn confirm_by_name(visit: &Visit, path: &str, name: &str, label: &str
             button.danger { (label) }
         }
     }
+}
+
+/// Returns the name that the form of [`confirm_by_name`] has sent, if the visitor has typed it correctly.
+pub(crate) fn confirmed_name(visit: &Visit) -> Result<&str> {
+    let name = visit.field("name");
+    ensure!(visit.field("sure") == name, "Nothing was deleted: the name that you typed is not {name}.");
+    Ok(name)
 }
 
 /// Renders a remark in place of a value.

@@ -29,8 +29,6 @@ pub struct Arguments {
     /// Only for clients at this address, or in this network (10.0.0.0/8)
     #[arg(long, value_name = "ADDRESS")]
     from: Option<Network>,
-    #[command(flatten)]
-    connect: Connect,
 }
 
 impl Arguments {
@@ -44,7 +42,7 @@ impl Arguments {
 ///
 /// # Errors
 /// The cluster has no authorizer, or rejects the request.
-pub fn add(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+pub fn add(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     if let Some((kind, name)) = arguments.user.0.split_once(':')
         && kind != "User"
         && kind.eq_ignore_ascii_case("user")
@@ -52,7 +50,7 @@ pub fn add(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         bail!("no client has the principal {kind}:{name}; write User:{name}, or just {name}");
     }
     let acls = arguments.acls();
-    let mut client = arguments.connect.client();
+    let mut client = connect.client();
     for acl in &acls {
         client.add_acl(acl)?;
         printer.line(sentence(acl))?;
@@ -98,9 +96,9 @@ fn unknown_names(client: &mut Client, arguments: &Arguments) -> Vec<String> {
 ///
 /// # Errors
 /// The ACL does not exist.
-pub fn delete(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+pub fn delete(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let acls = arguments.acls();
-    let mut client = arguments.connect.client();
+    let mut client = connect.client();
     for acl in &acls {
         if !client.delete_acl(acl)? {
             bail!("there is no ACL \"{}\"; see `chronik acl list`", sentence(acl));

@@ -16,8 +16,6 @@ pub struct Arguments {
     /// Only ACLs that apply to this resource, such as topic:orders, including wildcard and prefixed ACLs
     #[arg(long, short)]
     resource: Option<Resource>,
-    #[command(flatten)]
-    connect: Connect,
 }
 
 impl Arguments {
@@ -49,8 +47,8 @@ fn applies_to(acl: &Acl, wanted: &Resource) -> bool {
 ///
 /// # Errors
 /// The cluster has no authorizer, or the client is not authorized to describe ACLs.
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let mut acls = arguments.connect.client().acls()?;
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let mut acls = connect.client().acls()?;
     acls.retain(|acl| arguments.is_wanted(acl));
     printer.list(&view::access::acls(&mut acls), "no ACLs")
 }

@@ -4,7 +4,10 @@ mod change;
 mod list;
 mod why;
 
+use crate::options::connect::Connect;
+
 crate::subcommands! {
+    shared: Connect;
     /// List ACLs: all of them, or those for a user or a resource
     List(list::Arguments) => list::run,
     /// Add an ACL that allows or denies an operation: `chronik acl add alice read,write topic:orders`

@@ -31,20 +31,18 @@ pub struct Arguments {
     /// The client's address; it only matters for ACLs that name addresses
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1")]
     from: IpAddr,
-    #[command(flatten)]
-    connect: Connect,
 }
 
 /// Runs `chronik acl why`.
 ///
 /// # Errors
 /// The cluster has no authorizer, or the client is not authorized to describe ACLs.
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let Resource { kind, pattern, name } = &arguments.resource;
     if *pattern == PatternType::Prefixed || name == WILDCARD {
         bail!("name one resource, in full");
     }
-    let mut client = arguments.connect.client();
+    let mut client = connect.client();
     let mut acls = client.acls()?;
     let rules = rules(&mut client);
     let principal = principal(&arguments.user.0);

@@ -21,12 +21,10 @@ pub struct Arguments {
     /// A setting to remove, so that the default applies again (may be repeated)
     #[arg(long, short, value_name = "KEY")]
     unset: Vec<String>,
-    #[command(flatten)]
-    connect: Connect,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let Arguments { group, set, unset, connect } = arguments;
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let Arguments { group, set, unset } = arguments;
     let changes = settings::changes(set, unset);
     if changes.is_empty() {
         bail!("nothing to change: give --set or --unset; `chronik config explain share.` lists some keys");

@@ -15,12 +15,10 @@ pub struct Arguments {
     /// The groups; none of them may have members
     #[arg(required = true, add = groups())]
     groups: Vec<String>,
-    #[command(flatten)]
-    connect: Connect,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let mut client = arguments.connect.client();
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let mut client = connect.client();
     for group in &arguments.groups {
         // Deleting needs no right to describe.
         let topology = describe_if_exists(&mut client, group).ok().flatten().and_then(|found| found.topology);

@@ -22,8 +22,6 @@ pub struct Arguments {
     /// The groups
     #[arg(required = true, add = groups())]
     groups: Vec<String>,
-    #[command(flatten)]
-    connect: Connect,
 }
 
 struct Description {
@@ -36,13 +34,11 @@ struct Description {
     lag: Option<i64>,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let mut client = arguments.connect.client();
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let mut client = connect.client();
     let groups = arguments.groups.iter().map(|group| Description::ask(&mut client, group));
     let groups = groups.collect::<Result<Vec<_>, _>>()?;
-    if printer.is_json() {
-        return printer.document(&groups.iter().map(Description::json).collect::<Vec<_>>());
-    }
+    printer.document(&groups.iter().map(Description::json).collect::<Value>())?;
     groups.iter().try_for_each(|group| group.print(printer))
 }
 

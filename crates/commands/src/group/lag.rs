@@ -19,12 +19,10 @@ pub struct Arguments {
     /// The groups; all of them if none is named
     #[arg(add = groups())]
     groups: Vec<String>,
-    #[command(flatten)]
-    connect: Connect,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let mut client = arguments.connect.client();
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let mut client = connect.client();
     let groups = if arguments.groups.is_empty() {
         client.retry(coordinator::list)?.into_iter().map(|listed| listed.group).collect()
     } else {

@@ -14,12 +14,10 @@ pub struct Arguments {
     /// Put the group with the highest lag first
     #[arg(long)]
     by_lag: bool,
-    #[command(flatten)]
-    connect: Connect,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let mut client = arguments.connect.client();
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let mut client = connect.client();
     let mut groups = client.retry(group::list)?;
     let members = group::member_counts(&mut client, &groups);
     let deadline = client.deadline();

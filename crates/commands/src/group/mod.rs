@@ -11,7 +11,10 @@ mod queue;
 mod redrive;
 mod reset;
 
+use crate::options::connect::Connect;
+
 crate::subcommands! {
+    shared: Connect;
     /// List the groups of the cluster, with their members and lag
     List(list::Arguments) => list::run,
     /// Show the state of groups, their members and settings, the queue of a share group, and the tasks and topology of

@@ -24,8 +24,6 @@ pub struct Copy {
     /// Replace offsets that the second group already has
     #[arg(long)]
     overwrite: bool,
-    #[command(flatten)]
-    connect: Connect,
 }
 
 #[derive(clap::Args)]
@@ -36,12 +34,10 @@ pub struct Delete {
     /// The topics
     #[arg(long = "topic", required = true, value_name = "TOPIC", add = topics())]
     topics: Vec<String>,
-    #[command(flatten)]
-    connect: Connect,
 }
 
-pub fn copy(arguments: &Copy, printer: &mut Printer) -> Result<()> {
-    let Copy { from, to, topics, overwrite, connect } = arguments;
+pub fn copy(arguments: &Copy, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let Copy { from, to, topics, overwrite } = arguments;
     let mut client = connect.client();
     let offsets = offsets_for(&mut client, from, topics)?;
     group::check_empty(&mut client, to)?;
@@ -56,8 +52,8 @@ pub fn copy(arguments: &Copy, printer: &mut Printer) -> Result<()> {
     printer.line(format!("copied {} from group {from} to {to}", counted(offsets.len(), "offset")))
 }
 
-pub fn delete(arguments: &Delete, printer: &mut Printer) -> Result<()> {
-    let Delete { group, topics, connect } = arguments;
+pub fn delete(arguments: &Delete, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let Delete { group, topics } = arguments;
     let mut client = connect.client();
     let offsets = offsets_for(&mut client, group, topics)?;
     group::delete_offsets(&mut client, group, &offsets)?;

@@ -32,8 +32,6 @@ pub struct Arguments {
     /// Only show what would be put back
     #[arg(long)]
     dry_run: bool,
-    #[command(flatten)]
-    connect: Connect,
 }
 
 #[derive(Default)]
@@ -44,8 +42,8 @@ struct Tally {
     topics: BTreeSet<String>,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let (group, mut client) = (&arguments.group, arguments.connect.client());
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let (group, mut client) = (&arguments.group, connect.client());
     let kind = client.retry(|client| describe(client, group))?.kind;
     if kind != Kind::Share {
         bail!("{group} is a {} group; only share groups have dead letters", kind.name());

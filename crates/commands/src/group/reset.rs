@@ -29,12 +29,10 @@ pub struct Arguments {
     /// Apply the change; without this, it is only shown
     #[arg(long)]
     execute: bool,
-    #[command(flatten)]
-    connect: Connect,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let mut client = arguments.connect.client();
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let mut client = connect.client();
     let group = &arguments.group;
     let kind = match describe_if_exists(&mut client, group)?.map(|found| found.kind) {
         Some(kind) if arguments.share && kind != Kind::Share => {

@@ -21,66 +21,54 @@ fn i64_at(entry: &[u8], at: usize) -> i64 {
     entry[at..].first_chunk().map_or(0, |bytes| i64::from_be_bytes(*bytes))
 }
 
-/// Splits an index into entries, dropping the trailing zeros.
-fn entries(bytes: &[u8], size: usize) -> Result<Vec<&[u8]>> {
+/// Dumps an index whose entries have `size` bytes, without the trailing zeros. `follows` tells whether an entry may
+/// come after another.
+fn dump(
+    report: &mut Report<'_>,
+    bytes: &[u8],
+    size: usize,
+    follows: fn(&[u8], &[u8]) -> bool,
+    describe: &dyn Fn(&[u8]) -> Item,
+) -> Result<()> {
     if !bytes.len().is_multiple_of(size) {
         bail!("damaged: {} bytes are not a multiple of an entry's {size}", bytes.len());
     }
-    let used = bytes.len()
-        - bytes.rchunks(size).take_while(|entry| entry.iter().all(|byte| *byte == 0)).count() * size;
-    Ok(bytes[..used].chunks_exact(size).collect())
-}
-
-fn summary(report: &mut Report<'_>, entries: usize, bytes: usize, size: usize) -> Result<()> {
-    let zeros = bytes - entries * size;
-    let item = Item::new("entries").with("count", entries);
-    report.item(if zeros > 0 { item.with("preallocated_bytes", zeros) } else { item })
+    let zeros = bytes.rchunks(size).take_while(|entry| entry.iter().all(|byte| *byte == 0)).count() * size;
+    let entries: Vec<&[u8]> = bytes[..bytes.len() - zeros].chunks_exact(size).collect();
+    let summary = Item::new("entries").with("count", entries.len());
+    report.item(if zeros > 0 { summary.with("preallocated_bytes", zeros) } else { summary })?;
+    for (index, entry) in entries.iter().enumerate() {
+        if index > 0 && !follows(entry, entries[index - 1]) {
+            bail!("damaged: entry {index} at position {} does not follow the one before it", index * size);
+        }
+        if report.detail.entries {
+            report.item(describe(entry))?;
+        }
+    }
+    Ok(())
 }
 
 /// `.index`: relative offset u32, position u32.
 pub fn offsets(report: &mut Report<'_>, base: Offset, bytes: &[u8]) -> Result<()> {
-    let entries = entries(bytes, OFFSET_ENTRY)?;
-    summary(report, entries.len(), bytes.len(), OFFSET_ENTRY)?;
-    let mut before = None;
-    for (index, entry) in entries.iter().enumerate() {
-        let (relative, position) = (u32_at(entry, 0), u32_at(entry, 4));
-        if before.is_some_and(|before| before >= (relative, position)) {
-            bail!(
-                "damaged: entry {index} at position {} does not follow the one before it",
-                index * OFFSET_ENTRY
-            );
-        }
-        before = Some((relative, position));
-        if report.detail.entries {
-            let item =
-                Item::new("entry").with("offset", base.0 + i64::from(relative)).with("position", position);
-            report.item(item)?;
-        }
-    }
-    Ok(())
+    dump(report, bytes, OFFSET_ENTRY, |entry, before| entry > before, &|entry| {
+        Item::new("entry")
+            .with("offset", base.0 + i64::from(u32_at(entry, 0)))
+            .with("position", u32_at(entry, 4))
+    })
 }
 
 /// `.timeindex`: timestamp i64, relative offset u32.
 pub fn times(report: &mut Report<'_>, base: Offset, bytes: &[u8]) -> Result<()> {
-    let entries = entries(bytes, TIME_ENTRY)?;
-    summary(report, entries.len(), bytes.len(), TIME_ENTRY)?;
-    let mut before = None;
-    for (index, entry) in entries.iter().enumerate() {
-        let (timestamp, relative) = (i64_at(entry, 0), u32_at(entry, 8));
-        if before.is_some_and(|(time, offset)| time > timestamp || offset > relative) {
-            bail!(
-                "damaged: entry {index} at position {} does not follow the one before it",
-                index * TIME_ENTRY
-            );
-        }
-        before = Some((timestamp, relative));
-        if report.detail.entries {
-            let text = format!("timestamp {}", time::format(Millis(timestamp)));
-            let item = Item::new("entry").with_text("timestamp", timestamp, text);
-            report.item(item.with("offset", base.0 + i64::from(relative)))?;
-        }
-    }
-    Ok(())
+    let follows = |entry: &[u8], before: &[u8]| {
+        i64_at(entry, 0) >= i64_at(before, 0) && u32_at(entry, 8) >= u32_at(before, 8)
+    };
+    dump(report, bytes, TIME_ENTRY, follows, &|entry| {
+        let timestamp = i64_at(entry, 0);
+        let text = format!("timestamp {}", time::format(Millis(timestamp)));
+        Item::new("entry")
+            .with_text("timestamp", timestamp, text)
+            .with("offset", base.0 + i64::from(u32_at(entry, 8)))
+    })
 }
 
 /// `.txnindex`: version i16, producer id, first, last and last stable offset i64.

@@ -86,9 +86,7 @@ impl<'a> Report<'a> {
         detail: Detail,
     ) -> Result<Self> {
         let file = path.display().to_string();
-        if !printer.is_json() {
-            printer.line(format!("{file}: {kind}, {len} bytes"))?;
-        }
+        printer.line(format!("{file}: {kind}, {len} bytes"))?;
         Ok(Self { printer, file, detail })
     }
 

@@ -8,11 +8,10 @@ use anyhow::{Result, anyhow};
 use chronik_admin::history::batches;
 use chronik_admin::text::time;
 use chronik_records::batch::{Batch, Header, MAGIC, Record, Records, decompress};
-use serde_json::Value;
 
 use super::metadata;
 use super::report::{Item, Report};
-use crate::output::record::bytes as bytes_as_json;
+use crate::output::record::{bytes as bytes_as_json, headers as headers_as_json};
 
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 
@@ -100,15 +99,12 @@ fn message(item: Item, record: &Record<'_>) -> Item {
         .with_text("key", bytes_as_json(record.key), format!("key {}", text(record.key)))
         .with_text("value", bytes_as_json(record.value), format!("value {}", text(record.value)));
     if !record.headers.is_empty() {
-        let json = record.headers.iter().map(|header| {
-            serde_json::json!({ "key": bytes_as_json(Some(header.key)), "value": bytes_as_json(header.value) })
-        });
         let words = record
             .headers
             .iter()
             .map(|header| format!("{}={}", String::from_utf8_lossy(header.key), text(header.value)));
         let words = format!("headers {}", words.collect::<Vec<_>>().join(" "));
-        item = item.with_text("headers", Value::from(json.collect::<Vec<_>>()), words);
+        item = item.with_text("headers", headers_as_json(record), words);
     }
     item
 }

@@ -169,10 +169,6 @@ pub fn print(printer: &mut Printer, layout: &Layout, place: Place<'_>, record: &
 
 /// Converts a record, with all its fields, to JSON.
 pub fn json(place: Place<'_>, record: &Record<'_>) -> Value {
-    let headers = record
-        .headers
-        .iter()
-        .map(|header| json!({ "key": bytes(Some(header.key)), "value": bytes(header.value) }));
     let mut json = json!({
         "topic": place.topic,
         "partition": place.partition,
@@ -181,12 +177,17 @@ pub fn json(place: Place<'_>, record: &Record<'_>) -> Value {
         "timestampType": place.timestamp_type.name(),
         "key": bytes(record.key),
         "value": bytes(record.value),
-        "headers": headers.collect::<Vec<_>>(),
+        "headers": headers(record),
     });
     if let Some(count) = place.delivery_count {
         json["deliveryCount"] = count.into();
     }
     json
+}
+
+pub fn headers(record: &Record<'_>) -> Value {
+    let headers = record.headers.iter();
+    headers.map(|header| json!({ "key": bytes(Some(header.key)), "value": bytes(header.value) })).collect()
 }
 
 /// Converts bytes to JSON: UTF-8 becomes a string, anything else an object with its base64, and `None` null.

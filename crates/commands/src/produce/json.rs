@@ -11,23 +11,16 @@ use serde::de::IgnoredAny;
 /// One line of JSON input. Every field is optional, so unknown fields are rejected: a misspelt one must not silently
 /// become a null.
 #[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[allow(dead_code, reason = "fields that are accepted, but not written")]
 pub struct Document {
-    #[serde(rename = "topic")]
-    _topic: Option<IgnoredAny>,
-    #[serde(rename = "partition")]
-    _partition: Option<IgnoredAny>,
-    #[serde(rename = "offset")]
-    _offset: Option<IgnoredAny>,
-    #[serde(rename = "timestampType")]
-    _timestamp_type: Option<IgnoredAny>,
-    #[serde(rename = "keySchema")]
-    _key_schema: Option<IgnoredAny>,
-    #[serde(rename = "decodedKey")]
+    topic: Option<IgnoredAny>,
+    partition: Option<IgnoredAny>,
+    offset: Option<IgnoredAny>,
+    timestamp_type: Option<IgnoredAny>,
+    key_schema: Option<IgnoredAny>,
     decoded_key: Option<IgnoredAny>,
-    #[serde(rename = "valueSchema")]
-    _value_schema: Option<IgnoredAny>,
-    #[serde(rename = "decodedValue")]
+    value_schema: Option<IgnoredAny>,
     decoded_value: Option<IgnoredAny>,
     key: Option<Bytes>,
     value: Option<Bytes>,

@@ -7,12 +7,9 @@ use crate::Printer;
 use crate::options::connect::Connect;
 
 #[derive(clap::Args)]
-pub struct Arguments {
-    #[command(flatten)]
-    connect: Connect,
-}
+pub struct Arguments {}
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let quotas = arguments.connect.client().quotas()?;
+pub fn run(_: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let quotas = connect.client().quotas()?;
     printer.list(&view::access::quotas(&quotas), "no quotas; set one with `chronik quota set`")
 }

@@ -4,6 +4,8 @@ mod delete;
 mod list;
 mod set;
 
+use crate::options::connect::Connect;
+
 use anyhow::Result;
 use chronik_admin::Entity;
 use chronik_admin::text::quota::KEYS;
@@ -12,6 +14,7 @@ use chronik_admin::text::quota::KEYS;
 const EVERYBODY: &str = "*";
 
 crate::subcommands! {
+    shared: Connect;
     /// List all quotas
     List(list::Arguments) => list::run,
     /// Set quotas for a user, a client id or an address

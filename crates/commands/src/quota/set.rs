@@ -17,8 +17,6 @@ pub struct Arguments {
     limits: Vec<(String, f64)>,
     #[command(flatten)]
     whom: EntityArguments,
-    #[command(flatten)]
-    connect: Connect,
 }
 
 fn limit(text: &str) -> Result<(String, f64), String> {
@@ -36,10 +34,10 @@ fn limit(text: &str) -> Result<(String, f64), String> {
 ///
 /// # Errors
 /// The cluster rejects the request.
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let entity = arguments.whom.entity();
     let limits: Vec<_> = arguments.limits.iter().map(|(key, value)| (&**key, Some(*value))).collect();
-    arguments.connect.client().alter_quotas(&entity, &limits)?;
+    connect.client().alter_quotas(&entity, &limits)?;
     printer.document(&json!({ "whom": whom(&entity), "set": arguments.limits }))?;
     let said: Vec<String> = arguments.limits.iter().map(|(key, value)| format!("{key}={value}")).collect();
     printer.line(format!("{}: {}", whom(&entity), said.join(", ")))

@@ -31,15 +31,13 @@ pub struct Arguments {
     /// How many records of each partition to test
     #[arg(long, default_value_t = 1000, value_name = "N", requires = "topic")]
     last: u32,
-    #[command(flatten)]
-    target: Target,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let (content, mut registry) = (arguments.schema.read()?, arguments.target.open()?);
-    let target =
+pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> {
+    let (content, mut registry) = (arguments.schema.read()?, target.open()?);
+    let path =
         format!("/compatibility/subjects/{}/versions?verbose=true&warnings=true", escape(&arguments.subject));
-    let verdict = registry.call("POST", &target, Some(&content.to_json()))?;
+    let verdict = registry.call("POST", &path, Some(&content.to_json()))?;
     let texts = |name| -> Vec<String> {
         let items = verdict.get(name).and_then(Json::as_array).unwrap_or_default();
         items.iter().filter_map(Json::as_str).map(str::to_owned).collect()
@@ -47,7 +45,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let (messages, warnings) = (texts("messages"), texts("warnings"));
     let is_compatible = verdict.get("is_compatible") == Some(&true.into());
     let (tested, problems) = match (&arguments.topic, registry.parse(&arguments.subject, &content)) {
-        (Some(topic), Ok(schema)) => test_records(arguments, &mut registry, topic, &schema)?,
+        (Some(topic), Ok(schema)) => test_records(arguments, target, &mut registry, topic, &schema)?,
         (Some(_), Err(error)) if is_compatible => return Err(error),
         _ => Default::default(),
     };
@@ -91,6 +89,7 @@ fn plain(message: &str) -> Option<String> {
 /// Returns how many records were tested, and a line for each kind of failure.
 fn test_records(
     arguments: &Arguments,
+    target: &Target,
     registry: &mut Registry,
     topic: &str,
     schema: &Schema,
@@ -98,7 +97,7 @@ fn test_records(
     let part = if arguments.subject.ends_with("-key") { Part::Key } else { Part::Value };
     let (mut decoder, mut verdicts, mut tested) = (Decoder::default(), BTreeMap::new(), 0);
     let mut problems: BTreeMap<String, (usize, String)> = BTreeMap::new();
-    scan(&mut arguments.target.connect.client(), topic, Some(arguments.last.into()), |partition, record| {
+    scan(&mut target.connect.client(), topic, Some(arguments.last.into()), |partition, record| {
         let Some(bytes) = part.of(record.key, record.value) else { return Ok(()) };
         tested += 1;
         let problem = match (framed(record, part), schema.format()) {

@@ -17,12 +17,10 @@ pub struct Arguments {
     /// Whether to refuse changes that are compatible but alter values, such as another scale of a decimal
     #[arg(long, value_name = "true|false")]
     strict: Option<bool>,
-    #[command(flatten)]
-    target: Target,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let mut registry = arguments.target.open()?;
+pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> {
+    let mut registry = target.open()?;
     let path = arguments
         .subject
         .as_ref()

@@ -29,12 +29,10 @@ pub struct Arguments {
     /// Delete without reading any topic
     #[arg(long, requires = "permanent", conflicts_with = "topic")]
     force: bool,
-    #[command(flatten)]
-    target: Target,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let mut registry = arguments.target.open()?;
+pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> {
+    let mut registry = target.open()?;
     let (context, plain) = name::split(&arguments.subject);
     let subject = &name::join(context, plain);
     let config = registry.find(&format!("/config/{}", escape(subject)))?.unwrap_or_default();
@@ -53,7 +51,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             let lost = versions.iter().filter(|stored| kept.iter().all(|other| other.id != stored.id));
             let lost =
                 lost.flat_map(|stored| [Identifier::Id(stored.id), Identifier::Guid(stored.content.guid())]);
-            check_unused(arguments, &lost.collect::<Vec<_>>())?;
+            check_unused(arguments, target, &lost.collect::<Vec<_>>())?;
         }
         if versions.iter().any(|stored| !stored.is_deleted) {
             registry.call("DELETE", &path, None)?;
@@ -69,8 +67,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     ))
 }
 
-fn check_unused(arguments: &Arguments, lost: &[Identifier]) -> Result<()> {
-    let mut client = arguments.target.connect.client();
+fn check_unused(arguments: &Arguments, target: &Target, lost: &[Identifier]) -> Result<()> {
+    let mut client = target.connect.client();
     let mut topics = arguments.topic.clone();
     if topics.is_empty() && !lost.is_empty() {
         let found = client

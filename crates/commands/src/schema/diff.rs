@@ -17,12 +17,10 @@ pub struct Arguments {
     /// The newer version
     #[arg(long, value_name = "VERSION", default_value = "latest")]
     to: String,
-    #[command(flatten)]
-    target: Target,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let (mut registry, subject) = (arguments.target.open()?, &arguments.subject);
+pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> {
+    let (mut registry, subject) = (target.open()?, &arguments.subject);
     let new = registry.version(subject, &arguments.to)?;
     let from = match arguments.from.clone() {
         Some(from) => from,

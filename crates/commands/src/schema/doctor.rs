@@ -13,14 +13,11 @@ use crate::Printer;
 use crate::output::findings::report;
 
 #[derive(clap::Args)]
-pub struct Arguments {
-    #[command(flatten)]
-    target: Target,
-}
+pub struct Arguments {}
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let mut findings = schemas(&mut arguments.target.open()?)?;
-    if let Err(error) = cluster(&mut arguments.target.connect.client(), &mut findings) {
+pub fn run(_: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> {
+    let mut findings = schemas(&mut target.open()?)?;
+    if let Err(error) = cluster(&mut target.connect.client(), &mut findings) {
         findings.push(Finding::warning(
             "cluster",
             format!("not checked: {error:#}"),

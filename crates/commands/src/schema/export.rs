@@ -14,12 +14,10 @@ use crate::Printer;
 pub struct Arguments {
     /// Only subjects that begin with this, and no settings of contexts [default: all]
     prefix: Option<String>,
-    #[command(flatten)]
-    target: Target,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let mut registry = arguments.target.open()?;
+pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> {
+    let mut registry = target.open()?;
     let prefix = escape(arguments.prefix.as_deref().unwrap_or(":*:"));
     let versions = registry.list(&format!("deleted=true&aliases=true&subjectPrefix={prefix}"))?;
     let mut line = |kind: &str, subject: &str, value: Json| {

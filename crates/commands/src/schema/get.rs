@@ -17,19 +17,16 @@ pub struct Arguments {
     /// The schema's id or GUID
     #[arg(long)]
     id: Option<String>,
-    #[command(flatten)]
-    target: Target,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let (mut registry, subject) =
-        (arguments.target.open()?, arguments.subject.as_deref().unwrap_or_default());
+pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> {
+    let (mut registry, subject) = (target.open()?, arguments.subject.as_deref().unwrap_or_default());
     let stored = match &arguments.id {
         None => registry.version(subject, &arguments.version)?,
         Some(id) => {
             let kind = if id.parse::<i32>().is_ok() { "ids" } else { "guids" };
-            let target = format!("/schemas/{kind}/{}?subject={}", escape(id), escape(subject));
-            Stored::new(registry.get(&target)?)?
+            let path = format!("/schemas/{kind}/{}?subject={}", escape(id), escape(subject));
+            Stored::new(registry.get(&path)?)?
         }
     };
     document(printer, &stored.json)?;

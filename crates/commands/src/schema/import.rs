@@ -21,44 +21,42 @@ use crate::output::print::printable;
 pub struct Arguments {
     /// The output of `chronik schema export`
     file: PathBuf,
-    #[command(flatten)]
-    target: Target,
 }
 
-/// A line of the file: its type, its subject and its value.
-type Line = (String, String, Json);
+/// A line of the file.
+struct Line {
+    kind: String,
+    subject: String,
+    value: Json,
+}
 
 fn read(text: &str) -> Result<Line> {
     let json = Json::parse(text)?;
     let member = |name| json.get(name).with_context(|| format!("it has no {name}"));
     let text = |name| member(name).map(|value| value.as_str().unwrap_or_default().to_owned());
-    Ok((text("type")?, text("subject")?, member("value")?.clone()))
+    Ok(Line { kind: text("type")?, subject: text("subject")?, value: member("value")?.clone() })
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> {
     let path = arguments.file.display();
     let text = std::fs::read_to_string(&arguments.file).with_context(|| format!("read {path}"))?;
     let lines = (1..)
         .zip(text.lines())
         .map(|(number, line)| read(line).with_context(|| format!("{path}, line {number}")));
     let (versions, settings): (Vec<_>, Vec<_>) =
-        lines.collect::<Result<Vec<_>>>()?.into_iter().partition(|line| line.0 == "version");
-    let versions =
-        versions.into_iter().map(|(_, _, value)| Stored::new(value)).collect::<Result<Vec<_>>>()?;
-    let mut registry = arguments.target.open()?;
+        lines.collect::<Result<Vec<_>>>()?.into_iter().partition(|line| line.kind == "version");
+    let versions = versions.into_iter().map(|line| Stored::new(line.value)).collect::<Result<Vec<_>>>()?;
+    let mut registry = target.open()?;
     let missing = in_order(missing(&mut registry, &versions)?);
     missing.iter().try_for_each(|stored| import(&mut registry, stored))?;
     // Referrers first, since a version cannot be deleted while a live one refers to it.
     for stored in missing.iter().rev().filter(|stored| stored.is_deleted) {
-        registry.call(
-            "DELETE",
-            &format!("/subjects/{}/versions/{}", escape(&stored.subject), stored.version),
-            None,
-        )?;
+        let path = format!("/subjects/{}/versions/{}", escape(&stored.subject), stored.version);
+        registry.call("DELETE", &path, None)?;
     }
     // Modes last, since READONLY refuses the others.
     for kind in ["association", "config", "mode"] {
-        for (_, subject, value) in settings.iter().filter(|line| line.0 == kind) {
+        for Line { subject, value, .. } in settings.iter().filter(|line| line.kind == kind) {
             apply(&mut registry, kind, subject, value)
                 .with_context(|| format!("the {kind} of '{subject}'"))?;
         }

@@ -18,17 +18,15 @@ pub struct Arguments {
     /// Include soft-deleted versions
     #[arg(long)]
     deleted: bool,
-    #[command(flatten)]
-    target: Target,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> {
     let prefix = escape(arguments.prefix.as_deref().unwrap_or(":*:"));
     let query = format!(
         "subjectPrefix={prefix}&latestOnly={}&deleted={}",
         !arguments.all_versions, arguments.deleted
     );
-    let versions = arguments.target.open()?.list(&query)?;
+    let versions = target.open()?.list(&query)?;
     if printer.is_json() {
         return document(printer, &Json::array(versions.into_iter().map(|version| version.json)));
     }

@@ -21,6 +21,7 @@ use crate::options::connect::Connect;
 use crate::options::registry::Location;
 
 crate::subcommands! {
+    shared: Target;
     /// List the subjects with their latest versions
     List(list::Arguments) => list::run,
     /// Print a schema, by its subject or its id
@@ -47,7 +48,7 @@ crate::subcommands! {
 
 /// The registry, and the cluster whose topics use it.
 #[derive(clap::Args)]
-struct Target {
+pub struct Target {
     #[command(flatten)]
     location: Location,
     #[command(flatten)]

@@ -15,13 +15,11 @@ pub struct Arguments {
     /// Store the schema in its normalized form
     #[arg(long)]
     normalize: bool,
-    #[command(flatten)]
-    target: Target,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> {
     let content = arguments.schema.read()?;
-    let stored = register(&mut arguments.target.open()?, &arguments.subject, &content, arguments.normalize)?;
+    let stored = register(&mut target.open()?, &arguments.subject, &content, arguments.normalize)?;
     document(printer, &stored.json)?;
     printer.line(format!(
         "the schema is version {} of {}, with id {}",

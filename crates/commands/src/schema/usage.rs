@@ -24,8 +24,6 @@ pub struct Arguments {
     /// Read only this many records at the end of each partition [default: all]
     #[arg(long, value_name = "N")]
     last: Option<u32>,
-    #[command(flatten)]
-    target: Target,
 }
 
 /// The number of keys or values, and the newest timestamp, for each schema. `None` stands for no schema.
@@ -54,11 +52,11 @@ pub(super) fn count(
     Ok(counts)
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let (mut registry, topic) = (arguments.target.open()?, &*arguments.topic);
+pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> {
+    let (mut registry, topic) = (target.open()?, &*arguments.topic);
     let has_room =
         |counts: &Counts, part, id| counts.len() < LISTED_MAX || counts.contains_key(&(part, Some(id)));
-    let counts = count(&mut arguments.target.connect.client(), topic, arguments.last, has_room)?;
+    let counts = count(&mut target.connect.client(), topic, arguments.last, has_room)?;
     let mut rows = Vec::new();
     for ((part, id), (records, newest)) in counts {
         let stored = id.map(|id| registry.of_record(topic, part, id)).transpose()?.flatten();

@@ -25,9 +25,7 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let (file, config) = (arguments.source.settings()?, arguments.source.config()?);
     let lines = lines(&file, &config, &arguments.plugin_dir, &Variables(jvm::environment()))?;
-    if printer.is_json() {
-        return printer.document(&lines);
-    }
+    printer.document(&lines)?;
     if lines.is_empty() {
         return printer.line("# The file already has the lines that Kafka needs for tiered storage.");
     }

@@ -69,23 +69,19 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
     let changed: Vec<&Plan> = plans.iter().filter(|plan| plan.changes != Rebuild::default()).collect();
     let holes: Vec<&String> = plans.iter().flat_map(|plan| &plan.holes).collect();
-    if printer.is_json() {
-        let partitions = changed.iter().map(|plan| {
-            json!({
-                "topic": &*plan.partition.topic,
-                "partition": plan.partition.index.0,
-                "entered": plan.changes.additions.len(),
-                "replaced": plan.changes.removals.len(),
-            })
-        });
-        printer.document(&json!({ "partitions": partitions.collect::<Vec<_>>(), "holes": holes }))?;
-    } else {
-        holes.iter().try_for_each(|hole| printer.line(format!("hole: {}", printable(hole))))?;
-        let segments = counted(changed.iter().map(|plan| plan.changes.additions.len()).sum(), "segment");
-        let verb = if arguments.dry_run { "would enter" } else { "entered" };
-        printer
-            .line(format!("{verb} {segments} of {} into the catalog", counted(changed.len(), "partition")))?;
-    }
+    let partitions = changed.iter().map(|plan| {
+        json!({
+            "topic": &*plan.partition.topic,
+            "partition": plan.partition.index.0,
+            "entered": plan.changes.additions.len(),
+            "replaced": plan.changes.removals.len(),
+        })
+    });
+    printer.document(&json!({ "partitions": partitions.collect::<Vec<_>>(), "holes": holes }))?;
+    holes.iter().try_for_each(|hole| printer.line(format!("hole: {}", printable(hole))))?;
+    let segments = counted(changed.iter().map(|plan| plan.changes.additions.len()).sum(), "segment");
+    let verb = if arguments.dry_run { "would enter" } else { "entered" };
+    printer.line(format!("{verb} {segments} of {} into the catalog", counted(changed.len(), "partition")))?;
     printer.flush()?;
     let replaced = || changed.iter().filter(|plan| !plan.changes.removals.is_empty());
     if replaced().next().is_some() {

@@ -80,11 +80,9 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         bail!("topic {name} cannot be recalled now, and nothing was changed:\n  {obstacles}");
     }
     alter(&mut client, name, &KEEP_LOCAL)?;
-    if !printer.is_json() {
-        let (bytes, replicas) = (size(first.missing_bytes), counted(first.replicas, "replica"));
-        printer.line(format!("topic {name}: uploads are off; copying {bytes} to {replicas}"))?;
-        printer.flush()?;
-    }
+    let (bytes, replicas) = (size(first.missing_bytes), counted(first.replicas, "replica"));
+    printer.line(format!("topic {name}: uploads are off; copying {bytes} to {replicas}"))?;
+    printer.flush()?;
     wait(&mut client, &topic, first.missing_bytes)?;
     if !arguments.disable {
         let text =
@@ -102,9 +100,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 }
 
 fn report(printer: &mut Printer, name: &str, state: &str, text: &str) -> Result<()> {
-    if printer.is_json() {
-        return printer.document(&json!({ "topic": name, "state": state }));
-    }
+    printer.document(&json!({ "topic": name, "state": state }))?;
     printer.line(format!("topic {name}: {text}"))
 }
 

@@ -69,25 +69,22 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         ("damaged", &report.damaged),
         ("unlisted", &report.unlisted),
     ];
-    if printer.is_json() {
-        printer.document(&report)?;
-    } else {
-        let foreign = report.foreign.iter().take(FOREIGN_NAMED_MAX).map(|key| ("foreign", key));
-        for (kind, text) in
-            faults.iter().flat_map(|(kind, all)| all.iter().map(move |text| (*kind, text))).chain(foreign)
-        {
-            printer.line(format!("{kind}: {}", printable(text)))?;
-        }
-        printer.line(format!(
-            "{}, {}: {}, {} missing, {} damaged; {}",
-            counted(report.segments, "segment"),
-            size(report.bytes),
-            counted(report.holes.len(), "hole"),
-            report.missing.len(),
-            report.damaged.len(),
-            counted(report.foreign.len(), "foreign object"),
-        ))?;
+    printer.document(&report)?;
+    let foreign = report.foreign.iter().take(FOREIGN_NAMED_MAX).map(|key| ("foreign", key));
+    for (kind, text) in
+        faults.iter().flat_map(|(kind, all)| all.iter().map(move |text| (*kind, text))).chain(foreign)
+    {
+        printer.line(format!("{kind}: {}", printable(text)))?;
     }
+    printer.line(format!(
+        "{}, {}: {}, {} missing, {} damaged; {}",
+        counted(report.segments, "segment"),
+        size(report.bytes),
+        counted(report.holes.len(), "hole"),
+        report.missing.len(),
+        report.damaged.len(),
+        counted(report.foreign.len(), "foreign object"),
+    ))?;
     printer.flush()?;
     ensure!(
         report.unlisted.is_empty(),

@@ -24,20 +24,18 @@ pub struct Arguments {
     /// A setting to remove, so that the broker's default applies again (may be repeated)
     #[arg(long, short, value_name = "KEY")]
     unset: Vec<String>,
-    #[command(flatten)]
-    connect: Connect,
 }
 
 /// Runs `chronik topic alter`.
 ///
 /// # Errors
 /// There is no such topic, or the cluster refuses a change.
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let Arguments { name, partitions, set, unset, .. } = arguments;
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let Arguments { name, partitions, set, unset } = arguments;
     if partitions.is_none() && set.is_empty() && unset.is_empty() {
         bail!("nothing to change: give --partitions, --set or --unset");
     }
-    let mut client = arguments.connect.client();
+    let mut client = connect.client();
     // Change the configs first: they can be reverted, while added partitions cannot.
     let changes = settings::changes(set, unset);
     let owner = Owner::Topic(name.clone());

@@ -30,12 +30,10 @@ pub struct Arguments {
     /// Only validate the request; create nothing
     #[arg(long)]
     dry_run: bool,
-    #[command(flatten)]
-    connect: Connect,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let mut client = arguments.connect.client();
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let mut client = connect.client();
     each(&arguments.names, printer, |name| {
         let created = create(&mut client, arguments, name)?;
         let text = text(name, created.as_ref(), arguments.dry_run);

@@ -34,12 +34,10 @@ pub struct Arguments {
     /// Succeed if a topic does not exist
     #[arg(long)]
     if_exists: bool,
-    #[command(flatten)]
-    connect: Connect,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let mut client = arguments.connect.client();
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let mut client = connect.client();
     let is_pattern = |name: &String| name.contains(['*', '?']);
     let mut names = arguments.names.clone();
     if names.iter().any(is_pattern) {

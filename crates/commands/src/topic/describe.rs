@@ -16,12 +16,10 @@ pub struct Arguments {
     /// Names of the topics; all but Kafka's internal ones if none is named
     #[arg(add = topics())]
     names: Vec<String>,
-    #[command(flatten)]
-    connect: Connect,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let mut client = arguments.connect.client();
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let mut client = connect.client();
     let topics = if arguments.names.is_empty() {
         client.retry(Client::all_topics)?.into_iter().filter(|topic| !topic.is_internal).collect()
     } else {

@@ -14,12 +14,10 @@ pub struct Arguments {
     /// Show Kafka's internal topics too, such as __consumer_offsets
     #[arg(long)]
     internal: bool,
-    #[command(flatten)]
-    connect: Connect,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let mut client = arguments.connect.client();
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let mut client = connect.client();
     let mut topics = client.retry(Client::all_topics)?;
     topics.retain(|topic| arguments.internal || !topic.is_internal);
     let sizes = sizes(&mut client, &topics);

@@ -7,7 +7,10 @@ mod describe;
 mod list;
 mod trim;
 
+use crate::options::connect::Connect;
+
 crate::subcommands! {
+    shared: Connect;
     /// Create topics
     Create(create::Arguments) => create::run,
     /// List the topics of the cluster

@@ -27,12 +27,10 @@ pub struct Arguments {
     /// Delete the records; without this, the change is only shown
     #[arg(long)]
     execute: bool,
-    #[command(flatten)]
-    connect: Connect,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let mut client = arguments.connect.client();
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let mut client = connect.client();
     let topic = client.topic(&arguments.topic, false)?;
     let mut indexes: Vec<i32> = topic.partitions.iter().map(|partition| partition.index).collect();
     if let Some(missing) = arguments.partition.iter().find(|index| !indexes.contains(index)) {

@@ -32,12 +32,10 @@ pub struct Arguments {
     /// Abort in that partition even if the transaction is still active; consumers may then see only part of it
     #[arg(long)]
     force: bool,
-    #[command(flatten)]
-    connect: Connect,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let mut client = arguments.connect.client();
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let mut client = connect.client();
     if let Some(id) = &arguments.id {
         by_coordinator(&mut client, id)?;
         printer.document(&json!({ "aborted": id }))?;

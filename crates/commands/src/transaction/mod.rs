@@ -16,8 +16,9 @@ use crate::Printer;
 use crate::options::connect::Connect;
 
 crate::subcommands! {
+    shared: Connect;
     /// List transactional ids and the state of their transactions
-    List(List) => list,
+    List(Filter) => list,
     /// Show a transaction: when it was opened, its timeout, and the partitions that it has written to
     Describe(One) => describe,
     /// Abort an open transaction: read_committed consumers skip its records, and its producer is fenced
@@ -28,24 +29,20 @@ crate::subcommands! {
 }
 
 #[derive(clap::Args)]
-pub struct List {
+pub struct Filter {
     /// Only open transactions
     #[arg(long)]
     open: bool,
-    #[command(flatten)]
-    connect: Connect,
 }
 
 #[derive(clap::Args)]
 pub struct One {
     /// The producer's transactional.id
     id: String,
-    #[command(flatten)]
-    connect: Connect,
 }
 
-fn list(arguments: &List, printer: &mut Printer) -> Result<()> {
-    let mut all = arguments.connect.client().retry(transactions::list)?;
+fn list(arguments: &Filter, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let mut all = connect.client().retry(transactions::list)?;
     all.retain(|listed| !arguments.open || listed.state == ONGOING);
     printer.list(&view::cluster::transactions(&all), "no transactions")
 }
@@ -56,8 +53,8 @@ fn open_since(state: &TransactionState) -> Option<String> {
     Some(time::format(Millis(began)))
 }
 
-fn describe(arguments: &One, printer: &mut Printer) -> Result<()> {
-    let state = transactions::describe(&mut arguments.connect.client(), &arguments.id)?;
+fn describe(arguments: &One, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let state = transactions::describe(&mut connect.client(), &arguments.id)?;
     let (open, partitions) = (open_since(&state), partitions(&state));
     printer.document(&json!({
         "transactionalId": arguments.id,

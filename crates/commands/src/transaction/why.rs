@@ -15,12 +15,10 @@ use crate::options::connect::Connect;
 pub struct Arguments {
     /// The topic whose consumers wait [default: all topics]
     topic: Option<String>,
-    #[command(flatten)]
-    connect: Connect,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let mut client = arguments.connect.client();
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let mut client = connect.client();
     let topics = match &arguments.topic {
         Some(name) => match client.topic(name, false) {
             Err(Error::MissingTopic { .. }) => {

@@ -40,8 +40,6 @@ pub struct Arguments {
     /// Number of hash iterations: more make the password harder to guess and logins slower
     #[arg(long, default_value_t = scram::ITERATIONS, value_parser = clap::value_parser!(i32).range(iterations()))]
     iterations: i32,
-    #[command(flatten)]
-    connect: Connect,
 }
 
 fn iterations() -> std::ops::RangeInclusive<i64> {
@@ -57,12 +55,12 @@ fn mechanism(name: &str) -> Result<Hash, String> {
     }
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let name = &arguments.name;
     let given = arguments.password_file.as_deref().map(password::read).transpose()?;
     let made = given.is_none().then(|| URL_SAFE_NO_PAD.encode(rand::random::<[u8; PASSWORD_BYTES]>()));
     let password = given.or_else(|| made.clone()).unwrap_or_default();
-    let mut client = arguments.connect.client();
+    let mut client = connect.client();
     if !arguments.replace && credentials::find(&mut client, Some(name))?.is_some() {
         bail!("user {name} exists; add --replace to change the password");
     }

@@ -21,16 +21,14 @@ pub struct Arguments {
     /// Delete even the user that this command logs in as
     #[arg(long)]
     force: bool,
-    #[command(flatten)]
-    connect: Connect,
 }
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let own = arguments.connect.options().security.and_then(|security| security.user());
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let own = connect.options().security.and_then(|security| security.user());
     if let Some(own) = own.filter(|own| !arguments.force && arguments.names.contains(own)) {
         bail!("you are logged in as {own}, and could not log in again; add --force if that is what you want");
     }
-    let mut client = arguments.connect.client();
+    let mut client = connect.client();
     each(&arguments.names, printer, |name| {
         let was_there = credentials::delete(&mut client, name)?;
         if !was_there && !arguments.if_exists {

@@ -8,12 +8,9 @@ use crate::Printer;
 use crate::options::connect::Connect;
 
 #[derive(clap::Args)]
-pub struct Arguments {
-    #[command(flatten)]
-    connect: Connect,
-}
+pub struct Arguments {}
 
-pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let users = credentials::find(&mut arguments.connect.client(), None)?.unwrap_or_default();
+pub fn run(_: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let users = credentials::find(&mut connect.client(), None)?.unwrap_or_default();
     printer.list(&view::access::users(&users), "no users; add one with `chronik user add NAME`")
 }

@@ -4,7 +4,10 @@ mod add;
 mod delete;
 mod list;
 
+use crate::options::connect::Connect;
+
 crate::subcommands! {
+    shared: Connect;
     /// Add a user, or change a user's password
     Add(add::Arguments) => add::run,
     /// List the users and their SCRAM mechanisms

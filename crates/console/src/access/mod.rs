@@ -1,16 +1,8 @@
 //! The console's Access section: users, ACLs and quotas.
 
-mod quotas;
-mod rules;
-mod users;
-
-pub(crate) use quotas::{set as set_quota, show as quotas};
-pub(crate) use rules::{
-    add as add_rule, ask_delete as ask_delete_rule, delete as delete_rule, show as rules,
-};
-pub(crate) use users::{
-    add as add_user, ask_delete as ask_delete_user, delete as delete_user, show as users,
-};
+pub(crate) mod quotas;
+pub(crate) mod rules;
+pub(crate) mod users;
 
 use maud::{Markup, html};
 

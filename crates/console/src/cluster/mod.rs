@@ -1,6 +1,6 @@
 //! `/`: the cluster's nodes, their disks, the quorum, and any problems.
 
-mod broker;
+pub(crate) mod broker;
 
 use std::time::Duration;
 
@@ -10,8 +10,6 @@ use chronik_admin::health::{self, Finding, Severity};
 use chronik_admin::view::{self, Cell};
 use chronik_admin::{LogDir, Space, Topic};
 use maud::{Markup, html};
-
-pub(crate) use broker::show as broker;
 
 use super::page;
 use super::parts::{State, badge, broker_link, bytes, command, count, counted, live, quiet};

@@ -1,19 +1,15 @@
 //! The console's Groups section: the list, a group's members and lag, the queue of a share group, the
 //! tasks and topology of a streams group, resetting its offsets, and deleting it.
 
-mod delete;
+pub(crate) mod delete;
 mod lag;
-mod list;
+pub(crate) mod list;
 mod queue;
-mod reset;
-mod show;
+pub(crate) mod reset;
+pub(crate) mod show;
 mod streams;
 
-pub(crate) use delete::{ask as ask_delete, delete};
 pub(crate) use lag::{GroupLag, Lag, table};
-pub(crate) use list::list;
-pub(crate) use reset::{ask as ask_reset, reset};
-pub(crate) use show::show;
 
 use maud::{Markup, html};
 

@@ -4,8 +4,5 @@
 //! it.
 
 mod describe;
-mod recent;
-mod why;
-
-pub(crate) use recent::show;
-pub(crate) use why::show as why;
+pub(crate) mod recent;
+pub(crate) mod why;

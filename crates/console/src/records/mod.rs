@@ -8,7 +8,7 @@ mod decode;
 mod format;
 mod read;
 mod view;
-mod write;
+pub(crate) mod write;
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,6 @@ pub(crate) use decode::{Content, Decoder};
 use format::Format;
 use read::Found;
 pub(crate) use read::{Filter, Reading};
-pub(crate) use write::{ask as ask_write, write};
 
 /// The most records taken from one partition for a page, and the most shown on a newest-first page.
 const ROWS: usize = 50;
@@ -135,6 +134,12 @@ impl Wanted {
         Ok(places)
     }
 
+    /// Prepares to read `each` records per partition, of which `limit` bytes are kept.
+    fn reading<'a>(&'a self, visit: &'a Visit, each: usize, keeps_last: bool, limit: usize) -> Reading<'a> {
+        let decoder = Decoder::new(visit, &self.topic.name, limit);
+        Reading { topic: &self.topic, filter: &self.filter, each, keeps_last, decoder }
+    }
+
     /// Returns how many offsets per partition a search from the end covers.
     fn searched(&self) -> i64 {
         SEARCHED / self.partitions.len().max(1) as i64
@@ -220,13 +225,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let mut places = wanted.begin(visit, &mut client)?;
     let is_continued = !visit.field("next").is_empty();
     let is_newest = wanted.order == Order::Newest && !is_continued;
-    let reading = Reading {
-        topic: &wanted.topic,
-        filter: &wanted.filter,
-        each: wanted.each(),
-        keeps_last: is_newest,
-        decoder: Decoder::new(visit, &wanted.topic.name, LISTED_BYTES),
-    };
+    let reading = wanted.reading(visit, wanted.each(), is_newest, LISTED_BYTES);
     let begun = places.clone();
     let (mut found, seen) = reading.run(&mut client, &mut places)?;
     found.sort_by_key(|record| (record.timestamp, record.partition, record.offset));
@@ -282,13 +281,7 @@ pub(crate) fn follow(visit: &Visit) -> Result<Answer> {
     let mut client = visit.client();
     let wanted = Wanted::of(visit, &mut client)?;
     let mut places = wanted.begin(visit, &mut client)?;
-    let reading = Reading {
-        topic: &wanted.topic,
-        filter: &wanted.filter,
-        each: ROWS,
-        keeps_last: true,
-        decoder: Decoder::new(visit, &wanted.topic.name, LISTED_BYTES),
-    };
+    let reading = wanted.reading(visit, ROWS, true, LISTED_BYTES);
     let (mut found, _) = reading.run(&mut client, &mut places)?;
     found.sort_by_key(|record| std::cmp::Reverse((record.timestamp, record.partition, record.offset)));
     Ok(Answer::Part(html! {
@@ -353,14 +346,8 @@ pub(crate) fn one(visit: &Visit) -> Result<Answer> {
     let (partition, offset) = partition.zip(offset).context("the URL must name a partition and an offset")?;
     (wanted.partitions, wanted.order, wanted.at) = (vec![partition], Order::At, offset.to_string());
     let mut places = wanted.begin(visit, &mut client)?;
-    let filter = Filter::default();
-    let reading = Reading {
-        topic: &wanted.topic,
-        filter: &filter,
-        each: 1,
-        keeps_last: false,
-        decoder: Decoder::new(visit, &wanted.topic.name, SHOWN_BYTES),
-    };
+    wanted.filter = Filter::default();
+    let reading = wanted.reading(visit, 1, false, SHOWN_BYTES);
     let (found, _) = reading.run(&mut client, &mut places)?;
     let name = &*wanted.topic.name;
     let record = found.first().filter(|record| record.offset == offset);

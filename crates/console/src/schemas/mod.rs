@@ -1,12 +1,9 @@
 //! The console's Schemas section: the subjects of the node's registry, their versions, and the differences between two.
 
-mod list;
-mod subject;
+pub(crate) mod list;
+pub(crate) mod subject;
 
 use maud::html;
-
-pub(crate) use list::list;
-pub(crate) use subject::show;
 
 use super::page;
 use super::visit::{Answer, Visit};

@@ -1,11 +1,11 @@
 //! `/topic/delete`: shows what would be lost, and deletes only after the topic's name was typed.
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use maud::html;
 
 use super::show::{find, offsets, sizes};
 use crate::page;
-use crate::parts::{bytes, command, confirm_by_name, count, counted, quoted};
+use crate::parts::{bytes, command, confirm_by_name, confirmed_name, count, counted, quoted};
 use crate::visit::{Answer, Visit, link};
 
 /// Shows what would be lost and asks for confirmation.
@@ -32,10 +32,7 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
 
 /// Deletes the topic, if the typed name matches.
 pub(crate) fn delete(visit: &Visit) -> Result<Answer> {
-    let name = visit.field("name");
-    if visit.field("sure") != name {
-        bail!("Nothing was deleted: the name that you typed is not {name}.");
-    }
+    let name = confirmed_name(visit)?;
     visit.client().delete_topic(name)?;
     Ok(Answer::Redirect("/topics".to_owned()))
 }

@@ -1,14 +1,14 @@
 //! `/topic/empty`: deletes all records of a topic, after its name was typed. The topic, its settings and the offsets
 //! of groups stay.
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use chronik_admin::Owner;
 use chronik_types::Offset;
 use maud::html;
 
 use super::show::{find, offsets};
 use crate::page;
-use crate::parts::{confirm_by_name, count, counted};
+use crate::parts::{confirm_by_name, confirmed_name, count, counted};
 use crate::visit::{Answer, Visit, link};
 
 /// In DeleteRecords, this offset stands for the high watermark.
@@ -42,10 +42,7 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
 
 /// Deletes the records, if the typed name matches.
 pub(crate) fn empty(visit: &Visit) -> Result<Answer> {
-    let name = visit.field("name");
-    if visit.field("sure") != name {
-        bail!("Nothing was deleted: the name that you typed is not {name}.");
-    }
+    let name = confirmed_name(visit)?;
     let mut client = visit.client();
     // This waits until every partition has a leader, so that the topic is not left half emptied.
     let topic = client.topic(name, false)?;

@@ -1,24 +1,19 @@
 //! The console's Topics section: the list, a topic's clients, partitions and settings, and creating, changing,
 //! emptying and deleting topics.
 
-mod create;
-mod delete;
-mod empty;
-mod list;
-mod set;
-mod show;
+pub(crate) mod create;
+pub(crate) mod delete;
+pub(crate) mod empty;
+pub(crate) mod list;
+pub(crate) mod set;
+pub(crate) mod show;
 mod tiering;
 mod traffic;
 
 use chronik_admin::Topic;
 use chronik_admin::health::Trouble;
 
-pub(crate) use create::{ask as ask_new, create};
-pub(crate) use delete::{ask as ask_delete, delete};
-pub(crate) use empty::{ask as ask_empty, empty};
-pub(crate) use list::list;
-pub(crate) use set::{ask as ask_set, set};
-pub(crate) use show::{find, show};
+pub(crate) use show::find;
 
 use super::parts::State;
 
