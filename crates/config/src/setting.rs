@@ -22,7 +22,7 @@ macro_rules! settings {
     (@try FileReader $value:expr) => { $value? };
     (@try $reader:ident $value:expr) => { $value };
     (@field $reader:ident $scope:ident $read:ident $type:ty = $name:literal) => {
-        settings!(@try $reader $read.get($crate::setting::key!($scope, $name, <$type as $crate::setting::Setting>::KINDS)))
+        settings!(@try $reader $read.get(key!($scope, $name, <$type as $crate::setting::Setting>::KINDS)))
     };
     (@field $reader:ident $scope:ident $read:ident $type:ty = $value:expr) => { $value };
     ($reader:ident, $scope:ident; $(
@@ -89,7 +89,7 @@ const fn row(scope: Scope, name: &str) -> &'static Key {
         while let [row, others @ ..] = rows
             && row.scope as u8 == scope as u8
         {
-            if row.name.len() == length && row.name.eq_ignore_ascii_case(name) {
+            if row.name.len() == length && is_same(row.name.as_bytes(), name.as_bytes()) {
                 return row;
             }
             rows = others;
@@ -97,6 +97,16 @@ const fn row(scope: Scope, name: &str) -> &'static Key {
         areas = later;
     }
     panic!("the key table has no such key");
+}
+
+const fn is_same(mut one: &[u8], mut other: &[u8]) -> bool {
+    while let ([a, more @ ..], [b, others @ ..]) = (one, other)
+        && *a == *b
+    {
+        one = more;
+        other = others;
+    }
+    one.is_empty() && other.is_empty()
 }
 
 /// Reads effective values. It cannot fail, because they were checked when they were set.

@@ -14,7 +14,7 @@ use chronik_wire::api::APIS;
 use chronik_wire::{ApiKey, Response};
 use parking_lot::Mutex;
 
-use crate::metrics::Family;
+use crate::page::Family;
 
 /// The number of buckets per doubling of the latency.
 const STEPS: usize = 8;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chronik_types::{Name, Offset, PartitionIndex};
 use parking_lot::Mutex;
 
-use crate::metrics::{Counter, Family, write_all};
+use crate::page::{Counter, Family, write_all};
 
 /// A group, its dead-letter topic, and the reason why that takes no records.
 pub type Blockage = (Name, Name, &'static str);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_types::TopicPartition;
 use parking_lot::Mutex;
 
-use crate::metrics::{Counter, Family, Gauge, write_all};
+use crate::page::{Counter, Family, Gauge, write_all};
 
 crate::metrics! {
     /// The counts of one share partition, in records.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use chronik_types::TopicPartition;
 use parking_lot::Mutex;
 
-use crate::metrics::Family;
+use crate::page::Family;
 
 /// By topic and reason: the age of the oldest segment that retention cannot delete, in seconds.
 pub type BlockedRetention = BTreeMap<(Arc<str>, &'static str), u64>;

@@ -2,15 +2,13 @@
 //!
 //! Names follow Prometheus' conventions with the prefix `chronik_`; durations are in seconds, sizes in bytes.
 
-mod page;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_types::{Name, NodeId};
 use parking_lot::Mutex;
 
-pub use self::page::{Counter, Family, Gauge, Labels, Metric, Reading, write_all, write_as_kafka};
+pub use crate::page::{Counter, Family, Gauge, Labels, Metric, Reading, write_all, write_as_kafka};
 use crate::requests::Requests;
 use crate::share_state::ShareStateMetrics;
 use crate::shares::ShareMetrics;
