@@ -162,6 +162,7 @@ const TEXTS: &[Kind] = &[Kind::String, Kind::Password, Kind::Class, Kind::List];
 
 conversions! { value;
     &[Kind::Boolean] => bool = value == Some(Value::Boolean(true));
+    &[Kind::Boolean] => Option<bool> = value.map(|value| value == Value::Boolean(true));
     &[Kind::Double] => f64 = if let Some(Value::Double(number)) = value { number } else { 0.0 };
     INTEGERS => i64 = value.and_then(|value| value.as_integer()).unwrap_or(0);
     &[Kind::Short, Kind::Int] => i32 = i64::of(value) as i32;

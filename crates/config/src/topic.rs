@@ -52,7 +52,8 @@ settings! { Reader, Topic;
     pub struct TopicConfig(read, local_ms: Option<u64>, local_bytes: Option<u64>, lag_bytes: Option<u64>) {
         pub cleanup_delete: bool = read.lists(key!(Topic, "cleanup.policy"), "delete"),
         pub cleanup_compact: bool = read.lists(key!(Topic, "cleanup.policy"), "compact"),
-        pub compression_type: CompressionType = compression_type(&read.get::<String>(key!(Topic, "compression.type"))),
+        pub compression_type: CompressionType =
+            compression_type(&read.get::<String>(key!(Topic, "compression.type"))),
         /// -1 is the codec's default.
         pub compression_gzip_level: i32 = "compression.gzip.level",
         pub compression_lz4_level: i32 = "compression.lz4.level",

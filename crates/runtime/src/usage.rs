@@ -1,5 +1,5 @@
-//! Metrics by log directory and by replica. Each list is replaced as a whole, so deleted topics and directories disappear
-//! from the output.
+//! Metrics by log directory and by replica. Each list is replaced as a whole, so deleted topics and directories
+//! disappear from the output.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use super::{invalid, required};
 use crate::layers::FileReader;
-use crate::{ConfigError, Secret, Value};
+use crate::setting::{Known, key, settings};
+use crate::{ConfigError, Secret};
 
 pub(super) const BACKEND: &str = "rsm.config.storage.backend.class";
 /// The Java package of the plugin's backends, and their classes within it.
@@ -18,6 +19,10 @@ pub(super) const S3: &str = "s3.S3Storage";
 pub(super) const GCS: &str = "gcs.GcsStorage";
 pub(super) const AZURE: &str = "azure.AzureBlobStorage";
 pub(super) const FOLDER: &str = "filesystem.FileSystemStorage";
+/// The ways to log in to Azure, of which only one may be set.
+const AZURE_KEY: &str = "rsm.config.storage.azure.account.key";
+const AZURE_SAS_TOKEN: &str = "rsm.config.storage.azure.sas.token";
+const AZURE_CONNECTION_STRING: &str = "rsm.config.storage.azure.connection.string";
 
 /// An object store, and how to log in to it. `Display` names it without any secret.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,23 +33,48 @@ pub enum StoreConfig {
     Folder(PathBuf),
 }
 
-/// `rsm.config.storage.s3.*` and `rsm.config.storage.aws.*`.
-#[derive(Clone, Debug, PartialEq)]
-pub struct S3Config {
-    pub bucket: Arc<str>,
-    pub region: Option<Arc<str>>,
-    pub endpoint: Option<Arc<str>>,
-    /// Whether the bucket is named in the path rather than in the host; `None` decides by the endpoint.
-    pub path_style: Option<bool>,
-    /// `None` for the standard class.
-    pub storage_class: Option<Arc<str>>,
-    pub part_bytes: usize,
-    pub credentials: AwsCredentials,
-    pub checks_certificates: bool,
-    pub sends_checksums: bool,
-    /// The limit of a request with all its attempts, and of one attempt.
-    pub call_timeout: Option<Duration>,
-    pub attempt_timeout: Option<Duration>,
+settings! { FileReader, Broker;
+    /// `rsm.config.storage.s3.*` and `rsm.config.storage.aws.*`.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct S3Config(read) {
+        pub bucket: Arc<str> = bucket(read, key!("rsm.config.storage.s3.bucket.name"))?,
+        pub region: Option<Arc<str>> = plain_name(read, key!("rsm.config.storage.s3.region"))?,
+        pub endpoint: Option<Arc<str>> = endpoint(read, key!("rsm.config.storage.s3.endpoint.url"))?,
+        /// Whether the bucket is named in the path rather than in the host; `None` decides by the endpoint.
+        pub path_style: Option<bool> = "rsm.config.storage.s3.path.style.access.enabled",
+        /// `None` for the standard class.
+        pub storage_class: Option<Arc<str>> = storage_class(read)?,
+        pub part_bytes: usize = "rsm.config.storage.s3.multipart.upload.part.size",
+        pub credentials: AwsCredentials = aws_credentials(read)?,
+        pub checks_certificates: bool = "rsm.config.storage.aws.certificate.check.enabled",
+        pub sends_checksums: bool = "rsm.config.storage.aws.checksum.check.enabled",
+        /// The limit of a request with all its attempts, and of one attempt.
+        pub call_timeout: Option<Duration> = "rsm.config.storage.s3.api.call.timeout",
+        pub attempt_timeout: Option<Duration> = "rsm.config.storage.s3.api.call.attempt.timeout",
+    }
+
+    /// `rsm.config.storage.gcs.*`.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct GcsConfig(read) {
+        pub credentials: GcsCredentials = gcs_credentials(read)?,
+        pub bucket: Arc<str> = bucket(read, key!("rsm.config.storage.gcs.bucket.name"))?,
+        pub endpoint: Option<Arc<str>> = endpoint(read, key!("rsm.config.storage.gcs.endpoint.url"))?,
+        /// Unlike the chunks of a resumable upload, the parts of a multipart upload must have 5 MiB.
+        pub part_bytes: usize =
+            read.get::<usize>(key!("rsm.config.storage.gcs.resumable.upload.chunk.size"))?.max(5 << 20),
+    }
+
+    /// `rsm.config.storage.azure.*`.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct AzureConfig(read) {
+        pub container: Arc<str> = bucket(read, key!("rsm.config.storage.azure.container.name"))?,
+        pub account: Option<Arc<str>> = plain_name(read, key!("rsm.config.storage.azure.account.name"))?,
+        pub endpoint: Option<Arc<str>> = endpoint(read, key!("rsm.config.storage.azure.endpoint.url"))?,
+        pub part_bytes: usize = "rsm.config.storage.azure.upload.block.size",
+        pub key: Option<Secret> = read.get(key!(AZURE_KEY))?,
+        pub sas_token: Option<Secret> = read.get(key!(AZURE_SAS_TOKEN))?,
+        pub connection_string: Option<Secret> = read.get(key!(AZURE_CONNECTION_STRING))?,
+    }
 }
 
 /// Where the credentials for S3 come from.
@@ -72,15 +102,6 @@ pub enum AwsSource {
     Instance,
 }
 
-/// `rsm.config.storage.gcs.*`.
-#[derive(Clone, Debug, PartialEq)]
-pub struct GcsConfig {
-    pub bucket: Arc<str>,
-    pub endpoint: Option<Arc<str>>,
-    pub part_bytes: usize,
-    pub credentials: GcsCredentials,
-}
-
 /// Where the credentials for Google Cloud Storage come from.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GcsCredentials {
@@ -92,25 +113,16 @@ pub enum GcsCredentials {
     Anonymous,
 }
 
-/// `rsm.config.storage.azure.*`.
-#[derive(Clone, Debug, PartialEq)]
-pub struct AzureConfig {
-    pub container: Arc<str>,
-    pub account: Option<Arc<str>>,
-    pub endpoint: Option<Arc<str>>,
-    pub part_bytes: usize,
-    pub key: Option<Secret>,
-    pub sas_token: Option<Secret>,
-    pub connection_string: Option<Secret>,
-}
-
 impl StoreConfig {
     pub(super) fn resolve(read: &FileReader<'_>) -> Result<StoreConfig, ConfigError> {
         let class = required(read, BACKEND)?;
         match class.strip_prefix(PACKAGE) {
-            Some(S3) => s3(read).map(StoreConfig::S3),
-            Some(GCS) => gcs(read).map(StoreConfig::Gcs),
-            Some(AZURE) => azure(read).map(StoreConfig::Azure),
+            Some(S3) => S3Config::read(read).map(StoreConfig::S3),
+            Some(GCS) => GcsConfig::read(read).map(StoreConfig::Gcs),
+            Some(AZURE) => {
+                at_most_one(read, &[AZURE_KEY, AZURE_SAS_TOKEN, AZURE_CONNECTION_STRING])?;
+                AzureConfig::read(read).map(StoreConfig::Azure)
+            }
             Some(FOLDER) => {
                 Ok(StoreConfig::Folder(required(read, "rsm.config.storage.root")?.to_string().into()))
             }
@@ -134,26 +146,13 @@ impl fmt::Display for StoreConfig {
     }
 }
 
-fn s3(read: &FileReader<'_>) -> Result<S3Config, ConfigError> {
+fn storage_class(read: &FileReader<'_>) -> Result<Option<Arc<str>>, ConfigError> {
     const CLASS: &str = "rsm.config.storage.s3.storage.class";
     let storage_class = read.some_text(CLASS)?.filter(|class| &**class != "STANDARD");
     if let Some(class @ ("GLACIER" | "DEEP_ARCHIVE")) = storage_class.as_deref() {
         return Err(invalid(CLASS, class, "objects of this class cannot be read until they are restored"));
     }
-    let timeout = |name| read.size(name).map(|ms| (ms > 0).then(|| Duration::from_millis(ms)));
-    Ok(S3Config {
-        bucket: bucket(read, "rsm.config.storage.s3.bucket.name")?,
-        region: plain_name(read, "rsm.config.storage.s3.region")?,
-        endpoint: endpoint(read, "rsm.config.storage.s3.endpoint.url")?,
-        path_style: some_flag(read, "rsm.config.storage.s3.path.style.access.enabled")?,
-        storage_class,
-        part_bytes: read.size("rsm.config.storage.s3.multipart.upload.part.size")? as usize,
-        credentials: aws_credentials(read)?,
-        checks_certificates: read.flag("rsm.config.storage.aws.certificate.check.enabled")?,
-        sends_checksums: read.flag("rsm.config.storage.aws.checksum.check.enabled")?,
-        call_timeout: timeout("rsm.config.storage.s3.api.call.timeout")?,
-        attempt_timeout: timeout("rsm.config.storage.s3.api.call.attempt.timeout")?,
-    })
+    Ok(storage_class)
 }
 
 fn aws_credentials(read: &FileReader<'_>) -> Result<AwsCredentials, ConfigError> {
@@ -166,7 +165,7 @@ fn aws_credentials(read: &FileReader<'_>) -> Result<AwsCredentials, ConfigError>
         return Ok(AwsCredentials::Static {
             key_id: Secret::new(required(read, KEY_ID)?),
             secret_key: Secret::new(required(read, SECRET_KEY)?),
-            token: secret(read, "rsm.config.storage.aws.session.token")?,
+            token: read.get(key!("rsm.config.storage.aws.session.token"))?,
         });
     }
     let Some(class) = read.some_text(PROVIDER)? else {
@@ -190,79 +189,48 @@ fn aws_credentials(read: &FileReader<'_>) -> Result<AwsCredentials, ConfigError>
     }))
 }
 
-fn gcs(read: &FileReader<'_>) -> Result<GcsConfig, ConfigError> {
+fn gcs_credentials(read: &FileReader<'_>) -> Result<GcsCredentials, ConfigError> {
     const JSON: &str = "rsm.config.storage.gcs.credentials.json";
     const PATH: &str = "rsm.config.storage.gcs.credentials.path";
     const DEFAULT: &str = "rsm.config.storage.gcs.credentials.default";
     at_most_one(read, &[JSON, PATH, DEFAULT])?;
-    let credentials = match (secret(read, JSON)?, read.some_text(PATH)?, some_flag(read, DEFAULT)?) {
+    Ok(match (read.get(key!(JSON))?, read.get(key!(PATH))?, read.get::<Option<bool>>(key!(DEFAULT))?) {
         (Some(json), ..) => GcsCredentials::Json(json),
         (_, Some(path), _) => GcsCredentials::File(path),
         (.., Some(false)) => GcsCredentials::Anonymous,
         _ => GcsCredentials::Default,
-    };
-    Ok(GcsConfig {
-        bucket: bucket(read, "rsm.config.storage.gcs.bucket.name")?,
-        endpoint: endpoint(read, "rsm.config.storage.gcs.endpoint.url")?,
-        // Unlike the chunks of a resumable upload, the parts of a multipart upload must have 5 MiB.
-        part_bytes: read.size("rsm.config.storage.gcs.resumable.upload.chunk.size")?.max(5 << 20) as usize,
-        credentials,
     })
 }
 
-fn azure(read: &FileReader<'_>) -> Result<AzureConfig, ConfigError> {
-    const KEY: &str = "rsm.config.storage.azure.account.key";
-    const SAS_TOKEN: &str = "rsm.config.storage.azure.sas.token";
-    const CONNECTION_STRING: &str = "rsm.config.storage.azure.connection.string";
-    at_most_one(read, &[KEY, SAS_TOKEN, CONNECTION_STRING])?;
-    Ok(AzureConfig {
-        container: bucket(read, "rsm.config.storage.azure.container.name")?,
-        account: plain_name(read, "rsm.config.storage.azure.account.name")?,
-        endpoint: endpoint(read, "rsm.config.storage.azure.endpoint.url")?,
-        part_bytes: read.size("rsm.config.storage.azure.upload.block.size")? as usize,
-        key: secret(read, KEY)?,
-        sas_token: secret(read, SAS_TOKEN)?,
-        connection_string: secret(read, CONNECTION_STRING)?,
-    })
-}
-
-fn bucket(read: &FileReader<'_>, name: &'static str) -> Result<Arc<str>, ConfigError> {
-    plain_name(read, name)?.map_or_else(|| required(read, name), Ok)
+fn bucket(read: &FileReader<'_>, key: Known) -> Result<Arc<str>, ConfigError> {
+    plain_name(read, key)?.map_or_else(|| required(read, key.name), Ok)
 }
 
 /// Reads a name that becomes a part of URLs.
-fn plain_name(read: &FileReader<'_>, name: &'static str) -> Result<Option<Arc<str>>, ConfigError> {
-    match read.some_text(name)? {
+fn plain_name(read: &FileReader<'_>, key: Known) -> Result<Option<Arc<str>>, ConfigError> {
+    match read.some_text(key.name)? {
         Some(text)
             if !text.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter)) =>
         {
-            Err(invalid(name, &text, "it may contain only letters, digits, '-', '.' and '_'"))
+            Err(invalid(key.name, &text, "it may contain only letters, digits, '-', '.' and '_'"))
         }
         text => Ok(text),
     }
 }
 
-fn endpoint(read: &FileReader<'_>, name: &'static str) -> Result<Option<Arc<str>>, ConfigError> {
-    let Some(url) = read.some_text(name)? else { return Ok(None) };
+fn endpoint(read: &FileReader<'_>, key: Known) -> Result<Option<Arc<str>>, ConfigError> {
+    let Some(url) = read.some_text(key.name)? else { return Ok(None) };
     if url.contains(['@', '?']) {
         return Err(invalid(
-            name,
+            key.name,
             "[hidden]",
             "it must hold no login and no query, since it is not kept secret",
         ));
     }
     if !url.starts_with("http://") && !url.starts_with("https://") {
-        return Err(invalid(name, &url, "it must begin with https:// or http://"));
+        return Err(invalid(key.name, &url, "it must begin with https:// or http://"));
     }
     Ok(Some(url.trim_end_matches('/').into()))
-}
-
-fn secret(read: &FileReader<'_>, name: &'static str) -> Result<Option<Secret>, ConfigError> {
-    Ok(read.some_text(name)?.map(Secret::new))
-}
-
-fn some_flag(read: &FileReader<'_>, name: &'static str) -> Result<Option<bool>, ConfigError> {
-    Ok(read.value(name)?.map(|value| value == Value::Boolean(true)))
 }
 
 fn at_most_one(read: &FileReader<'_>, names: &[&str]) -> Result<(), ConfigError> {
