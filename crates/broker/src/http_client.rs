@@ -220,7 +220,7 @@ impl HttpClient {
         self.context.with_api(if reads { ApiKey::Fetch } else { ApiKey::Produce }).byte_debt()
     }
 
-    /// Appends a batch with acks=all, at least once, if a Produce request of this client could. Returns its base offset.
+    /// Appends a batch with acks=all, at least once, if the client may write to the topic. Returns its base offset.
     ///
     /// # Errors
     /// The refusal, or the leader's error with its message if it sent one.
@@ -246,7 +246,8 @@ impl HttpClient {
     /// The leader's error, such as `OFFSET_OUT_OF_RANGE`.
     pub async fn read(
         &self,
-        (topic, index): (&Topic, PartitionIndex),
+        topic: &Topic,
+        index: PartitionIndex,
         from: Option<Offset>,
         bytes_max: usize,
         is_committed: bool,

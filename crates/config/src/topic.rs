@@ -39,8 +39,8 @@ pub enum Writer {
 }
 
 impl Writer {
-    /// Decides by `remote.storage.enable` and `max.message.bytes`. A restore marks its topics with a limit that no batch
-    /// fits, so that Kafka's brokers refuse writes too.
+    /// Decides by `remote.storage.enable` and `max.message.bytes`. A restore marks its topics with a limit that no
+    /// batch fits, so that Kafka's brokers refuse writes too.
     pub fn of(is_tiered: bool, max_message_bytes: Option<u64>) -> Writer {
         if is_tiered && max_message_bytes == Some(0) { Writer::Restore } else { Writer::Clients }
     }

@@ -284,12 +284,9 @@ impl Tiering {
         let tiering = Arc::clone(self);
         Arc::new(move |bytes| -> Task {
             let (rate, windows) = tiering.setting(|tier| (tier.copy_rate_max, tier.copy_quota));
-            let (tiering, limit) = (
-                Arc::clone(&tiering),
-                rate.map(|rate| Limit { rate: rate.max(1) as f64, windows, at_least: windows.length }),
-            );
+            let tiering = Arc::clone(&tiering);
             Box::pin(async move {
-                let Some(limit) = limit else { return };
+                let Some(limit) = rate.map(|rate| Limit::of_bytes(rate, windows)) else { return };
                 while let Some(pause) = tiering.copied.exceeded_for(limit, tiering.env().elapsed()) {
                     tiering.env().sleep(pause.min(windows.length)).await;
                 }

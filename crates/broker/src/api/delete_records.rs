@@ -35,7 +35,7 @@ async fn handle(context: RequestContext, request: Request) -> Response {
             let answer = DeleteRecordsPartitionResult { partition_index: index, ..Default::default() };
             match deleted {
                 Ok((partition, start)) => {
-                    awaited.push((topics.len(), at, partition, start));
+                    awaited.push(Awaited { topic: topics.len(), at, partition, start });
                     DeleteRecordsPartitionResult { low_watermark: start, ..answer }
                 }
                 Err(code) => {
@@ -48,7 +48,7 @@ async fn handle(context: RequestContext, request: Request) -> Response {
     }
     if !awaited.is_empty() {
         let here = Arc::clone(&replicas);
-        let partitions: Vec<_> = awaited.iter().map(|(_, _, partition, _)| Arc::clone(partition)).collect();
+        let partitions: Vec<_> = awaited.iter().map(|one| Arc::clone(&one.partition)).collect();
         let keep = move || {
             persist_starts(&partitions);
             // Kafka reads these checkpoints if it takes over the directory after a crash. The write may fail on a full
@@ -56,7 +56,7 @@ async fn handle(context: RequestContext, request: Request) -> Response {
             here.checkpoints.write();
         };
         blocking::run(&*replicas.cluster.env, keep).await;
-        refuse_offline(&replicas, &mut topics);
+
         let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
         await_replicas(&replicas, timeout, awaited, &mut topics).await;
     }
@@ -80,9 +80,14 @@ async fn sync_acknowledged(context: &RequestContext, request: &Request) {
     }
 }
 
-/// A deletion that followers have yet to adopt: its topic and partition position in the response, the partition, and
-/// the new log start offset.
-type Awaited = (usize, usize, Arc<Partition>, Offset);
+/// A deletion that followers have yet to adopt.
+struct Awaited {
+    /// The positions of its topic and its partition in the response.
+    topic: usize,
+    at: usize,
+    partition: Arc<Partition>,
+    start: Offset,
+}
 
 async fn await_replicas(
     replicas: &Arc<Replicas>,
@@ -91,13 +96,13 @@ async fn await_replicas(
     topics: &mut [DeleteRecordsTopicResult],
 ) {
     let mut deadline = replicas.cluster.env.sleep(timeout);
-    for (topic, at, partition, start) in awaited {
+    for Awaited { topic, at, partition, start } in awaited {
         let answer = &mut topics[topic].partitions[at];
-        if answer.error_code != ErrorCode::None {
-            continue;
-        }
+
         let wait = Wait::new();
         let outcome = match partition.await_deletion(start, &wait) {
+            // The new start offset may not be on disk.
+            _ if partition.dir().is_offline() => ErrorCode::KafkaStorageError,
             Ok(()) => WaitOrDeadline { wait: &wait, deadline: &mut deadline }.await,
             Err(code) => code,
         };
@@ -135,18 +140,4 @@ fn delete(
     });
     let start = start.ok_or(ErrorCode::NotLeaderOrFollower)?;
     Ok((partition, start))
-}
-
-/// Fails the partitions whose log directory is offline, since their new start offset may not be on disk.
-fn refuse_offline(replicas: &Replicas, topics: &mut [DeleteRecordsTopicResult]) {
-    let image = replicas.cluster.image();
-    for topic in topics {
-        for answer in topic.partitions.iter_mut().filter(|answer| answer.error_code == ErrorCode::None) {
-            let partition = replicas.led_partition(&image, &topic.name, answer.partition_index);
-            if partition.is_ok_and(|partition| partition.dir().is_offline()) {
-                answer.error_code = ErrorCode::KafkaStorageError;
-                answer.low_watermark = Offset::NONE;
-            }
-        }
-    }
 }

@@ -169,7 +169,7 @@ fn to_create(context: &RequestContext, name: &str) -> Option<CreatableTopic> {
         return Some(context.coordinators().topics.wanted(topic));
     }
     let cluster = context.cluster();
-    cluster.internal_topic(name).is_none().then(|| with_defaults(cluster, name))
+    cluster.internal_topic(name).is_none().then(|| with_defaults(name, &cluster.config().topics))
 }
 
 /// Asks the controller to create the missing topics. The caller reads the outcome from the image.
@@ -395,22 +395,5 @@ impl<'a> View<'a> {
             })
         });
         offline.map(|(node, _)| *node)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_topic_gets_the_defaults_that_the_broker_sets_and_else_the_controllers() {
-        let counts = |file: &[(&str, &str)]| {
-            let file = file.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-            let topic = plain("t", &crate::in_force(&file).load().topics);
-            (topic.num_partitions, topic.replication_factor)
-        };
-        assert_eq!(counts(&[]), (-1, -1));
-        assert_eq!(counts(&[("num.partitions", "1")]), (1, -1));
-        assert_eq!(counts(&[("num.partitions", "6"), ("default.replication.factor", "3")]), (6, 3));
     }
 }

@@ -65,11 +65,25 @@ struct Awaited {
 
 type AllAwaited = SmallVec<[Awaited; 1]>;
 
-/// The request's acks and timeout.
-#[derive(Clone, Copy)]
-struct ResponseOptions {
+/// A request on its way from the first checks to the appends.
+struct Produce {
     acks: i16,
     timeout: Duration,
+    /// Set if the client is authorized to write with it.
+    transactional_id: Option<Name>,
+    topics: Vec<Checked>,
+}
+
+impl Produce {
+    /// Returns each batch, with the positions of its topic and its partition in the request.
+    fn stages(&mut self) -> impl Iterator<Item = (usize, usize, &mut Stage)> {
+        self.topics.iter_mut().enumerate().flat_map(|(topic, of)| {
+            of.partitions
+                .iter_mut()
+                .enumerate()
+                .map(move |(partition, one)| (topic, partition, &mut one.stage))
+        })
+    }
 }
 
 super::route!(ProduceRequest => start);
@@ -77,12 +91,12 @@ super::route!(ProduceRequest => start);
 fn start(context: &RequestContext, request: ProduceRequest) -> Started {
     let header = &context.header;
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let response_options = ResponseOptions { acks: request.acks, timeout };
+
     let transaction = request.transactional_id.as_deref().filter(|id| {
         // An unauthorized transactional id is treated as absent, so transactional batches are rejected later.
         context.authorize(Operation::Write, ResourceType::TransactionalId, id).is_ok()
     });
-    let transaction = transaction.map(|id| Transaction { id: id.into(), version: header.version });
+    let transactional_id = transaction.map(Name::from);
     let check = Check {
         context,
         acks_valid: (-1..=1).contains(&request.acks),
@@ -92,63 +106,45 @@ fn start(context: &RequestContext, request: ProduceRequest) -> Started {
         has_schemas: Cell::new(false),
         now: context.cluster().env.now(),
     };
-    let mut checked = check.all(request.topics);
+    let mut produce =
+        Produce { acks: request.acks, timeout, transactional_id, topics: check.all(request.topics) };
     let proceed = if check.has_schemas.get() { check_schemas } else { join_transaction };
-    if !checked.iter().flat_map(|topic| &topic.partitions).any(|(.., stage)| stage.is_long()) {
-        return proceed(context, response_options, transaction, checked);
+    if !produce.topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.stage.is_long()) {
+        return proceed(context, produce);
     }
     let context = context.clone();
     let work = move |meter: &Meter<'_>| {
-        for (.., stage) in checked.iter_mut().flat_map(|topic| &mut topic.partitions) {
-            stage.finish(meter);
-        }
-        checked
+        produce.stages().for_each(|(.., stage)| stage.finish(meter));
+        produce
     };
-    Started::Preparing(Box::pin(async move {
-        let checked = context.compute(work).await;
-        proceed(&context, response_options, transaction, checked)
-    }))
+    Started::Preparing(Box::pin(async move { proceed(&context, context.compute(work).await) }))
 }
 
 /// Validates records against their schemas, for the topics that ask for it, then goes on to the transaction.
-fn check_schemas(
-    context: &RequestContext,
-    response_options: ResponseOptions,
-    transaction: Option<Transaction>,
-    mut checked: Vec<Checked>,
-) -> Started {
+fn check_schemas(context: &RequestContext, mut produce: Produce) -> Started {
     let (mut slow, mut budget) = (Vec::new(), validate::INLINE_BYTES_MAX);
-    for (topic, of) in checked.iter_mut().enumerate() {
-        for (partition, (.., stage)) in of.partitions.iter_mut().enumerate() {
-            let Stage::Valid(log, batch, _) = stage else { continue };
-            let Some(produced) = Produced::of(log, batch) else { continue };
-            match &context.shared.registry {
-                Some(registry) if registry.passes_quickly(&produced, &mut budget) => {}
-                Some(registry) => slow.push((topic, partition, Arc::clone(registry), produced)),
-                None if produced.validation.rejects => *stage = Stage::Refused(Failure::Policy(NO_REGISTRY)),
-                None => {}
-            }
+    for (topic, partition, stage) in produce.stages() {
+        let Stage::Valid(log, batch, _) = stage else { continue };
+        let Some(produced) = Produced::of(log, batch) else { continue };
+        match &context.shared.registry {
+            Some(registry) if registry.passes_quickly(&produced, &mut budget) => {}
+            Some(registry) => slow.push((topic, partition, Arc::clone(registry), produced)),
+            None if produced.validation.rejects => *stage = Stage::Refused(Failure::Policy(NO_REGISTRY)),
+            None => {}
         }
     }
     if slow.is_empty() {
-        return join_transaction(context, response_options, transaction, checked);
+        return join_transaction(context, produce);
     }
     let context = context.clone();
     Started::Preparing(Box::pin(async move {
         for (topic, partition, registry, produced) in slow {
             if let Err(error) = registry.validate(&context, produced).await {
-                checked[topic].partitions[partition].2 = Stage::Refused(Failure::Batch(error));
+                produce.topics[topic].partitions[partition].stage = Stage::Refused(Failure::Batch(error));
             }
         }
-        join_transaction(&context, response_options, transaction, checked)
+        join_transaction(&context, produce)
     }))
-}
-
-/// The transaction that a request writes in.
-struct Transaction {
-    id: Name,
-    /// The request version. From 12 on, the broker adds partitions to the transaction itself (KIP-890).
-    version: i16,
 }
 
 /// A transaction's first batch in a partition: its position in the request, and the partition.
@@ -159,50 +155,43 @@ struct FirstBatch {
 }
 
 /// Has the transaction coordinator add or verify the partitions that are new to the transaction, then appends.
-fn join_transaction(
-    context: &RequestContext,
-    response_options: ResponseOptions,
-    transaction: Option<Transaction>,
-    mut checked: Vec<Checked>,
-) -> Started {
-    let Some(transaction) = transaction else { return append_all(context, response_options, false, checked) };
-    let adds = transaction.version >= 12;
+fn join_transaction(context: &RequestContext, mut produce: Produce) -> Started {
+    let Some(id) = produce.transactional_id.clone() else { return append_all(context, produce) };
+    // From this version on, the broker adds partitions to the transaction itself (KIP-890).
+    let adds = context.header.version >= 12;
     let verifies = adds || context.cluster().config.load().transactions.verifies_partitions;
     #[cfg(debug_assertions)]
     let verifies = adds
         || verifies
             && context.cluster().env.planted_fault() != Some(chronik_runtime::PlantedFault::SkipVerification);
     let (mut producer, mut first_batches) = (None, Vec::new());
-    for (topic, of) in checked.iter_mut().enumerate() {
-        for (partition, (.., stage)) in of.partitions.iter_mut().enumerate() {
-            let Stage::Valid(log, batch, verified) = stage else { continue };
-            let header = batch.header();
-            let writer = Producer { id: header.producer_id(), epoch: header.producer_epoch() };
-            if !header.is_transactional() {
-                continue;
-            }
-            let first_sequence = if adds { 0 } else { header.base_sequence() };
-            if *producer.get_or_insert(writer) != writer {
-                *stage = Stage::Refused(Failure::Code(ErrorCode::InvalidRequest));
-            } else if !verifies {
-                *verified = Some(Verified::Disabled);
-            } else if let Some(verification) = log.begin_verification(writer.id, writer.epoch, first_sequence)
-            {
-                *verified = Some(Verified::ByCoordinator(verification));
-                first_batches.push(FirstBatch { topic, partition, at: log.name.clone() });
-            }
+    for (topic, partition, stage) in produce.stages() {
+        let Stage::Valid(log, batch, verified) = stage else { continue };
+        let header = batch.header();
+        let writer = Producer { id: header.producer_id(), epoch: header.producer_epoch() };
+        if !header.is_transactional() {
+            continue;
+        }
+        let first_sequence = if adds { 0 } else { header.base_sequence() };
+        if *producer.get_or_insert(writer) != writer {
+            *stage = Stage::Refused(Failure::Code(ErrorCode::InvalidRequest));
+        } else if !verifies {
+            *verified = Some(Verified::Disabled);
+        } else if let Some(verification) = log.begin_verification(writer.id, writer.epoch, first_sequence) {
+            *verified = Some(Verified::ByCoordinator(verification));
+            first_batches.push(FirstBatch { topic, partition, at: log.name.clone() });
         }
     }
     let Some(producer) = producer.filter(|_| !first_batches.is_empty()) else {
-        return append_all(context, response_options, true, checked);
+        return append_all(context, produce);
     };
     let context = context.clone();
     Started::Preparing(Box::pin(async move {
         let partitions = first_batches.iter().map(|first_batch| first_batch.at.clone()).collect();
-        let asked = membership::of_producer(&transaction.id, producer, partitions, adds);
+        let asked = membership::of_producer(&id, producer, partitions, adds);
         let codes = membership::ask(context.coordinators(), &asked).await;
         for (FirstBatch { topic, partition, .. }, code) in first_batches.into_iter().zip(codes) {
-            let stage = &mut checked[topic].partitions[partition].2;
+            let stage = &mut produce.topics[topic].partitions[partition].stage;
             if code.is_none() {
                 continue;
             }
@@ -214,9 +203,10 @@ fn join_transaction(
             }
             // Every producer version retries NOT_ENOUGH_REPLICAS without first looking for a new leader.
             let code = if is_transient { ErrorCode::NotEnoughReplicas } else { code };
-            *stage = Stage::Refused(Failure::Code(membership::for_producer(code, transaction.version >= 11)));
+            *stage =
+                Stage::Refused(Failure::Code(membership::for_producer(code, context.header.version >= 11)));
         }
-        append_all(&context, response_options, true, checked)
+        append_all(&context, produce)
     }))
 }
 
@@ -262,7 +252,11 @@ struct Checked {
     partitions: SmallVec<[CheckedPartition; 1]>,
 }
 
-type CheckedPartition = (PartitionIndex, Option<Sequence>, Stage);
+struct CheckedPartition {
+    index: PartitionIndex,
+    sequence: Option<Sequence>,
+    stage: Stage,
+}
 
 /// The validation state of a batch.
 enum Stage {
@@ -334,7 +328,7 @@ impl Check<'_> {
                 let checked = found
                     .map_err(Failure::Code)
                     .and_then(|found| self.check_partition(&image, found, partition));
-                (index, sequence, checked.unwrap_or_else(Stage::Refused))
+                CheckedPartition { index, sequence, stage: checked.unwrap_or_else(Stage::Refused) }
             });
             Checked { partitions: partitions.collect(), topic: topic.topic }
         };
@@ -374,18 +368,14 @@ impl Check<'_> {
     }
 }
 
-fn append_all(
-    context: &RequestContext,
-    response_options: ResponseOptions,
-    in_transaction: bool,
-    checked: Vec<Checked>,
-) -> Started {
+fn append_all(context: &RequestContext, produce: Produce) -> Started {
     let mut appends = Appends {
-        response_options,
-        in_transaction,
-        responses: Vec::with_capacity(checked.len()),
+        acks: produce.acks,
+        timeout: produce.timeout,
+        in_transaction: produce.transactional_id.is_some(),
+        responses: Vec::with_capacity(produce.topics.len()),
         awaited: AllAwaited::new(),
-        topics: checked.into_iter(),
+        topics: produce.topics.into_iter(),
         current: None,
     };
     if appends.proceed(context) {
@@ -404,7 +394,8 @@ fn append_all(
 
 /// The progress of a request's appends.
 struct Appends {
-    response_options: ResponseOptions,
+    acks: i16,
+    timeout: Duration,
     in_transaction: bool,
     responses: Vec<TopicProduceResponse>,
     awaited: AllAwaited,
@@ -418,17 +409,17 @@ impl Appends {
     fn proceed(&mut self, context: &RequestContext) -> bool {
         let append = Append {
             context,
-            all: self.response_options.acks == -1,
+            all: self.acks == -1,
             in_transaction: self.in_transaction,
             now: context.cluster().env.now(),
         };
         // A producer that expects no response may close its connection at once, which would drop the rest.
-        let mut left = if self.response_options.acks == 0 { usize::MAX } else { APPENDS_IN_A_ROW_MAX };
+        let mut left = if self.acks == 0 { usize::MAX } else { APPENDS_IN_A_ROW_MAX };
         loop {
             if let Some((key, partitions)) = &mut self.current {
                 let topic = self.responses.len() - 1;
                 let answers = &mut self.responses[topic].partition_responses;
-                for (index, sequence, stage) in partitions.by_ref().take(left) {
+                for CheckedPartition { index, sequence, stage } in partitions.by_ref().take(left) {
                     let (answer, wait) = match sequence {
                         Some(sequence) => append.in_order((key, index), sequence, stage),
                         None => append.one(index, stage),
@@ -452,19 +443,15 @@ impl Appends {
     fn finish(&mut self, context: &RequestContext) -> Started {
         let response =
             ProduceResponse { responses: std::mem::take(&mut self.responses), ..Default::default() };
-        if self.response_options.acks == 0 {
+        if self.acks == 0 {
             return Started::Done(silent(&response));
         }
         if self.awaited.is_empty() {
             return Started::Done(with_leaders(context, response));
         }
-        let deadline = context.cluster().env.sleep(self.response_options.timeout);
-        Started::Parked(Box::pin(commit(
-            context.clone(),
-            response,
-            std::mem::take(&mut self.awaited),
-            deadline,
-        )))
+        let deadline = context.cluster().env.sleep(self.timeout);
+        let awaited = std::mem::take(&mut self.awaited);
+        Started::Parked(Box::pin(commit(context.clone(), response, awaited, deadline)))
     }
 }
 
@@ -533,40 +520,28 @@ impl Append<'_> {
         Ok(placed)
     }
 
-    fn refused(answer: PartitionProduceResponse, failure: Failure) -> PartitionProduceResponse {
-        let answer = PartitionProduceResponse {
-            base_offset: Offset::NONE,
-            log_append_time_ms: -1,
-            log_start_offset: Offset::NONE,
-            ..answer
-        };
-        match failure {
-            Failure::Code(code) => PartitionProduceResponse { error_code: code, ..answer },
-            Failure::Policy(reason) => PartitionProduceResponse {
-                error_code: ErrorCode::PolicyViolation,
-                error_message: Some(reason.into()),
-                ..answer
-            },
+    fn refused(mut answer: PartitionProduceResponse, failure: Failure) -> PartitionProduceResponse {
+        (answer.error_code, answer.error_message) = match failure {
+            Failure::Code(code) => (code, None),
+            Failure::Policy(reason) => (ErrorCode::PolicyViolation, Some(reason.into())),
             Failure::Batch(error) => {
                 let records = error.record_errors().iter().map(|record| BatchIndexAndErrorMessage {
                     batch_index: record.batch_index,
                     batch_index_error_message: Some(record.message.as_str().into()),
                 });
-                let records = records.collect();
-                PartitionProduceResponse {
-                    error_code: error.code(),
-                    error_message: Some(error.to_string().into()),
-                    record_errors: records,
-                    ..answer
-                }
+                answer.record_errors = records.collect();
+                (error.code(), Some(error.to_string().into()))
             }
-            Failure::Refused(refusal) => {
-                let mut answer = PartitionProduceResponse { error_code: refusal.code(), ..answer };
-                if let Refusal::Append(error) = &refusal {
-                    answer.error_message = Some(error.to_string().into());
-                }
-                answer
+            Failure::Refused(ref refusal @ Refusal::Append(ref error)) => {
+                (refusal.code(), Some(error.to_string().into()))
             }
+            Failure::Refused(refusal) => (refusal.code(), None),
+        };
+        PartitionProduceResponse {
+            base_offset: Offset::NONE,
+            log_append_time_ms: -1,
+            log_start_offset: Offset::NONE,
+            ..answer
         }
     }
 }

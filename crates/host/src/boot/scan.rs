@@ -229,12 +229,7 @@ pub(super) fn of_quorum(
 
 fn raft_options(env: &dyn Env, config: &NodeConfig, directory_id: Uuid, cluster_id: &str) -> RaftOptions {
     let directory_id = chronik_raft::DirectoryId(directory_id);
-    let endpoints = config.listeners.advertised_controller.iter().map(|endpoint| chronik_raft::Endpoint {
-        listener: endpoint.listener.clone(),
-        host: endpoint.host.clone(),
-        port: endpoint.port,
-    });
-    let endpoints = chronik_raft::Endpoints(endpoints.collect());
+    let endpoints = storage::own_endpoints(config);
     let ms = Duration::from_millis;
     let quorum = &config.quorum;
     let listener = quorum_listener(config);

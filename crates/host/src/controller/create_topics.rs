@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_config::describe_new_topic;
+use chronik_config::{TopicCreation, describe_new_topic};
 use chronik_state::cluster::{CommandError, CreateTopics, CreatedTopic, NewTopic, Seed};
 use chronik_state::records::Name;
 use chronik_wire::messages::create_topics_request::CreatableTopic;
@@ -25,8 +25,7 @@ pub async fn create(cluster: Arc<Cluster>, request: CreateTopicsRequest) -> Crea
 }
 
 /// Returns a topic with this broker's defaults where they are set, and otherwise -1 for the controller's, as in Kafka.
-pub fn with_defaults(cluster: &Cluster, name: &str) -> CreatableTopic {
-    let defaults = &cluster.config.load().topics;
+pub fn with_defaults(name: &str, defaults: &TopicCreation) -> CreatableTopic {
     CreatableTopic {
         name: name.into(),
         num_partitions: defaults.num_partitions.map_or(-1, |count| count as i32),
@@ -80,5 +79,22 @@ fn configs(cluster: &Cluster, created: &CreatedTopic) -> Vec<CreatableTopicConfi
 impl ControllerRequest for CreateTopicsRequest {
     fn decide(self, cluster: Arc<Cluster>) -> impl Future<Output = CreateTopicsResponse> + Send {
         create(cluster, self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_gets_the_defaults_that_the_broker_sets_and_else_the_controllers() {
+        let counts = |file: &[(&str, &str)]| {
+            let file = file.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+            let topic = with_defaults("t", &crate::in_force(&file).load().topics);
+            (topic.num_partitions, topic.replication_factor)
+        };
+        assert_eq!(counts(&[]), (-1, -1));
+        assert_eq!(counts(&[("num.partitions", "1")]), (1, -1));
+        assert_eq!(counts(&[("num.partitions", "6"), ("default.replication.factor", "3")]), (6, 3));
     }
 }

@@ -20,6 +20,13 @@ pub struct Limit {
     pub at_least: Duration,
 }
 
+impl Limit {
+    /// The limit of a broker's own traffic, in bytes per second.
+    pub fn of_bytes(rate: u64, windows: QuotaWindows) -> Limit {
+        Limit { rate: rate.max(1) as f64, windows, at_least: windows.length }
+    }
+}
+
 /// Recent usage, in sample windows.
 #[derive(Debug, Default)]
 pub struct Rate {

@@ -54,16 +54,16 @@ impl Replicas {
         Ok((readers, Arc::new(RemoteLog { partition, remote, env })))
     }
 
-    /// Calls `look` with the partition's remote segments.
+    /// Calls `read` with the partition's remote segments.
     ///
     /// Errors: `REPLICA_NOT_AVAILABLE` while they are not loaded.
     pub fn remote_segments<T>(
         &self,
         partition: &Partition,
-        look: impl FnOnce(&Segments) -> T,
+        read: impl FnOnce(&Segments) -> T,
     ) -> Result<T, ErrorCode> {
         let remote = self.remote.as_ref();
-        let seen = remote.and_then(|remote| remote.with(partition.topic_id, partition.name.partition, look));
+        let seen = remote.and_then(|remote| remote.with(partition.topic_id, partition.name.partition, read));
         seen.ok_or(ErrorCode::ReplicaNotAvailable)
     }
 

@@ -103,7 +103,11 @@ pub fn format_directories(
 }
 
 /// Adopts a formatted directory's cluster id if none is known yet, and otherwise checks that it matches.
-fn join(path: &Path, stored: Option<String>, known: &mut Option<String>) -> Result<(), StorageError> {
+pub(super) fn join(
+    path: &Path,
+    stored: Option<String>,
+    known: &mut Option<String>,
+) -> Result<(), StorageError> {
     match (stored, known.as_ref()) {
         (Some(stored), Some(known)) if stored != *known => {
             Err(StorageError::OtherCluster { path: path.to_owned(), stored, configured: known.clone() })
@@ -238,22 +242,25 @@ impl Format<'_> {
             InitialVoters::Elsewhere => Ok(None),
             InitialVoters::Controllers(voters) => Ok(Some(voters.clone())),
             InitialVoters::Standalone => {
-                let endpoint = |own: &chronik_config::Endpoint| Endpoint {
-                    listener: own.listener.clone(),
-                    host: own.host.clone(),
-                    port: own.port,
-                };
-                let endpoints: Vec<_> =
-                    self.config.listeners.advertised_controller.iter().map(endpoint).collect();
-                if endpoints.is_empty() {
+                let endpoints = own_endpoints(self.config);
+                if endpoints.0.is_empty() {
                     return Err(StorageError::Voters(
                         "a node without a controller listener cannot be a quorum of its own".to_owned(),
                     ));
                 }
-                Ok(Some(VoterSet::new([voter(self.config.node_id, own, Endpoints(endpoints))])))
+                Ok(Some(VoterSet::new([voter(self.config.node_id, own, endpoints)])))
             }
         }
     }
+}
+
+/// Returns the addresses at which other members of the quorum reach this node.
+pub(crate) fn own_endpoints(config: &NodeConfig) -> Endpoints {
+    let own = config.listeners.advertised_controller.iter();
+    Endpoints(
+        own.map(|at| Endpoint { listener: at.listener.clone(), host: at.host.clone(), port: at.port })
+            .collect(),
+    )
 }
 
 fn voter(id: NodeId, directory: Uuid, endpoints: Endpoints) -> Voter {

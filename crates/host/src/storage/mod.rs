@@ -18,6 +18,7 @@ use chronik_types::{Millis, TopicPartition, uuid_to_text};
 use uuid::Uuid;
 
 pub use error::StorageError;
+pub(crate) use format::own_endpoints;
 pub use format::{Format, FormatOutcome, InitialVoters, format_directories};
 
 /// The directory of the metadata log within its log directory.
@@ -62,7 +63,11 @@ pub fn open(
         }
         held.push((log_dir, meta));
     }
-    let cluster_id = match common_cluster_id(&held)? {
+    let mut known = None;
+    for (log_dir, meta) in &held {
+        format::join(log_dir.path(), meta.as_ref().and_then(|meta| meta.cluster_id.clone()), &mut known)?;
+    }
+    let cluster_id = match known {
         Some(known) => known,
         None => format::cluster_id_for_new(config, random)?,
     };
@@ -135,25 +140,6 @@ pub fn check(path: &Path, meta: &MetaProperties, config: &NodeConfig) -> Result<
         }),
         _ => Ok(()),
     }
-}
-
-/// The cluster that all formatted directories name; `None` if none is formatted.
-fn common_cluster_id(held: &[(LogDir, Option<MetaProperties>)]) -> Result<Option<String>, StorageError> {
-    let mut common: Option<&String> = None;
-    for (log_dir, meta) in held {
-        let Some(stored) = meta.as_ref().and_then(|meta| meta.cluster_id.as_ref()) else { continue };
-        match common {
-            Some(known) if known != stored => {
-                return Err(StorageError::OtherCluster {
-                    path: log_dir.path().to_owned(),
-                    stored: stored.clone(),
-                    configured: known.clone(),
-                });
-            }
-            _ => common = Some(stored),
-        }
-    }
-    Ok(common.cloned())
 }
 
 /// Checks, before anything is changed, that no log is misplaced or duplicated. Returns the duplicates that are no

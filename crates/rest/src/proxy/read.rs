@@ -63,7 +63,7 @@ pub(super) async fn records(call: &Call<'_>, name: &str, index: &str) -> Result<
     let topic = super::topic(call, name, Operation::Read)?;
     let (index, query) = (super::partition(&topic, index.parse().ok())?, query(call)?);
     call.memory.resize(FETCH_BYTES_MAX)?;
-    let fetched = call.client.read((&topic, index), query.from, FETCH_BYTES_MAX, query.is_committed).await;
+    let fetched = call.client.read(&topic, index, query.from, FETCH_BYTES_MAX, query.is_committed).await;
     let fetched = fetched.map_err(|code| match code {
         ErrorCode::OffsetOutOfRange => Reply::error(
             416,

@@ -147,7 +147,7 @@ async fn create(cluster: &Arc<Cluster>, name: &Name) -> Result<(), String> {
     let configs = [("errors.deadletterqueue.group.enable", "true"), ("message.timestamp.type", "CreateTime")];
     let configs =
         configs.map(|(key, value)| CreatableTopicConfig { name: key.into(), value: Some(value.into()) });
-    let topic = CreatableTopic { configs: configs.into(), ..with_defaults(cluster, name) };
+    let topic = CreatableTopic { configs: configs.into(), ..with_defaults(name, &cluster.config().topics) };
     let timeout_ms = CREATION_TIMEOUT.as_millis() as i32;
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms, ..Default::default() };
     let answer = cluster.ask_controller(Purpose::Forwarding, CREATION_TIMEOUT, request).await;

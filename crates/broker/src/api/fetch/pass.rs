@@ -145,8 +145,8 @@ impl Pass {
         let (answer, read_again) =
             match partition.and_then(|partition| self.visit(scan, session, at, partition, wanted)) {
                 Ok(visit) => (visit.answer, visit.read_again),
-                // The follower has seen the new leader epoch first. The partition notifies the session when it has too, which
-                // is sooner than the follower would retry.
+                // The follower has seen the new leader epoch first. The partition notifies the session when it has too,
+                // which is sooner than the follower would retry.
                 Err(ErrorCode::UnknownLeaderEpoch)
                     if scan.context.incremental
                         && scan.limits.is_follower()

@@ -71,7 +71,7 @@ async fn run(replicas: &Arc<Replicas>, one: &Arc<Move>) {
                 let discard = move || {
                     // Discard first, so that a new move finds no second future folder.
                     let folder = one.discard(Uuid::from_u128(here.cluster.env.random()));
-                    here.reconcile.lock().forget_move(&one, 0, (one.to, folder));
+                    here.reconcile.lock().forget_move(&one, 0, one.to, folder);
                 };
                 return replicas.cluster.run_maintenance(discard).await;
             }
@@ -134,8 +134,7 @@ fn mark(replicas: &Replicas, one: &Move) {
 
 fn limit(replicas: &Replicas) -> Option<Limit> {
     let config = replicas.cluster.config.load();
-    let (rate, windows) = (config.log_dirs.move_rate_max?, config.log_dirs.move_quota);
-    Some(Limit { rate: rate.max(1) as f64, windows, at_least: windows.length })
+    Some(Limit::of_bytes(config.log_dirs.move_rate_max?, config.log_dirs.move_quota))
 }
 
 impl Reconcile {
@@ -153,7 +152,7 @@ impl Reconcile {
     /// Cancels the move of a partition that was closed, if it has one.
     pub(crate) fn cancel_move(&mut self, key: crate::replicas::replication::Key) {
         if let Some(one) = self.moves.get(key) {
-            self.forget_move(&one, 0, (one.to, None));
+            self.forget_move(&one, 0, one.to, None);
             self.discard_later(one);
         }
     }
@@ -174,7 +173,7 @@ impl Reconcile {
         let partition = &one.partition;
         self.load[one.from] -= 1;
         self.load[one.to] += 1;
-        self.forget_move(one, partition.settings().topic.file_delete_delay_ms, (one.from, former));
+        self.forget_move(one, partition.settings().topic.file_delete_delay_ms, one.from, former);
         if let Some((leader, epoch)) = partition.followed() {
             self.fetch_from(partition, leader, epoch);
         }
@@ -185,7 +184,7 @@ impl Reconcile {
     }
 
     /// Forgets a move that has ended, and removes the folder that it has left in directory `at` after the delay.
-    fn forget_move(&self, one: &Arc<Move>, delay_ms: u64, (at, folder): (usize, Option<PathBuf>)) {
+    fn forget_move(&self, one: &Arc<Move>, delay_ms: u64, at: usize, folder: Option<PathBuf>) {
         self.moves.remove(one);
         self.metrics.log_dir_moves.set(self.moves.count() as i64);
         if let Some(folder) = folder {

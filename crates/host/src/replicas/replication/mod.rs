@@ -240,8 +240,7 @@ pub fn is_throttled(replicas: &Replicas, partition: &Partition) -> bool {
 }
 
 fn limit(config: &ReplicationConfig, rate: Option<u64>) -> Option<Limit> {
-    let windows = config.quota;
-    rate.map(|rate| Limit { rate: rate.max(1) as f64, windows, at_least: windows.length })
+    Some(Limit::of_bytes(rate?, config.quota))
 }
 
 /// `replica.lag.time.max.ms`.

@@ -54,8 +54,14 @@ pub(super) struct Skip {
     pub(super) is_needed: bool,
 }
 
-/// The partition, the leader epoch, whether the skip was needed, and whether it was made or why it failed.
-pub(super) type SkipOutcome = (Key, LeaderEpoch, bool, Result<bool, String>);
+/// How an attempt to skip has ended.
+pub(super) struct SkipOutcome {
+    key: Key,
+    epoch: LeaderEpoch,
+    is_needed: bool,
+    /// Whether the skip was made, or why it failed.
+    made: Result<bool, String>,
+}
 
 /// A fetcher's queued and running skips.
 #[derive(Default)]
@@ -114,7 +120,8 @@ impl Fetcher {
             replicas: Arc::clone(&self.replicas),
             remote,
             partition: Arc::clone(&one.partition),
-            leader: (self.leader(), one.epoch),
+            leader: self.leader(),
+            epoch: one.epoch,
             goes_far: self.prefers_to_skip()
                 && (!topic.remote_copy_disabled || topic.writer == Writer::Restore),
             skip,
@@ -130,13 +137,14 @@ impl Fetcher {
                 Ok(Some(remote)) => job.start_behind(remote).await.map(|()| true),
                 other => other.map(|_| false),
             };
-            (key, job.leader.1, skip.is_needed, made)
+            SkipOutcome { key, epoch: job.epoch, is_needed: skip.is_needed, made }
         }));
         self.pause_for_rewrite(key);
     }
 
     /// Resumes fetching a partition.
-    pub(super) fn on_skipped(&mut self, (key, epoch, is_needed, made): SkipOutcome) {
+    pub(super) fn on_skipped(&mut self, outcome: SkipOutcome) {
+        let SkipOutcome { key, epoch, is_needed, made } = outcome;
         let Some(one) = self.followed.get_mut(&key).filter(|one| one.epoch == epoch) else { return };
         match made {
             Ok(is_made) if is_made || !is_needed => {
@@ -164,7 +172,8 @@ struct Job {
     replicas: Arc<Replicas>,
     remote: Arc<Remote>,
     partition: Arc<Partition>,
-    leader: (NodeId, LeaderEpoch),
+    leader: NodeId,
+    epoch: LeaderEpoch,
     /// Whether to skip all that is uploaded, or only what the leader lacks.
     goes_far: bool,
     skip: Skip,
@@ -251,12 +260,12 @@ impl Job {
         let (cluster, name) = (&self.replicas.cluster, &self.partition.name);
         let wanted = OffsetForLeaderPartition {
             partition: name.partition,
-            current_leader_epoch: self.leader.1,
+            current_leader_epoch: self.epoch,
             leader_epoch,
         };
         let topics = vec![OffsetForLeaderTopic { topic: (&*name.topic).into(), partitions: vec![wanted] }];
         let request = OffsetForLeaderEpochRequest { replica_id: cluster.node_id(), topics };
-        let channel = cluster.channel_to(self.leader.0, PURPOSE).ok_or("the leader has no address")?;
+        let channel = cluster.channel_to(self.leader, PURPOSE).ok_or("the leader has no address")?;
         let response =
             channel.ask(ATTEMPT_TIMEOUT, move |_| request).await.map_err(|error| error.to_string())?;
         match response.topics.first().and_then(|topic| topic.partitions.first()) {
@@ -284,7 +293,7 @@ impl Job {
 
     async fn start_behind(&self, remote: RemotePart) -> Result<(), String> {
         let (partition, epoch, end, env) =
-            (Arc::clone(&self.partition), self.leader.1, self.skip.end, &self.replicas.cluster.env);
+            (Arc::clone(&self.partition), self.epoch, self.skip.end, &self.replicas.cluster.env);
         let (to, now) = (remote.end, env.now());
         match blocking::run(&**env, move || partition.start_behind(epoch, end, &remote, now)).await {
             Ok(true) => {
