@@ -8,8 +8,8 @@ use std::fmt;
 
 use chronik_types::NodeId;
 
-use crate::admin::facts::{Facts, QuorumStatus, loads};
-use crate::admin::quorum::Quorum;
+use crate::facts::{Facts, QuorumStatus, loads};
+use crate::quorum::Quorum;
 use crate::text::{counted, joined, named, size};
 use crate::{Partition, Space, Topic};
 
@@ -324,8 +324,8 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::admin::facts::Broker;
-    use crate::admin::quorum::Member;
+    use crate::facts::Broker;
+    use crate::quorum::Member;
     use crate::{Address, LogDir};
 
     fn partition(index: i32, leader: Option<i32>, isr: &[i32]) -> Partition {

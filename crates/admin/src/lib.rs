@@ -1,16 +1,24 @@
 //! What the commands and the console do with a cluster.
 //!
-//! [`Client`] sends requests. [`admin`], [`records`], [`queue`], [`history`] and [`restore`] build on it.
+//! [`Client`] sends requests. [`facts`], [`group`], [`records`], [`queue`], [`history`] and [`restore`] build on it.
 
-pub mod admin;
+pub mod authorizer;
+pub mod credentials;
+pub mod facts;
+pub mod group;
 pub mod health;
 pub mod history;
 pub mod queue;
+pub mod quorum;
 pub mod records;
 mod requests;
 pub mod restore;
 pub mod schemas;
+pub mod scram;
+pub mod sizes;
 pub mod text;
+pub mod tier;
+pub mod transactions;
 pub mod view;
 
 pub use requests::*;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, bail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use chronik_admin::admin::scram::{self, Salted};
+use chronik_admin::scram::{self, Salted};
 use chronik_security::sasl::Mechanism;
 use chronik_security::sasl::scram::{Credential, ITERATIONS};
 use chronik_state::records::UserScramCredentialRecord;

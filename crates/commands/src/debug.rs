@@ -10,10 +10,9 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use chronik_admin::admin::facts::Facts;
+use chronik_admin::facts::Facts;
 use chronik_admin::text::{counted, format_error, time};
-use chronik_admin::view;
-use chronik_admin::{Address, Client, Owner, Source};
+use chronik_admin::{Address, Client, Owner, Source, view};
 use chronik_config::NoOverrides;
 use chronik_net::clock;
 use chronik_net::url::{self, Body};

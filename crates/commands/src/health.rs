@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use chronik_admin::admin::quorum::describe;
+use chronik_admin::quorum::describe;
 use chronik_admin::text::{named, time};
 use chronik_admin::{Address, Client, ClientOptions, Error, Storage};
 use chronik_wire::messages::{DescribeClusterRequest, DescribeClusterResponse};

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use chronik_admin::admin::group::{self, Totals};
-use chronik_admin::admin::sizes::sizes;
+use chronik_admin::group::{self, Totals};
+use chronik_admin::sizes::sizes;
 use chronik_admin::text::{size, time};
 use chronik_admin::view::{Cell, View};
 use chronik_admin::{Client, Topic};

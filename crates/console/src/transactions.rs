@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use chronik_admin::Client;
-use chronik_admin::admin::transactions::{self, Listed, ONGOING, TransactionState};
 use chronik_admin::text::named;
+use chronik_admin::transactions::{self, Listed, ONGOING, TransactionState};
 use chronik_admin::view::{self, Cell};
 use chronik_net::clock;
 use chronik_types::NodeId;

@@ -10,7 +10,7 @@ use chronik_types::{LeaderEpoch, Offset};
 
 use super::batches::batches_so_far;
 use super::{Each, Entry, SnapshotId, batches, entries};
-use crate::admin::quorum::METADATA;
+use crate::quorum::METADATA;
 
 /// The files of a metadata log, oldest first.
 struct Listing {

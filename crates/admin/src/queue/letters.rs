@@ -9,7 +9,7 @@ use std::fmt;
 use anyhow::Result;
 use chronik_records::batch::Record;
 
-use crate::admin::group::{Offsets, share};
+use crate::group::{Offsets, share};
 use crate::records::{From, Position, Span, fetch_one, positions};
 use crate::{Client, Error, Isolation, Owner, Topic, Wanted};
 

@@ -9,7 +9,7 @@ use chronik_types::{ErrorCode, Name, NodeId, TopicId, uuid_to_text};
 use chronik_wire::messages::ShareGroupHeartbeatRequest;
 use uuid::Uuid;
 
-use crate::admin::group::coordinator;
+use crate::group::coordinator;
 use crate::{Client, Error};
 
 const JOIN: i32 = 0;

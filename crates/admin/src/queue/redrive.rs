@@ -13,7 +13,7 @@ use chronik_types::share::GENERATED_KEY_HEADER;
 
 use super::letters::{Letters, Origin, progress_group};
 use super::source::{Owned, Source, look_up};
-use crate::admin::group::share::{self, Starts};
+use crate::group::share::{self, Starts};
 use crate::records::{Position, Sender, SenderOptions};
 use crate::{Client, Error, Owner, Topic};
 use chronik_net::clock;

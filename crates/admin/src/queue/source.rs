@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use chronik_records::batch::Record;
 use chronik_types::Millis;
 
-use crate::admin::group::Offsets;
+use crate::group::Offsets;
 use crate::records::{Fetched, From, Span, fetch_one, positions};
 use crate::{Client, Isolation, Topic};
 

@@ -10,7 +10,7 @@ use anyhow::Result;
 use chronik_types::Millis;
 
 use super::letters::{Letters, dead_letter_topic};
-use crate::admin::group::share::{self, Start};
+use crate::group::share::{self, Start};
 use crate::records::{Position, fetch_one};
 use crate::text::format_error;
 use crate::{At, Client, Error, Isolation, Topic, Wanted};

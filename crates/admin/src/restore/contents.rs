@@ -13,8 +13,8 @@ use chronik_types::{Millis, Offset, PartitionIndex, TopicId};
 use futures_util::{StreamExt, stream};
 
 use super::{READS_MAX, Selection, Warnings};
-use crate::admin::tier::ENABLE_KEY;
 use crate::text::{counted, named, time};
+use crate::tier::ENABLE_KEY;
 
 /// The complete segments under one prefix.
 type Listing = BTreeMap<TopicId, Vec<Listed>>;

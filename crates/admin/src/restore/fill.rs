@@ -11,9 +11,9 @@ use chronik_types::{Offset, PartitionIndex, TopicId};
 
 use super::contents::{Contents, SourceTopic};
 use super::{Options, Outcome, Warnings};
-use crate::admin::tier::{READ_ONLY_KEY, tiered};
 use crate::records::{CatalogReader, POLL, write_catalog};
 use crate::text::{format_error, named};
+use crate::tier::{READ_ONLY_KEY, tiered};
 use crate::{At, Changes, Client, Error, NewTopic, Owner, Source, Topic, Wanted, by_topic};
 
 /// Settings that name the brokers of the other cluster.

@@ -12,9 +12,9 @@ use chronik_types::{PartitionIndex, TopicId};
 use super::Warnings;
 use super::contents::Contents;
 use super::fill::Target;
-use crate::admin::group::{self, Committed, Offsets, share};
-use crate::admin::tier::READ_ONLY_KEY;
+use crate::group::{self, Committed, Offsets, share};
 use crate::text::{counted, format_error, named};
+use crate::tier::READ_ONLY_KEY;
 use crate::{Client, Owner, Topic};
 
 /// Writes the markers that were never uploaded. Aborts a transaction if the manifest does not tell its outcome.

@@ -4,7 +4,7 @@ use anyhow::Result;
 use chronik_records::batch::Record;
 use chronik_registry::framing::{Framed, Part};
 
-use crate::admin::group::Offsets;
+use crate::group::Offsets;
 use crate::records::{From, Span, fetch_one, positions};
 use crate::{Client, Isolation};
 

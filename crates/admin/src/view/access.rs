@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{Cell, View};
 use crate::Quota;
-use crate::admin::credentials::{User, shown};
+use crate::credentials::{User, shown};
 use crate::text::acl::{resource, word};
 use crate::text::quota::{KEYS, whom};
 

@@ -4,9 +4,9 @@ use chronik_types::uuid_to_text;
 use serde_json::{Value, json};
 
 use super::{Cell, View};
-use crate::admin::facts::{Facts, Node};
-use crate::admin::transactions::Listed;
+use crate::facts::{Facts, Node};
 use crate::health::{self, Finding, Judged, Trouble};
+use crate::transactions::Listed;
 
 pub fn nodes<'a>(nodes: &'a [Node<'a>]) -> View<'a, Node<'a>> {
     View::of(nodes)

@@ -3,7 +3,7 @@
 use chronik_net::clock;
 
 use super::{Cell, View};
-use crate::admin::group::{self, Described, Kind, Member, Move};
+use crate::group::{self, Described, Kind, Member, Move};
 use crate::queue::{self, Dead};
 
 pub fn members(group: &Described) -> View<'_, Member> {

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::{Result, anyhow, ensure};
-use chronik_admin::admin::authorizer;
+use chronik_admin::authorizer;
 use chronik_admin::history::read_state;
 use chronik_admin::text::{counted, format_error, named};
 use chronik_config::{Concern, NodeConfig, Scope, concern, outdated};

@@ -1,9 +1,8 @@
 //! `chronik acl add` and `delete`.
 
 use anyhow::{Result, bail};
-use chronik_admin::admin::credentials;
 use chronik_admin::text::acl::{Resource, User, operation, sentence};
-use chronik_admin::{Client, Error};
+use chronik_admin::{Client, Error, credentials};
 use chronik_state::acl::{Acl, WILDCARD};
 use chronik_types::Network;
 use chronik_types::acl::{Operation, PatternType, ResourceType};

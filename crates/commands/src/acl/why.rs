@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 
 use anyhow::{Result, bail};
-use chronik_admin::admin::authorizer::{rules, state_of};
+use chronik_admin::authorizer::{rules, state_of};
 use chronik_admin::text::acl::{Resource, User, command, operation, resource, word};
 use chronik_config::AuthorizerConfig;
 use chronik_security::Principal;

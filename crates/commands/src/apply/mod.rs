@@ -9,11 +9,10 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use chronik_admin::admin::credentials;
-use chronik_admin::admin::scram::{ITERATIONS, Salted};
+use chronik_admin::scram::{ITERATIONS, Salted};
 use chronik_admin::text::acl::sentence;
 use chronik_admin::text::time;
-use chronik_admin::{Client, ClientOptions, Error, NewTopic, Owner, Source, Topic};
+use chronik_admin::{Client, ClientOptions, Error, NewTopic, Owner, Source, Topic, credentials};
 use chronik_security::sasl::scram::Hash;
 use chronik_state::acl::Acl;
 use chronik_types::ErrorCode;

@@ -5,8 +5,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use chronik_admin::admin::facts::{Facts, QuorumStatus};
-use chronik_admin::admin::quorum::Member;
+use chronik_admin::facts::{Facts, QuorumStatus};
+use chronik_admin::quorum::Member;
 use chronik_admin::text::time;
 use chronik_admin::{Owner, Topic};
 use chronik_state::stop::{Obstacles, Voter};

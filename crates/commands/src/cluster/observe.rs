@@ -5,8 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_admin::admin::facts;
-use chronik_admin::{Client, Error};
+use chronik_admin::{Client, Error, facts};
 use chronik_types::NodeId;
 use chronik_wire::messages::ListPartitionReassignmentsRequest;
 

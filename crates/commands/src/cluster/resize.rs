@@ -6,9 +6,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use chronik_admin::Client;
-use chronik_admin::admin::quorum;
 use chronik_admin::text::time;
+use chronik_admin::{Client, quorum};
 use chronik_types::NodeId;
 
 use super::execute::{Execution, POLL_INTERVAL};

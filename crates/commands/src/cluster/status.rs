@@ -1,7 +1,7 @@
 //! `chronik cluster status`: nodes with their roles, the quorum, partitions, and what is wrong with them.
 
 use anyhow::{Result, bail};
-use chronik_admin::admin::facts::{Facts, QuorumStatus};
+use chronik_admin::facts::{Facts, QuorumStatus};
 use chronik_admin::health::{self, Finding, Trouble};
 use chronik_admin::text::{counted, joined};
 use chronik_admin::view::{self, Cell};
@@ -123,8 +123,8 @@ mod tests {
 
     use super::*;
     use crate::output::print::Output;
-    use chronik_admin::admin::facts::Broker;
-    use chronik_admin::admin::quorum::{Member, Quorum};
+    use chronik_admin::facts::Broker;
+    use chronik_admin::quorum::{Member, Quorum};
     use chronik_admin::{Address, Partition, Topic};
 
     const NOW: i64 = 1_800_000_000_000;

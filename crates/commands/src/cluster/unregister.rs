@@ -2,10 +2,9 @@
 //! (UnregisterBroker, 64; UnregisterController, 94).
 
 use anyhow::{Result, bail};
-use chronik_admin::admin::facts::brokers;
-use chronik_admin::admin::quorum;
+use chronik_admin::facts::brokers;
 use chronik_admin::text::counted;
-use chronik_admin::{Client, Error};
+use chronik_admin::{Client, Error, quorum};
 use chronik_types::NodeId;
 use chronik_wire::messages::{UnregisterBrokerRequest, UnregisterControllerRequest};
 use serde_json::json;

@@ -4,7 +4,7 @@
 //! that the quorum reports for the node.
 
 use anyhow::{Context, Result, bail};
-use chronik_admin::admin::quorum::{Member, describe};
+use chronik_admin::quorum::{Member, describe};
 use chronik_admin::{Address, Client, Error};
 use chronik_types::{ErrorCode, Name, NodeId, uuid_from_text, uuid_to_text};
 use chronik_wire::messages::add_raft_voter_request::Listener;

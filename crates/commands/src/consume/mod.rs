@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use chronik_admin::admin::group::{self, Kind, Offsets};
+use chronik_admin::group::{self, Kind, Offsets};
 use chronik_admin::records::{From, Position, Span, fetch, positions};
 use chronik_admin::text::time;
 use chronik_admin::{Client, Isolation, Topic};

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use anyhow::{Result, bail};
-use chronik_admin::admin::group::{self, Kind};
+use chronik_admin::group::{self, Kind};
 use chronik_admin::queue::{Acknowledge, ShareConsumer};
 use chronik_admin::text::counted;
 use chronik_admin::{Client, Owner};

@@ -1,11 +1,10 @@
 //! Checks a running cluster for current and imminent problems.
 
-use chronik_admin::admin::authorizer;
-use chronik_admin::admin::facts::Facts;
-use chronik_admin::admin::quorum::{Quorum, describe};
+use chronik_admin::facts::Facts;
 use chronik_admin::health::{self, Finding};
+use chronik_admin::quorum::{Quorum, describe};
 use chronik_admin::text::{counted, joined, named};
-use chronik_admin::{Client, ClientOptions, Topic};
+use chronik_admin::{Client, ClientOptions, Topic, authorizer};
 use chronik_state::cluster::REMOTE_LOG_METADATA_TOPIC;
 
 use super::{dead_letters, tier};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use chronik_admin::admin::group::{self, Kind, share};
+use chronik_admin::group::{self, Kind, share};
 use chronik_admin::health::Finding;
 use chronik_admin::queue::{self, COPY_KEY, TOPIC_KEY};
 use chronik_admin::text::counted;

@@ -1,9 +1,9 @@
 //! Checks tiered storage: the store, the catalog, the uploads, Kafka brokers, and the way back to Kafka.
 
-use chronik_admin::admin::facts::Facts;
-use chronik_admin::admin::tier::{Status, TieredPartition, TieredTopic, tiered};
+use chronik_admin::facts::Facts;
 use chronik_admin::health::Finding;
 use chronik_admin::text::{counted, named};
+use chronik_admin::tier::{Status, TieredPartition, TieredTopic, tiered};
 use chronik_admin::{Client, Error};
 
 const ABOUT: &str = "tiering";

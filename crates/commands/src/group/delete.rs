@@ -1,8 +1,8 @@
 //! `chronik group delete`: DeleteGroups (42) for one or more groups.
 
 use anyhow::Result;
-use chronik_admin::admin::group::streams::Topology;
-use chronik_admin::admin::group::{delete, describe_if_exists};
+use chronik_admin::group::streams::Topology;
+use chronik_admin::group::{delete, describe_if_exists};
 use serde_json::json;
 
 use crate::Printer;

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use chronik_admin::admin::group::streams::{self, Subtopology};
-use chronik_admin::admin::group::{Described, Kind, Row, describe, own_settings, rows_of};
+use chronik_admin::group::streams::{self, Subtopology};
+use chronik_admin::group::{Described, Kind, Row, describe, own_settings, rows_of};
 use chronik_admin::queue::{Status, status};
 use chronik_admin::view::{self, Cell};
 use chronik_admin::{Client, Error};

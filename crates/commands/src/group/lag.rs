@@ -3,8 +3,8 @@
 //! Each share group gets a table of its own.
 
 use anyhow::Result;
-use chronik_admin::admin::group::coordinator;
-use chronik_admin::admin::group::{Kind, Row, describe, rows_of};
+use chronik_admin::group::coordinator;
+use chronik_admin::group::{Kind, Row, describe, rows_of};
 use chronik_admin::queue::status;
 use chronik_admin::view::{self, Cell, View};
 use serde_json::Value;

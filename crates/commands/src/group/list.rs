@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use anyhow::Result;
-use chronik_admin::admin::group::{self, Listed, Total};
+use chronik_admin::group::{self, Listed, Total};
 use chronik_admin::view::{Cell, View};
 
 use crate::Printer;

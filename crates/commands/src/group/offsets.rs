@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 use chronik_admin::Client;
-use chronik_admin::admin::group::{self, Kind, Offsets};
+use chronik_admin::group::{self, Kind, Offsets};
 use chronik_admin::text::counted;
 use serde_json::json;
 

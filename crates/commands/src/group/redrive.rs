@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use anyhow::{Context, Result, bail};
-use chronik_admin::admin::group::{Kind, describe};
+use chronik_admin::group::{Kind, describe};
 use chronik_admin::queue::{Outcome, Redrive, Redriven, TOPIC_KEY, dead_letter_topic};
 use chronik_admin::text::{counted, joined};
 use serde_json::{Value, json};

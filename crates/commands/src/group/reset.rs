@@ -4,7 +4,7 @@
 //! end, with a warning on stderr.
 
 use anyhow::{Result, bail};
-use chronik_admin::admin::group::{Kind, Move, OutOfRange, To, describe_if_exists, execute, plan};
+use chronik_admin::group::{Kind, Move, OutOfRange, To, describe_if_exists, execute, plan};
 use chronik_admin::view;
 use serde_json::json;
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use bytes::Bytes;
-use chronik_admin::admin::quorum::{METADATA, Quorum, describe};
 use chronik_admin::history::{Each, SnapshotId, entries};
+use chronik_admin::quorum::{METADATA, Quorum, describe};
 use chronik_admin::{Client, ClientOptions, Error, Security};
 use chronik_client::fetch::Read;
 use chronik_client::route::Routed;

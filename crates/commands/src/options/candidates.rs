@@ -4,8 +4,7 @@ use std::ffi::OsStr;
 use std::time::Duration;
 
 use anyhow::Result;
-use chronik_admin::admin::group;
-use chronik_admin::{Client, ClientOptions, Error};
+use chronik_admin::{Client, ClientOptions, Error, group};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 
 use crate::options::connect::{Connect, candidates};

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chronik_admin::admin::facts::Facts;
+use chronik_admin::facts::Facts;
 use chronik_admin::text::time;
 use chronik_admin::{Address, Client, ClientOptions, Error, Security};
 use clap::Parser;

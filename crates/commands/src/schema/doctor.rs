@@ -1,11 +1,10 @@
 //! `chronik schema doctor`: checks the registry's topic, its brokers, and every stored schema.
 
 use anyhow::Result;
-use chronik_admin::admin::group;
 use chronik_admin::health::Finding;
 use chronik_admin::schemas::Registry;
 use chronik_admin::text::counted;
-use chronik_admin::{Client, Owner};
+use chronik_admin::{Client, Owner, group};
 use chronik_schema::Schema;
 
 use super::Target;

@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use chronik_admin::admin::tier::{TieredTopic, tiered};
 use chronik_admin::records::{CatalogReader, write_catalog};
 use chronik_admin::restore::{READS_MAX, choose};
 use chronik_admin::text::{counted, named};
+use chronik_admin::tier::{TieredTopic, tiered};
 use chronik_admin::{At, Client, Topic, by_topic};
 use chronik_net::clock;
 use chronik_tier::bucket::{Bucket, Error, Listed, Listing};

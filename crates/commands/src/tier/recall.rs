@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use chronik_admin::admin::tier::{ENABLE_KEY, TieredTopic, tiered};
 use chronik_admin::text::{counted, size};
+use chronik_admin::tier::{ENABLE_KEY, TieredTopic, tiered};
 use chronik_admin::{Client, Owner, Topic};
 use chronik_log::staging_room;
 use chronik_types::{NodeId, PartitionIndex};

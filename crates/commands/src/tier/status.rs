@@ -1,8 +1,8 @@
 //! `chronik tier status`: how much of each tiered topic is local, remote and waiting, and each broker's requests.
 
 use anyhow::{Result, ensure};
-use chronik_admin::admin::tier::{Status, TieredPartition, TieredTopic, tiered};
 use chronik_admin::text::{size, time};
+use chronik_admin::tier::{Status, TieredPartition, TieredTopic, tiered};
 use chronik_admin::{Client, Topic};
 use chronik_types::Millis;
 use serde_json::{Value, json};

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
-use chronik_admin::admin::tier::tiered;
 use chronik_admin::records::CatalogReader;
 use chronik_admin::restore::READS_MAX;
 use chronik_admin::text::{counted, size};
+use chronik_admin::tier::tiered;
 use chronik_admin::{At, Client, Topic, by_topic};
 use chronik_runtime::store::Object;
 use chronik_tier::bucket::{Bucket, Error};

@@ -1,10 +1,9 @@
 //! `chronik topic list`: all topics with their metadata and size.
 
 use anyhow::Result;
-use chronik_admin::admin::facts::brokers;
-use chronik_admin::admin::sizes::sizes;
-use chronik_admin::view;
-use chronik_admin::{Client, Topic};
+use chronik_admin::facts::brokers;
+use chronik_admin::sizes::sizes;
+use chronik_admin::{Client, Topic, view};
 
 use crate::Printer;
 use crate::options::connect::Connect;

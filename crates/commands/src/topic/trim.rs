@@ -1,7 +1,7 @@
 //! `chronik topic trim`: raises the log start offsets of a topic with DeleteRecords (21).
 
 use anyhow::{Result, bail};
-use chronik_admin::admin::group::Offsets;
+use chronik_admin::group::Offsets;
 use chronik_admin::records::{From, Span, positions};
 use chronik_admin::view::{Cell, View};
 use chronik_admin::{Error, Isolation, Owner};

@@ -6,7 +6,7 @@
 //! Kafka's tool does not check.
 
 use anyhow::{Context, Result, bail};
-use chronik_admin::admin::transactions::{self, ONGOING};
+use chronik_admin::transactions::{self, ONGOING};
 use chronik_admin::{Client, CoordinatorType, Error, OpenTransaction};
 use chronik_records::batch::EndTxnMarker;
 use chronik_types::Offset;

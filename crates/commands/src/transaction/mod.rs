@@ -6,8 +6,8 @@ mod open;
 mod why;
 
 use anyhow::Result;
-use chronik_admin::admin::transactions::{self, ONGOING, TransactionState, partitions};
 use chronik_admin::text::time;
+use chronik_admin::transactions::{self, ONGOING, TransactionState, partitions};
 use chronik_admin::view;
 use chronik_types::Millis;
 use serde_json::json;

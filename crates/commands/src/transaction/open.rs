@@ -7,8 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use chronik_admin::admin::transactions;
-use chronik_admin::{Client, Error, OpenTransaction, Topic};
+use chronik_admin::{Client, Error, OpenTransaction, Topic, transactions};
 use chronik_types::NodeId;
 use chronik_wire::messages::describe_producers_response::ProducerState;
 use chronik_wire::messages::describe_transactions_response::TransactionState;

@@ -2,8 +2,8 @@
 
 use anyhow::{Result, bail};
 use chronik_admin::Error;
-use chronik_admin::admin::transactions::ONGOING;
 use chronik_admin::text::time;
+use chronik_admin::transactions::ONGOING;
 use chronik_admin::view::View;
 use chronik_types::Millis;
 

@@ -1,8 +1,7 @@
 //! `chronik user delete`: deletes all credentials of the named users.
 
 use anyhow::{Result, bail};
-use chronik_admin::Error;
-use chronik_admin::admin::credentials;
+use chronik_admin::{Error, credentials};
 use chronik_types::ErrorCode;
 use serde_json::json;
 

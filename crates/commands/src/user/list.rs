@@ -1,8 +1,7 @@
 //! `chronik user list`.
 
 use anyhow::Result;
-use chronik_admin::admin::credentials;
-use chronik_admin::view;
+use chronik_admin::{credentials, view};
 
 use crate::Printer;
 use crate::options::connect::Connect;

@@ -1,8 +1,8 @@
 //! `/users`: SCRAM users. Passwords are salted and hashed here, as in `chronik user add`, and never shown again.
 
 use anyhow::{Result, bail};
-use chronik_admin::admin::credentials;
-use chronik_admin::admin::scram::{ITERATIONS, Salted};
+use chronik_admin::credentials;
+use chronik_admin::scram::{ITERATIONS, Salted};
 use chronik_admin::view::{self, Cell};
 use chronik_security::sasl::scram::Hash;
 use maud::html;

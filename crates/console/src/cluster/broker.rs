@@ -1,7 +1,7 @@
 //! `/broker`: one broker's log directories, its replicas with their sizes, and its settings.
 
 use anyhow::Result;
-use chronik_admin::admin::facts::{brokers, loads};
+use chronik_admin::facts::{brokers, loads};
 use chronik_admin::view::{Cell, View};
 use chronik_admin::{Client, LogDir, Owner};
 use chronik_state::cluster::is_internal_topic;
@@ -81,7 +81,9 @@ fn replicas(visit: &Visit, dirs: &[LogDir]) -> Markup {
         dirs.iter().flat_map(|dir| dir.replicas.iter().map(move |replica| (replica, dir))).collect();
     let table = Table::new(visit, "", View::of(&all))
         .column("Topic", Cell::Topic, |(replica, _)| &replica.topic)
-        .draw("Topic", |(replica, _)| html! { (topic_link(&replica.topic)) @if is_internal_topic(&replica.topic) { " " (badge(State::Neutral, "internal")) } })
+        .draw("Topic", |(replica, _)| html! {
+            (topic_link(&replica.topic)) @if is_internal_topic(&replica.topic) { " " (badge(State::Neutral, "internal")) }
+        })
         .column("Partition", Cell::Id, |(replica, _)| replica.partition)
         .column("Size", Cell::Bytes, |(replica, _)| replica.bytes)
         .column("Log directory", Cell::Code, |(_, dir)| &dir.path)

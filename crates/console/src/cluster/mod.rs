@@ -5,7 +5,7 @@ pub(crate) mod broker;
 use std::time::Duration;
 
 use anyhow::Result;
-use chronik_admin::admin::facts::{Broker, Facts, Node, loads};
+use chronik_admin::facts::{Broker, Facts, Node, loads};
 use chronik_admin::health::{self, Finding, Severity};
 use chronik_admin::view::{self, Cell};
 use chronik_admin::{LogDir, Space, Topic};

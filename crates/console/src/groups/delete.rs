@@ -1,7 +1,7 @@
 //! `/group/delete`: confirms and performs the deletion of a group.
 
 use anyhow::Result;
-use chronik_admin::admin::group::{self, Kind, share};
+use chronik_admin::group::{self, Kind, share};
 use maud::html;
 
 use crate::page;

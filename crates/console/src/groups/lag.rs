@@ -1,6 +1,6 @@
 //! How a lag is shown wherever groups appear: the number, its trend, and the rate of consumption.
 
-use chronik_admin::admin::group::{Listed, Total, Totals};
+use chronik_admin::group::{Listed, Total, Totals};
 use chronik_admin::view::{Cell, View};
 use maud::{Markup, html};
 

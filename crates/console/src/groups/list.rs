@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use chronik_admin::admin::group::{self, Listed, Totals};
+use chronik_admin::group::{self, Listed, Totals};
 use chronik_admin::text::named;
 use chronik_admin::view::{Cell, View};
 use maud::{Markup, html};

@@ -2,7 +2,7 @@
 //! offset before anything is committed.
 
 use anyhow::{Context, Result, bail};
-use chronik_admin::admin::group::{self, Kind, To};
+use chronik_admin::group::{self, Kind, To};
 use chronik_admin::view::{self, Cell};
 use maud::{Markup, html};
 
@@ -86,7 +86,9 @@ fn plan(visit: &Visit, id: &str) -> Result<Markup> {
     let table = Table::new(visit, "", view::groups::reset(&moves))
         .rename("From", "Current offset")
         .rename("To", "New offset")
-        .plain("", Cell::Text, |one| html! { @if let Some(beyond) = &one.beyond { span.quiet { (count(beyond.wanted)) " is not in the log" } } })
+        .plain("", Cell::Text, |one| html! {
+            @if let Some(beyond) = &one.beyond { span.quiet { (count(beyond.wanted)) " is not in the log" } }
+        })
         .page("");
     let only = topics.iter().fold(String::new(), |only, topic| only + " --topic " + &quoted(topic));
     Ok(html! {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use chronik_admin::admin::group::{self, Described, Kind, Member, Row, Total, Totals, sum_by_topic};
+use chronik_admin::group::{self, Described, Kind, Member, Row, Total, Totals, sum_by_topic};
 use chronik_admin::queue::status;
 use chronik_admin::text::time;
 use chronik_admin::view::{self, Cell, View};

@@ -1,6 +1,6 @@
 //! The part of a streams group's page that shows its topology.
 
-use chronik_admin::admin::group::streams::Topology;
+use chronik_admin::group::streams::Topology;
 use maud::{Markup, html};
 
 use crate::parts::topic_link;

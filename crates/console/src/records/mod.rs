@@ -13,7 +13,7 @@ pub(crate) mod write;
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, anyhow};
-use chronik_admin::admin::group::Offsets;
+use chronik_admin::group::Offsets;
 use chronik_admin::records::{From, Position, Span, positions};
 use chronik_admin::text::time;
 use chronik_admin::{Client, Error, Isolation, Topic};

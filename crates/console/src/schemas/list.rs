@@ -46,7 +46,11 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
     let subjects = subjects(&Registry::open(visit, &mut visit.client())?)?;
     let subjects = Table::new(visit, "", View::of(&subjects))
         .column("Subject", Cell::Text, |one| &*one.latest.subject)
-        .draw("Subject", |one| html! { a href=(link("/schema", &[("subject", &one.latest.subject)])) { (&*one.latest.subject) } })
+        .draw("Subject", |one| {
+            html! {
+                a href=(link("/schema", &[("subject", &one.latest.subject)])) { (&*one.latest.subject) }
+            }
+        })
         .column("Format", Cell::Text, |one| one.latest.content.format.name())
         .column("Versions", Cell::Count, |one| one.versions)
         .column("Latest version", Cell::Id, |one| one.latest.number.0)

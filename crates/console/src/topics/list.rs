@@ -3,7 +3,7 @@
 use std::cell::OnceCell;
 
 use anyhow::Result;
-use chronik_admin::admin::sizes::of_partitions;
+use chronik_admin::sizes::of_partitions;
 use chronik_admin::view::{self, Cell};
 use chronik_admin::{Client, Topic};
 use maud::html;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use chronik_admin::admin::sizes::of_partitions;
+use chronik_admin::sizes::of_partitions;
 use chronik_admin::text::joined;
 use chronik_admin::view::{self, Cell};
 use chronik_admin::{At, Client, Error, Owner, Partition, Topic};
@@ -56,13 +56,19 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     };
     let table = Table::new(visit, "", view::topics::partitions(&topic, &start, &end))
         .draw("Partition", |partition| html! { a href=(own("/records", partition)) { (partition.index) } })
-        .draw("Epoch", |partition| html! { (partition.leader_epoch) " " a href=(own("/history/why", partition)) { "history" } })
+        .draw("Epoch", |partition| html! {
+            (partition.leader_epoch) " " a href=(own("/history/why", partition)) { "history" }
+        })
         .rename("Epoch", "Leader epoch")
         .rename("First offset", "Start offset")
         // The filter finds a partition by its trouble too.
         .without("ISR")
-        .column("ISR", Cell::Text, |partition| format!("{} {}", trouble(partition).map_or("", |(_, words)| words), joined(&partition.isr, ", ")))
-        .draw("ISR", |partition| html! { (joined(&partition.isr, ", ")) @if let Some((how, words)) = trouble(partition) { " " (badge(how, words)) } })
+        .column("ISR", Cell::Text, |partition| {
+            format!("{} {}", trouble(partition).map_or("", |(_, words)| words), joined(&partition.isr, ", "))
+        })
+        .draw("ISR", |partition| html! {
+            (joined(&partition.isr, ", ")) @if let Some((how, words)) = trouble(partition) { " " (badge(how, words)) }
+        })
         .last("Start offset")
         .last("End offset")
         .column("Size", Cell::Bytes, |partition| sizes.get(&partition.index).copied())

@@ -1,7 +1,7 @@
 //! The part of `/topic` about tiered storage: what is local, remote and waiting for its upload.
 
-use chronik_admin::admin::tier::{ENABLE_KEY, READ_ONLY_KEY, Status, TieredPartition, is_read_only};
 use chronik_admin::text::time;
+use chronik_admin::tier::{ENABLE_KEY, READ_ONLY_KEY, Status, TieredPartition, is_read_only};
 use chronik_admin::view::{Cell, View};
 use chronik_admin::{Client, Setting, Topic};
 use chronik_types::Millis;
@@ -35,7 +35,11 @@ pub(super) fn section(
         .column("Remote end offset", Cell::Count, |one| one.uploaded_end.0)
         .column("Remote size", Cell::Bytes, |one| one.remote_bytes)
         .column("Segments", Cell::Count, |one| one.segments)
-        .plain("Upload lag", Cell::Bytes, |one| html! { (bytes(one.lag_bytes)) @if one.lag_ms > 0 { ", " (time::age(Millis(0), Millis(one.lag_ms))) } })
+        .plain("Upload lag", Cell::Bytes, |one| {
+            html! {
+                (bytes(one.lag_bytes)) @if one.lag_ms > 0 { ", " (time::age(Millis(0), Millis(one.lag_ms))) }
+            }
+        })
         .page("");
     html! { section { h2 { "Tiered storage" }
         @if is_read_only(value(READ_ONLY_KEY)) { p { (badge(State::Warning, "read-only")) " This topic follows a bucket, or is being restored." } }

@@ -6,11 +6,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use chronik_admin::admin::group::{self, Listed};
-use chronik_admin::admin::transactions;
+use chronik_admin::group::{self, Listed};
 use chronik_admin::text::time;
 use chronik_admin::view::{Cell, View};
-use chronik_admin::{Client, Error, Topic};
+use chronik_admin::{Client, Error, Topic, transactions};
 use chronik_net::clock;
 use chronik_types::Millis;
 use maud::{Markup, html};

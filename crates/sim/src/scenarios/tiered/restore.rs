@@ -9,10 +9,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use chronik_admin::admin::group;
 use chronik_admin::records::{Sender, SenderOptions, read_to_end};
 use chronik_admin::restore::{Options, Restore, Target};
-use chronik_admin::{Client, NewTopic};
+use chronik_admin::{Client, NewTopic, group};
 use chronik_config::TierConfig;
 use chronik_records::batch::{Compression, NewRecord};
 use chronik_runtime::PlantedFault;

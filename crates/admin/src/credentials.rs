@@ -11,7 +11,7 @@ use chronik_wire::messages::alter_user_scram_credentials_request::{
 use chronik_wire::messages::describe_user_scram_credentials_request::UserName;
 use chronik_wire::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
 
-use crate::admin::scram::Salted;
+use crate::scram::Salted;
 use crate::{Client, Error};
 
 const VERSION_MAX: i16 = 0;
