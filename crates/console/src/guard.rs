@@ -5,7 +5,7 @@
 //! - The host name must be `localhost`, an IP address, or one of `chronik.console.hosts`. This defeats a foreign page
 //!   whose name resolves to this machine (DNS rebinding).
 //! - Another origin may only link to the console. Requests that change something also need the form's CSRF token
-//!   (`Visit::answer`).
+//!   (`dispatch.rs`).
 
 use std::net::IpAddr;
 use std::sync::Arc;

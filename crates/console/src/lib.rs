@@ -12,11 +12,13 @@
 mod access;
 mod assets;
 mod cluster;
+mod dispatch;
 mod entrance;
 mod groups;
 mod guard;
 mod history;
 mod json;
+mod login;
 pub mod node;
 mod page;
 mod parts;
@@ -98,8 +100,8 @@ const PAGES: &[(&str, Page)] = &[
 ];
 
 const ACTIONS: &[(&str, Page)] = &[
-    (LOGIN_PATH, session::log_in),
-    ("/logout", session::log_out),
+    (LOGIN_PATH, login::log_in),
+    ("/logout", login::log_out),
     ("/topics/new", topics::create::create),
     ("/topic/set", topics::set::set),
     ("/topic/empty", topics::empty::empty),
@@ -182,7 +184,7 @@ async fn render(console: Arc<Console>, from: IpAddr, head: Parts, body: Incoming
     // The Kafka client blocks, so the page is rendered on a blocking thread.
     let made = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        Visit::new(console, from, &head, &body.to_bytes()).answer(page)
+        dispatch::answer(&Visit::new(console, from, &head, &body.to_bytes()), page)
     });
     let made = made.await.unwrap_or_else(|_| guard::Refusal::Broken.into_response());
     guard::secured(made)

@@ -4,18 +4,16 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chronik_admin::schemas::Refusal;
-use chronik_admin::{Client, ClientOptions, Error, InProcess, Security};
+use chronik_admin::{Client, ClientOptions, InProcess, Security};
 use chronik_security::Principal;
-use chronik_security::sasl::is_same_secret;
+use hyper::http::Method;
 use hyper::http::request::Parts;
-use hyper::http::{Method, StatusCode};
 use maud::Markup;
 
 use super::entrance::AccessMode;
-use super::response::{self, Response};
-use super::session::{self, Session};
-use super::{Console, Page, REQUEST_TIMEOUT, page};
+use super::response::Response;
+use super::session::Session;
+use super::{Console, REQUEST_TIMEOUT};
 
 /// The result of a request handler.
 pub(crate) enum Answer {
@@ -165,65 +163,6 @@ impl Visit {
             None | Some("localhost:9092") => format!("chronik {arguments}"),
             Some(address) => format!("chronik {arguments} -b {address}"),
         }
-    }
-
-    /// Checks the login and the CSRF token, runs the handler, and converts its result or error into a response.
-    pub(crate) fn answer(&self, make: Page) -> Response {
-        let is_login = self.here == "/login";
-        match &self.entrance {
-            AccessMode::Closed(reason) => {
-                return page::refusal(self, StatusCode::SERVICE_UNAVAILABLE, reason);
-            }
-            AccessMode::Login(..) if self.session.is_none() && !is_login => return session::ask(self, None),
-            _ => {}
-        }
-        if self.is_form() && !is_login && !is_same_secret(self.field("token"), self.token()) {
-            return page::refusal(
-                self,
-                StatusCode::FORBIDDEN,
-                "The node has restarted since this page was loaded: load it again.",
-            );
-        }
-        if let Some(reason) = self.console.node.waits_for() {
-            return page::refusal(
-                self,
-                StatusCode::SERVICE_UNAVAILABLE,
-                &format!("The node is not serving yet: {reason}"),
-            );
-        }
-        match make(self) {
-            Ok(Answer::Page(markup) | Answer::Part(markup)) => response::html(StatusCode::OK, markup),
-            Ok(Answer::Redirect(next)) => response::redirect(&next),
-            Ok(Answer::Json(value)) => response::typed(StatusCode::OK, "application/json", value.to_string()),
-            Ok(Answer::Other(response)) => response,
-            Err(error) => self.failed(&error),
-        }
-    }
-
-    fn failed(&self, error: &anyhow::Error) -> Response {
-        let status = match error.downcast_ref::<Error>() {
-            // The password was changed or the user deleted since the login.
-            Some(Error::Login { .. }) if self.session.is_some() => {
-                self.console.sessions.end(self.session_id());
-                return session::ask(
-                    self,
-                    Some("You were logged out: the node no longer accepts your password."),
-                );
-            }
-            Some(
-                Error::MissingTopic { .. } | Error::MissingPartition { .. } | Error::NothingToDelete { .. },
-            ) => StatusCode::NOT_FOUND,
-            Some(error) if error.is_denied() => StatusCode::FORBIDDEN,
-            Some(Error::Refused { .. }) => StatusCode::BAD_REQUEST,
-            Some(_) => StatusCode::BAD_GATEWAY,
-            None => {
-                let of_registry = error.downcast_ref::<Refusal>().map(|refusal| refusal.status);
-                of_registry
-                    .and_then(|status| StatusCode::from_u16(status).ok())
-                    .unwrap_or(StatusCode::BAD_REQUEST)
-            }
-        };
-        page::refusal(self, status, &chronik_admin::text::format_error(error))
     }
 }
 

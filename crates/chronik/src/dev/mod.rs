@@ -135,17 +135,14 @@ pub fn run(arguments: &Arguments, output: Output) -> Result<ExitCode> {
         logging::Format::Text { colours: std::io::stderr().is_terminal() },
     )?;
     reject_reserved_keys(&arguments.set)?;
-    let temporary = match arguments.data_dir {
-        Some(_) => None,
+    let mut temporary = None;
+    let root = match &arguments.data_dir {
+        Some(root) => root.clone(),
         None => {
             let made = tempfile::Builder::new().prefix("chronik-dev-").tempdir();
-            Some(made.context("create a temporary directory: name one with --data-dir")?)
+            let made = made.context("create a temporary directory: name one with --data-dir")?;
+            temporary.insert(made).path().to_owned()
         }
-    };
-    let root = match (&arguments.data_dir, &temporary) {
-        (Some(root), _) => root.clone(),
-        (None, Some(temporary)) => temporary.path().to_owned(),
-        (None, None) => unreachable!("one of them is there"),
     };
     let cluster_id = new_cluster_id(&root, arguments.nodes)?;
     let secured = arguments.secure.then(|| Secured::prepare(&root, cluster_id.is_some())).transpose()?;

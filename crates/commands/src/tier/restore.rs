@@ -7,7 +7,8 @@ use std::time::Duration;
 use anyhow::Result;
 use chronik_admin::System;
 use chronik_admin::restore::{Options, Outcome, Report, Restore, Selection, SourceTopic, Target};
-use chronik_admin::text::{counted, format_error, size, time};
+use chronik_admin::text::{counted, format_error, time};
+use chronik_admin::view::{Cell, View};
 use chronik_net::clock;
 use chronik_tier::restore::Restorable;
 use chronik_types::Millis;
@@ -75,33 +76,34 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 fn print_changes(report: &Report, printer: &mut Printer) -> Result<()> {
     for (name, outcome) in &report.outcomes {
         let topic = report.contents.topics.get(name);
-        if printer.is_json() {
-            printer.item(&document(name, topic, outcome))?;
-        } else {
-            let offsets = topic.map(|topic| format!(", {} offsets", totals(topic).2)).unwrap_or_default();
-            printer.line(format!(
-                "{}  {}  {}{offsets}",
-                time::format(clock::now()),
-                printable(name),
-                outcome.text()
-            ))?;
-        }
+        printer.item(&document(name, topic, outcome))?;
+        let offsets = topic.map(|topic| format!(", {} offsets", totals(topic).offsets)).unwrap_or_default();
+        let now = time::format(clock::now());
+        printer.line(format!("{now}  {}  {}{offsets}", printable(name), outcome.text()))?;
     }
     printer.flush()
 }
 
-/// Returns a topic's segments, bytes and offsets.
-fn totals(topic: &SourceTopic) -> (usize, u64, i64) {
+/// What the bucket has of a topic.
+#[derive(Default)]
+struct Totals {
+    segments: usize,
+    bytes: u64,
+    offsets: i64,
+}
+
+fn totals(topic: &SourceTopic) -> Totals {
     let all = || topic.partitions.values().filter(|one| one.start < one.end);
     let offsets = all().fold(0, |sum: i64, one| sum.saturating_add(one.end.0 - one.start.0));
-    (all().map(|one| one.segments.len()).sum(), all().map(Restorable::size_bytes).sum(), offsets)
+    let segments = all().map(|one| one.segments.len()).sum();
+    Totals { segments, bytes: all().map(Restorable::size_bytes).sum(), offsets }
 }
 
 fn document(name: &str, topic: Option<&SourceTopic>, outcome: &Outcome) -> serde_json::Value {
     let ranges = topic.into_iter().flat_map(|topic| &topic.partitions);
     let ranges =
         ranges.map(|(index, one)| json!({ "partition": index, "start": one.start.0, "end": one.end.0 }));
-    let (segments, bytes, _) = topic.map(totals).unwrap_or_default();
+    let Totals { segments, bytes, .. } = topic.map(totals).unwrap_or_default();
     json!({
         "name": name,
         "result": outcome.text(),
@@ -127,20 +129,18 @@ fn print(report: &Report, printer: &mut Printer) -> Result<()> {
             "topics": topics.collect::<Vec<_>>(),
         }));
     }
-    let rows = outcomes.iter().map(|(name, outcome)| {
-        let topic = contents.topics.get(name);
-        let (segments, bytes, offsets) = topic.map(totals).unwrap_or_default();
-        let partitions = topic.map_or(0, |topic| topic.saved.partitions).to_string();
-        vec![
-            name.clone(),
-            partitions,
-            segments.to_string(),
-            size(bytes),
-            offsets.to_string(),
-            outcome.text().into(),
-        ]
-    });
-    printer.table(&["TOPIC", "PARTITIONS", "SEGMENTS", "SIZE", "OFFSETS", "RESULT"], rows.collect())?;
+    let rows: Vec<_> = outcomes.iter().collect();
+    let totals = |name: &str| contents.topics.get(name).map(totals).unwrap_or_default();
+    let view = View::of(&rows)
+        .column("Topic", Cell::Topic, |(name, _)| name)
+        .column("Partitions", Cell::Count, |(name, _)| {
+            contents.topics.get(*name).map_or(0, |topic| topic.saved.partitions)
+        })
+        .column("Segments", Cell::Count, |(name, _)| totals(name).segments)
+        .column("Size", Cell::Bytes, |(name, _)| totals(name).bytes)
+        .column("Offsets", Cell::Count, |(name, _)| totals(name).offsets)
+        .column("Result", Cell::Text, |(_, outcome)| outcome.text());
+    printer.rows(&view)?;
     if let Some((subjects, versions)) = schemas {
         printer.line(format!(
             "schemas: {} of {}",

@@ -1,18 +1,15 @@
 //! `chronik tier status`: how much of each tiered topic is local, remote and waiting, and each broker's requests.
 
 use anyhow::{Result, ensure};
-use chronik_admin::text::{size, time};
 use chronik_admin::tier::{Status, TieredPartition, TieredTopic, tiered};
+use chronik_admin::view::{Cell, View};
 use chronik_admin::{Client, Topic};
-use chronik_types::Millis;
 use serde_json::{Value, json};
 
 use crate::Printer;
 use crate::options::candidates::topics;
 use crate::options::connect::Connect;
 use crate::output::print::printable;
-
-const AMOUNTS: [&str; 5] = ["LOCAL", "REMOTE", "SEGMENTS", "LAG", "LAG TIME"];
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -43,21 +40,26 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     if topics.is_empty() {
         printer.line("no topic has remote.storage.enable=true")?;
     } else if names.is_empty() {
-        let headings = [&["TOPIC", "PARTITIONS"][..], &AMOUNTS, &["NOTE"]].concat();
-        printer.table(&headings, topics.iter().map(|topic| topic_row(topic, &status)).collect())?;
+        let view = View::of(&topics).column("Topic", Cell::Topic, |one| &one.topic.name).column(
+            "Partitions",
+            Cell::Count,
+            |one| one.topic.partitions.len(),
+        );
+        let reported = |one: &TieredTopic| reported(&one.topic, &status);
+        printer.rows(&with_amounts(view, &reported).column("Note", Cell::Text, |one| note(one, &status)))?;
     } else {
-        let headings = [&["PARTITION", "START", "LOCAL START", "UPLOADED TO", "END"][..], &AMOUNTS].concat();
-        let rows = topics.iter().flat_map(|TieredTopic { topic, .. }| {
-            topic.partitions.iter().map(|partition| {
-                let found = status.partition(&topic.name, partition.index);
-                let offsets = found.map(|one| [one.start, one.local_start, one.uploaded_end, one.end]);
-                let offsets =
-                    offsets.map_or_else(|| ["-"; 4].map(String::from), |all| all.map(|at| at.to_string()));
-                let name = format!("{}-{}", topic.name, partition.index);
-                [name].into_iter().chain(offsets).chain(amounts(found.as_slice())).collect()
-            })
-        });
-        printer.table(&headings, rows.collect())?;
+        let mut rows = Vec::new();
+        for TieredTopic { topic, .. } in &topics {
+            let row = |index| (format!("{}-{index}", topic.name), status.partition(&topic.name, index));
+            rows.extend(topic.partitions.iter().map(|partition| row(partition.index)));
+        }
+        let view = View::of(&rows)
+            .column("Partition", Cell::Text, |(name, _)| name)
+            .column("Start", Cell::Count, |(_, found)| found.map(|one| one.start.0))
+            .column("Local start", Cell::Count, |(_, found)| found.map(|one| one.local_start.0))
+            .column("Uploaded to", Cell::Count, |(_, found)| found.map(|one| one.uploaded_end.0))
+            .column("End", Cell::Count, |(_, found)| found.map(|one| one.end.0));
+        printer.rows(&with_amounts(view, &|(_, found)| Vec::from_iter(*found)))?;
         for tiered in &topics {
             let note = note(tiered, &status);
             if !note.is_empty() {
@@ -120,29 +122,16 @@ fn note(TieredTopic { topic, is_read_only, .. }: &TieredTopic, status: &Status) 
     notes.into_iter().flatten().collect::<Vec<_>>().join("; ")
 }
 
-fn topic_row(tiered: &TieredTopic, status: &Status) -> Vec<String> {
-    let topic = &tiered.topic;
-    [topic.name.clone(), topic.partitions.len().to_string()]
-        .into_iter()
-        .chain(amounts(&reported(topic, status)))
-        .chain([note(tiered, status)])
-        .collect()
-}
-
-/// Returns the cells under [`AMOUNTS`].
-fn amounts(partitions: &[&TieredPartition]) -> [String; 5] {
-    let Some(lag_ms) = partitions.iter().map(|one| one.lag_ms).max() else {
-        return ["-"; 5].map(String::from);
+/// Adds the columns that sum up the partitions which `of` returns for a row. They are unknown if there are none.
+fn with_amounts<'a, T>(view: View<'a, T>, of: &'a dyn Fn(&'a T) -> Vec<&'a TieredPartition>) -> View<'a, T> {
+    let sum = move |row, part: fn(&TieredPartition) -> i64| {
+        of(row).into_iter().map(|one| part(one).unsigned_abs()).reduce(u64::saturating_add)
     };
-    let sum =
-        |of: fn(&TieredPartition) -> i64| partitions.iter().map(|one| of(one).unsigned_abs()).sum::<u64>();
-    [
-        size(sum(|one| one.local_bytes)),
-        size(sum(|one| one.remote_bytes)),
-        sum(|one| one.segments.into()).to_string(),
-        size(sum(|one| one.lag_bytes)),
-        time::age(Millis(0), Millis(lag_ms)),
-    ]
+    view.column("Local", Cell::Bytes, move |row| sum(row, |one| one.local_bytes))
+        .column("Remote", Cell::Bytes, move |row| sum(row, |one| one.remote_bytes))
+        .column("Segments", Cell::Count, move |row| sum(row, |one| one.segments.into()))
+        .column("Lag", Cell::Bytes, move |row| sum(row, |one| one.lag_bytes))
+        .column("Lag time", Cell::Age, move |row| of(row).iter().map(|one| one.lag_ms).max())
 }
 
 fn document(topics: &[TieredTopic], status: &Status) -> Value {

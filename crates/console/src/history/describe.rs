@@ -9,10 +9,17 @@ use serde_json::Value;
 pub(crate) enum Event {
     /// A change that is not about a single partition.
     Cluster(String),
-    /// A change to a partition: its topic, its index, and what changed.
-    Partition(String, i64, String),
+    Partition(PartitionChange),
     /// A record that is not worth showing.
     Nothing,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct PartitionChange {
+    pub topic: String,
+    pub index: i64,
+    /// What has changed.
+    pub how: String,
 }
 
 /// Topic names by topic id. Topic records add to the map as they are read.
@@ -43,10 +50,9 @@ pub(crate) fn describe(record: &Value, names: &mut Names) -> Event {
         "REMOVE_TOPIC_RECORD" => format!("topic {} was deleted", name(names, text("topicId"))),
         "CONFIG_RECORD" => setting(data),
         "PARTITION_CHANGE_RECORD" => {
-            return match change(data) {
-                how if how.is_empty() => Event::Nothing,
-                how => Event::Partition(name(names, text("topicId")), number("partitionId"), how),
-            };
+            let topic = name(names, text("topicId"));
+            let change = PartitionChange { topic, index: number("partitionId"), how: change(data) };
+            return if change.how.is_empty() { Event::Nothing } else { Event::Partition(change) };
         }
         "ACCESS_CONTROL_ENTRY_RECORD" => {
             format!("an ACL was added for {} on {}", text("principal"), text("resourceName"))
@@ -123,7 +129,10 @@ mod tests {
             ..PartitionChangeRecord::default()
         };
         let how = "leader: 2; ISR: 2, 1".to_owned();
-        assert_eq!(event_of(Change::new(partition)), Event::Partition("orders".into(), 3, how));
+        assert_eq!(
+            event_of(Change::new(partition)),
+            Event::Partition(super::PartitionChange { topic: "orders".into(), index: 3, how })
+        );
         let fenced = BrokerRegistrationChangeRecord {
             broker_id: NodeId(1),
             fenced: 1,

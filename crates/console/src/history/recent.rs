@@ -7,7 +7,7 @@ use chronik_admin::{Client, Error};
 use chronik_types::Millis;
 use maud::{Markup, html};
 
-use super::describe::{Event, Names, describe};
+use super::describe::{Event, Names, PartitionChange, describe};
 use crate::page;
 use crate::parts::{command, counted};
 use crate::records::{Content, Decoder, Filter, Reading, places_from};
@@ -30,7 +30,7 @@ const MOMENT_MS: i64 = 20;
 struct Moment {
     timestamp: i64,
     events: Vec<String>,
-    partitions: Vec<(String, i64, String)>,
+    partitions: Vec<PartitionChange>,
 }
 
 fn moments(records: impl Iterator<Item = (i64, serde_json::Value)>, names: &mut Names) -> Vec<Moment> {
@@ -46,7 +46,7 @@ fn moments(records: impl Iterator<Item = (i64, serde_json::Value)>, names: &mut 
         let Some(moment) = moments.last_mut() else { continue };
         match event {
             Event::Cluster(event) => moment.events.push(event),
-            Event::Partition(topic, index, how) => moment.partitions.push((topic, index, how)),
+            Event::Partition(change) => moment.partitions.push(change),
             Event::Nothing => {}
         }
     }
@@ -104,7 +104,7 @@ fn shown(moment: &Moment) -> Markup {
     } }
 }
 
-fn partition((topic, index, how): &(String, i64, String)) -> Markup {
+fn partition(PartitionChange { topic, index, how }: &PartitionChange) -> Markup {
     let why = link("/history/why", &[("topic", topic), ("partition", &index.to_string())]);
     html! { li { a href=(why) { (topic) "-" (index) } ": " (how) } }
 }
@@ -125,6 +125,9 @@ mod tests {
         let counts: Vec<_> =
             moments.iter().map(|one| (one.timestamp, one.events.len(), one.partitions.len())).collect();
         assert_eq!(counts, [(900, 1, 0), (10, 1, 1)]);
-        assert_eq!(moments[1].partitions[0], ("orders".into(), 0, "leader: 2".into()));
+        assert_eq!(
+            moments[1].partitions[0],
+            PartitionChange { topic: "orders".into(), index: 0, how: "leader: 2".into() }
+        );
     }
 }

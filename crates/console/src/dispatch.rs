@@ -1,0 +1,67 @@
+//! Runs a request's handler if the visitor may use it, and turns its result into a response.
+
+use chronik_admin::Error;
+use chronik_admin::schemas::Refusal;
+use chronik_security::sasl::is_same_secret;
+use hyper::http::StatusCode;
+
+use super::entrance::AccessMode;
+use super::response::{self, Response};
+use super::visit::{Answer, Visit};
+use super::{LOGIN_PATH, Page, login, page};
+
+/// Checks the login and the CSRF token, runs the handler, and converts its result or error into a response.
+pub(crate) fn answer(visit: &Visit, make: Page) -> Response {
+    let is_login = visit.here == LOGIN_PATH;
+    match &visit.entrance {
+        AccessMode::Closed(reason) => {
+            return page::refusal(visit, StatusCode::SERVICE_UNAVAILABLE, reason);
+        }
+        AccessMode::Login(..) if visit.session_id().is_none() && !is_login => return login::ask(visit, None),
+        _ => {}
+    }
+    if visit.is_form() && !is_login && !is_same_secret(visit.field("token"), visit.token()) {
+        return page::refusal(
+            visit,
+            StatusCode::FORBIDDEN,
+            "The node has restarted since this page was loaded: load it again.",
+        );
+    }
+    if let Some(reason) = visit.console.node.waits_for() {
+        return page::refusal(
+            visit,
+            StatusCode::SERVICE_UNAVAILABLE,
+            &format!("The node is not serving yet: {reason}"),
+        );
+    }
+    match make(visit) {
+        Ok(Answer::Page(markup) | Answer::Part(markup)) => response::html(StatusCode::OK, markup),
+        Ok(Answer::Redirect(next)) => response::redirect(&next),
+        Ok(Answer::Json(value)) => response::typed(StatusCode::OK, "application/json", value.to_string()),
+        Ok(Answer::Other(response)) => response,
+        Err(error) => failed(visit, &error),
+    }
+}
+
+fn failed(visit: &Visit, error: &anyhow::Error) -> Response {
+    let status = match error.downcast_ref::<Error>() {
+        // The password was changed or the user deleted since the login.
+        Some(Error::Login { .. }) if visit.session_id().is_some() => {
+            visit.console.sessions.end(visit.session_id());
+            return login::ask(visit, Some("You were logged out: the node no longer accepts your password."));
+        }
+        Some(Error::MissingTopic { .. } | Error::MissingPartition { .. } | Error::NothingToDelete { .. }) => {
+            StatusCode::NOT_FOUND
+        }
+        Some(error) if error.is_denied() => StatusCode::FORBIDDEN,
+        Some(Error::Refused { .. }) => StatusCode::BAD_REQUEST,
+        Some(_) => StatusCode::BAD_GATEWAY,
+        None => {
+            let of_registry = error.downcast_ref::<Refusal>().map(|refusal| refusal.status);
+            of_registry
+                .and_then(|status| StatusCode::from_u16(status).ok())
+                .unwrap_or(StatusCode::BAD_REQUEST)
+        }
+    };
+    page::refusal(visit, status, &chronik_admin::text::format_error(error))
+}
