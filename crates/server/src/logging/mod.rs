@@ -98,15 +98,13 @@ fn with_current_targets(filter: &str) -> String {
     TARGET_ALIASES.iter().fold(filter.to_owned(), |filter, (alias, target)| filter.replace(alias, target))
 }
 
-/// Repeats each directive for `chronik_broker`, or for a module of it, for the crates that it covers.
+/// Repeats each directive for `chronik_broker`, or for a module of it, for the crates that it covers. The copies come
+/// first, so that a directive that names one of those crates replaces them.
 fn with_broker_parts(filter: &str) -> String {
-    let mut directives = Vec::new();
-    for directive in filter.split(',') {
-        directives.push(directive.to_owned());
-        if let Some(rest) = directive.trim().strip_prefix("chronik_broker") {
-            directives.extend(BROKER_PARTS.map(|part| format!("{part}{rest}")));
-        }
-    }
+    let of_broker = filter.split(',').filter_map(|directive| directive.trim().strip_prefix("chronik_broker"));
+    let mut directives: Vec<String> =
+        of_broker.flat_map(|rest| BROKER_PARTS.map(|part| format!("{part}{rest}"))).collect();
+    directives.push(filter.to_owned());
     directives.join(",")
 }
 
@@ -305,6 +303,15 @@ mod tests {
         assert!(
             filter.contains(",chronik_tiering=debug,") && filter.contains(",chronik_host::replicas=trace,")
         );
+    }
+
+    #[test]
+    fn a_services_own_level_wins_over_the_brokers() {
+        let filter =
+            with_broker_parts(&with_current_targets("chronik_broker::tiering=trace,chronik_broker=warn"));
+        let filter = EnvFilter::try_new(filter).unwrap().to_string();
+        assert!(filter.contains("chronik_tiering=trace"), "{filter}");
+        assert!(!filter.contains("chronik_tiering=warn"), "{filter}");
     }
 
     #[test]
