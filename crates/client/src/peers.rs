@@ -291,24 +291,27 @@ impl Channel {
         async move { response.await.map_err(|error| this.failed(error)) }
     }
 
-    /// Sends a request that gets no response, and waits until the peer has read it or the connection is lost.
+    /// Sends a request that gets no response, and waits until the peer has read it. Returns false if the connection is
+    /// lost first, which is how a broker refuses such a request.
     ///
     /// # Errors
-    /// The request was not sent.
+    /// The request was not sent, or the peer does not read it in time.
     pub fn post<R: RequestMessage + Send + 'static>(
         self: &Arc<Self>,
         version_max: i16,
         timeout: Duration,
         request: R,
-    ) -> BoxFuture<'static, Result<(), Error>> {
+    ) -> BoxFuture<'static, Result<bool, Error>> {
         let sent = self.queue(self.encoder(version_max, |_| request), timeout, false);
         // A peer reads requests in order, so the response to this one shows that the first has arrived.
         let read = self.request(NEGOTIATION_VERSION, timeout, api_versions_request());
         let this = Arc::clone(self);
         Box::pin(async move {
             sent.await.map_err(|error| this.failed(error))?;
-            drop(read.await);
-            Ok(())
+            match read.await {
+                Err(error @ Error::Call { error: CallError::TimedOut(_), .. }) => Err(error),
+                read => Ok(read.is_ok()),
+            }
         })
     }
 

@@ -132,7 +132,15 @@ impl TopicClient {
             if is_transactional { TRANSACTIONAL_PRODUCE } else { led.partitions[0].version_max(BY_ID) };
         if request.acks == 0 {
             let posted = led.channel.post(version_max, self.request_timeout, request);
-            return Box::pin(async move { posted.await.map(|()| vec![Ok(Offset::NONE); indexes.len()]) });
+            let route = Arc::clone(&self.route);
+            let topic = TopicRef::Name(led.partitions[0].topic.clone());
+            return Box::pin(async move {
+                // A former leader closes the connection. These records are lost, but the next ones must not be.
+                if !posted.await? {
+                    let _ = route.refresh(vec![topic]).await;
+                }
+                Ok(vec![Ok(Offset::NONE); indexes.len()])
+            });
         }
         let response = led.channel.request(version_max, self.request_timeout, request);
         Box::pin(async move {
