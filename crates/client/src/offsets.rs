@@ -47,14 +47,15 @@ impl Lookup {
         Lookup { timestamp, is_committed: false, replica: NodeId::NONE }
     }
 
-    /// Sends the lookup to one broker at once, in as many requests as `partitions` need.
+    /// Sends the lookup to one broker, in as many requests as `partitions` need. Each waits for the one before it, so
+    /// that it has all of `timeout`.
     pub fn ask(self, channel: &Arc<Channel>, timeout: Duration, partitions: &[Routed]) -> Attempt<Offset> {
-        let send = |part| channel.request(i16::MAX, timeout, self.request(part));
-        let responses: Vec<_> = partitions.chunks(NAMED_MAX).map(send).collect();
+        let channel = Arc::clone(channel);
         let partitions = partitions.to_vec();
         Box::pin(async move {
             let mut answers = BTreeMap::new();
-            for response in responses {
+            for part in partitions.chunks(NAMED_MAX) {
+                let response = channel.request(i16::MAX, timeout, self.request(part));
                 for topic in response.await?.topics {
                     for one in topic.partitions {
                         let answer = Error::check(one.error_code, None).map(|()| one.offset);

@@ -32,19 +32,27 @@ pub type Attempt<T> = BoxFuture<'static, Result<Results<T>, Error>>;
 /// Which failures are retried, and for how long.
 #[derive(Clone, Copy)]
 pub struct Retry {
-    /// When this has passed, calls in flight are abandoned too.
+    /// No attempt begins after this time.
     pub timeout: Option<Duration>,
+    /// Whether calls that are in flight at `timeout` are dropped. If not, the caller learns how they end.
+    pub abandons_calls: bool,
     pub backoff: Backoff,
     pub when: fn(&Error) -> bool,
 }
 
 impl Retry {
     /// One attempt.
-    pub const NEVER: Retry = Retry { timeout: None, backoff: BACKOFF, when: |_| false };
+    pub const NEVER: Retry =
+        Retry { timeout: None, abandons_calls: false, backoff: BACKOFF, when: |_| false };
 
     /// Retries what Kafka's protocol calls retriable.
     pub fn within(timeout: Duration) -> Retry {
-        Retry { timeout: Some(timeout), backoff: BACKOFF, when: |error| error.code().is_retriable() }
+        Retry {
+            timeout: Some(timeout),
+            abandons_calls: true,
+            backoff: BACKOFF,
+            when: |error| error.code().is_retriable(),
+        }
     }
 
     pub(crate) async fn expired(self, env: &dyn Env) {
@@ -86,6 +94,9 @@ impl TopicClient {
         call: &(dyn Fn(&Led) -> Attempt<T> + Sync),
     ) -> Results<T> {
         let results = Mutex::new(partitions.iter().map(|_| Err(Error::NoLeader)).collect::<Results<T>>());
+        let began = self.env().elapsed();
+        let is_overdue =
+            || retry.timeout.is_some_and(|timeout| self.env().elapsed().saturating_sub(began) >= timeout);
         let rounds = async {
             let mut pending: Vec<usize> = (0..partitions.len()).collect();
             let mut backoff = retry.backoff;
@@ -103,7 +114,7 @@ impl TopicClient {
                 }
                 join_all(attempts).await;
                 pending.retain(|&at| results.lock()[at].as_ref().is_err_and(retry.when));
-                if pending.is_empty() {
+                if pending.is_empty() || is_overdue() {
                     return;
                 }
                 if let Err(error) = self.await_retry(partitions, &pending, &known, retry, &mut backoff).await
@@ -111,9 +122,13 @@ impl TopicClient {
                     pending.iter().for_each(|&at| results.lock()[at] = Err(error.clone()));
                     return;
                 }
+                if is_overdue() {
+                    return;
+                }
             }
         };
-        unless(rounds, retry.expired(self.env())).await;
+        let abandon = Retry { timeout: retry.timeout.filter(|_| retry.abandons_calls), ..retry };
+        unless(rounds, abandon.expired(self.env())).await;
         results.into_inner()
     }
 

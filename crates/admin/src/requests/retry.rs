@@ -42,7 +42,12 @@ impl Client {
 
     /// Returns how calls to the leaders of partitions are retried.
     pub(crate) fn at_leaders(&self) -> Retry {
-        Retry { timeout: Some(self.bootstrap.timeout), backoff: BACKOFF, when: Client::is_transient }
+        Retry {
+            timeout: Some(self.bootstrap.timeout),
+            abandons_calls: false,
+            backoff: BACKOFF,
+            when: Client::is_transient,
+        }
     }
 
     /// Whether a call to a leader may succeed later. A user should hear at once of a refused login or a missing topic.

@@ -45,7 +45,7 @@ pub(super) async fn send_markers(
     let cluster = &coordinators.cluster;
     let refer = |at: &TopicPartition| TopicRef::Name(at.topic.clone()).partition(at.partition);
     let partitions: Vec<_> = markers.partitions.iter().map(refer).collect();
-    let retry = Retry { timeout: None, backoff: BACKOFF, when: |error| !matches!(error, Error::Missing) };
+    let retry = Retry { backoff: BACKOFF, when: |error| !matches!(error, Error::Missing), ..Retry::NEVER };
     #[cfg(debug_assertions)]
     let retry = match cluster.env.planted_fault() {
         Some(chronik_runtime::PlantedFault::SendMarkersOnce) => Retry::NEVER,
