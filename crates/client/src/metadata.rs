@@ -132,6 +132,10 @@ impl MetadataRoute {
         });
         let mut state = self.state.lock();
         state.brokers = brokers.collect();
+        if topics.is_none() {
+            // The caller may now know of topics and partitions that the route remembers as missing.
+            state.topics.clear();
+        }
         for topic in response.topics.iter().filter(|_| topics.is_some()) {
             let topic = Arc::new(Topic::new(topic));
             state.topics.insert(TopicRef::Id(topic.id), Arc::clone(&topic));

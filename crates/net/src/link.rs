@@ -87,7 +87,12 @@ impl<T: Transport + Send> Link for Socket<T> {
                 self.incoming.give_back();
                 return Poll::Pending;
             };
-            if read.map_err(|error| broken(Stage::Transfer, &error))? == 0 {
+            // With TLS 1.3, a listener's refusal of our certificate arrives after the handshake. It is not transient.
+            let failed = |error: io::Error| {
+                let is_invalid = error.kind() == ErrorKind::InvalidData;
+                broken(if is_invalid { Stage::Parse } else { Stage::Transfer }, &error)
+            };
+            if read.map_err(failed)? == 0 {
                 return Poll::Ready(Err(ConnectionError::gone(Stage::Transfer, "closed by the peer")));
             }
         }

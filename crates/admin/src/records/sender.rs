@@ -78,8 +78,7 @@ impl Sender {
     pub fn flush(&mut self) -> Result<(), Error> {
         let batches = std::mem::take(&mut self.open);
         let name: Name = self.topic.name.as_str().into();
-        let topic = TopicRef::Name(name.clone());
-        let partitions: Vec<_> = batches.keys().map(|index| topic.partition(*index)).collect();
+        let partitions = self.topic.refs(batches.keys().map(|index| index.0))?;
         let counts: Vec<_> = batches.values().map(BatchBuilder::len).collect();
         let acks = Acks { replicas: self.options.acks, timeout_ms: self.options.timeout_ms };
         let results = match &mut self.producer {

@@ -28,8 +28,8 @@ pub enum Error {
     #[error("cannot log in at {address}: {reason}")]
     Login { address: Address, reason: String, lacks_mechanism: bool },
     #[error(
-        "lost the connection to {address}: {cause}; see the broker's log. A listener with SASL needs a login \
-         in --command-config"
+        "lost the connection to {address}: {cause}; see the broker's log; if the listener needs a login, give one \
+         with --command-config"
     )]
     Lost { address: Address, cause: String },
     #[error(

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use chronik_client::peers::Connector;
 use chronik_net::identity::{Identity, Renewal};
-use chronik_net::{clock, link};
+use chronik_net::{clock, link, names};
 use chronik_runtime::env::{
     Blocking, Connecting, ConnectionError, Destination, Env, Link, OwnedTask, Stage, Task, Urgency,
 };
@@ -103,12 +103,25 @@ impl Sockets {
                 .log_in(link::over(stream), self.local_service.unwrap_or(host), renewal)
                 .await;
         }
-        let stream = tokio::time::timeout(timeout.min(CONNECT_TIMEOUT_MAX), link::open(&host, port)).await;
-        let stream = stream.map_err(|_| ConnectionError::new(Stage::Connect, "connection timed out"))??;
+        let stream = connect(&host, port, timeout.min(CONNECT_TIMEOUT_MAX)).await;
+        let stream = stream.map_err(|error| link::broken(Stage::Connect, &error))?;
         let link = tokio::time::timeout(timeout, self.identity.encrypt(stream, &host)).await;
         let link = link.map_err(|_| ConnectionError::new(Stage::Tls, "the handshake timed out"))??;
         self.identity.log_in(link, host, renewal).await
     }
+}
+
+/// Tries each address of `host` for `timeout`, so that one that drops packets does not hide the others.
+async fn connect(host: &str, port: u16, timeout: Duration) -> io::Result<TcpStream> {
+    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    for address in names::look_up_async(host, port).await? {
+        match tokio::time::timeout(timeout, TcpStream::connect(address)).await {
+            Ok(Ok(stream)) => return stream.set_nodelay(true).map(|()| stream),
+            Ok(Err(error)) => last = error,
+            Err(_) => last = io::Error::new(io::ErrorKind::TimedOut, "connection timed out"),
+        }
+    }
+    Err(last)
 }
 
 impl Connector for Sockets {

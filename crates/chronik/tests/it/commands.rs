@@ -229,6 +229,9 @@ fn errors_say_what_to_do() {
         assert_eq!(output.status.code(), Some(1), "{arguments:?}");
         assert!(error.contains(words), "{arguments:?}: {error}");
     }
+    node.run(&["topic", "create", "small", "-p", "1"], "");
+    let output = node.try_run(&["produce", "small", "-p", "7"], "x\n");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("has no partition 7"), "{output:?}");
     let output = node.try_run(&["consume", "nothing", "-o", "json"], "");
     let error: Value = serde_json::from_slice(&output.stderr).unwrap();
     assert!(error["error"].as_str().unwrap().contains("there is no topic nothing"));

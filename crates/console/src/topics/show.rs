@@ -33,8 +33,10 @@ pub(crate) fn sizes(client: &mut Client, topic: &Topic) -> BTreeMap<i32, i64> {
 /// Returns the start and end offset of each partition whose leader responds.
 pub(crate) fn offsets(client: &mut Client, topic: &Topic) -> BTreeMap<i32, (i64, i64)> {
     let wanted = chronik_admin::by_topic(topic.partitions.iter().map(|one| (&*topic.name, one.index)));
-    let [starts, ends] =
-        [At::Beginning, At::End].map(|at| client.offsets_at(&wanted, at).unwrap_or_default());
+    let starts = client.offsets_at(&wanted, At::Beginning).unwrap_or_default();
+    // A frozen leader is not waited for a second time.
+    let answered = chronik_admin::by_topic(starts.keys().map(|(name, index)| (name.as_str(), *index)));
+    let ends = client.offsets_at(&answered, At::End).unwrap_or_default();
     starts.iter().filter_map(|(key, start)| Some((key.1, (*start, *ends.get(key)?)))).collect()
 }
 
