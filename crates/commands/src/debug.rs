@@ -84,7 +84,7 @@ fn bundle(arguments: &Bundle, printer: &mut Printer) -> Result<()> {
     }
     let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&arguments.file);
     file.and_then(|mut file| file.write_all(&archive)).with_context(|| format!("write {path}"))?;
-    printer.document(&json!({ "file": arguments.file, "missing": missing }))?;
+    printer.document(&json!({ "file": arguments.file.to_string_lossy(), "missing": missing }))?;
     if !missing.is_empty() && !printer.is_json() {
         eprintln!(
             "note: {} could not be collected; see missing.txt in the archive",

@@ -116,6 +116,7 @@ fn delete(found: &[SetAside], printer: &mut Printer) -> Result<()> {
             std::fs::remove_file(path).with_context(|| format!("delete {}", path.display()))?;
         }
     }
-    printer.document(&json!({ "deleted": found.iter().map(|one| &one.path).collect::<Vec<_>>() }))?;
+    let paths: Vec<_> = found.iter().map(|one| one.path.to_string_lossy()).collect();
+    printer.document(&json!({ "deleted": paths }))?;
     printer.line(format!("deleted {}", counted(found.len(), "file")))
 }
