@@ -1,31 +1,11 @@
 //! Runs a real node: its sockets, signal handling, HTTP endpoints and the tokio runtime.
 
-mod audit;
-mod broker_state;
-mod connection;
-mod console;
-mod descriptors;
 mod env;
-mod fair_queue;
-mod guard;
 mod http;
-mod http_access;
-mod in_process;
-mod kafka_names;
-mod lane;
-mod link;
 mod listener;
-mod listeners;
 pub mod logging;
-mod low_water;
 mod many_nodes;
-mod memory;
-mod new_connections;
-mod notify;
-mod page_listener;
-mod permits;
-mod process_metrics;
-mod registry_listener;
+mod process;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,16 +27,18 @@ use tokio::runtime::Runtime;
 use tokio::task::{JoinError, JoinSet};
 use tracing::Span;
 
-use audit::AuditLog;
-use descriptors::Descriptors;
 use env::TokioEnv;
-use listener::{Acceptor, BoundListener};
-use listeners::{BrokerListeners, Listeners};
+use env::audit::AuditLog;
+use http::{broker_state, console};
+use listener::listeners::{BrokerListeners, Listeners};
+use listener::{Acceptor, BoundListener, registry_listener};
+use process::descriptors::Descriptors;
+use process::memory;
 
-pub use descriptors::prepare_descriptors;
 pub use listener::{Held, hold};
 pub use many_nodes::run as run_several;
-pub use notify::Supervisor;
+pub use process::descriptors::prepare_descriptors;
+pub use process::notify::Supervisor;
 
 /// Disk space reserved for the quorum. A vote takes a few bytes, a topic deletion a few hundred.
 const RESERVE_BYTES: u64 = 4 << 20;

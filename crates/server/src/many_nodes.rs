@@ -11,7 +11,7 @@ use chronik_broker::{Node, in_force};
 use tokio::task::JoinSet;
 use tracing::{Instrument, Span};
 
-use super::audit::AuditLog;
+use super::env::audit::AuditLog;
 use super::{Descriptors, Launch, TokioEnv, install_panic_hook, runtime, start, stop_signal};
 
 /// Completes when the process is asked to stop.

@@ -11,7 +11,7 @@ use crate::repo::Repo;
 const ALLOWED: &[(&str, &str)] = &[
     ("crates/log/src/disk/page_cache.rs", "a system call that no crate wraps"),
     ("crates/security/src/tls/short_pss.rs", "RSA-PSS with short keys, which `aws-lc-rs` does not wrap"),
-    ("crates/server/src/low_water.rs", "a socket option that no crate wraps"),
+    ("crates/server/src/listener/low_water.rs", "a socket option that no crate wraps"),
     (
         "crates/tier/src/bucket/oaep.rs",
         "RSA-OAEP with SHA3-512, which AWS-LC has and `aws-lc-rs` does not wrap",

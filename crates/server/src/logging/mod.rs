@@ -28,13 +28,21 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Module names that filters may use, each with its log target. `chronik` alone needs no alias: a filter matches
 /// targets by prefix.
-const TARGET_ALIASES: [(&str, &str); 6] = [
+const TARGET_ALIASES: &[(&str, &str)] = &[
     ("chronik_broker::registry", "chronik_registry_service"),
     ("chronik_broker::shares", "chronik_shares"),
     ("chronik_broker::tiering", "chronik_tiering"),
     ("chronik::server", "chronik_server"),
     ("chronik::config", "chronik_server::config"),
     ("chronik::own_token", "chronik_net::own_token"),
+    ("chronik_server::audit", "chronik_server::env::audit"),
+    ("chronik_server::broker_state", "chronik_server::http::broker_state"),
+    ("chronik_server::descriptors", "chronik_server::process::descriptors"),
+    ("chronik_server::lane", "chronik_server::env::lane"),
+    ("chronik_server::link", "chronik_server::env::link"),
+    ("chronik_server::listeners", "chronik_server::listener::listeners"),
+    ("chronik_server::notify", "chronik_server::process::notify"),
+    ("chronik_server::page_listener", "chronik_server::http::page_listener"),
 ];
 
 /// The crates that the logger `chronik_broker` covers besides its own.
@@ -294,7 +302,7 @@ mod tests {
     #[test]
     fn an_alias_selects_its_target() {
         let filter = with_current_targets("warn,chronik=info,chronik::server::link=debug");
-        assert_eq!(filter, "warn,chronik=info,chronik_server::link=debug");
+        assert_eq!(filter, "warn,chronik=info,chronik_server::env::link=debug");
     }
 
     #[test]

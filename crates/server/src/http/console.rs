@@ -14,7 +14,7 @@ use chronik_runtime::metrics::Metrics;
 use chronik_security::Principal;
 use chronik_types::Offset;
 
-use crate::in_process::InProcessListener;
+use crate::listener::in_process::InProcessListener;
 
 /// Starts the console of a node. Must be called within the runtime that serves it.
 pub(crate) fn open(node: &Arc<Node>) -> Arc<Console> {

@@ -6,6 +6,11 @@
 //! sync that a client waits for never queues behind log cleaning, and the quorum never queues behind either. CPU-heavy
 //! work has its own threads too, for half of the cores, and a few more so that no client waits for another's long job.
 
+pub(crate) mod audit;
+mod fair_queue;
+mod lane;
+mod link;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread;
@@ -28,10 +33,12 @@ use chronik_types::Millis;
 use tokio::runtime::Handle;
 use tracing::{Instrument, Span};
 
-use super::audit::AuditLog;
-use super::lane::{Lane, Limits};
-use super::link::Connector;
-use crate::{logging, memory};
+use audit::AuditLog;
+use lane::{Lane, Limits};
+use link::Connector;
+
+use crate::logging;
+use crate::process::memory;
 
 /// The number of threads for background work, and again for reading ahead and for maintenance. They mostly wait for
 /// the disk, so they may outnumber the cores.

@@ -5,6 +5,13 @@
 //! Anybody may read the node's metrics, but those that name topics, groups or clients are omitted unless
 //! `http_access.rs` allows them.
 
+pub(crate) mod broker_state;
+pub(crate) mod console;
+mod http_access;
+mod kafka_names;
+mod page_listener;
+mod process_metrics;
+
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::fmt::Write;
@@ -27,9 +34,9 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 
-use super::http_access::may_see_names;
-use super::kafka_names::KafkaNames;
-use super::page_listener::PageListener;
+use http_access::may_see_names;
+use kafka_names::KafkaNames;
+use page_listener::PageListener;
 
 const PATHS: [&str; 7] =
     ["/metrics", "/healthz", "/livez", "/readyz", "/readyz/in-sync", "/can-stop", "/logs"];
@@ -99,7 +106,7 @@ impl Pages {
 
 fn metrics(node: &Node, kafkas: Option<&KafkaNames>, asked: &HeaderMap, with_names: bool) -> Response {
     let of_clients = if with_names { node.client_metrics() } else { String::new() };
-    let mut page = of_clients + &super::process_metrics::lines() + &node.metrics_page();
+    let mut page = of_clients + &process_metrics::lines() + &node.metrics_page();
     if let Some(kafkas) = kafkas {
         kafkas.add(&mut page, node);
     }
@@ -229,7 +236,7 @@ fn logs(node: &Node, request: &Parts, from: IpAddr) -> Response {
     let is_near =
         from.is_loopback() || node.options().console_networks.iter().any(|near| near.contains(from));
     if is_near && may_see_names(node, request, from) {
-        return text(StatusCode::OK, super::logging::recent());
+        return text(StatusCode::OK, crate::logging::recent());
     }
     let refusal = "the log is shown only to addresses in chronik.console.networks and, with logins or ACLs, also in \
                    chronik.metrics.networks\n";

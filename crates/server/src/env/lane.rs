@@ -22,8 +22,9 @@ use chronik_runtime::heavy::Owner;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tracing::Span;
 
-use crate::fair_queue::{FairQueue, Key};
-use crate::{logging, memory};
+use super::fair_queue::{FairQueue, Key};
+use crate::logging;
+use crate::process::memory;
 
 /// How many jobs a lane runs at once.
 #[derive(Clone, Copy)]

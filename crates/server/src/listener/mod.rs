@@ -10,6 +10,15 @@
 //! When the file descriptors for connections run out, a connection that has sent no request yet, or has not logged in,
 //! is closed to make room ([`NewConnections`]). If there is none, the new connection is closed immediately.
 
+mod connection;
+pub(crate) mod guard;
+pub(crate) mod in_process;
+pub(crate) mod listeners;
+mod low_water;
+mod new_connections;
+mod permits;
+pub(crate) mod registry_listener;
+
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -34,10 +43,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::connection::{ConnectionLimits, Ended, serve};
-use super::guard::{Admitted, Guard};
-use super::new_connections::{NewConnection, NewConnections};
-use super::registry_listener::Stream;
+use connection::{ConnectionLimits, Ended, serve};
+use guard::{Admitted, Guard};
+use new_connections::{NewConnection, NewConnections};
+use registry_listener::Stream;
 
 /// A bound listening socket, and the connections accepted on it.
 pub(crate) struct BoundListener {

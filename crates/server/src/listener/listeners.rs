@@ -14,7 +14,7 @@ use chronik_runtime::tasks::Tasks;
 use chronik_wire::Listener;
 use parking_lot::Mutex;
 
-use super::listener::{self, Acceptor, BoundListener, Held};
+use crate::listener::{self, Acceptor, BoundListener, Held};
 
 /// The delay before retrying a listener that could not be opened.
 const RETRY_AFTER: Duration = Duration::from_secs(10);

@@ -17,9 +17,9 @@ use hyper::{Method, Request, StatusCode};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
-use super::guard::{Admitted, Guard};
-use super::registry_listener::Stream;
-use super::{http, listener};
+use crate::listener::guard::{Admitted, Guard};
+use crate::listener::registry_listener::Stream;
+use crate::{http, listener};
 
 const KEY: &str = "chronik.broker.state.listener";
 const CONNECTIONS_MAX: usize = 8;

@@ -1,0 +1,5 @@
+//! What the process owes the operating system: file descriptors, freed memory, and reports to its supervisor.
+
+pub(crate) mod descriptors;
+pub(crate) mod memory;
+pub(crate) mod notify;
