@@ -19,7 +19,7 @@ use chronik_types::{BrokerEpoch, Offset, PartitionIndex, PartitionMap, TopicId};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use crate::disk::{Disk, File, Mode, read_file};
+use crate::disk::{Disk, File, Mode, read_file, remove_if_there};
 use crate::error::{Context, LogError};
 
 const NAME: &str = "log-bounds";
@@ -191,10 +191,7 @@ impl LogBounds {
             // A sync of the old file may still end, and must not count for the new one.
             *slots = Slots { writes: slots.writes, synced: slots.writes, ..Slots::default() };
         }
-        match self.disk.remove_file(&self.path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            other => other.context("remove", &self.path)?,
-        }
+        remove_if_there(&*self.disk, &self.path).context("remove", &self.path)?;
         let dir = self.path.parent().unwrap_or(&self.path);
         self.disk.sync_dir(dir).context("sync", dir)
     }

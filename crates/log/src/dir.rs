@@ -20,7 +20,9 @@ use crate::checkpoint::{
     partition_metadata, properties,
 };
 use crate::dir_name::{DirKind, DirName};
-use crate::disk::{FileSystem, Lock, Mode, Space, is_no_folder, map_parallel, replace_file, sync_all};
+use crate::disk::{
+    FileSystem, Lock, Mode, Space, is_no_folder, map_parallel, remove_if_there, replace_file, sync_all,
+};
 use crate::error::{Context, LogError};
 use crate::files::Files;
 use crate::journal::{self, Deferred, Journal, Replayed, Resumption};
@@ -370,10 +372,7 @@ impl LogDir {
     /// Used when a recovery point must be lowered but the disk has no space for a new file.
     pub fn forget_recovery_points(&self) -> Result<(), LogError> {
         let path = self.path.join(CheckpointFile::RecoveryPoints.name());
-        match self.files.disk().remove_file(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            other => other.context("remove", &path)?,
-        }
+        remove_if_there(&**self.files.disk(), &path).context("remove", &path)?;
         self.files.disk().sync_dir(&self.path).context("sync", &self.path)
     }
 

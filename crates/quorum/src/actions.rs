@@ -91,6 +91,7 @@ impl Quorum {
         Some(Box::new(move || {
             let written = store.write_quorum_state(&persisted, &content);
             let mut state = this.state.lock();
+            assert!(state.is_persisting, "one job at a time writes quorum-state");
             state.is_persisting = false;
             match written {
                 Ok(()) => {

@@ -81,6 +81,7 @@ impl Quorum {
     /// Applies or decides one more piece. Each is a job of its own, so that others get the lock in between.
     fn continue_work(&self) {
         let mut state = self.state.lock();
+        assert!(state.is_continuing, "one job at a time continues the long tasks");
         state.is_continuing = false;
         if state.can_apply_more() {
             self.apply_more(&mut state);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use chronik_types::{LeaderEpoch, Millis, Offset};
 
 use super::Source;
-use crate::disk::{Disk, File, Mode};
+use crate::disk::{Disk, File, Mode, remove_if_there};
 use crate::error::{Context, LogError};
 use crate::files::Files;
 use crate::index::{self, AbortedTxn};
@@ -214,8 +214,5 @@ impl Cleaned {
 }
 
 fn remove(disk: &dyn Disk, path: &Path) -> Result<(), LogError> {
-    match disk.remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other.context("remove", path),
-    }
+    remove_if_there(disk, path).context("remove", path)
 }

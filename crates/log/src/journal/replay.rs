@@ -22,7 +22,7 @@ use super::{FILES, FOLDER, Journal, SINGLY_MAX, deferred, read};
 use crate::bounds::{Bounds, LogBounds};
 use crate::checkpoint::{clean_shutdown, partition_metadata};
 use crate::dir_name::DirName;
-use crate::disk::{Disk, File, Mode, is_full, map_parallel, read_file, sync_all};
+use crate::disk::{Disk, File, Mode, is_full, map_parallel, read_file, sync_all, unless_missing};
 use crate::error::{Context, LogError};
 use crate::segment::{BatchScan, Kind, ScanError};
 use chronik_records::batch::Entries;
@@ -256,12 +256,6 @@ fn has_other_batch(file: &dyn File, run: &[Entry]) -> io::Result<bool> {
         }
     }
     Ok(false)
-}
-
-fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    result
-        .map(Some)
-        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(None) } else { Err(error) })
 }
 
 pub(super) fn remove_folder(disk: &dyn Disk, folder: &Path) -> io::Result<()> {

@@ -14,7 +14,7 @@ use super::file::JournalFile;
 use super::format::{Entry, FIRST_BLOCK, SECTOR};
 use super::generation::Generation;
 use super::{FILES, Journal, first_len};
-use crate::disk::File;
+use crate::disk::{File, remove_if_there};
 use crate::error::{Context, LogError};
 use crate::segment::{BARE_BYTES_MAX, SegmentFiles};
 
@@ -81,12 +81,7 @@ impl Journal {
         self.bounds.expect_journal_file(after.index, true)?;
         self.bounds.expect_journal_file(1 - after.index, false)?;
         let other = self.folder.join(FILES[1 - after.index]);
-        match disk.remove_file(&other) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed,
-        }
-        .and_then(|()| disk.sync_dir(&self.folder))
-        .context("remove", &other)?;
+        remove_if_there(disk, &other).and_then(|()| disk.sync_dir(&self.folder)).context("remove", &other)?;
         let mut state = self.state.lock();
         assert!(state.current.is_none(), "a journal is resumed before its first use");
         (state.current, state.is_resumed) = (Some(generation), true);

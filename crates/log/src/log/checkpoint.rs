@@ -16,7 +16,8 @@ use crate::checkpoint::epochs;
 use crate::checkpoint::partition_metadata;
 use crate::checkpoint::txn_checksums::{self, TxnChecksum};
 use crate::disk::{
-    Disk, FileSystem, Mode, is_exhausted, is_full, map_parallel, read_file, sync_all_in_parallel,
+    Disk, FileSystem, Mode, is_exhausted, is_full, map_parallel, read_file, remove_if_there,
+    sync_all_in_parallel,
 };
 use crate::error::LogError;
 use crate::segment::{Kind, Segment};
@@ -271,10 +272,7 @@ impl Log {
             && self.segments.iter().all(|segment| segment.base() != offset)
         {
             let path = self.dir.join(Kind::Snapshot.name(offset));
-            match self.files.disk().remove_file(&path) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                other => other.context("remove", &path)?,
-            }
+            remove_if_there(&**self.files.disk(), &path).context("remove", &path)?;
         }
         Ok(())
     }

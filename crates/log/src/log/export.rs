@@ -14,7 +14,7 @@ use super::recover::replay_batches;
 use super::retention::largest_timestamp;
 use super::{Context, Log};
 use crate::checkpoint::epochs;
-use crate::disk::{Mode, read_file};
+use crate::disk::{Mode, read_file, unless_missing};
 use crate::error::LogError;
 use crate::files::Files;
 use crate::index;
@@ -333,8 +333,5 @@ impl SnapshotRebuild {
 /// Reads the snapshot at `offset` in the folder of `segment`. Returns `None` if it is missing or damaged.
 fn read_snapshot(files: &Files, segment: &SegmentFiles, offset: Offset) -> io::Result<Option<Vec<u8>>> {
     let path = segment.path(Kind::Log).with_file_name(Kind::Snapshot.name(offset));
-    match read_file(&**files.disk(), &path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        read => Ok(Some(read?).filter(|bytes| Producers::is_snapshot(bytes))),
-    }
+    Ok(unless_missing(read_file(&**files.disk(), &path))?.filter(|bytes| Producers::is_snapshot(bytes)))
 }

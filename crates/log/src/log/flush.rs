@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{Context, Log};
-use crate::disk::{FileSystem, Mode, sync_all_in_parallel};
+use crate::disk::{FileSystem, Mode, remove_if_there, sync_all_in_parallel};
 use crate::error::LogError;
 use crate::files::Files;
 use crate::segment::SegmentFiles;
@@ -41,10 +41,9 @@ impl Flush {
 
     /// Removes the files that are not segments, for when the disk turns out to have no room for them.
     pub fn discard(self) -> Result<(), LogError> {
-        self.others.iter().try_for_each(|path| match self.files.disk().remove_file(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other.context("remove", path),
-        })
+        self.others
+            .iter()
+            .try_for_each(|path| remove_if_there(&**self.files.disk(), path).context("remove", path))
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use chronik_types::{LeaderEpoch, Millis, Offset};
 
 use super::Log;
-use crate::disk::File;
+use crate::disk::{File, unless_missing};
 use crate::error::LogError;
 use crate::files::Files;
 use crate::index::{self, TimeEntry};
@@ -149,10 +149,7 @@ impl Candidate {
     /// Returns the file position from which to scan for `timestamp`, based on the last time index entry with a smaller
     /// timestamp.
     fn floor_by_time(&self, files: &Files, timestamp: Millis) -> io::Result<u32> {
-        let file = match self.files.time_index(files) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
-            other => other?,
-        };
+        let Some(file) = unless_missing(self.files.time_index(files))? else { return Ok(0) };
         let before = |entry: &TimeEntry| entry.timestamp < timestamp.0;
         match index::search_file(&*file, file.len()?, before)? {
             Some(entry) => self.files.floor_in_file(files, self.files.base().plus(i64::from(entry.offset))),

@@ -12,7 +12,7 @@ use chronik_types::{Millis, Offset};
 
 use super::small_files::verified_max_timestamp;
 use super::{Context, Log};
-use crate::disk::Disk;
+use crate::disk::{Disk, remove_if_there};
 use crate::error::LogError;
 use crate::files::Files;
 use crate::segment::{Kind, Segment};
@@ -53,11 +53,8 @@ impl RemovalJob {
     /// Removes the files. Blocks; needs no lock.
     pub fn run(self) -> Result<(), LogError> {
         for path in &self.paths {
-            match self.disk.remove_file(path) {
-                // The whole log may have been deleted meanwhile.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                other => other.context("remove", path)?,
-            }
+            // The whole log may have been deleted meanwhile.
+            remove_if_there(&*self.disk, path).context("remove", path)?;
         }
         Ok(())
     }

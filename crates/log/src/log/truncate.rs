@@ -13,7 +13,7 @@ use super::checkpoint::EPOCHS;
 use super::small_files::is_floor;
 use super::{Context, Flush, Log};
 use crate::checkpoint::epochs;
-use crate::disk::{is_full, replace_file};
+use crate::disk::{is_full, remove_if_there, replace_file};
 use crate::error::LogError;
 use crate::producers::Producers;
 use crate::segment::{HeaderScan, Kind, ScanError};
@@ -200,10 +200,7 @@ impl Log {
 
     pub(super) fn remove_if_there(&self, name: &str) -> Result<(), LogError> {
         let path = self.dir.join(name);
-        match self.files.disk().remove_file(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other.context("remove", &path),
-        }
+        remove_if_there(&**self.files.disk(), &path).context("remove", &path)
     }
 
     /// Returns the byte position at which segment `at` must be truncated to end at or before `end`, and the resulting

@@ -10,7 +10,7 @@ use chronik_types::{Emptiable, Sparse};
 use smallvec::SmallVec;
 
 use super::{Kind, SegmentFiles};
-use crate::disk::Mode;
+use crate::disk::{Mode, unless_missing};
 use crate::files::Files;
 use crate::index::{self, IndexEntry, OffsetEntry, TimeEntry};
 
@@ -237,18 +237,14 @@ impl MemoryIndex {
 }
 
 fn read<E: IndexEntry>(files: &Files, segment: &SegmentFiles, kind: Kind) -> io::Result<Vec<E>> {
-    match crate::disk::read_file(&**files.disk(), &segment.path(kind)) {
-        Ok(bytes) => Ok(index::decode(&bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => Err(error),
-    }
+    let bytes = unless_missing(crate::disk::read_file(&**files.disk(), &segment.path(kind)))?;
+    Ok(index::decode(&bytes.unwrap_or_default()))
 }
 
 /// Returns the number of entries before the last ones of a file, and those.
 fn read_tail<E: IndexEntry>(files: &Files, segment: &SegmentFiles, kind: Kind) -> io::Result<(u32, Vec<E>)> {
-    let file = match files.disk().open(&segment.path(kind), Mode::Read) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((0, Vec::new())),
-        other => other?,
+    let Some(file) = unless_missing(files.disk().open(&segment.path(kind), Mode::Read))? else {
+        return Ok((0, Vec::new()));
     };
     let skipped = (file.len()? as usize / E::LEN).saturating_sub(KEPT);
     let mut bytes = Vec::new();

@@ -16,7 +16,7 @@ use chronik_types::{Millis, Offset, Sparse};
 use parking_lot::{Mutex, RwLock};
 
 use crate::checkpoint::txn_checksums::TxnChecksum;
-use crate::disk::{File, Mode};
+use crate::disk::{File, Mode, unless_missing};
 use crate::error::{Context, LogError};
 use crate::files::{Files, Handle};
 use crate::index::{self, AbortedTxn, TimeEntry};
@@ -204,12 +204,8 @@ impl SegmentFiles {
     /// Keeps the files open for current readers: they are about to be removed, or replaced by others with the
     /// same names.
     pub(crate) fn retire(&self, files: &Files) -> io::Result<()> {
-        let if_there = |file: io::Result<Arc<dyn File>>| match file {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            other => other.map(Some),
-        };
-        let (offset_index, txn_index) =
-            (if_there(self.offset_index(files))?, if_there(self.txn_index(files))?);
+        let offset_index = unless_missing(self.offset_index(files))?;
+        let txn_index = unless_missing(self.txn_index(files))?;
         let retired = Retired { log: self.log(files)?, offset_index, txn_index };
         // `retired` is already set if a failed swap is being retried.
         let _ = self.handles().retired.set(Box::new(retired));
@@ -232,10 +228,7 @@ impl SegmentFiles {
 
     /// The position of an indexed batch at or before the one that holds `offset`, from the index file.
     pub(crate) fn floor_in_file(&self, files: &Files, offset: Offset) -> io::Result<u32> {
-        let file = match self.offset_index(files) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
-            other => other?,
-        };
+        let Some(file) = unless_missing(self.offset_index(files))? else { return Ok(0) };
         let relative = self.relative(offset);
         let entry: Option<index::OffsetEntry> =
             index::search_file(&*file, file.len()?, |entry: &index::OffsetEntry| entry.offset <= relative)?;
@@ -482,10 +475,9 @@ impl Segment {
 
 /// The last entry of a time index file; [`Millis::NONE`] if it is empty or not there.
 pub(crate) fn newest_in_file(files: &Files, segment: &SegmentFiles) -> io::Result<Newest> {
-    let entry: Option<TimeEntry> = match segment.time_index(files) {
-        Ok(file) => index::last_in_file(&*file, file.len()?)?,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        Err(error) => return Err(error),
+    let entry: Option<TimeEntry> = match unless_missing(segment.time_index(files))? {
+        Some(file) => index::last_in_file(&*file, file.len()?)?,
+        None => None,
     };
     let none = Newest { timestamp: Millis::NONE, offset: segment.base };
     Ok(entry.map_or(none, |entry| Newest {

@@ -54,7 +54,7 @@ pub(crate) async fn ask(
     let answer = channel.call(timeout, move |peer, correlation_id| {
         let (key, versions) = api(&sent);
         let version = peer.choose(key, versions).ok_or(CallError::Unsupported { api: key })?;
-        let frame = encode(&sent, version, correlation_id, (&client_id, &cluster_id))?;
+        let frame = encode(&sent, version, correlation_id, &client_id, &cluster_id)?;
         Ok(Encoded { version, frame })
     });
     match answer.await {
@@ -86,34 +86,44 @@ pub(super) fn api(request: &RaftRequest) -> (i16, (i16, i16)) {
     }
 }
 
-/// Encodes a request frame. `from` is the sender's client id and cluster id.
+/// What goes into the header of a request.
+struct Framing<'a> {
+    version: i16,
+    correlation_id: i32,
+    client_id: &'a str,
+}
+
+impl Framing<'_> {
+    fn frame<R: RequestMessage>(&self, request: &R) -> Result<Bytes, EncodeError> {
+        encode_request(self.version, self.correlation_id, self.client_id, request)
+    }
+}
+
+/// Encodes a request frame.
 pub(super) fn encode(
     request: &RaftRequest,
     version: i16,
     correlation_id: i32,
-    from: (&str, &Name),
+    client_id: &str,
+    cluster_id: &Name,
 ) -> Result<Bytes, EncodeError> {
-    fn frame<R: RequestMessage>(at: (i16, i32, &str), request: &R) -> Result<Bytes, EncodeError> {
-        encode_request(at.0, at.1, at.2, request)
-    }
-    let (client_id, cluster_id) = from;
-    let at = (version, correlation_id, client_id);
+    let at = Framing { version, correlation_id, client_id };
     match request {
-        RaftRequest::Vote(request) => frame(at, &vote::request(request, version, cluster_id)),
+        RaftRequest::Vote(request) => at.frame(&vote::request(request, version, cluster_id)),
         RaftRequest::BeginQuorumEpoch(request) => {
-            frame(at, &begin_quorum_epoch::request(request, version, cluster_id))
+            at.frame(&begin_quorum_epoch::request(request, version, cluster_id))
         }
         RaftRequest::EndQuorumEpoch(request) => {
-            frame(at, &end_quorum_epoch::request(request, version, cluster_id))
+            at.frame(&end_quorum_epoch::request(request, version, cluster_id))
         }
-        RaftRequest::Fetch(request) => frame(at, &fetch::request(request, version, cluster_id)),
+        RaftRequest::Fetch(request) => at.frame(&fetch::request(request, version, cluster_id)),
         RaftRequest::FetchSnapshot(request) => {
-            frame(at, &fetch_snapshot::request(request, version, cluster_id))
+            at.frame(&fetch_snapshot::request(request, version, cluster_id))
         }
-        RaftRequest::AddVoter(request) => frame(at, &add_raft_voter::request(request, cluster_id)),
-        RaftRequest::RemoveVoter(request) => frame(at, &remove_raft_voter::request(request, cluster_id)),
-        RaftRequest::UpdateVoter(request) => frame(at, &update_raft_voter::request(request, cluster_id)),
-        RaftRequest::ApiVersions => frame(at, &api_versions_request()),
+        RaftRequest::AddVoter(request) => at.frame(&add_raft_voter::request(request, cluster_id)),
+        RaftRequest::RemoveVoter(request) => at.frame(&remove_raft_voter::request(request, cluster_id)),
+        RaftRequest::UpdateVoter(request) => at.frame(&update_raft_voter::request(request, cluster_id)),
+        RaftRequest::ApiVersions => at.frame(&api_versions_request()),
     }
 }
 

@@ -36,12 +36,11 @@ impl Served for BeginQuorumEpochRequest {
 
     fn answer(response: RaftResponse, to: Answering<'_>, _: Bytes) -> BeginQuorumEpochResponse {
         let RaftResponse::BeginQuorumEpoch(response) = response else { other_kind(&response) };
-        let code = response.error;
         if is_top_level(response.error) {
-            return BeginQuorumEpochResponse { error_code: code, ..Default::default() };
+            return BeginQuorumEpochResponse { error_code: response.error, ..Default::default() };
         }
         let partition = begin_quorum_epoch_response::PartitionData {
-            error_code: code,
+            error_code: response.error,
             leader_id: leader::id(&response.hint),
             leader_epoch: response.hint.epoch,
             ..Default::default()
@@ -76,11 +75,8 @@ pub(super) fn request(
             host: at.host.clone(),
             port: at.port,
         };
-        wire = BeginQuorumEpochRequest {
-            voter_id: request.voter.id,
-            leader_endpoints: request.endpoints.0.iter().map(endpoint).collect(),
-            ..wire
-        };
+        wire.voter_id = request.voter.id;
+        wire.leader_endpoints = request.endpoints.0.iter().map(endpoint).collect();
     }
     let topic = TopicData { topic_name: METADATA.into(), partitions: vec![partition] };
     BeginQuorumEpochRequest { topics: vec![topic], ..wire }

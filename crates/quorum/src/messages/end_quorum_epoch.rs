@@ -45,12 +45,11 @@ impl Served for EndQuorumEpochRequest {
 
     fn answer(response: RaftResponse, to: Answering<'_>, _: Bytes) -> EndQuorumEpochResponse {
         let RaftResponse::EndQuorumEpoch(response) = response else { other_kind(&response) };
-        let code = response.error;
         if is_top_level(response.error) {
-            return EndQuorumEpochResponse { error_code: code, ..Default::default() };
+            return EndQuorumEpochResponse { error_code: response.error, ..Default::default() };
         }
         let partition = end_quorum_epoch_response::PartitionData {
-            error_code: code,
+            error_code: response.error,
             leader_id: leader::id(&response.hint),
             leader_epoch: response.hint.epoch,
             ..Default::default()
@@ -79,24 +78,15 @@ pub(super) fn request(
     if version >= 1 {
         let candidate =
             |key: &ReplicaKey| ReplicaInfo { candidate_id: key.id, candidate_directory_id: key.directory.0 };
-        partition = PartitionData {
-            preferred_candidates: request.preferred.iter().map(candidate).collect(),
-            ..partition
-        };
+        partition.preferred_candidates = request.preferred.iter().map(candidate).collect();
         let endpoint = |at: &chronik_raft::Endpoint| LeaderEndpoint {
             name: at.listener.clone(),
             host: at.host.clone(),
             port: at.port,
         };
-        wire = EndQuorumEpochRequest {
-            leader_endpoints: request.endpoints.0.iter().map(endpoint).collect(),
-            ..wire
-        };
+        wire.leader_endpoints = request.endpoints.0.iter().map(endpoint).collect();
     } else {
-        partition = PartitionData {
-            preferred_successors: request.preferred.iter().map(|key| key.id).collect(),
-            ..partition
-        };
+        partition.preferred_successors = request.preferred.iter().map(|key| key.id).collect();
     }
     let topic = TopicData { topic_name: METADATA.into(), partitions: vec![partition] };
     EndQuorumEpochRequest { topics: vec![topic], ..wire }

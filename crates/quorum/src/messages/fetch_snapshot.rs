@@ -51,9 +51,8 @@ impl Served for FetchSnapshotRequest {
 
     fn answer(response: RaftResponse, to: Answering<'_>, read: Bytes) -> FetchSnapshotResponse {
         let RaftResponse::FetchSnapshot(response) = response else { other_kind(&response) };
-        let code = response.error;
         if is_top_level(response.error) {
-            return FetchSnapshotResponse { error_code: code, ..Default::default() };
+            return FetchSnapshotResponse { error_code: response.error, ..Default::default() };
         }
         let id = fetch_snapshot_response::SnapshotId {
             end_offset: response.snapshot.offset,
@@ -62,7 +61,7 @@ impl Served for FetchSnapshotRequest {
         let leads =
             LeaderIdAndEpoch { leader_id: leader::id(&response.hint), leader_epoch: response.hint.epoch };
         let partition = fetch_snapshot_response::PartitionSnapshot {
-            error_code: code,
+            error_code: response.error,
             snapshot_id: id,
             current_leader: leads,
             size: response.size.cast_signed(),

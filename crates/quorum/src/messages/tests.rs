@@ -238,7 +238,7 @@ fn requests_are_kafkas_bytes() {
         let Some(request) = request(name, None) else { continue };
         let (_, (oldest, newest)) = ask::api(&request);
         assert!((oldest..=newest).contains(&version), "{name} {version}");
-        let frame = ask::encode(&request, version, 7, ("me", &cluster_id)).unwrap();
+        let frame = ask::encode(&request, version, 7, "me", &cluster_id).unwrap();
         assert_eq!(frame[frame.len() - body.len()..], body[..], "{name} {version}");
         assert_eq!(frame[8..14], [0, 0, 0, 7, 0, 2], "{name} {version}: correlation and client id");
         seen += 1;
@@ -302,7 +302,7 @@ fn an_older_peer_is_not_asked_what_it_cannot_know() {
     assert_eq!(ask::api(&request("FetchRequest", None).unwrap()), (1, (13, 18)));
     let cluster_id = CLUSTER.into();
     for version in 0..=4 {
-        assert!(ask::encode(&RaftRequest::ApiVersions, version, 1, ("me", &cluster_id)).is_ok());
+        assert!(ask::encode(&RaftRequest::ApiVersions, version, 1, "me", &cluster_id).is_ok());
     }
 }
 

@@ -33,12 +33,11 @@ impl Served for VoteRequest {
 
     fn answer(response: RaftResponse, to: Answering<'_>, _: Bytes) -> VoteResponse {
         let RaftResponse::Vote(response) = response else { other_kind(&response) };
-        let code = response.error;
         if is_top_level(response.error) {
-            return VoteResponse { error_code: code, ..Default::default() };
+            return VoteResponse { error_code: response.error, ..Default::default() };
         }
         let partition = vote_response::PartitionData {
-            error_code: code,
+            error_code: response.error,
             leader_id: leader::id(&response.hint),
             leader_epoch: response.hint.epoch,
             vote_granted: response.granted,
@@ -66,11 +65,8 @@ pub(super) fn request(request: &chronik_raft::VoteRequest, version: i16, cluster
         ..Default::default()
     };
     if version >= 1 {
-        partition = PartitionData {
-            replica_directory_id: request.candidate.directory.0,
-            voter_directory_id: request.voter.directory.0,
-            ..partition
-        };
+        partition.replica_directory_id = request.candidate.directory.0;
+        partition.voter_directory_id = request.voter.directory.0;
     }
     let topic = TopicData { topic_name: METADATA.into(), partitions: vec![partition] };
     let voter = if version >= 1 { request.voter.id } else { NodeId::NONE };

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use chronik_config::MigrationPolicy;
 use chronik_types::ErrorCode;
 use chronik_types::Name;
-use chronik_wire::messages::join_group_request::JoinGroupRequestProtocol;
 use chronik_wire::messages::leave_group_request::MemberIdentity;
 use chronik_wire::messages::leave_group_response::MemberResponse;
 use chronik_wire::messages::{
@@ -15,12 +14,12 @@ use chronik_wire::messages::{
 };
 
 use super::consumer_heartbeat::Step;
-use super::migrate::{assignment_bytes, with_ids};
+use super::migrate::{assignment_bytes, classic_metadata, with_ids};
 use crate::group::GroupShard;
 use crate::group::api::{GroupError, GroupReply, JoinGroup};
 use crate::group::consumer::{Consumer, ConsumerGroup, ConsumerMember};
 use crate::group::modern::{MemberState, StepOutcome};
-use crate::group::records::{ClassicMember, ClassicProtocol, MemberValue};
+use crate::group::records::{ClassicMember, MemberValue};
 use crate::group::shard::{CONSUMER, Timer, join_error, sync_error};
 use crate::group::subscription::{self, Subscription};
 use crate::view::EventContext;
@@ -268,26 +267,5 @@ fn updated_metadata(before: &MemberValue, request: &JoinGroup, subscription: Sub
         rebalance_timeout_ms: request.rebalance_timeout_ms,
         server_assignor: before.server_assignor.clone(),
         ..classic
-    }
-}
-
-/// Returns the part of a member's metadata that the classic protocol expresses in its own way.
-pub(super) fn classic_metadata(
-    subscription: Subscription,
-    protocols: &[JoinGroupRequestProtocol],
-    session_timeout_ms: i32,
-) -> MemberValue {
-    let protocol = |JoinGroupRequestProtocol { name, metadata }: &_| ClassicProtocol {
-        name: name.clone(),
-        metadata: metadata.clone(),
-    };
-    let supported_protocols = protocols.iter().map(protocol).collect();
-    MemberValue {
-        rack_id: subscription.rack,
-        subscribed_topic_names: super::distinct(subscription.topics),
-        subscribed_topic_regex: Some("".into()),
-        server_assignor: None,
-        classic: Some(ClassicMember { session_timeout_ms, supported_protocols }),
-        ..MemberValue::default()
     }
 }

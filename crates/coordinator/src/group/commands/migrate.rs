@@ -12,15 +12,14 @@ use chronik_types::Name;
 use chronik_types::{ErrorCode, PartitionIndex, TopicId};
 use chronik_wire::messages::join_group_request::JoinGroupRequestProtocol;
 
-use super::classic_in_consumer::classic_metadata;
 use super::rebalance::removal_replies;
 use crate::group::GroupShard;
 use crate::group::api::GroupError;
 use crate::group::consumer::{Consumer, ConsumerGroup, ConsumerMember};
 use crate::group::modern::{Draft, GroupEpoch, MemberState, Policy, Record, metadata_hash};
-use crate::group::records::{Change, MemberValue, TargetEpochValue};
+use crate::group::records::{self, Change, ClassicProtocol, MemberValue, TargetEpochValue};
 use crate::group::shard::{CONSUMER, ClassicGroup, ClassicMember, ClassicState, Timer};
-use crate::group::subscription;
+use crate::group::subscription::{self, Subscription};
 use crate::view::EventContext;
 
 impl<T> GroupShard<T> {
@@ -222,4 +221,25 @@ pub(super) fn with_ids(
         .iter()
         .filter_map(|(name, partitions)| Some((at.view.topic(name)?.id, partitions.clone())))
         .collect()
+}
+
+/// Returns the part of a member's metadata that the classic protocol expresses in its own way.
+pub(super) fn classic_metadata(
+    subscription: Subscription,
+    protocols: &[JoinGroupRequestProtocol],
+    session_timeout_ms: i32,
+) -> MemberValue {
+    let protocol = |JoinGroupRequestProtocol { name, metadata }: &_| ClassicProtocol {
+        name: name.clone(),
+        metadata: metadata.clone(),
+    };
+    let supported_protocols = protocols.iter().map(protocol).collect();
+    MemberValue {
+        rack_id: subscription.rack,
+        subscribed_topic_names: super::distinct(subscription.topics),
+        subscribed_topic_regex: Some("".into()),
+        server_assignor: None,
+        classic: Some(records::ClassicMember { session_timeout_ms, supported_protocols }),
+        ..MemberValue::default()
+    }
 }

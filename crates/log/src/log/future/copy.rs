@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 
 use chronik_types::Offset;
 
-use super::{DELETED, FutureLog, MoveError, is_own, unless_gone};
+use super::{DELETED, FutureLog, MoveError, is_own, unless_missing};
 use crate::checkpoint::{UNLISTED, txn_checksums};
 use crate::disk::{File, Mode, read_file};
 use crate::error::{Context, LogError};
@@ -99,7 +99,7 @@ impl Planned {
     /// Returns the position of the last indexed batch at or before `position`, or 0. An index may be stale after a
     /// truncation, so the entry counts only if the batch that it names is there.
     fn indexed_batch(&self, files: &Files, log: &dyn File, position: u32) -> io::Result<u32> {
-        let position = unless_gone(self.files.floor_position_in_file(files, position))?.unwrap_or(0);
+        let position = unless_missing(self.files.floor_position_in_file(files, position))?.unwrap_or(0);
         let mut bytes = Vec::new();
         log.read_append(&mut bytes, position.into(), HEADER_LEN)?;
         let Ok(header) = Header::parse(&bytes) else { return Ok(0) };
@@ -211,8 +211,9 @@ impl FutureLog {
     /// Makes all other files equal to the log's: those of unfinished segments, the leader epochs, and batches that were
     /// set aside. Only differences are written. Returns the number of bytes written.
     pub fn copy_other_files(&mut self, plan: &CopyPlan) -> Result<u64, MoveError> {
-        let theirs =
-            unless_gone(self.disk.list(&plan.dir)).context("list", &plan.dir).map_err(MoveError::Source)?;
+        let theirs = unless_missing(self.disk.list(&plan.dir))
+            .context("list", &plan.dir)
+            .map_err(MoveError::Source)?;
         let ours = self.disk.list(&self.folder).context("list", &self.folder)?;
         let [theirs, mut ours] = [theirs.unwrap_or_default(), ours].map(|entries| {
             let others = entries.into_iter().filter(|entry| !entry.is_dir && self.is_other_file(&entry.name));
@@ -249,8 +250,9 @@ impl FutureLog {
             return Ok(false);
         }
         let (from, to) = (dir.join(name), self.folder.join(name));
-        let theirs =
-            unless_gone(read_file(&*self.disk, &from)).context("read", &from).map_err(MoveError::Source)?;
+        let theirs = unless_missing(read_file(&*self.disk, &from))
+            .context("read", &from)
+            .map_err(MoveError::Source)?;
         Ok(theirs != Some(read_file(&*self.disk, &to).context("read", &to)?))
     }
 
@@ -349,7 +351,7 @@ impl FutureLog {
     /// The caller syncs the folder.
     fn copy_file(&self, dir: &Path, name: &str) -> Result<u64, MoveError> {
         let (from, to) = (dir.join(name), self.folder.join(name));
-        let source = unless_gone(self.disk.open(&from, Mode::Read)).context("open", &from);
+        let source = unless_missing(self.disk.open(&from, Mode::Read)).context("open", &from);
         let Some(source) = source.map_err(MoveError::Source)? else {
             self.remove(name)?;
             return Ok(0);

@@ -25,7 +25,7 @@ use super::retention::DELETED;
 use crate::checkpoint::{COPY_MARKER, partition_metadata};
 use crate::dir::LogDir;
 use crate::dir_name::{DirKind, DirName};
-use crate::disk::{Disk, Mode, sync_all};
+use crate::disk::{Disk, Mode, sync_all, unless_missing};
 use crate::error::{Context, LogError};
 use crate::segment::Kind;
 
@@ -194,7 +194,7 @@ impl FutureLog {
 
     fn remove(&self, name: &str) -> Result<(), LogError> {
         let path = self.folder.join(name);
-        unless_gone(self.disk.remove_file(&path)).map(drop).context("remove", &path)
+        unless_missing(self.disk.remove_file(&path)).map(drop).context("remove", &path)
     }
 
     fn sync_folder(&self) -> Result<(), LogError> {
@@ -215,10 +215,4 @@ fn is_own(name: &str) -> bool {
 /// An error that takes the directory offline whatever its cause, because it leaves unknown which folders it has.
 fn fatal(what: &'static str, path: &Path, error: io::Error) -> LogError {
     LogError::Io { what, path: path.to_owned(), source: Arc::new(error) }
-}
-
-fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    result
-        .map(Some)
-        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(None) } else { Err(error) })
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::{COPY_STEP_BYTES, FutureLog, MoveError, fatal, unless_gone};
+use super::{COPY_STEP_BYTES, FutureLog, MoveError, fatal, unless_missing};
 use crate::bounds::Bounds;
 use crate::checkpoint::COPY_MARKER;
 use crate::dir::LogDir;
@@ -93,6 +93,6 @@ impl FutureLog {
             .remove_file(&self.folder.join(COPY_MARKER))
             .and_then(|()| self.disk.sync_dir(&self.folder));
         // The topic may have been deleted meanwhile.
-        unless_gone(removed).map(drop).map_err(|error| fatal("finish the move to", &self.folder, error))
+        unless_missing(removed).map(drop).map_err(|error| fatal("finish the move to", &self.folder, error))
     }
 }
