@@ -10,19 +10,10 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use chronik_records::batch::EndTxnMarker;
-use chronik_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use chronik_types::{LeaderEpoch, Offset, ProducerEpoch};
 
 use crate::Encoded;
-use crate::machine::{Entry, Machine, State, Undo};
-
-/// A transactional producer's id and epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Producer {
-    /// Its id.
-    pub id: ProducerId,
-    /// Its epoch.
-    pub epoch: ProducerEpoch,
-}
+use crate::machine::{Entry, Machine, Producer, State, Undo};
 
 /// How a transaction ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -240,6 +231,7 @@ impl<S: State, T, R> Ledger<S, T, R> {
 
 #[cfg(test)]
 mod tests {
+    use chronik_types::ProducerId;
     use std::collections::BTreeMap;
 
     use chronik_types::codec::DecodeError;

@@ -14,7 +14,7 @@ pub mod transaction;
 mod view;
 
 pub use chronik_internal_records::Encoded;
-pub use ledger::{Append, BatchKind, Ledger, Log, Producer, TransactionResult};
-pub use machine::{Machine, Replayed, State};
+pub use ledger::{Append, BatchKind, Ledger, Log, TransactionResult};
+pub use machine::{Machine, Producer, Replayed, State};
 pub use re2::{Pattern, PatternError};
 pub use view::{EventContext, TopicView, View};

@@ -12,7 +12,15 @@ use chronik_types::codec::DecodeError;
 use chronik_types::{ProducerEpoch, ProducerId};
 
 use crate::Encoded;
-use crate::ledger::Producer;
+
+/// A transactional producer's id and epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Producer {
+    /// Its id.
+    pub id: ProducerId,
+    /// Its epoch.
+    pub epoch: ProducerEpoch,
+}
 
 /// The state that a partition's records build.
 pub trait State: Default + Send + 'static {

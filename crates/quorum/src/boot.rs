@@ -107,7 +107,7 @@ pub(super) fn load(boot: Boot) -> Result<Booted, LogError> {
     let quorum_state = store.read_quorum_state()?;
     if let Some(state) = quorum_state {
         has_lost_log |=
-            damage::truncate_unknown_epoch(&boot, &store, (&mut log, &mut found.state), state.epoch)?;
+            damage::truncate_unknown_epoch(&boot, &store, &mut log, &mut found.state, state.epoch)?;
     }
     store.record_log_bounds(&log);
     let raft = chronik_raft::Boot { quorum_state, log: found.state, has_lost_log };

@@ -103,7 +103,8 @@ pub(super) fn open_log(
 pub(super) fn truncate_unknown_epoch(
     boot: &Boot,
     store: &Store,
-    (log, found): (&mut Log, &mut LogState),
+    log: &mut Log,
+    found: &mut LogState,
     known: LeaderEpoch,
 ) -> Result<bool, LogError> {
     let Some(last) = found.epochs.last().copied().filter(|last| last.epoch > known) else { return Ok(false) };

@@ -269,7 +269,7 @@ impl Store {
     ) -> Result<Option<SnapshotId>, LogError> {
         let entries = self.disk().list(&self.dir).map_err(|error| io("list", &self.dir, error))?;
         let mut all: Vec<SnapshotId> = entries.iter().filter_map(|entry| snapshot_id(&entry.name)).collect();
-        all.sort_by_key(|id| (id.offset, id.epoch));
+        all.sort_unstable_by_key(|id| (id.offset, id.epoch));
         let mut bytes = log_bytes;
         let mut sizes = Vec::new();
         for id in &all {

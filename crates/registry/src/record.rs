@@ -117,7 +117,8 @@ impl Key {
 
 impl Record {
     pub(crate) fn schema(
-        (subject, version): (&str, VersionNumber),
+        subject: &str,
+        version: VersionNumber,
         id: SchemaId,
         content: &Content,
         is_deleted: bool,

@@ -192,7 +192,7 @@ impl Move {
         };
         let before = future.size_bytes();
         let switched =
-            self.partition.switch(future, (&self.dirs[self.from], &self.dirs[self.to]), *generation, unique);
+            self.partition.switch(future, &self.dirs[self.from], &self.dirs[self.to], *generation, unique);
         let bytes = future.size_bytes().saturating_sub(before);
         // The directory is offline before a sync finds the log poisoned.
         let next = match switched {

@@ -79,6 +79,6 @@ async fn all(starting: &mut JoinSet<(Span, Result<Arc<Node>>)>) -> Result<Vec<(S
         let (span, started) = joined.context("a node panicked at start")?;
         nodes.push((span, started?));
     }
-    nodes.sort_by_key(|(_, node)| node.id());
+    nodes.sort_unstable_by_key(|(_, node)| node.id());
     Ok(nodes)
 }

@@ -129,11 +129,7 @@ mod tests {
         catalog
     }
 
-    fn expired(
-        catalog: &Catalog,
-        local: Local,
-        (ms, bytes): (Option<u64>, Option<u64>),
-    ) -> (i64, Option<i64>) {
+    fn expired(catalog: &Catalog, local: Local, ms: Option<u64>, bytes: Option<u64>) -> (i64, Option<i64>) {
         let expiry =
             expire(of(catalog), &lineage(0..50, &[(0, 0)]), local, Limits { ms, bytes }, Millis(100));
         (expiry.start.0, expiry.deadline.map(|deadline| deadline.0))
@@ -142,13 +138,13 @@ mod tests {
     #[test]
     fn retention_takes_the_oldest_segments() {
         let catalog = three();
-        assert_eq!(expired(&catalog, LOCAL, (None, None)), (0, None));
-        assert_eq!(expired(&catalog, LOCAL, (Some(80), None)), (10, Some(101)));
-        assert_eq!(expired(&catalog, LOCAL, (Some(0), None)), (30, None));
-        assert_eq!(expired(&catalog, LOCAL, (None, Some(301))), (10, None));
-        assert_eq!(expired(&catalog, LOCAL, (None, Some(300))), (20, None));
+        assert_eq!(expired(&catalog, LOCAL, None, None), (0, None));
+        assert_eq!(expired(&catalog, LOCAL, Some(80), None), (10, Some(101)));
+        assert_eq!(expired(&catalog, LOCAL, Some(0), None), (30, None));
+        assert_eq!(expired(&catalog, LOCAL, None, Some(301)), (10, None));
+        assert_eq!(expired(&catalog, LOCAL, None, Some(300)), (20, None));
         assert_eq!(
-            expired(&catalog, Local { high_watermark: Offset(15), ..LOCAL }, (Some(0), None)),
+            expired(&catalog, Local { high_watermark: Offset(15), ..LOCAL }, Some(0), None),
             (10, None)
         );
     }
@@ -158,20 +154,20 @@ mod tests {
         let mut catalog = three();
         finish(&mut catalog, &segment(7, 0..30, &[(0, 0)]));
         finish(&mut catalog, &segment(8, 0..10, &[(0, 0)]));
-        assert_eq!(expired(&catalog, LOCAL, (None, Some(500))), (0, None));
+        assert_eq!(expired(&catalog, LOCAL, None, Some(500)), (0, None));
     }
 
     #[test]
     fn the_start_passes_deleted_segments_but_not_unknown_ones() {
-        assert_eq!(expired(&Catalog::default(), LOCAL, (None, None)), (0, None));
+        assert_eq!(expired(&Catalog::default(), LOCAL, None, None), (0, None));
         let mut catalog = three();
         step(&mut catalog, &segment(1, 10..20, &[]), DeleteStarted);
-        assert_eq!(expired(&catalog, LOCAL, (None, None)), (0, None));
+        assert_eq!(expired(&catalog, LOCAL, None, None), (0, None));
         let still_local = Local { start: Offset(5), ..LOCAL };
-        assert_eq!(expired(&catalog, still_local, (Some(0), None)), (10, None), "the hole is uploaded first");
+        assert_eq!(expired(&catalog, still_local, Some(0), None), (10, None), "the hole is uploaded first");
         step(&mut catalog, &segment(0, 0..10, &[]), DeleteStarted);
-        assert_eq!(expired(&catalog, LOCAL, (None, None)), (20, None));
-        assert_eq!(expired(&catalog, still_local, (None, None)), (5, None));
+        assert_eq!(expired(&catalog, LOCAL, None, None), (20, None));
+        assert_eq!(expired(&catalog, still_local, None, None), (5, None));
     }
 
     #[test]
@@ -184,7 +180,7 @@ mod tests {
         for input in &inputs {
             step(&mut catalog, input, DeleteStarted);
         }
-        assert_eq!(expired(&catalog, LOCAL, (None, None)), (0, None));
+        assert_eq!(expired(&catalog, LOCAL, None, None), (0, None));
     }
 
     #[test]

@@ -9,7 +9,8 @@ use chronik_replica::partition::{AppendOptions, Fence, Partition, Refusal, Verif
 use chronik_runtime::wait::Wait;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset};
 
-use crate::ledger::{Append, BatchKind, Producer};
+use crate::ledger::{Append, BatchKind};
+use crate::machine::Producer;
 
 /// A batch that is appended but not yet committed.
 pub(super) struct InFlight {

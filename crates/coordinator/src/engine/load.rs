@@ -13,8 +13,7 @@ use chronik_runtime::env::Urgency;
 use chronik_types::{ErrorCode, LeaderEpoch, Offset};
 
 use super::{Broker, Coordinator, Shard};
-use crate::ledger::Producer;
-use crate::machine::Machine;
+use crate::machine::{Machine, Producer};
 
 /// The maximum size of a decompressed batch.
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;

@@ -16,7 +16,8 @@ use chronik_wire::messages::*;
 use uuid::Uuid;
 
 use super::share::ShareJob;
-use crate::ledger::{Producer, TransactionResult};
+use crate::ledger::TransactionResult;
+use crate::machine::Producer;
 use crate::view::TopicView;
 
 /// A request to a group shard, paired with the type of its reply.

@@ -7,7 +7,7 @@ use super::requests::Inclusion;
 use super::requests::{Partitions, TransactionReply};
 use super::shard::Transactions;
 use super::state::{Status, Transaction};
-use crate::ledger::Producer;
+use crate::machine::Producer;
 use crate::view::EventContext;
 
 impl<T> Transactions<T> {

@@ -15,7 +15,7 @@ use chronik_types::{ErrorCode, Name, ProducerEpoch, ProducerId};
 use super::requests::{EndTransaction, TransactionReply};
 use super::shard::Transactions;
 use super::state::{NO_ID, Status, Transaction, is_exhausted};
-use crate::ledger::Producer;
+use crate::machine::Producer;
 use crate::view::EventContext;
 
 /// What a valid EndTxn request calls for.

@@ -12,7 +12,7 @@ use chronik_types::{ErrorCode, Millis, ProducerEpoch, ProducerId};
 use super::requests::{InitProducerId, TransactionReply, TransactionRequest};
 use super::shard::{Transactions, idle};
 use super::state::{NO_ID, Status, Transaction, is_exhausted};
-use crate::ledger::Producer;
+use crate::machine::Producer;
 use crate::view::EventContext;
 
 /// The id and epoch for a producer that has no open transaction.

@@ -6,7 +6,7 @@ use chronik_types::codec::DecodeError;
 
 use super::state::{Change, Status, Transaction};
 use crate::Encoded;
-use crate::ledger::Producer;
+use crate::machine::Producer;
 
 pub(super) fn write(change: &Change) -> Encoded {
     Record { id: change.id.clone(), value: change.transaction.as_ref().map(value) }.encode()

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use chronik_types::{ErrorCode, Millis, Name, ProducerId, TopicPartition};
 
 use super::state::{Status, Transaction};
-use crate::ledger::Producer;
+use crate::machine::Producer;
 
 /// InitProducerId (22) of a transactional producer.
 #[derive(Clone, Debug)]

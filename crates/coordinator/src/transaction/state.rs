@@ -9,8 +9,7 @@ use chronik_types::{Millis, Name, ProducerEpoch, ProducerId, TopicPartition};
 
 use super::record;
 use crate::Encoded;
-use crate::ledger::Producer;
-use crate::machine::State;
+use crate::machine::{Producer, State};
 
 /// A transactional id, and its latest transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]

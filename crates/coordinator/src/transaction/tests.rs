@@ -9,8 +9,8 @@ use chronik_types::{Name, TopicPartition};
 
 use super::*;
 use crate::Encoded;
-use crate::ledger::{Log, Producer};
-use crate::machine::{Machine, State};
+use crate::ledger::Log;
+use crate::machine::{Machine, Producer, State};
 use crate::view::{EventContext, TopicView, View};
 
 /// A cluster that has nothing but a `transaction.version`.

@@ -59,7 +59,8 @@ impl Rules {
     /// Errors: the batch's content is malformed.
     pub(super) fn filter_batch(
         &self,
-        (batch, old_codec): (Batch<'_>, Option<Codec>),
+        batch: Batch<'_>,
+        old_codec: Option<Codec>,
         map: &OffsetMap,
         transactions: &mut Transactions,
     ) -> Result<Kept, BatchError> {

@@ -168,7 +168,7 @@ impl Cleaning {
         while let Some(source) = self.sources.get(*at) {
             let scan = Scan { files: &self.files, source, position, io_bytes: &mut self.io_bytes, until };
             let pause = scan.run(|entry| {
-                is_full = !map_entry(entry, first_dirty, (rules, map, transactions))?;
+                is_full = !map_entry(entry, first_dirty, rules, map, transactions)?;
                 Ok(!is_full)
             })?;
             if matches!(pause, Pause::Budget) {
@@ -281,7 +281,9 @@ impl Cleaning {
 fn map_entry(
     entry: Entry<'_>,
     first_dirty: Offset,
-    (rules, map, transactions): (&mut Rules, &mut OffsetMap, &mut Transactions),
+    rules: &mut Rules,
+    map: &mut OffsetMap,
+    transactions: &mut Transactions,
 ) -> Result<bool, BatchError> {
     let mut upgraded = Bytes::new();
     let batch = entry.to_batch(&mut upgraded, DECOMPRESSED_MAX)?;

@@ -67,7 +67,7 @@ impl RemoteCleaning {
         }
         let RemoteCleaning { first_dirty, transactions, rules, map, is_full, .. } = self;
         feed.push(bytes, |entry| {
-            *is_full = *is_full || !map_entry(entry, *first_dirty, (rules, map, transactions))?;
+            *is_full = *is_full || !map_entry(entry, *first_dirty, rules, map, transactions)?;
             Ok(())
         })
     }

@@ -55,7 +55,7 @@ impl Upgrade {
         };
         let header = batch.header();
         self.epoch = self.epoch.max(header.leader_epoch());
-        let kept = rules.filter_batch((batch, codec), map, transactions)?;
+        let kept = rules.filter_batch(batch, codec, map, transactions)?;
         let bytes = match &kept {
             Kept::Nothing => {
                 out.has_changed = true;

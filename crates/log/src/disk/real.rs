@@ -431,7 +431,7 @@ fn entries_of(dir: &Path, with_lengths: bool) -> io::Result<Vec<Entry>> {
         };
         entries.push(Entry { name: name.to_owned(), is_dir, len });
     }
-    entries.sort();
+    entries.sort_unstable();
     Ok(entries)
 }
 

@@ -204,7 +204,7 @@ impl Log {
         let from = segment.size;
         loop {
             let len = log.len().context("get the size of", &path)?;
-            let reason = self.scan_batches(at, (&*log, len), recovery)?;
+            let reason = self.scan_batches(at, &*log, len, recovery)?;
             let size = u64::from(self.segments[at].size);
             if size == len {
                 break;
@@ -234,7 +234,8 @@ impl Log {
     pub(super) fn scan_batches(
         &mut self,
         at: usize,
-        (log, len): (&dyn File, u64),
+        log: &dyn File,
+        len: u64,
         recovery: &mut Recovery,
     ) -> Result<Option<String>, LogError> {
         let interval = self.options.index_interval_bytes;

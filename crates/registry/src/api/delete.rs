@@ -83,7 +83,7 @@ pub(super) fn version(call: &mut Call<'_>) -> Result<Response, Error> {
         if call.state.live(&subject).nth(1).is_none() {
             check_unassociated(call, &subject)?;
         }
-        call.write(Record::schema((&subject, version.number), version.id, &version.content, true))?;
+        call.write(Record::schema(&subject, version.number, version.id, &version.content, true))?;
     }
     Ok(Response::ok(version.number.0))
 }

@@ -62,7 +62,7 @@ impl Call<'_> {
         let mut schema = self.state.parse_content(context, &content, checks)?;
         content.text = if normalizes { schema.normalized()? } else { schema.text() };
         if normalizes {
-            content.references.sort();
+            content.references.sort_unstable();
             content.references.dedup();
             // Normalizing can lose parts of a schema, and what counts is the text that is stored.
             schema = self.state.parse_content(context, &content, Checks::Stored).unwrap_or(schema);

@@ -126,7 +126,7 @@ pub(super) fn submit(call: &mut Call<'_>, subject: &str, submission: Submission)
         check_references(call, subject, &candidate.content)?;
         compatibility::require(call, subject, &candidate)?;
     }
-    write(call, (subject, number), id, &candidate)
+    write(call, subject, number, id, &candidate)
 }
 
 fn exhausted(what: &str) -> Error {
@@ -173,7 +173,8 @@ pub(super) fn check_references(call: &Call<'_>, subject: &str, content: &Content
 
 fn write(
     call: &mut Call<'_>,
-    (subject, number): (&str, VersionNumber),
+    subject: &str,
+    number: VersionNumber,
     requested: Option<SchemaId>,
     candidate: &Candidate,
 ) -> Result<Found, Error> {
@@ -209,7 +210,7 @@ fn write(
     if !call.state.has_context(context) {
         call.write(Record::context(context))?;
     }
-    call.store(subject, Record::schema((subject, number), id, &candidate.content, false))?;
+    call.store(subject, Record::schema(subject, number, id, &candidate.content, false))?;
     let version = call.state.version(subject, number).expect("it was just written");
     Ok(Found { version: Arc::clone(version), is_identical: true })
 }

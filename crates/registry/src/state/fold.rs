@@ -86,7 +86,7 @@ impl State {
         match (key, value?) {
             (key, Value::Tombstone) => self.remove(&key),
             (Key::Schema(subject, number), Value::Version(id, rest)) => {
-                self.put_version((&subject, number), id, rest, timestamp_ms)?;
+                self.put_version(&subject, number, id, rest, timestamp_ms)?;
             }
             (key, Value::Other(json)) => self.put(key, Fields::of("the value", &json)?, timestamp_ms)?,
             (_, Value::Outraced | Value::Version(..)) => {}
@@ -193,7 +193,8 @@ impl State {
 
     fn put_version(
         &mut self,
-        (subject, number): (&str, VersionNumber),
+        subject: &str,
+        number: VersionNumber,
         id: SchemaId,
         rest: Result<(Content, bool), Error>,
         at_ms: i64,

@@ -64,7 +64,8 @@ impl Partition {
     pub(crate) fn switch(
         &self,
         future: &mut FutureLog,
-        (from, to): (&Dir, &Dir),
+        from: &Dir,
+        to: &Dir,
         generation: u64,
         unique: Uuid,
     ) -> Result<Switch, MoveError> {

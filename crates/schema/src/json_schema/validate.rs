@@ -149,7 +149,7 @@ impl Validator<'_> {
         self.plain_keywords(node, value)?;
         match (value, &node.array, &node.object) {
             (Json::Array(items), Some(array), _) => self.array(array, items, evaluated)?,
-            (Json::Object(members), _, Some(object)) => self.object(object, (value, members), evaluated)?,
+            (Json::Object(members), _, Some(object)) => self.object(object, value, members, evaluated)?,
             _ => {}
         }
         if let Some(target) = node.reference {
@@ -348,7 +348,8 @@ impl Validator<'_> {
     fn object(
         &mut self,
         object: &ObjectKeywords,
-        (whole, members): (&Json, &Members),
+        whole: &Json,
+        members: &Members,
         evaluated: &mut Evaluated,
     ) -> Checked {
         self.names(object, members)?;

@@ -58,7 +58,7 @@ impl<'a> Linker<'a> {
                 self.options(scope, &mut method.options)?;
             }
         }
-        self.resolve_in(scope, (&mut file.messages, &mut file.enums), &mut file.extends)
+        self.resolve_in(scope, &mut file.messages, &mut file.enums, &mut file.extends)
     }
 
     fn spend(&mut self, bytes: usize) -> Linked {
@@ -122,7 +122,8 @@ impl<'a> Linker<'a> {
     fn resolve_in(
         &mut self,
         scope: &str,
-        (messages, enums): (&mut [Message], &mut [Enum]),
+        messages: &mut [Message],
+        enums: &mut [Enum],
         extends: &mut [Extend],
     ) -> Linked {
         for message in messages {
@@ -161,7 +162,7 @@ impl<'a> Linker<'a> {
             // The normal form and the descriptor repeat the options for each range.
             self.spend(extensions.ranges.len().saturating_mul(options.iter().map(weight).sum()))?;
         }
-        self.resolve_in(scope, (&mut message.messages, &mut message.enums), &mut message.extends)
+        self.resolve_in(scope, &mut message.messages, &mut message.enums, &mut message.extends)
     }
 
     fn fields(&mut self, scope: &str, fields: &mut [Field]) -> Linked {

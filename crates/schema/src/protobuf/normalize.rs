@@ -18,7 +18,7 @@ type Normalized = Result<(), InvalidSchema>;
 pub(super) fn normalize(file: &mut File) -> Normalized {
     file.syntax = file.syntax.filter(|syntax| *syntax == Syntax::Proto3);
     for imports in [&mut file.imports, &mut file.public_imports] {
-        imports.sort();
+        imports.sort_unstable();
         imports.dedup();
     }
     options(&mut file.options);

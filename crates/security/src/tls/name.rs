@@ -53,7 +53,7 @@ fn canonical(name: &[u8]) -> Result<Canonical<'_>, Malformed> {
             };
             part.push((kind, value));
         }
-        part.sort();
+        part.sort_unstable();
         parts.push(part);
     }
     Ok(parts)

@@ -84,7 +84,7 @@ impl Requests {
     pub(super) async fn list(&self, prefix: &str) -> Result<Vec<Object>, Error> {
         self.counters.lists.inc();
         let mut objects = self.count(self.store.list(prefix).await)?;
-        objects.sort_by(|a, b| a.key.cmp(&b.key));
+        objects.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         Ok(objects)
     }
 

@@ -90,7 +90,7 @@ pub(super) fn cut(segment: &RemoteSegment, end: Offset) -> Option<RemoteSegment>
 
 /// Leaves out each segment that later uploads cover, then each that lies within another, and sorts the rest.
 pub(super) fn reduce(mut segments: Vec<RemoteSegment>) -> Vec<RemoteSegment> {
-    segments.sort_by_key(|segment| Reverse((segment.event_time, segment.id)));
+    segments.sort_unstable_by_key(|segment| Reverse((segment.event_time, segment.id)));
     // The ends of ranges that do not touch, by their starts.
     let mut covered: BTreeMap<Offset, Offset> = BTreeMap::new();
     segments.retain(|segment| {

@@ -91,7 +91,7 @@ impl Rebuild {
         let ids: BTreeSet<SegmentId> = known.iter().map(|segment| segment.id).collect();
         found.retain(|segment| !ids.contains(&segment.id) && !held.covers(segment, start));
         // What this cluster has merged or compacted replaces what it was restored with, whatever the clocks say.
-        found.sort_by_key(|segment| (segment.origin.is_none(), segment.event_time, segment.id));
+        found.sort_unstable_by_key(|segment| (segment.origin.is_none(), segment.event_time, segment.id));
         for segment in &found {
             held.add(segment);
         }

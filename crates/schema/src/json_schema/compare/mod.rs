@@ -206,7 +206,7 @@ impl<'a> Comparison<'a> {
             (Shape::Not(read), Shape::Not(written)) => self.negations(*read, *written),
             (Shape::Type(a, read), Shape::Type(b, written)) if a.widened() == b.widened() => match a {
                 Type::Null | Type::Boolean => Ok(()),
-                Type::Integer | Type::Number => self.numbers((*a, read), (*b, written)),
+                Type::Integer | Type::Number => self.numbers(*a, read, *b, written),
                 Type::String => self.strings(read, written),
                 Type::Array => self.arrays(read, written),
                 Type::Object => self.objects(read, written),

@@ -63,11 +63,7 @@ impl Comparison<'_> {
     }
 
     #[inline(never)]
-    pub(super) fn numbers(
-        &mut self,
-        (reads, read): (Type, &Node),
-        (writes, written): (Type, &Node),
-    ) -> Compared {
+    pub(super) fn numbers(&mut self, reads: Type, read: &Node, writes: Type, written: &Node) -> Compared {
         if (reads, writes) == (Type::Integer, Type::Number) {
             let problem =
                 format_args!("the reader's schema has the type integer, where the writer's has number");

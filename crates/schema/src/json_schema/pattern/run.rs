@@ -105,7 +105,7 @@ impl Matcher<'_> {
         let rest = &self.text[at..];
         let end = match program[step] {
             Step::Char(expected) => rest.starts_with(expected).then(|| at + expected.len_utf8()),
-            Step::Run { ref class, min, max } => self.take_run(class, (min, max), (step, at))?,
+            Step::Run { ref class, min, max } => self.take_run(class, min, max, (step, at))?,
             Step::Assert(anchor) => self.is_at(anchor, at).then_some(at),
             Step::Fork(distance) => {
                 self.stack.push(Undo::Resume((step + distance, at)));
@@ -153,7 +153,8 @@ impl Matcher<'_> {
     fn take_run(
         &mut self,
         class: &Class,
-        (min, max): (usize, usize),
+        min: usize,
+        max: usize,
         (step, at): State,
     ) -> Result<Option<usize>, Exhausted> {
         let cost = 2 + (class.ranges.len() / 8).min(4) + 2 * class.tables.len();

@@ -147,7 +147,7 @@ impl Codec {
             (Cardinality::Map, Kind::Message(entry), Json::Object(members)) => {
                 members.iter().try_for_each(|(key, value)| {
                     let encoded =
-                        out.nested(field.number, |out| self.entry(out, entry, (key, value), depth + 1));
+                        out.nested(field.number, |out| self.entry(out, entry, key, value, depth + 1));
                     encoded.map_err(|fault| fault.within(&format!("[{key}]")))
                 })
             }
@@ -175,13 +175,7 @@ impl Codec {
         }
     }
 
-    fn entry(
-        &self,
-        out: &mut Writer<'_>,
-        id: MessageId,
-        (key, value): (&str, &Json),
-        depth: usize,
-    ) -> Encoded {
+    fn entry(&self, out: &mut Writer<'_>, id: MessageId, key: &str, value: &Json, depth: usize) -> Encoded {
         if depth > DEPTH_MAX {
             return Err(TOO_DEEP.into());
         }

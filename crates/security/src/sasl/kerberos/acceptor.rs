@@ -150,7 +150,7 @@ impl Acceptor {
         let mutual = gss::is_mutual(authenticator.checksum)?.then_some((authenticator.at, session_key));
         let user = self.rules.apply(&client).ok_or_else(|| Refusal::NoRule(client.clone()))?;
         let oldest = Millis(now.0 - self.skew_ms);
-        replays.insert(&client, (authenticator.at.second, request.authenticator.cipher), oldest)?;
+        replays.insert(&client, authenticator.at.second, request.authenticator.cipher, oldest)?;
         // Without a reply, Java and MIT Kerberos expect the acceptor to start at the client's number.
         let sequence = authenticator.sequence.unwrap_or(0);
         let context = Context { key, is_acceptor: true, has_acceptor_subkey: false, sequence };

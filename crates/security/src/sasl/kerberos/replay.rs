@@ -46,7 +46,8 @@ impl ReplayCache {
     pub(super) fn insert(
         &self,
         client: &Name,
-        (at, authenticator): (Millis, &[u8]),
+        at: Millis,
+        authenticator: &[u8],
         oldest: Millis,
     ) -> Result<(), Refusal> {
         let (key, owner) = ((at, hash(authenticator)), hash(client.to_string().as_bytes()));
@@ -100,7 +101,7 @@ mod tests {
         let cache = ReplayCache { entries_max: 2000, seen: Mutex::default() };
         let insert = |user: &str, number: u32, now: i64| {
             let client = Name::parse(user, Some("R")).unwrap();
-            cache.insert(&client, (Millis(now), &number.to_be_bytes()), Millis(now - 300_000))
+            cache.insert(&client, Millis(now), &number.to_be_bytes(), Millis(now - 300_000))
         };
         assert_eq!((0..1500).filter(|number| insert("greedy", *number, 0).is_ok()).count(), 1000);
         let others = (2000..4000).filter(|number| insert(&format!("user{number}"), *number, 0).is_ok());

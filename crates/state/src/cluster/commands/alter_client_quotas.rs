@@ -29,7 +29,7 @@ pub(super) fn decide(
     let mut changes = Vec::new();
     let mut alter = |(mut entity, values): (QuotaEntity, QuotaValues)| {
         check_entity(&entity)?;
-        entity.sort();
+        entity.sort_unstable();
         let known = context.state.quotas_of(&entity);
         let mut own = Vec::new();
         for (key, value) in values {

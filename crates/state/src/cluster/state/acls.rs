@@ -172,8 +172,8 @@ mod tests {
                 .collect();
             let mut found = names(&state(&records), &name);
             let mut all: Vec<String> = patterns.into_iter().filter(|pattern| name.starts_with(pattern)).collect();
-            found.sort();
-            all.sort();
+            found.sort_unstable();
+            all.sort_unstable();
             prop_assert_eq!(found, all);
         }
     }

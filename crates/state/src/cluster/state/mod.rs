@@ -235,6 +235,6 @@ impl ClusterState {
 pub(super) fn quota_entity(entity: &[QuotaEntityRecord]) -> QuotaEntity {
     let mut key: QuotaEntity =
         entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect();
-    key.sort();
+    key.sort_unstable();
     key
 }
