@@ -72,6 +72,7 @@ impl State {
 impl Quorum {
     /// Logs the full disk once and schedules a retry.
     pub(super) fn wait_for_space(&self, state: &mut State, full: &LogError) {
+        debug_assert!(state.is_waiting_for_disk(), "a write that found the disk full stays queued");
         if !std::mem::replace(&mut state.room.is_disk_full, true) {
             tracing::warn!(
                 error = %full,
@@ -95,6 +96,7 @@ impl Quorum {
     }
 
     fn try_again(&self, state: &mut State) {
+        assert!(state.room.will_retry, "one retry is scheduled at a time");
         state.room.will_retry = false;
         self.resume(state);
     }

@@ -101,6 +101,7 @@ impl Raft {
         if mark <= Offset::ZERO || self.high_watermark.is_some_and(|known| known >= mark) {
             return false;
         }
+        debug_assert!(mark <= self.log.end().offset, "only what the log has is committed");
         self.high_watermark = Some(mark);
         self.out.push(Action::Committed { high_watermark: mark });
         true

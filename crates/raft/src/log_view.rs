@@ -195,6 +195,7 @@ impl Log {
     }
 
     pub(crate) fn truncate(&mut self, end: Offset) {
+        debug_assert!(end <= self.end, "a truncation never lengthens the log");
         self.end = end;
         self.durable = self.durable.min(end);
         self.epochs.retain(|entry| entry.start_offset < end);

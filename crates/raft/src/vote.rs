@@ -102,6 +102,7 @@ impl Raft {
     }
 
     fn give_vote(&mut self, now: Duration, candidate: ReplicaKey) {
+        assert!(!self.is_leader(), "a leader votes for no other in its epoch");
         if let RoleState::Unattached { deadline } = &mut self.role {
             *deadline = now + self.rng.spread(self.options.election_timeout);
         }

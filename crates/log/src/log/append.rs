@@ -72,6 +72,7 @@ impl Log {
         }
         batch.assign(self.end, epoch);
         let header = batch.header();
+        debug_assert_eq!(header.base_offset(), self.end, "a leader leaves no gap in its log");
         let extent = Extent {
             first: self.end,
             last: header.last_offset(),

@@ -321,6 +321,7 @@ impl Log {
     }
 
     fn add_to_journal(&mut self) -> Option<PendingEntry> {
+        assert!(!self.sync.poisoned, "a poisoned log adds nothing to the journal");
         let batches = std::mem::take(&mut self.sync.pending.appended);
         // A journal entry implies that all earlier data is durable, so no other sync may be in progress.
         if std::mem::take(&mut self.sync.needs_files)

@@ -209,6 +209,7 @@ impl FetchSessions {
             id = id.wrapping_add(1) & i32::MAX;
         }
         sessions.insert(id, Arc::clone(session));
+        assert!(sessions.len() <= self.slots, "the cache never has more sessions than slots");
         drop(sessions);
         drop(evicted);
         Some(id)

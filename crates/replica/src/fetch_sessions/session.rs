@@ -59,6 +59,7 @@ impl Memory {
     }
 
     fn release(&mut self, bytes: usize) {
+        debug_assert!(bytes <= self.own, "a session releases only memory that it has counted");
         self.own -= bytes;
         self.cache.fetch_sub(bytes, Ordering::Relaxed);
     }
@@ -144,6 +145,7 @@ impl Session {
     fn add(&mut self, key: &PartitionKey, wanted: PartitionFetch) -> u32 {
         let slot = Slot { key: key.clone(), wanted, reported: None, watched: None };
         let at = if let Some(at) = self.free.pop() {
+            assert!(self.slots[at as usize].is_none(), "a free slot holds no partition");
             self.slots[at as usize] = Some(slot);
             at
         } else {
@@ -209,6 +211,11 @@ impl Session {
                 }
             }
         }
+        debug_assert_eq!(
+            self.by_key.len() + self.free.len(),
+            self.slots.len(),
+            "every slot holds a partition of the session, or is free"
+        );
         self.epoch = next_epoch(self.epoch);
         self.last_fetch.set(now);
         Ok(())
