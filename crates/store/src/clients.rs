@@ -26,6 +26,7 @@ use reqwest::{NoProxy, Proxy, Url};
 
 use super::aws;
 use super::failure::harmless;
+use super::transport::Transport;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -60,7 +61,7 @@ pub(super) struct Connector(reqwest::Client);
 
 impl HttpConnector for Connector {
     fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.0.clone()))
+        Ok(HttpClient::new(Transport(self.0.clone())))
     }
 }
 

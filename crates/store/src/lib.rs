@@ -9,6 +9,7 @@ mod cloud;
 mod failure;
 mod folder;
 mod multipart;
+mod transport;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -152,11 +152,15 @@ impl Reader {
     }
 
     /// Reads a field. After a failure it returns the default.
+    ///
+    /// Generated code has thousands of calls to these methods, and each inlined one would be a copy.
+    #[inline(never)]
     pub fn get<T: Value + Default>(&mut self, what: &'static str) -> T {
         self.unless_failed(|from| T::read(from, what))
     }
 
     /// As [`Reader::get`], for a field that is nullable in some versions.
+    #[inline(never)]
     pub fn get_nullable<T: Nullable>(&mut self, what: &'static str, may_be_null: bool) -> Option<T> {
         self.unless_failed(|from| match T::read_nullable(from, what)? {
             None if !may_be_null => Err(from.malformed(what)),

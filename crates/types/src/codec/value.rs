@@ -49,7 +49,8 @@ macro_rules! numbers {
                 from.$number(what)
             }
 
-            #[inline]
+            // Not inlined, for the size of generated code. The response to a Fetch calls the writer directly.
+            #[inline(never)]
             fn write(&self, to: &mut Writer) {
                 to.$number(*self);
             }
@@ -87,7 +88,7 @@ impl Value for ErrorCode {
 
     #[inline]
     fn write(&self, to: &mut Writer) {
-        to.i16(self.code());
+        self.code().write(to);
     }
 }
 

@@ -216,6 +216,7 @@ impl Writer {
     }
 
     /// A field that may be null in some versions.
+    #[inline(never)]
     pub fn put_nullable<T: Nullable>(&mut self, field: &'static str, may_be_null: bool, value: Option<&T>) {
         match value {
             None if !may_be_null => self.refuse(field),
