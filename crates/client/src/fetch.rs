@@ -31,7 +31,8 @@ const RESPONSE_BYTES_MAX: i32 = 50 << 20;
 /// How partitions are fetched.
 #[derive(Clone, Copy, Debug)]
 pub struct Read {
-    /// For each partition. The first batch is returned even if it is larger.
+    /// For each partition, and for all that a follower gets in one response. The first batch is returned even if it is
+    /// larger.
     pub bytes_max: i32,
     /// How long the leader waits for records if it has none.
     pub wait: Duration,
@@ -73,27 +74,27 @@ impl Read {
             ..Default::default()
         });
         let Routed { topic, topic_id, .. } = partitions[0].clone();
-        let all_bytes = self.bytes_max.saturating_mul(partitions.len() as i32);
         FetchRequest {
             max_wait_ms: self.wait.as_millis() as i32,
             min_bytes: 1,
-            max_bytes: all_bytes.min(RESPONSE_BYTES_MAX.max(self.bytes_max)),
+            max_bytes: self.bytes_max,
             isolation_level: self.is_committed.into(),
             topics: vec![FetchTopic { topic, topic_id, partitions: wanted.collect() }],
             ..Default::default()
         }
     }
 
-    /// Sends [`Read::request`] at once.
+    /// Sends [`Read::request`] at once, for a response of up to `max_bytes`.
     pub(crate) fn ask(
         self,
         channel: &Arc<Channel>,
         timeout: Duration,
         partitions: &[Routed],
         from: Vec<Offset>,
+        max_bytes: i32,
     ) -> Attempt<Fetched> {
-        let response =
-            channel.request(partitions[0].version_max(BY_ID), timeout, self.request(partitions, &from));
+        let request = FetchRequest { max_bytes, ..self.request(partitions, &from) };
+        let response = channel.request(partitions[0].version_max(BY_ID), timeout, request);
         let indexes: Vec<_> = partitions.iter().map(|one| one.index).collect();
         Box::pin(async move {
             let response = response.await?;
@@ -121,7 +122,7 @@ impl TopicClient {
         Box::pin(async move {
             let call = |led: &Led| {
                 let from = led.positions.iter().map(|&at| from[at]).collect();
-                read.ask(&led.channel, self.request_timeout, &led.partitions, from)
+                read.ask(&led.channel, self.request_timeout, &led.partitions, from, RESPONSE_BYTES_MAX)
             };
             self.scatter(partitions, Purpose::TopicFetches(self.user), retry, &call).await
         })

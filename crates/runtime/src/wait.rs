@@ -88,9 +88,11 @@ impl Changes {
     pub fn next(&self) -> Arc<Wait> {
         let wait = Wait::new();
         let mut waiting = self.waiting.lock();
-        // Drop abandoned waits once many have accumulated.
-        if waiting.len() > 64 {
+        // Drop abandoned waits before the list grows. The room that is left keeps this rare, however many wait.
+        if waiting.len() >= 64 && waiting.len() == waiting.capacity() {
             waiting.retain(|wait| Arc::strong_count(wait) > 1);
+            let live = waiting.len();
+            waiting.reserve(live);
         }
         waiting.push(Arc::clone(&wait));
         wait
