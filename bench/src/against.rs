@@ -63,7 +63,9 @@ fn on_new_nodes(options: &Options, tools: &Tools, home: &Path, row: &Row) -> Res
 fn interval(mut values: Vec<f64>) -> Option<(f64, f64)> {
     values.sort_by(f64::total_cmp);
     let count = values.len();
-    let (mut exactly, mut at_most, mut found) = (0.5_f64.powi(count as i32), 0.0, None);
+    let mut exactly = 0.5_f64.powi(count as i32);
+    let mut at_most = 0.0;
+    let mut found = None;
     for below in 0..count / 2 {
         at_most += exactly;
         if at_most <= 0.025 {

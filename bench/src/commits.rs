@@ -40,7 +40,8 @@ pub fn run(port: u16, topic: &str, partitions: i32, groups: usize, lasting: Dura
         threads.into_iter().map(|thread| thread.join().expect("a committer does not panic")).collect()
     });
     let elapsed = begin.elapsed();
-    let (mut count, mut latencies) = (0, Vec::new());
+    let mut count = 0;
+    let mut latencies = Vec::new();
     for result in results {
         let (answered, delays) = result?;
         count += answered;
@@ -110,7 +111,8 @@ impl Committer {
 
     /// Appends the next request to `out`, cycling through the groups and then the partitions.
     fn next(&mut self, out: &mut Vec<u8>, partitions: i32) {
-        let (round, group) = (self.sent / self.requests.len(), self.sent % self.requests.len());
+        let round = self.sent / self.requests.len();
+        let group = self.sent % self.requests.len();
         let request = &mut self.requests[group];
         let partition = round as i32 % partitions;
         // Patch the request's last 14 bytes: the partition (4), the offset (8) and null metadata (2).

@@ -87,8 +87,10 @@ pub fn run(options: Options) -> Result<()> {
         sync: options.sync,
         topics: Mutex::default(),
     });
-    let (shared, threads) = (Arc::new(Shared::new()?), Arc::new(AtomicUsize::new(0)));
-    let (serving, of) = (Arc::clone(&shared), Arc::clone(&broker));
+    let shared = Arc::new(Shared::new()?);
+    let threads = Arc::new(AtomicUsize::new(0));
+    let serving = Arc::clone(&shared);
+    let of = Arc::clone(&broker);
     std::thread::spawn(move || serving.serve(&of));
     for stream in listener.incoming() {
         let stream = stream?;
@@ -96,7 +98,8 @@ pub fn run(options: Options) -> Result<()> {
             shared.add(Connection::new(stream, SHARED_READ_BYTES)?)?;
             continue;
         }
-        let (broker, threads) = (Arc::clone(&broker), Arc::clone(&threads));
+        let broker = Arc::clone(&broker);
+        let threads = Arc::clone(&threads);
         threads.fetch_add(1, Ordering::Relaxed);
         std::thread::spawn(move || {
             let _ = Connection::new(stream, READ_BYTES).and_then(|connection| connection.serve(&broker));
@@ -175,7 +178,8 @@ impl Shared {
     }
 
     fn add(&self, connection: Connection) -> io::Result<()> {
-        let (key, mut connections) = (connection.stream.as_raw_fd() as u64, lock(&self.connections));
+        let key = connection.stream.as_raw_fd() as u64;
+        let mut connections = lock(&self.connections);
         epoll::add(&self.epoll, &connection.stream, EventData::new_u64(key), EventFlags::IN)?;
         connections.insert(key, connection);
         Ok(())
@@ -224,7 +228,8 @@ fn send(stream: &mut TcpStream, pieces: Vec<Piece>) -> io::Result<()> {
             Piece::Range(partition, position, length) => {
                 stream.write_all(&bytes)?;
                 bytes.clear();
-                let (mut at, end) = (position, position + u64::from(length));
+                let mut at = position;
+                let end = position + u64::from(length);
                 while at < end {
                     let left = (end - at) as usize;
                     if rustix::fs::sendfile(&*stream, &partition.file, Some(&mut at), left)? == 0 {
@@ -244,7 +249,9 @@ fn answer(
     dirty: &mut Vec<Arc<Partition>>,
 ) -> io::Result<()> {
     let mut reader = Reader { bytes: request, at: 0 };
-    let (key, version, correlation) = (reader.i16()?, reader.i16()?, reader.i32()?);
+    let key = reader.i16()?;
+    let version = reader.i16()?;
+    let correlation = reader.i32()?;
     reader.string()?;
     let mut body = correlation.to_be_bytes().to_vec();
     match key {
@@ -379,7 +386,8 @@ fn append(partition: &Partition, batch: &mut [u8]) -> io::Result<i64> {
     }
     let records = i64::from(i32::from_be_bytes(array(&batch[LAST_DELTA_AT..]))) + 1;
     let mut log = lock(&partition.log);
-    let (base, position) = (log.next_offset, log.end);
+    let base = log.next_offset;
+    let position = log.end;
     batch[..8].copy_from_slice(&base.to_be_bytes());
     partition.file.write_all_at(batch, position)?;
     log.batches.push((base, position, batch.len() as u32));
@@ -398,7 +406,8 @@ fn list_offsets(broker: &Broker, reader: &mut Reader, body: &mut Vec<u8>) -> io:
         put_string(body, &name);
         body.extend(count.to_be_bytes());
         for _ in 0..count {
-            let (number, time) = (reader.i32()?, reader.i64()?);
+            let number = reader.i32()?;
+            let time = reader.i64()?;
             let next = lock(&broker.partition(&name, number)?.log).next_offset;
             let offset = if time == -2 { 0 } else { next };
             put(
@@ -423,7 +432,9 @@ fn fetch(broker: &Broker, reader: &mut Reader, head: &[u8], out: &mut Vec<Piece>
     let mut left = reader.i32()? as u32;
     reader.skip(1)?;
     let topics = reader.i32()?;
-    let (mut bytes, mut pieces, mut total) = (head.to_vec(), Vec::new(), 0);
+    let mut bytes = head.to_vec();
+    let mut pieces = Vec::new();
+    let mut total = 0;
     put(&mut bytes, &[&0_i32.to_be_bytes(), &topics.to_be_bytes()]);
     for _ in 0..topics {
         let name = reader.string()?.to_owned();
@@ -431,7 +442,9 @@ fn fetch(broker: &Broker, reader: &mut Reader, head: &[u8], out: &mut Vec<Piece>
         put_string(&mut bytes, &name);
         bytes.extend(count.to_be_bytes());
         for _ in 0..count {
-            let (number, from, most) = (reader.i32()?, reader.i64()?, reader.i32()? as u32);
+            let number = reader.i32()?;
+            let from = reader.i64()?;
+            let most = reader.i32()? as u32;
             let partition = broker.partition(&name, number)?;
             let (end, position, length) = find(
                 &partition,

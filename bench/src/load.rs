@@ -223,12 +223,10 @@ impl<'a> Loader<'a> {
         let topic = &self.prepare(broker, row.work).with_context(context)?;
         quiet::disk(self.folder, self.scale.disk_wait_max).with_context(context)?;
         broker.reset_memory_peak();
-        let (cpu, client, machine, own) = (
-            broker.cpu_seconds(),
-            proc::children_cpu_seconds(),
-            proc::machine_busy_seconds(),
-            proc::own_cpu_seconds(),
-        );
+        let cpu = broker.cpu_seconds();
+        let client = proc::children_cpu_seconds();
+        let machine = proc::machine_busy_seconds();
+        let own = proc::own_cpu_seconds();
         let begin = Instant::now();
         let (report, size) = self.work(broker, row.work, topic).with_context(context)?;
         let wall = begin.elapsed().as_secs_f64();
@@ -275,7 +273,8 @@ impl<'a> Loader<'a> {
 
     /// Does the measured part of a row. Also returns the size of a record.
     fn work(&mut self, broker: &Running, work: Work, topic: &str) -> Result<(Report, u64)> {
-        let (port, divide) = (broker.port()?, self.scale.divide);
+        let port = broker.port()?;
+        let divide = self.scale.divide;
         let read = || timed(BACKLOG_BATCHES / divide, |batches| raw::drain(port, topic, batches));
         Ok(match work {
             Work::Produce { size, count, acks, partitions, options } => {
@@ -317,7 +316,8 @@ impl<'a> Loader<'a> {
 
     /// Creates a topic and waits for its logs, because Kafka announces the leaders before it has created them.
     fn served_topic(&mut self, broker: &Running, partitions: i32) -> Result<String> {
-        let (topic, created) = (self.topic(broker, partitions)?, Instant::now());
+        let topic = self.topic(broker, partitions)?;
+        let created = Instant::now();
         while let Err(error) = broker.records(&topic, partitions) {
             ensure!(created.elapsed() < READY_MAX, error);
             std::thread::sleep(Duration::from_millis(10));
@@ -346,7 +346,9 @@ impl<'a> Loader<'a> {
             check_groups(broker)?;
         }
         let topic = self.topic(broker, partitions)?;
-        let (size, amount, acks) = (size.to_string(), count.to_string(), acks.to_string());
+        let size = size.to_string();
+        let amount = count.to_string();
+        let acks = acks.to_string();
         let mut args = vec!["-P", "-t", &topic, "-s", &size, "-c", &amount, "-a", &acks, "-q"];
         if partitions == 1 {
             args.extend(["-p", "0"]);

@@ -217,7 +217,8 @@ fn one_turn(
     }
     // The floor broker has no recovery, so there is no restart to measure.
     if !peer.is_floor() {
-        let (gb, partitions) = (broker.gb_on_disk()?, loader.partitions);
+        let gb = broker.gb_on_disk()?;
+        let partitions = loader.partitions;
         let ms = broker.restart(tools, home).context("start after kill -9")?.as_secs_f64() * 1e3;
         progress(&format!(
             "  after kill -9, with {gb:.1} GB in {partitions} partitions: {ms:.0} ms to the first ack"

@@ -42,7 +42,8 @@ pub fn flood(port: u16, topic: &str, partitions: i32, requests: u64) -> Result<(
 
 /// Reads a partition that [`flood`] has written, one batch at a time.
 pub fn drain(port: u16, topic: &str, batches: u64) -> Result<()> {
-    let (mut client, mut response) = (Client::connect(port)?, Vec::new());
+    let mut client = Client::connect(port)?;
+    let mut response = Vec::new();
     for offset in (0..batches).map(|number| number * RECORDS_PER_REQUEST) {
         // A consumer, no wait, at least one byte, at most 1 MiB; then read_uncommitted, and one topic.
         let mut body = [-1_i32, 0, 1, 1 << 20].map(i32::to_be_bytes).concat();
@@ -71,7 +72,8 @@ pub fn crowd(
     let request = |index: i32| frame(PRODUCE, PRODUCE_VERSION, 0, &produce_body(topic, &[index], &batch));
     let frames: Vec<Vec<u8>> = (0..partitions).map(request).collect();
     let mut clients = (0..producers).map(|_| Client::connect(port)).collect::<Result<Vec<_>>>()?;
-    let (begin, mut rounds) = (Instant::now(), 0);
+    let begin = Instant::now();
+    let mut rounds = 0;
     while begin.elapsed() < lasting {
         for (client, frame) in clients.iter_mut().zip(frames.iter().cycle()) {
             if rounds > 0 {

@@ -168,7 +168,8 @@ impl Report {
     /// Formats `peer`'s throughput (more is better) or, if `rated`, its p50 (less is better) as a ratio to `other`'s,
     /// with the ratios of p99 and of broker CPU in brackets.
     fn ratio(&self, row: &str, peer: Peer, other: Peer, rated: bool) -> String {
-        let (ours, theirs) = (self.of(row, peer), self.of(row, other));
+        let ours = self.of(row, peer);
+        let theirs = self.of(row, other);
         if peer == other || ours.is_empty() || theirs.is_empty() {
             return "-".into();
         }

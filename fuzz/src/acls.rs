@@ -52,7 +52,8 @@ fn judge(state: &ClusterState, acls: &[Acl], acl: &Acl, name: &str) {
     let (kind, user) = acl.principal.split_once(':').unwrap_or(("User", "alice"));
     let principal = Principal { kind: kind.into(), name: user.into(), by_token: false };
     let address = acl.host.parse().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
-    let (rules, requester) = (AuthorizerConfig::default(), Requester { principal: &principal, address });
+    let rules = AuthorizerConfig::default();
+    let requester = Requester { principal: &principal, address };
     for &operation in Operation::ALL {
         let verdict = authorize(&rules, state, requester, Action { operation, resource: acl.resource, name });
         let denies = |acl: &&Acl| {

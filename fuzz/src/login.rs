@@ -37,7 +37,8 @@ impl Accounts for Anybody {
 
 pub(crate) fn run(bytes: &[u8]) {
     let mut messages = bytes.splitn(3, |byte| *byte == b'\n');
-    let (first, second) = (messages.next().unwrap_or_default(), messages.next().unwrap_or_default());
+    let first = messages.next().unwrap_or_default();
+    let second = messages.next().unwrap_or_default();
     let token = Token::from_response(second, Millis(0)).ok();
     for mechanism in Mechanism::ALL {
         let mut server = Server::new(mechanism, 1);

@@ -74,7 +74,8 @@ impl Network for Replies<'_> {
 }
 
 pub(crate) fn run(mut bytes: &[u8]) {
-    let (service, mut messages) = (&*SERVICE, Vec::new());
+    let service = &*SERVICE;
+    let mut messages = Vec::new();
     decode_plaintexts(bytes);
     while let Some(at) = bytes.windows(SEPARATOR.len()).position(|part| part == SEPARATOR) {
         messages.push(&bytes[..at]);
@@ -87,7 +88,8 @@ pub(crate) fn run(mut bytes: &[u8]) {
     match messages[0].first() {
         Some(0x60) if messages.len() == 1 => drop(Client::with_ticket(&service.ticket, NOW, 1).step(bytes)),
         Some(0x6b | 0x7e) => {
-            let (own, proof) = (service.acceptor.service(), Proof::Keytab(&service.keytab));
+            let own = service.acceptor.service();
+            let proof = Proof::Keytab(&service.keytab);
             let _ = kdc::log_in(&mut Replies(messages.iter()), &service.krb5, own, proof);
         }
         _ => {}

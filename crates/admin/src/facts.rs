@@ -103,7 +103,8 @@ impl Facts {
             Err(error) => return Err(error),
         };
         let topics = client.retry(Client::all_topics)?;
-        let (dirs, unserved) = (BTreeMap::new(), BTreeMap::new());
+        let dirs = BTreeMap::new();
+        let unserved = BTreeMap::new();
         Ok(Facts { cluster, brokers, quorum, topics, dirs, unserved, is_all_allowed })
     }
 

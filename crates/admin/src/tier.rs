@@ -62,7 +62,8 @@ pub struct Status {
 impl Status {
     /// Asks each broker about itself, and about the partitions of `topics` that it leads.
     pub fn ask(client: &mut Client, topics: &[Topic]) -> Result<Status, Error> {
-        let (led, mut status) = (led_partitions(topics), Status::default());
+        let led = led_partitions(topics);
+        let mut status = Status::default();
         for broker in client.brokers()? {
             let mut parts: Vec<Wanted> = led.get(&broker).into_iter().flat_map(in_requests).collect();
             parts.extend(parts.is_empty().then(Wanted::new));

@@ -221,7 +221,8 @@ impl Connection {
     ///
     /// Errors: the connection must be closed; responses to earlier requests are lost.
     pub fn start(&mut self, frame: Bytes, cx: &mut Context<'_>) -> Result<(), CloseReason> {
-        let (bytes, is_expensive) = (frame.len(), cost::is_expensive(&frame));
+        let bytes = frame.len();
+        let is_expensive = cost::is_expensive(&frame);
         if self.arriving > 0 {
             self.shared.in_flight.release(std::mem::take(&mut self.arriving));
         }
@@ -329,7 +330,8 @@ impl Connection {
         while let Some(next) = self.in_progress.get(self.begun)
             && self.may_begin(&next.header)
         {
-            let (header, throttle) = (next.header.clone(), Arc::clone(&next.throttle));
+            let header = next.header.clone();
+            let throttle = Arc::clone(&next.throttle);
             let next = &mut self.in_progress[self.begun].stage;
             let Stage::Waiting(arrived) = std::mem::replace(next, Stage::Begun(Started::Done(Reply::Silent)))
             else {

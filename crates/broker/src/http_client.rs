@@ -124,8 +124,10 @@ impl HttpClient {
 
     /// Checks credentials as the SASL mechanisms of the client's listener would. A failure is delayed.
     pub async fn log_in(&self, credentials: Credentials) -> Option<Identity> {
-        let (shared, peer) = (Arc::clone(&self.context.shared), &self.context.client.peer);
-        let (cluster, logins) = (self.context.cluster(), &self.context.shared.logins);
+        let shared = Arc::clone(&self.context.shared);
+        let peer = &self.context.client.peer;
+        let cluster = self.context.cluster();
+        let logins = &self.context.shared.logins;
         let security = Arc::clone(cluster.config().security.listener(&peer.listener_name)?);
         let delay = Duration::from_millis(security.sasl.failure_delay_ms);
         let claimed: Name =
@@ -195,7 +197,8 @@ impl HttpClient {
 
     /// Returns the topics that the client may describe, without internal ones. This may take long.
     pub fn topics(&self) -> Vec<Name> {
-        let (context, image) = (&self.context, self.context.cluster().image());
+        let context = &self.context;
+        let image = self.context.cluster().image();
         let is_listed = |topic: &&Arc<Topic>| !topic.is_internal() && context.may_describe(&topic.name);
         image.state.topics().filter(is_listed).map(|topic| topic.name.clone()).collect()
     }
@@ -252,8 +255,8 @@ impl HttpClient {
         bytes_max: usize,
         is_committed: bool,
     ) -> Result<Fetched, ErrorCode> {
-        let (context, client) =
-            (self.context.with_api(ApiKey::Fetch), self.context.cluster().topic_client("http"));
+        let context = self.context.with_api(ApiKey::Fetch);
+        let client = self.context.cluster().topic_client("http");
         let from = match from {
             Some(from) => from,
             None => client.offset(topic.id, index, EARLIEST, TIMEOUT).await?,

@@ -63,7 +63,8 @@ fn the_page_of_apis_is_fresh() {
             Listener::Controller => "controller",
         });
         let listeners = listeners.collect::<Vec<_>>().join(", ");
-        let (key, name) = (api.key.key(), api.name);
+        let key = api.key.key();
+        let name = api.name;
         let flexible = if api.flexible == i16::MAX { "-".to_owned() } else { api.flexible.to_string() };
         writeln!(page, "| {key} | {name} | {}-{} | {flexible} | {listeners} |", api.min, api.max)
             .expect("a string takes it");

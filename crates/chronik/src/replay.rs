@@ -15,7 +15,8 @@ use serde_json::json;
 
 pub fn run(configuration: &loader::Arguments, printer: &mut Printer) -> Result<()> {
     let files = Files::new(RealDisk::shared(), 16);
-    let (mut documents, mut damage) = (Vec::new(), Vec::new());
+    let mut documents = Vec::new();
+    let mut damage = Vec::new();
     for path in storage::directories(&loader::load(configuration)?.node) {
         let dir = path.display();
         let is_formatted = path.join("meta.properties").try_exists()?;
@@ -25,7 +26,8 @@ pub fn run(configuration: &loader::Arguments, printer: &mut Printer) -> Result<(
         if replayed.damage.is_empty() && replayed.torn_writes.is_empty() {
             locked.bounds().forget_all()?;
         }
-        let (bytes, logs) = (HumanBytes(replayed.bytes), counted(replayed.logs, "log"));
+        let bytes = HumanBytes(replayed.bytes);
+        let logs = counted(replayed.logs, "log");
         printer.line(format!("{dir}: {bytes} replayed into {logs}; no journal is left"))?;
         documents.push(json!({ "directory": path, "logs": replayed.logs, "bytes": replayed.bytes, "damage": replayed.damage }));
         damage.extend(replayed.damage);

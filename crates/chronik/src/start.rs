@@ -70,7 +70,8 @@ fn with_advice(error: &Error, given: &loader::Arguments, dirs: &[PathBuf]) -> Er
 fn foreign_owner(dir: &Path) -> Option<String> {
     let lock = std::path::absolute(dir).ok()?.join(".lock");
     let path = lock.ancestors().find(|path| path.exists())?;
-    let (owner, own) = (path.metadata().ok()?.uid(), rustix::process::geteuid().as_raw());
+    let owner = path.metadata().ok()?.uid();
+    let own = rustix::process::geteuid().as_raw();
     (owner != own && access(path, Access::WRITE_OK) == Err(Errno::ACCESS)).then(|| {
         format!(
             "{} belongs to user {owner}, and this process to user {own}: start the node as the owner, or give {} to user {own}",

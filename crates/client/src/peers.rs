@@ -527,7 +527,8 @@ impl Open<'_> {
                 Ok(Encoded { version, frame }) => {
                     self.link.send(frame);
                     let deadline = self.channel.shared.env.elapsed() + call.timeout;
-                    let (timeout, slot) = (call.timeout, call.slot);
+                    let timeout = call.timeout;
+                    let slot = call.slot;
                     self.in_flight.push_back(Sent { correlation_id, version, deadline, timeout, slot });
                 }
             }

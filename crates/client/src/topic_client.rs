@@ -119,7 +119,9 @@ impl TopicClient {
                 }
                 if let Err(error) = self.await_retry(partitions, &pending, &known, retry, &mut backoff).await
                 {
-                    pending.iter().for_each(|&at| results.lock()[at] = Err(error.clone()));
+                    for &at in &pending {
+                        results.lock()[at] = Err(error.clone());
+                    }
                     return;
                 }
                 if is_overdue() {

@@ -78,7 +78,8 @@ fn bundle(arguments: &Bundle, printer: &mut Printer) -> Result<()> {
         .filter_map(|(name, content)| Some(format!("{name}: {}\n", format_error(content.as_ref().err()?))));
     let missing: Vec<String> = missing.collect();
     files.push(("missing.txt".to_owned(), Ok(missing.concat().into())));
-    let (archive, path) = (pack(&files)?, arguments.file.display());
+    let archive = pack(&files)?;
+    let path = arguments.file.display();
     if arguments.file.as_os_str() == "-" {
         return printer.bytes(&archive);
     }

@@ -33,9 +33,11 @@ pub struct LocalCheck {
 /// # Errors
 /// The configuration has an error that does not depend on this machine.
 pub fn on_this_machine(loaded: &Loaded, layers: &Layers<'_>) -> Result<LocalCheck> {
-    let (node, findings) = (&loaded.node, validate(layers, &[]));
+    let node = &loaded.node;
+    let findings = validate(layers, &[]);
     let has = |severity| findings.iter().any(|finding| finding.severity == severity);
-    let (lacks_files, has_risks) = (has(Severity::Missing), has(Severity::Risk));
+    let lacks_files = has(Severity::Missing);
+    let has_risks = has(Severity::Risk);
     let (errors, others): (Vec<Finding>, _) =
         findings.into_iter().partition(|one| one.severity == Severity::Error);
     if !errors.is_empty() {

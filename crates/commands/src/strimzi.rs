@@ -41,7 +41,8 @@ fn start(dir: &Path) -> Result<()> {
         command.args([subcommand, "--config"]).arg(dir.join("server.config"));
         command
     };
-    let (cluster_id, version) = (read("cluster.id")?, read("metadata.version")?);
+    let cluster_id = read("cluster.id")?;
+    let version = read("metadata.version")?;
     let mut format = chronik("format");
     format.args(["--ignore-formatted", &format!("--cluster-id={cluster_id}"), "--release-version", &version]);
     ensure!(

@@ -111,7 +111,8 @@ fn sample(client: &mut Client) -> Result<Sample> {
         *ends.entry(topic).or_insert(0) += end;
     }
     let bytes = sizes(client, &topics);
-    let (at, deadline) = (Instant::now(), client.deadline());
+    let at = Instant::now();
+    let deadline = client.deadline();
     // The topics are shown even while a coordinator is away.
     let listed = group::list(client).unwrap_or_default();
     let groups = group::totals(client, &listed, None, deadline)?;

@@ -257,8 +257,8 @@ fn check_compaction_lags(overrides: &dyn Lookup, layers: &Layers<'_>) -> Result<
 
 fn check_heartbeat(kind: &str, overrides: &dyn Lookup, layers: &Layers<'_>) -> Result<(), ConfigError> {
     let of = |name| effective(Scope::Group, name, overrides, layers).and_then(|value| value.as_integer());
-    let (session, heartbeat) =
-        (format!("{kind}.session.timeout.ms"), format!("{kind}.heartbeat.interval.ms"));
+    let session = format!("{kind}.session.timeout.ms");
+    let heartbeat = format!("{kind}.heartbeat.interval.ms");
     if of(&session) <= of(&heartbeat) {
         return Err(ConfigError::Conflict(format!("{session} must be greater than {heartbeat}")));
     }

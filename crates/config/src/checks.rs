@@ -210,8 +210,11 @@ fn check_codec(layers: &Layers<'_>, name: &str) -> Result<(), ConfigError> {
 /// Checks that `group.KIND.WHAT` lies between `group.KIND.min.WHAT` and `group.KIND.max.WHAT`.
 fn check_bounds(layers: &Layers<'_>, kind: &str, what: &str) -> Result<(), ConfigError> {
     let name = format!("group.{kind}.{what}");
-    let (low, high) = (format!("group.{kind}.min.{what}"), format!("group.{kind}.max.{what}"));
-    let (value, min, max) = (of(layers, &name), of(layers, &low), of(layers, &high));
+    let low = format!("group.{kind}.min.{what}");
+    let high = format!("group.{kind}.max.{what}");
+    let value = of(layers, &name);
+    let min = of(layers, &low);
+    let max = of(layers, &high);
     if max < min {
         return refuse(format!("{high} is below {low}"));
     }
@@ -230,8 +233,8 @@ fn check_intervals(layers: &Layers<'_>, kind: &str) -> Result<(), ConfigError> {
     for what in ["heartbeat.interval.ms", "session.timeout.ms", "assignment.interval.ms"] {
         check_bounds(layers, kind, what)?;
     }
-    let (heartbeat, session) =
-        (format!("group.{kind}.heartbeat.interval.ms"), format!("group.{kind}.session.timeout.ms"));
+    let heartbeat = format!("group.{kind}.heartbeat.interval.ms");
+    let session = format!("group.{kind}.session.timeout.ms");
     if of(layers, &heartbeat) >= of(layers, &session) {
         return refuse(format!("{heartbeat} must be less than {session}"));
     }

@@ -64,7 +64,8 @@ impl Translation {
 
 /// Replaces `\Q...\E` by escapes.
 fn unquote(java: &str) -> String {
-    let (mut out, mut letters) = (String::new(), java.chars());
+    let mut out = String::new();
+    let mut letters = java.chars();
     while let Some(letter) = letters.next() {
         if letter == '\\'
             && let Some(rest) = letters.as_str().strip_prefix('Q')

@@ -128,7 +128,8 @@ impl ListenerConfig {
     /// # Errors
     /// The dynamic values are invalid, or they change the inter-broker listener or a controller listener.
     pub fn in_force(layers: &Layers<'_>) -> Result<ListenerConfig, ConfigError> {
-        let (started, now) = (Self::of_file(layers.file)?, Self::of_file(&WithDynamicListeners(layers))?);
+        let started = Self::of_file(layers.file)?;
+        let now = Self::of_file(&WithDynamicListeners(layers))?;
         let between_nodes = |all: &ListenerConfig| {
             let of_brokers =
                 all.broker.iter().find(|endpoint| endpoint.listener == all.inter_broker).cloned();

@@ -25,7 +25,8 @@ pub(crate) enum AccessMode {
 impl AccessMode {
     /// Chooses the access mode from the node's current configuration.
     pub(crate) fn of(node: &dyn LocalNode) -> AccessMode {
-        let (listeners, config) = (&node.options().listeners, node.config());
+        let listeners = &node.options().listeners;
+        let config = node.config();
         let advertised = |bound: &Endpoint| {
             let mut all = listeners.advertised_broker.iter();
             all.find(|advertised| advertised.listener == bound.listener).unwrap_or(bound).clone()

@@ -95,7 +95,9 @@ impl Guard {
     /// Checks a request's source address, host name and origin.
     pub(crate) fn check(&self, asked: &Parts, from: IpAddr) -> Result<(), Refusal> {
         let text = |name: &str| asked.headers.get(name).and_then(|value| value.to_str().ok());
-        let (host, name, from) = (host(asked), host_name(asked), from.to_canonical());
+        let host = host(asked);
+        let name = host_name(asked);
+        let from = from.to_canonical();
         let is_proxied = FORWARDED.iter().any(|name| asked.headers.contains_key(*name));
         let is_local = from.is_loopback() && !is_proxied;
         if !is_local && !self.networks.iter().any(|network| network.contains(from)) {

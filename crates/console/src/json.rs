@@ -13,7 +13,9 @@ pub(crate) fn indented(text: &str) -> Option<String> {
         return None;
     }
     let mut out = String::with_capacity(text.len() * 2);
-    let (mut depth, mut in_string, mut is_escaped) = (0, false, false);
+    let mut depth = 0;
+    let mut in_string = false;
+    let mut is_escaped = false;
     let line = |out: &mut String, depth: usize| {
         out.push('\n');
         out.extend(std::iter::repeat_n("  ", depth));

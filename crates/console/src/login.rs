@@ -41,7 +41,8 @@ pub(crate) fn log_in(visit: &Visit) -> Result<Answer> {
     };
     let config = visit.console.node.config();
     let of_listener = config.security.listener(listener).context("the listener is gone")?;
-    let (user, password) = (visit.field("user"), visit.raw_field("password"));
+    let user = visit.field("user");
+    let password = visit.raw_field("password");
     let is_enabled =
         |mechanism: &Mechanism| of_listener.sasl.mechanisms.iter().any(|name| **name == *mechanism.name());
     let with_password = |mechanism: &Mechanism| *mechanism != Mechanism::OauthBearer;

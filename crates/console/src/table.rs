@@ -272,7 +272,8 @@ impl<'a> TablePage<'a> {
 
     /// Renders the filter of a table within a page, if the table is long. It is sent with Enter.
     pub(crate) fn filter(&self, label: &str) -> Markup {
-        let (visit, name) = (self.visit, self.parameter("q"));
+        let visit = self.visit;
+        let name = self.parameter("q");
         html! { @if self.unfiltered > UNFILTERED_ROWS_MAX {
             form.filter action=(visit.path()) role="search" {
                 (hidden_fields(visit, &[&name, &self.parameter("page")]))

@@ -140,7 +140,8 @@ mod tests {
 
     #[test]
     fn a_rate_needs_two_samples_of_a_growing_counter() {
-        let (trends, start) = (Trends::default(), Instant::now());
+        let trends = Trends::default();
+        let start = Instant::now();
         let rate = |seconds, counter| trends.add_sample("a", sample(start, seconds, counter)).per_second();
         assert_eq!(
             [rate(0, 0), rate(5, 50), rate(20, 650), rate(40, 0)],
@@ -150,7 +151,8 @@ mod tests {
 
     #[test]
     fn samples_and_series_are_bounded() {
-        let (trends, start) = (Trends::default(), Instant::now());
+        let trends = Trends::default();
+        let start = Instant::now();
         for seconds in 0..4000 {
             let trend = trends.add_sample("a", sample(start, seconds, 0));
             assert!(trend.earlier.len() <= SAMPLES_MAX && trend.span() <= WINDOW);

@@ -148,7 +148,8 @@ impl Visit {
 
     fn connect(&self, security: Option<Security>, timeout: Duration) -> Client {
         let options = ClientOptions { bootstrap: Vec::new(), timeout, security };
-        let (console, address) = (Arc::clone(&self.console), self.address);
+        let console = Arc::clone(&self.console);
+        let address = self.address;
         let listener = self.entrance.listener().cloned();
         let connect = Arc::new(move || match &listener {
             Some(listener) => console.node.connect(listener, address),

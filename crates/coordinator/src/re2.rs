@@ -217,7 +217,8 @@ impl<'a> Translation<'a> {
             return Some(());
         }
         let end = self.rest.find([':', ')'])?;
-        let (flags, opens) = (&self.rest[..end], self.rest[end..].starts_with(':'));
+        let flags = &self.rest[..end];
+        let opens = self.rest[end..].starts_with(':');
         let (_, off) = flags.split_once('-').unwrap_or(("", "i"));
         if off.is_empty() || off.contains('-') || !flags.chars().all(|flag| "imsU-".contains(flag)) {
             return None;

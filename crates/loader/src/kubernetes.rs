@@ -62,9 +62,11 @@ impl Kubernetes {
             let found = environment.iter().find(|(name, _)| name == wanted).map(|(_, value)| value);
             found.with_context(|| format!("{wanted} is not set: this provider works only in a pod"))
         };
-        let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
+        let host = variable("KUBERNETES_SERVICE_HOST")?;
+        let port = variable("KUBERNETES_SERVICE_PORT")?;
         let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
-        let (token, ca) = (format!("Bearer {}", of_account("token")?), format!("{ACCOUNT}/ca.crt"));
+        let token = format!("Bearer {}", of_account("token")?);
+        let ca = format!("{ACCOUNT}/ca.crt");
         let body = Body::empty(Some(&token));
         let trust = BTreeMap::from([("ssl.truststore.location", ca.as_str())]);
         let (status, answer) =

@@ -118,7 +118,8 @@ impl LogBounds {
             slots.all.push((Some(key), bounds));
             slots.by_key.insert(&key, at as u32);
         }
-        let (slots, is_lossless) = (Mutex::new(slots), Mutex::new(true));
+        let slots = Mutex::new(slots);
+        let is_lossless = Mutex::new(true);
         Arc::new(LogBounds { disk: Arc::clone(disk), path, slots, is_lossless })
     }
 

@@ -305,7 +305,8 @@ impl LogDir {
     /// Like [`LogDir::replay_journal`], but leaves the entries of bare logs in this directory's journal, if it has one.
     /// Also returns what the folders of those logs hold.
     fn resume_journal(&self, summaries: &ByName) -> Result<(Option<Replayed>, Resumed), LogError> {
-        let (disk, resumed) = (&**self.files.disk(), Mutex::new(Resumed::default()));
+        let disk = &**self.files.disk();
+        let resumed = Mutex::new(Resumed::default());
         let is_bare = |name: &Arc<str>, topic_id, lengths: RangeInclusive<u64>| {
             let path = self.path.join(&**name);
             // The replay reports an error.
@@ -605,7 +606,8 @@ mod tests {
     fn what_is_written_is_found_again_after_a_crash() {
         let disk = MemoryDisk::new(5);
         let dir = open(&disk);
-        let (a, b) = (TopicPartition::new("a.b-c", 0), TopicPartition::new("a.b-c", 12));
+        let b = TopicPartition::new("a.b-c", 12);
+        let a = TopicPartition::new("a.b-c", 0);
         for name in ["a.b-c-0", "a.b-c-12", "lost+found", "a.b-c-1.0123-delete", "x-0.77-stray"] {
             disk.create_dir_all(&dir.path().join(name)).unwrap();
         }

@@ -123,7 +123,8 @@ impl Files {
     /// Creates a cache that keeps at most `idle_max` (at least 1) idle files open. All open files together, including
     /// those that wait for a sync, are limited to twice that, but at least 128.
     pub fn new(disk: Arc<dyn Disk>, idle_max: usize) -> Arc<Files> {
-        let (idle_max, held_max) = (idle_max.max(1), (2 * idle_max).max(HELD_MIN));
+        let held_max = (2 * idle_max).max(HELD_MIN);
+        let idle_max = idle_max.max(1);
         Arc::new(Files { disk, idle_max, held_max, held: Arc::default(), clock: Arc::default() })
     }
 
@@ -131,14 +132,16 @@ impl Files {
     /// waits when descriptors run out.
     pub(crate) fn patient(&self) -> Arc<Files> {
         let disk = self.waiting(u32::MAX);
-        let (held, clock) = (Arc::clone(&self.held), Arc::clone(&self.clock));
+        let held = Arc::clone(&self.held);
+        let clock = Arc::clone(&self.clock);
         Arc::new(Files { disk, idle_max: self.idle_max, held_max: usize::MAX, held, clock })
     }
 
     /// Returns a separate cache for a log that must keep working when descriptors run out. It keeps up to 128 idle
     /// files open, and idle files of this cache are closed to make room for them.
     pub fn preferred(&self) -> Arc<Files> {
-        let (held, clock) = (Arc::default(), Arc::default());
+        let held = Arc::default();
+        let clock = Arc::default();
         Arc::new(Files {
             disk: self.waiting(ATTEMPTS_MAX),
             idle_max: HELD_MIN,
@@ -346,7 +349,8 @@ mod tests {
         let disk = MemoryDisk::new(1);
         let files = Files::new(Arc::new(disk.clone()), 10);
         let preferred = files.preferred();
-        let (idle, kept) = (Arc::default(), Arc::default());
+        let idle = Arc::default();
+        let kept = Arc::default();
         files.create(&idle, Path::new("/idle")).unwrap();
         preferred.create(&kept, Path::new("/kept")).unwrap();
         let failure = Failure::Error(io::ErrorKind::OutOfMemory);

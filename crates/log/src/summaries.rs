@@ -98,7 +98,8 @@ impl Summary {
     /// Returns the record at `at`, if it is intact and of this version.
     fn at(file: &Bytes, at: usize) -> Option<Summary> {
         let mut header = file.get(at..)?;
-        let (crc, len) = (header.try_get_u32().ok()?, header.try_get_u32().ok()? as usize);
+        let crc = header.try_get_u32().ok()?;
+        let len = header.try_get_u32().ok()? as usize;
         let record = file.get(at..at + HEADER_LEN + len)?;
         let is_intact = crc == crc_fast::crc32_iscsi(&record[4..])
             && record.len() >= NAME_AT + usize::from(*record.get(NAME_AT - 1)?)
@@ -112,7 +113,9 @@ impl Summary {
 
     pub(crate) fn stamps(&self) -> Stamps {
         let mut fields = &self.0[25..];
-        let (folder, version, len) = (fields.get_u64(), fields.get_u64(), fields.get_u32());
+        let folder = fields.get_u64();
+        let version = fields.get_u64();
+        let len = fields.get_u32();
         Stamps { folder, segment: Stamp { len: len.into(), version } }
     }
 
@@ -154,7 +157,8 @@ struct State {
 
 impl Summaries {
     pub(crate) fn new(disk: &Arc<dyn Disk>, dir: &Path, bounds: &Arc<LogBounds>) -> Summaries {
-        let (disk, bounds) = (Arc::clone(disk), Arc::clone(bounds));
+        let disk = Arc::clone(disk);
+        let bounds = Arc::clone(bounds);
         Summaries { disk, path: dir.join(NAME), bounds, state: Mutex::default() }
     }
 
@@ -209,7 +213,8 @@ impl Summaries {
 
     fn read(&self, state: &mut State) -> ByName {
         let file = Bytes::from(read_file(&*self.disk, &self.path).unwrap_or_default());
-        let (mut last, mut at) = (ByName::default(), 0);
+        let mut last = ByName::default();
+        let mut at = 0;
         while let Some(summary) = Summary::at(&file, at) {
             at += summary.0.len();
             last.insert(summary.name(), summary);
@@ -253,7 +258,9 @@ mod tests {
 
     #[test]
     fn the_file_keeps_only_what_is_current() {
-        let (disk, dir, topic) = (MemoryDisk::shared(1), Path::new("/"), TopicId(Uuid::from_u128(7)));
+        let disk = MemoryDisk::shared(1);
+        let dir = Path::new("/");
+        let topic = TopicId(Uuid::from_u128(7));
         let bounds = LogBounds::open(&disk, dir);
         let summaries = Summaries::new(&disk, dir, &bounds);
         let stamps = Stamps { folder: 1, segment: Stamp { len: 2, version: 3 } };

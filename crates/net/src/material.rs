@@ -88,8 +88,10 @@ impl<S: Side> Material<S> {
         let Some(known) = &mut *in_use else {
             let stamps = stamps(config);
             let stores = Arc::new(Stores::read(config)?);
-            let (made, tried) = (S::make(&stores, config)?, (config.clone(), stamps));
-            let (config, checked_at) = (config.clone(), Instant::now());
+            let made = S::make(&stores, config)?;
+            let tried = (config.clone(), stamps);
+            let config = config.clone();
+            let checked_at = Instant::now();
             *in_use = Some(InUse { made: Some(Arc::clone(&made)), stores, config, tried, checked_at });
             return Ok(made);
         };

@@ -40,7 +40,8 @@ impl OwnToken {
         let first = listener().filter(|first| OwnToken::is_needed(first))?;
         let own =
             Arc::new(OwnToken(Mutex::new(fetch_with_retries(&first).map_err(|error| format!("{error:#}")))));
-        let (weak, span) = (Arc::downgrade(&own), tracing::Span::current());
+        let weak = Arc::downgrade(&own);
+        let span = tracing::Span::current();
         let thread = thread::Builder::new().name("chronik-token".to_owned());
         if let Err(error) = thread.spawn(move || span.in_scope(|| refresh(&weak, listener))) {
             *own.0.lock() = Err(format!("start the thread that refreshes tokens: {error}"));
@@ -64,7 +65,9 @@ fn back_off(config: &OwnTokenConfig, failures: u32) -> Duration {
 
 /// Fetches a token, retrying transient errors for up to `sasl.login.retry.backoff.max.ms`, as Kafka does.
 fn fetch_with_retries(listener: &ListenerSecurity) -> Result<Token> {
-    let (config, begun, mut failures) = (&listener.sasl.own_token, Instant::now(), 0);
+    let config = &listener.sasl.own_token;
+    let begun = Instant::now();
+    let mut failures = 0;
     loop {
         let pause = back_off(config, failures);
         let has_time = || begun.elapsed() + pause < Duration::from_millis(config.retry_ms_max);
@@ -77,7 +80,8 @@ fn fetch_with_retries(listener: &ListenerSecurity) -> Result<Token> {
 }
 
 fn refresh(own: &Weak<OwnToken>, listener: impl Fn() -> Option<Arc<ListenerSecurity>>) -> Option<()> {
-    let (mut failures, mut has_failed) = (0, false);
+    let mut failures = 0;
+    let mut has_failed = false;
     loop {
         let config = &listener()?.sasl.own_token;
         let fresh = own.upgrade()?.current().ok().filter(|_| !has_failed);
@@ -105,7 +109,8 @@ fn refresh(own: &Weak<OwnToken>, listener: impl Fn() -> Option<Arc<ListenerSecur
 }
 
 fn fetch(listener: &ListenerSecurity) -> Result<Token> {
-    let (config, login) = (&listener.sasl.own_token, JaasEntry::own(&listener.sasl)?);
+    let config = &listener.sasl.own_token;
+    let login = JaasEntry::own(&listener.sasl)?;
     let Some(url) = config.url.as_deref() else { return Ok(Token::unsigned(&login, now())?) };
     let token = if url.starts_with("file:") {
         Token::of_text(&String::from_utf8_lossy(&url::read(url, &Query::get(&login))?))

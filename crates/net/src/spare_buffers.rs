@@ -69,7 +69,8 @@ impl Incoming {
         if !self.bytes.is_empty() {
             return;
         }
-        let (bytes, expires) = (std::mem::take(&mut self.bytes), self.expires.take());
+        let bytes = std::mem::take(&mut self.bytes);
+        let expires = self.expires.take();
         let frame_bytes = std::mem::take(&mut self.frame_bytes_max);
         if frame_bytes > FRAME_BYTES_MAX || bytes.capacity() == 0 {
             return;
@@ -93,8 +94,8 @@ mod tests {
     #[test]
     fn a_buffer_goes_from_one_connection_to_the_next_when_it_is_empty() {
         let spares = Arc::new(SpareBuffers::default());
-        let (mut first, mut second) =
-            (Incoming::new(Arc::clone(&spares)), Incoming::new(Arc::clone(&spares)));
+        let mut first = Incoming::new(Arc::clone(&spares));
+        let mut second = Incoming::new(Arc::clone(&spares));
         first.take_spare();
         assert_eq!(first.bytes.capacity(), 0, "there is none yet");
         first.bytes.extend_from_slice(&[1; 100]);
@@ -110,7 +111,8 @@ mod tests {
 
     #[test]
     fn a_buffer_that_has_grown_is_kept_only_while_large_frames_come() {
-        let (spares, began) = (Arc::new(SpareBuffers::default()), Instant::now());
+        let spares = Arc::new(SpareBuffers::default());
+        let began = Instant::now();
         let mut incoming = Incoming::new(Arc::clone(&spares));
         let mut kept_after = |frame_bytes, time| {
             incoming.take_spare();

@@ -278,8 +278,8 @@ mod tests {
         let of = |code: u16| is_transient(&get(&[&format!("{code} x\r\n\r\n")]).unwrap_err());
         assert_eq!([401, 404, 429, 503].map(of), [false, false, true, true]);
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (url, short) =
-            (format!("http://{}/", silent.local_addr().unwrap()), Some(Duration::from_millis(50)));
+        let url = format!("http://{}/", silent.local_addr().unwrap());
+        let short = Some(Duration::from_millis(50));
         let query = Query { connect_timeout: short, read_timeout: short, ..Query::get(&NoOverrides) };
         assert!(is_transient(&read(&url, &query).unwrap_err()), "timed out");
         drop(silent);
@@ -304,7 +304,8 @@ mod tests {
 
     #[test]
     fn the_trust_store_decides_about_a_server() {
-        let (own, ca) = (format!("{FIXTURES}/openssl.p12"), format!("{FIXTURES}/ca.pem"));
+        let own = format!("{FIXTURES}/openssl.p12");
+        let ca = format!("{FIXTURES}/ca.pem");
         let keys = BTreeMap::from([("ssl.keystore.location", &*own), ("ssl.keystore.password", "secret")]);
         let settings = ListenerSecurity::of_client(&keys, SecurityProtocol::Ssl, "").tls;
         let tls = stores::Stores::read(&settings).unwrap().for_server(&settings).unwrap();

@@ -84,8 +84,10 @@ impl Quorum {
         if state.is_persisting || state.room.will_retry {
             return None;
         }
-        let (this, store, persisted, content) =
-            (self.this.upgrade()?, state.store.clone(), *persisted, content.clone());
+        let this = self.this.upgrade()?;
+        let store = state.store.clone();
+        let persisted = *persisted;
+        let content = content.clone();
         assert!(persisted.epoch >= state.persisted.epoch, "the epoch in quorum-state never falls");
         state.is_persisting = true;
         Some(Box::new(move || {

@@ -123,11 +123,13 @@ impl Quorum {
         let bytes = read_batches(&state.log, from, end, PIECE_BYTES)?;
         let dir = state.log.dir().to_owned();
         drop(state);
-        let (mut found, mut next) = (Vec::new(), from);
+        let mut found = Vec::new();
+        let mut next = from;
         for batch in BatchIter::new(&bytes) {
             let batch = batch.map_err(|error| corrupt(&dir, &error))?;
             let header = batch.header();
-            let (timestamp, after) = (header.max_timestamp(), header.next_offset());
+            let timestamp = header.max_timestamp();
+            let after = header.next_offset();
             for_each_record(batch, |offset, value| {
                 if offset >= from {
                     let change = Change::decode(&value).map_err(|error| corrupt(&dir, &error))?;
@@ -146,7 +148,8 @@ impl Quorum {
 /// accepted, is replaced by a stub.
 fn feed_json(change: Change) -> String {
     const BYTES_MAX: usize = 512 << 10;
-    let (kind, version) = (change.record.name(), change.version);
+    let kind = change.record.name();
+    let version = change.version;
     let json = change.without_secrets().to_json();
     if json.len() <= BYTES_MAX {
         return json;
@@ -194,7 +197,8 @@ fn apply(state: &mut State) -> Result<(), LogError> {
         for batch in BatchIter::new(&bytes) {
             let batch = batch.map_err(|error| corrupt(log.dir(), &error))?;
             let header = batch.header();
-            let (epoch, next) = (header.leader_epoch(), header.next_offset());
+            let epoch = header.leader_epoch();
+            let next = header.next_offset();
             snapshots.last_timestamp = header.max_timestamp();
             for_each_run(batch, from, log.dir(), |run| {
                 // The caller halts the node once it is refused.

@@ -138,7 +138,8 @@ impl Quorum {
     /// is still learning which brokers are alive.
     pub fn register(&self, command: RegisterBroker) -> Answer<RegisterBroker> {
         let mut state = self.state.lock();
-        let (id, incarnation) = (command.id, command.incarnation);
+        let id = command.id;
+        let incarnation = command.incarnation;
         if let Some(controlling) = &mut state.controlling {
             let before = controlling.state().broker(id).filter(|broker| broker.incarnation != incarnation);
             let before = before.map(|broker| broker.epoch);
@@ -165,7 +166,8 @@ impl Quorum {
     /// is fenced after that long without a heartbeat.
     pub fn heartbeat(&self, command: Heartbeat, failure_timeout: Option<Duration>) -> Answer<Heartbeat> {
         let mut state = self.state.lock();
-        let (id, epoch) = (command.id, command.epoch);
+        let id = command.id;
+        let epoch = command.epoch;
         let mut may_be_awaited = false;
         if let Some(controlling) = &mut state.controlling
             && let Some(broker) = controlling.state().broker(id).filter(|broker| broker.epoch == epoch)
@@ -264,7 +266,8 @@ impl Quorum {
 
     /// Removes expired delegation tokens, at most once per interval.
     fn expire_tokens(&self, state: &mut State) {
-        let (now, interval) = (self.env.elapsed(), state.controller_options.token_interval);
+        let now = self.env.elapsed();
+        let interval = state.controller_options.token_interval;
         let Some(controlling) = &mut state.controlling else { return };
         if now.saturating_sub(controlling.tokens_at) >= interval && state.builder.state().tokens().len() > 0 {
             controlling.tokens_at = now;
@@ -427,7 +430,8 @@ impl<A> Answer<A> {
 impl<A: Ask> Answer<A> {
     /// Prepares a command for submission. `failure_timeout` is the one that a heartbeat announces.
     pub(super) fn to(command: A, failure_timeout: Option<Duration>) -> (Submitted, Answer<A>) {
-        let (command, pending) = (command.into(), Pending::new());
+        let command = command.into();
+        let pending = Pending::new();
         let asked = Answer { pending: Arc::clone(&pending), answer: std::marker::PhantomData };
         (Submitted { subject: Subject::of(&command, failure_timeout), command, pending }, asked)
     }

@@ -54,7 +54,8 @@ impl Quorum {
                 let batch = batch.map_err(|error| corrupt(state.log.dir(), &error))?;
                 let header = batch.header();
                 let bytes = bytes.slice_ref(batch.as_bytes());
-                let (base_offset, epoch) = (header.base_offset(), header.leader_epoch());
+                let base_offset = header.base_offset();
+                let epoch = header.leader_epoch();
                 at = header.next_offset();
                 found.push(MetadataBatch { base_offset, end_offset: at, epoch, bytes });
             }

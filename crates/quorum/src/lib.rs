@@ -333,7 +333,8 @@ impl Quorum {
     /// got no response.
     pub fn is_majority_unreachable(&self) -> bool {
         let state = self.state.lock();
-        let (voters, listener) = (state.raft.voters(), &state.controller_options.quorum_listener);
+        let voters = state.raft.voters();
+        let listener = &state.controller_options.quorum_listener;
         let addresses = voters.iter().filter_map(|voter| voter.endpoints.on(listener));
         let silent = addresses.filter(|at| self.contacts.is_silent(&at.host, at.port)).count();
         voters.len() - silent < voters.majority()

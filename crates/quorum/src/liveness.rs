@@ -49,7 +49,8 @@ impl Quorum {
             endpoints.iter().find(|at| *at.name == **listener).or_else(|| endpoints.first()).cloned()
         });
         let Some(at) = at else { return };
-        let (env, this) = (Arc::clone(&self.env), self.this.clone());
+        let env = Arc::clone(&self.env);
+        let this = self.this.clone();
         let timeout = Duration::from_millis(state.controller_options.session_timeout_ms);
         self.tasks.spawn(async move {
             let mut backoff = PROBE_BACKOFF;

@@ -174,7 +174,8 @@ impl Quorum {
         let channel = self.peers.channel(&to.host, to.port, Purpose::Quorum);
         let cluster_id = controller_options.cluster.cluster_id.clone().into();
         self.sending.fetch_add(1, Ordering::AcqRel);
-        let (this, peer) = (self.this.clone(), to.clone());
+        let this = self.this.clone();
+        let peer = to.clone();
         self.tasks.spawn(async move {
             let timeout = controller_options.request_timeout + HOLD;
             let answer =

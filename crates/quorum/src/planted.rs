@@ -32,7 +32,7 @@ impl Quorum {
             tracing::error!(%refused, %leader, "Failed to propose partition metadata");
             if !state.builder.state().in_transaction() && state.builder.state().topic_id("__local").is_none()
             {
-                let (end, epoch) = (state.builder.end(), epoch);
+                let end = state.builder.end();
                 state.builder.apply(end, epoch, &change);
             }
         }

@@ -110,7 +110,8 @@ impl Quorum {
     }
 
     fn check_brokers(&self, state: &mut State, step: Duration) {
-        let (own, committed) = (state.raft.key().id, state.builder.end());
+        let own = state.raft.key().id;
+        let committed = state.builder.end();
         let Some(controlling) = &mut state.controlling else { return };
         let mut silences = std::mem::take(&mut controlling.silences.0);
         let cluster = controlling.state();
@@ -139,7 +140,8 @@ impl Quorum {
     /// On the quorum leader, returns the latest time, on the monotonic clock, at or after which a majority of the
     /// voters has fetched. That majority cannot have started counting the leader's silence before then.
     pub fn last_majority_contact(&self) -> Option<Duration> {
-        let (quorum, now) = (self.describe()?, self.env.elapsed());
+        let quorum = self.describe()?;
+        let now = self.env.elapsed();
         let contact = |voter: &ReplicaDescription| {
             if voter.key.id == quorum.leader { now } else { voter.last_fetch.unwrap_or_default() }
         };

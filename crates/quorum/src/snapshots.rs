@@ -100,7 +100,8 @@ impl Quorum {
         state.snapshots.last_at = now;
         let last_timestamp = state.snapshots.last_timestamp;
         let store = state.store.clone();
-        let (this, wall) = (self.this.clone(), self.env.now());
+        let this = self.this.clone();
+        let wall = self.env.now();
         let work = move || {
             let pieces = encode(&image.state, &context, last_timestamp, wall);
             let written = store.write_snapshot(context.id, pieces);
@@ -204,7 +205,8 @@ impl Quorum {
         let published = state.builder.replace(content.state, id.offset, id.epoch);
         state.snapshots.bytes_since = 0;
         self.publish(state, published);
-        let (kraft_version, voters) = (content.kraft_version, content.voters);
+        let kraft_version = content.kraft_version;
+        let voters = content.voters;
         self.step(state, Event::SnapshotInstalled { id, kraft_version, voters });
     }
 

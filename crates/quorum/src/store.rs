@@ -176,7 +176,9 @@ impl Store {
         let id = SnapshotId { offset, epoch };
         self.latest = Some(id);
         let file = self.disk().open(&path, Mode::Read).map_err(|error| io("read", &path, error))?;
-        let (mut reader, mut piece, mut at) = (SnapshotReader::new(id, path.clone()), Vec::new(), 0);
+        let mut reader = SnapshotReader::new(id, path.clone());
+        let mut piece = Vec::new();
+        let mut at = 0;
         let size = file.len().map_err(|error| io("read", &path, error))?;
         loop {
             piece.clear();
@@ -223,7 +225,8 @@ impl Store {
 
     /// Makes a fetched snapshot the latest; durable on return.
     pub(super) fn accept_fetched(&mut self, id: SnapshotId) -> Result<(), LogError> {
-        let (from, to) = (self.fetched_path_of(id), self.path_of(id));
+        let from = self.fetched_path_of(id);
+        let to = self.path_of(id);
         let accept = || {
             self.disk().open(&from, Mode::Write)?.sync_data()?;
             self.disk().rename(&from, &to)?;

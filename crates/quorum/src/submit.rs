@@ -157,7 +157,8 @@ impl ActiveController {
                 let Some(broker) = self.state().broker(id).filter(|broker| broker.epoch == epoch) else {
                     return;
                 };
-                let (leaves, left) = (broker.in_controlled_shutdown, broker.fenced);
+                let leaves = broker.in_controlled_shutdown;
+                let left = broker.fenced;
                 self.silences.heard(id, epoch, failure_timeout, end);
                 if want_shut_down && leaves {
                     self.sessions.shutting_down(id, epoch, end);
@@ -201,7 +202,8 @@ impl Quorum {
             // A broker that is losing its leaderships must not be told that its session continues.
             if !controlling.backlog.names(id) {
                 controlling.prepare(&mut submitted.command, self.millis());
-                let (command, pending) = (submitted.command.clone(), Arc::clone(&submitted.pending));
+                let command = submitted.command.clone();
+                let pending = Arc::clone(&submitted.pending);
                 if controlling.leader.submit_read(self.env.now(), command, pending) {
                     controlling.conclude(&submitted.subject, self.millis());
                     return Self::deliver(state);
@@ -251,7 +253,8 @@ impl Quorum {
             controlling.conclude(&subject, self.millis());
         }
         let Some(batch) = batch else { return Self::deliver(state) };
-        let (mut actions, mut next) = (Vec::new(), batch.base_offset);
+        let mut actions = Vec::new();
+        let mut next = batch.base_offset;
         for part in metadata_batch::divided(self.env.now(), &batch.changes) {
             let record_count = part.len() as u32;
             let proposal = Proposal { record_count, batch: part.build() };

@@ -69,7 +69,8 @@ mod tests {
     #[test]
     fn nothing_is_forgotten() {
         let merged = |file, noted| merge(Some(file), Some(noted)).unwrap();
-        let (voted, other) = (state(7, None, Some(3)), state(7, None, Some(1)));
+        let voted = state(7, None, Some(3));
+        let other = state(7, None, Some(1));
         assert_eq!(merged(other, voted), voted, "a flipped bit names another node");
         assert_eq!(merged(state(3, None, None), voted), voted, "or a former epoch");
         assert_eq!(merged(voted, state(7, None, None)), voted, "the power failed before it was noted");

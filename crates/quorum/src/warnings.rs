@@ -39,7 +39,8 @@ impl Warnings {
     fn note_partition(&mut self, state: &ClusterState, record: &PartitionChangeRecord) {
         let Some(topic) = state.topic(record.topic_id) else { return };
         let Some(before) = topic.partition(record.partition_id) else { return };
-        let (leader, broker) = (before.unclean_leader(record), before.last_copy_moved(record));
+        let leader = before.unclean_leader(record);
+        let broker = before.last_copy_moved(record);
         self.partitions += usize::from(leader.or(broker).is_some());
         if self.partitions > NAMED_MAX {
             return;

@@ -62,7 +62,8 @@ impl Forger {
 
     fn request(&mut self, near: LeaderEpoch) -> RaftRequest {
         let epoch = self.epoch(near);
-        let (key, endpoints) = (self.key(), self.endpoints());
+        let key = self.key();
+        let endpoints = self.endpoints();
         let wait = Duration::from_millis(self.0.below(600) as u64);
         let versions = KRaftVersionRange { min: self.number() as i16, max: self.number() as i16 };
         match self.0.below(9) {
@@ -128,7 +129,8 @@ impl Forger {
     }
 
     fn response(&mut self, near: LeaderEpoch, end: Offset, asked: &RaftRequest) -> RaftResponse {
-        let (error, hint) = (self.error(), self.hint(near));
+        let error = self.error();
+        let hint = self.hint(near);
         match (asked, self.0.below(10)) {
             (_, 0) => RaftResponse::Ack(Ack { error, message: None }),
             (RaftRequest::Vote(_), _) => {
@@ -199,7 +201,8 @@ fn fuzz(seed: u64) -> BTreeSet<&'static str> {
     let mut installing = None;
     let mut actions = first;
     for step in 0..400 {
-        let (epoch, mark) = (raft.epoch(), raft.high_watermark());
+        let epoch = raft.epoch();
+        let mark = raft.high_watermark();
         for action in actions {
             match action {
                 Action::Send { id, request, .. } => sent.push((id, request)),

@@ -55,12 +55,14 @@ impl Registry {
     }
 
     async fn follow(self: &Arc<Self>, topic: Option<TopicId>) {
-        let (env, mut own) = (&self.cluster.env, Snapshot { topic, ..Snapshot::default() });
+        let env = &self.cluster.env;
+        let mut own = Snapshot { topic, ..Snapshot::default() };
         let Some(topic) = topic else {
             self.publish(&own);
             return std::future::pending().await;
         };
-        let (began, mut is_loaded) = (env.elapsed(), false);
+        let began = env.elapsed();
+        let mut is_loaded = false;
         let from = BTreeMap::from([(PARTITION, own.next)]);
         let mut follower = self.client.follow(&self.cluster.tasks, TopicRef::Id(topic), &from, READ);
         let mut chunk = self.read(&mut follower, false).await;
@@ -125,7 +127,8 @@ impl Registry {
         let mut records = Vec::new();
         for batch in fetched.batches() {
             let read = batch.for_each_record(|record| {
-                let (offset, key) = (record.offset, record.key.unwrap_or_default());
+                let offset = record.offset;
+                let key = record.key.unwrap_or_default();
                 match Decoded::new(offset.0, record.timestamp.0, key, record.value) {
                     Ok(decoded) => records.push((offset, decoded)),
                     Err(error) => self.log_ignored(offset, &error.message),

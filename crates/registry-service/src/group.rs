@@ -19,7 +19,8 @@ impl Registry {
     ///
     /// Errors: [`Code::NoLeader`] while the group's coordinator does not answer or its members are electing.
     pub(super) async fn foreign_leader(&self) -> Result<Option<String>, Error> {
-        let (state, group) = (&self.cluster.image().state, self.config.group.clone());
+        let state = &self.cluster.image().state;
+        let group = self.config.group.clone();
         let unknown = |why: &dyn std::fmt::Display| {
             let group = &self.config.group;
             Code::NoLeader
@@ -66,7 +67,8 @@ impl Registry {
 fn leader_url(assignment: &[u8]) -> Option<String> {
     let assignment = Json::parse(str::from_utf8(assignment).ok()?).ok()?;
     let leader = assignment.get("master_identity")?;
-    let (host, port) = (leader.get("host")?.as_str()?, u16::try_from(leader.get("port")?.as_i64()?).ok()?);
+    let host = leader.get("host")?.as_str()?;
+    let port = u16::try_from(leader.get("port")?.as_i64()?).ok()?;
     let scheme = if leader.get("scheme").and_then(Json::as_str) == Some("https") { "https" } else { "http" };
     let host = host.trim_matches(['[', ']']);
     let is_host = host.chars().all(|char| char.is_ascii_alphanumeric() || ".-_:".contains(char));

@@ -29,7 +29,8 @@ impl Registry {
             return Ok(false);
         }
         if let Some(own) = self.settings().level.filter(|own| *own != level) {
-            let (own, other) = (own.name(), level.name());
+            let own = own.name();
+            let other = level.name();
             tracing::warn!(
                 own,
                 other,

@@ -230,7 +230,8 @@ impl Registry {
         if let Some(outcome) = quick {
             return outcome;
         }
-        let (request, on) = (Arc::clone(request), Arc::clone(on));
+        let request = Arc::clone(request);
+        let on = Arc::clone(on);
         compute(&**requester, move |meter| {
             api::handle(&on.state, &request, asker.caller(&|| meter.is_over()))
         })

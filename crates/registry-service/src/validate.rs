@@ -215,7 +215,8 @@ impl Registry {
         produced: Produced,
     ) -> Result<(), BatchError> {
         let examine = async |snapshot: Arc<super::Snapshot>| {
-            let (this, produced) = (Arc::clone(self), produced.clone());
+            let this = Arc::clone(self);
+            let produced = produced.clone();
             super::compute(requester, move |meter| this.examine(&snapshot.state, &produced, Some(meter)))
                 .await
         };

@@ -231,7 +231,8 @@ impl Registry {
 pub(super) fn batch_of(records: &[Record], timestamp: Millis) -> BatchBuilder {
     let mut builder = BatchBuilder::new(Compression::None);
     for Record { key, value } in records {
-        let (key, value) = (Some(key.as_bytes()), value.as_deref().map(str::as_bytes));
+        let key = Some(key.as_bytes());
+        let value = value.as_deref().map(str::as_bytes);
         builder.push(NewRecord { timestamp, key, value, headers: &[] });
     }
     builder
@@ -244,7 +245,8 @@ fn read_request(data: &[u8]) -> Option<Request> {
 }
 
 fn read_answer(mut data: Bytes) -> Option<Decided> {
-    let (status, end) = (data.try_get_u16().ok()?, Offset(data.try_get_i64().ok()?));
+    let status = data.try_get_u16().ok()?;
+    let end = Offset(data.try_get_i64().ok()?);
     let body = String::from_utf8(data.into()).ok()?;
     let answer = if status == FORWARD {
         RegistryAnswer::Forward(body)

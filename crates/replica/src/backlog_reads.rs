@@ -75,7 +75,8 @@ mod tests {
 
     /// Returns for how many ms reads are limited after syncs that took so many microseconds each.
     fn limited_ms(syncs: &[u64]) -> u64 {
-        let (mut stalls, mut now) = (SyncStalls::default(), Duration::ZERO);
+        let mut stalls = SyncStalls::default();
+        let mut now = Duration::ZERO;
         for took in syncs.iter().copied().map(Duration::from_micros) {
             stalls.note_sync(now, now + took);
             now += took;
@@ -97,7 +98,9 @@ mod tests {
     #[test]
     fn a_reader_reads_for_half_of_the_time_although_timers_are_late() {
         for read in [100, 2_500, 40_000].map(Duration::from_micros) {
-            let (mut pauses, mut now, mut reading) = (ReadPauses::default(), Duration::ZERO, Duration::ZERO);
+            let mut pauses = ReadPauses::default();
+            let mut now = Duration::ZERO;
+            let mut reading = Duration::ZERO;
             while now < Duration::from_secs(10) {
                 pauses.note_read(now, now + read);
                 (now, reading) = (now + read, reading + read);
@@ -112,7 +115,8 @@ mod tests {
 
     #[test]
     fn a_read_that_hung_does_not_stop_the_next_for_as_long() {
-        let (mut pauses, ended) = (ReadPauses::default(), Duration::from_mins(1));
+        let mut pauses = ReadPauses::default();
+        let ended = Duration::from_mins(1);
         pauses.note_read(Duration::ZERO, ended);
         assert_eq!(pauses.due(ended), Some(PAUSE_MAX));
     }

@@ -63,7 +63,8 @@ impl Checkpoints {
         metadata_dir: usize,
         metadata: Box<dyn MetadataLog>,
     ) -> Checkpoints {
-        let (checkpoint_lock, is_closing) = (Mutex::default(), AtomicBool::new(false));
+        let checkpoint_lock = Mutex::default();
+        let is_closing = AtomicBool::new(false);
         let changed = Mutex::new(vec![Changed::default(); dirs.len()]);
         Checkpoints { partitions, dirs, metadata_dir, metadata, changed, checkpoint_lock, is_closing }
     }
@@ -145,7 +146,8 @@ impl Checkpoints {
                 return Next::Again;
             }
             let at = partition.dir_index(&self.dirs);
-            let (log_dir, summaries) = (&self.dirs[at].log_dir, &mut by_dir[at]);
+            let log_dir = &self.dirs[at].log_dir;
+            let summaries = &mut by_dir[at];
             // Releasing the lock marks a log again if it still needs a summary.
             let is_due = !dir.is_offline()
                 && partition.with_log(|log, _| log.needs_summary() && !log.is_buffered()) == Some(true);
@@ -246,8 +248,8 @@ impl Checkpoints {
         };
         let dir = &self.dirs[at];
         if at == self.metadata_dir {
-            let (name, point) =
-                (TopicPartition::new("__cluster_metadata", 0), self.metadata.recovery_point());
+            let name = TopicPartition::new("__cluster_metadata", 0);
+            let point = self.metadata.recovery_point();
             dir.entries.lock().set_recovery_point(&name, point);
         }
         let update = |partition: Arc<Partition>| {

@@ -113,7 +113,8 @@ impl Cleaner {
         checkpoints: Arc<Checkpoints>,
         clocks: Arc<Clocks>,
     ) -> Arc<Cleaner> {
-        let (choosing, state) = (Mutex::default(), Mutex::default());
+        let choosing = Mutex::default();
+        let state = Mutex::default();
         Arc::new(Cleaner { env, tasks, config, metrics, checkpoints, clocks, choosing, state })
     }
 
@@ -146,7 +147,8 @@ impl Cleaner {
             let cleaner = Arc::clone(&self);
             let picked = blocking::run_as(&*self.env, Urgency::Maintenance, move || pick(&cleaner));
             let Some(job) = picked.await else { break };
-            let (partition, generation) = (Arc::clone(&job.partition), job.cleaning.generation());
+            let partition = Arc::clone(&job.partition);
+            let generation = job.cleaning.generation();
             let result = self.clean(job).await;
             self.state.lock().in_progress.remove(&key(&partition));
             partition.mark_rewritten();
@@ -180,7 +182,8 @@ impl Cleaner {
             match step {
                 Ok(Step::More) if stays => {}
                 Ok(Step::Cleaned(cleaned)) if stays => {
-                    let (here, partition) = (Arc::clone(self), Arc::clone(&partition));
+                    let here = Arc::clone(self);
+                    let partition = Arc::clone(&partition);
                     let swapped = blocking::run_as(&*self.env, Urgency::Maintenance, move || {
                         swap_in(&here, &partition, cleaned)
                     })
@@ -254,7 +257,8 @@ fn assess(cleaner: &Cleaner, partition: &Partition, now: Millis) -> (Option<(Log
 /// Picks the dirtiest log that is due for compaction and creates its job. Blocks.
 fn pick(cleaner: &Cleaner) -> Option<Job> {
     let mut dirty = cleaner.choosing.lock();
-    let (now, partitions) = (cleaner.clocks.now(&*cleaner.env), cleaner.checkpoints.partitions());
+    let now = cleaner.clocks.now(&*cleaner.env);
+    let partitions = cleaner.checkpoints.partitions();
     partitions.visit(Work::Compaction, now, |partition| {
         let (log, next) = assess(cleaner, partition, now);
         dirty.set(key(partition), log.map(|(_, rank)| rank));

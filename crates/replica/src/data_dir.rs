@@ -87,7 +87,9 @@ pub struct DataDir {
 impl DataDir {
     /// Creates the state of a healthy directory.
     pub fn new(dir: &LogDir, id: Uuid, reserve_bytes: u64) -> Arc<DataDir> {
-        let (path, disk, bounds) = (dir.path().to_owned(), dir.files().disk(), dir.bounds());
+        let path = dir.path().to_owned();
+        let disk = dir.files().disk();
+        let bounds = dir.bounds();
         Arc::new(DataDir {
             whole: disk.whole(&path),
             whole_for_checkpoints: disk.whole(&path),

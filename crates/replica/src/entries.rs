@@ -184,7 +184,8 @@ mod tests {
 
     #[test]
     fn a_name_counts_as_listed_until_the_files_are_written_without_it() {
-        let (name, stale) = (TopicPartition::new("t", 0), TopicPartition::new("stale", 0));
+        let name = TopicPartition::new("t", 0);
+        let stale = TopicPartition::new("stale", 0);
         let mut entries = Entries::new([(name.clone(), committed(3))], vec![name.clone(), stale.clone()]);
         write(&mut entries, false);
         assert!(entries.may_list(&stale));

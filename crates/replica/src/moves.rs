@@ -177,8 +177,8 @@ impl Move {
 
     fn lack_of_space(&self, missing_bytes: u64) -> Result<Option<String>, LogError> {
         let space = self.dirs[self.to].log_dir.space()?;
-        let (free, needed) =
-            (space.available_bytes, missing_bytes + (space.total_bytes / 100).min(FREE_BYTES_MAX));
+        let free = space.available_bytes;
+        let needed = missing_bytes + (space.total_bytes / 100).min(FREE_BYTES_MAX);
         Ok((free < needed).then(|| format!("the destination has {free} bytes free, and needs {needed}")))
     }
 

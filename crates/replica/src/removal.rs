@@ -12,7 +12,8 @@ use crate::partition::Partition;
 /// Deletes the files of removed segments after `file.delete.delay.ms`, which gives running reads time to finish.
 pub fn remove_later(env: &Arc<dyn Env>, tasks: &Arc<Tasks>, partition: &Partition, job: RemovalJob) {
     let delay = partition.settings().topic.file_delete_delay_ms;
-    let (later, dir) = (Arc::clone(env), Arc::clone(&partition.dir()));
+    let later = Arc::clone(env);
+    let dir = Arc::clone(&partition.dir());
     tasks.spawn(async move {
         later.sleep(Duration::from_millis(delay)).await;
         let remove = move || {

@@ -130,7 +130,8 @@ impl Schedule {
     }
 
     fn block(&mut self, kind: usize, slot: u32) -> &mut Block {
-        let (blocks, number) = (&mut self.blocks[kind], (slot / BLOCK) as usize);
+        let blocks = &mut self.blocks[kind];
+        let number = (slot / BLOCK) as usize;
         if number >= blocks.len() {
             blocks.resize_with(number + 1, Block::default);
         }
@@ -146,7 +147,8 @@ impl Schedule {
     pub(crate) fn set_deadline(&mut self, work: Work, slot: u32, at: Millis) {
         let block = self.block(work as usize, slot);
         let empty = || Box::new(Deadlines { set: 0, earliest: at, at: [at; BLOCK as usize] });
-        let (deadlines, index) = (block.deadlines.get_or_insert_with(empty), (slot % BLOCK) as usize);
+        let deadlines = block.deadlines.get_or_insert_with(empty);
+        let index = (slot % BLOCK) as usize;
         if deadlines.set & (1 << index) == 0 || at < deadlines.at[index] {
             deadlines.at[index] = at;
         }
@@ -177,34 +179,35 @@ mod tests {
     }
 
     proptest! {
-        /// The rounds' times are in no order, like those of a clock that jumps.
-        #[test]
-        fn a_round_gets_exactly_what_is_marked_or_due(
-            steps in prop::collection::vec((0..8u8, 0..200u32, 0..100i64), 0..300),
-        ) {
-            let mut schedule = Schedule::default();
-            let (mut marked, mut deadlines) = (BTreeSet::new(), BTreeMap::new());
-            for (what, slot, time) in steps {
-                match what {
-                    0 => {
-                        marked.extend(deadlines.extract_if(.., |_, at| *at <= time).map(|(slot, _)| slot));
-                        let expected = Vec::from_iter(std::mem::take(&mut marked));
-                        prop_assert_eq!(round(&mut schedule, Work::Flush, time), expected);
+            /// The rounds' times are in no order, like those of a clock that jumps.
+            #[test]
+            fn a_round_gets_exactly_what_is_marked_or_due(
+                steps in prop::collection::vec((0..8u8, 0..200u32, 0..100i64), 0..300),
+            ) {
+                let mut schedule = Schedule::default();
+    let mut marked = BTreeSet::new();
+    let mut deadlines = BTreeMap::new();
+                for (what, slot, time) in steps {
+                    match what {
+                        0 => {
+                            marked.extend(deadlines.extract_if(.., |_, at| *at <= time).map(|(slot, _)| slot));
+                            let expected = Vec::from_iter(std::mem::take(&mut marked));
+                            prop_assert_eq!(round(&mut schedule, Work::Flush, time), expected);
+                        }
+                        1 | 2 => {
+                            schedule.mark(Work::Flush.bit(), slot);
+                            marked.insert(slot);
+                        }
+                        _ => {
+                            schedule.set_deadline(Work::Flush, slot, Millis(time));
+                            deadlines.entry(slot).and_modify(|at| *at = time.min(*at)).or_insert(time);
+                        }
                     }
-                    1 | 2 => {
-                        schedule.mark(Work::Flush.bit(), slot);
-                        marked.insert(slot);
-                    }
-                    _ => {
-                        schedule.set_deadline(Work::Flush, slot, Millis(time));
-                        deadlines.entry(slot).and_modify(|at| *at = time.min(*at)).or_insert(time);
-                    }
+                    prop_assert_eq!(schedule.has_marked(Work::Flush), !marked.is_empty());
                 }
-                prop_assert_eq!(schedule.has_marked(Work::Flush), !marked.is_empty());
+                round(&mut schedule, Work::Flush, i64::MAX);
+                let mut blocks = schedule.blocks.iter().flatten();
+                prop_assert!(blocks.all(|block| block.deadlines.is_none()), "no deadlines stay behind");
             }
-            round(&mut schedule, Work::Flush, i64::MAX);
-            let mut blocks = schedule.blocks.iter().flatten();
-            prop_assert!(blocks.all(|block| block.deadlines.is_none()), "no deadlines stay behind");
         }
-    }
 }

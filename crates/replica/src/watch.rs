@@ -118,8 +118,10 @@ mod tests {
 
     #[test]
     fn consumers_wait_for_the_high_watermark_and_followers_for_the_end() {
-        let (consumer, follower) = (Watch::new(None), Watch::new(Some(NodeId(2))));
-        let (one, other) = (Wait::new(), Wait::new());
+        let consumer = Watch::new(None);
+        let follower = Watch::new(Some(NodeId(2)));
+        let one = Wait::new();
+        let other = Wait::new();
         consumer.park(&one);
         follower.park(&other);
         for watch in [&consumer, &follower] {

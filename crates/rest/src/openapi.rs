@@ -66,7 +66,8 @@ fn operation(path: &str, summary: &str, detail: &Json) -> Json {
 
 pub(crate) fn description() -> Json {
     let mut description = details();
-    let (details, mut paths) = (description.shift_remove("operations").unwrap_or_default(), Members::new());
+    let details = description.shift_remove("operations").unwrap_or_default();
+    let mut paths = Members::new();
     for (method, path, summary) in operations() {
         let detail = details.get(&format!("{method} {path}")).unwrap_or(&Json::Null);
         if let Json::Object(methods) = paths.entry(path.to_owned()).or_insert_with(|| Json::object([])) {

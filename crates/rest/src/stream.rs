@@ -41,7 +41,8 @@ pub(crate) async fn answer(
 ) -> Result<HttpResponse, Reply> {
     let buffer = Buffer::new(service.memory.reserve(party.clone()));
     let memory = service.memory.clone();
-    let (service, session) = (Arc::clone(service), Arc::clone(session));
+    let service = Arc::clone(service);
+    let session = Arc::clone(session);
     let mut records = Records { service, session, head, body: Some(body), buffer, scan: Scan::default() };
     let first = records.produce().await?.ok_or_else(|| Reply::error(400, "The body has no record."))?;
     let rest = stream::unfold(Some(records), |records| async move {

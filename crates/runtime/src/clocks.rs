@@ -58,7 +58,8 @@ impl Clocks {
     /// Returns the time to use for expiry: the local clock, or the cluster's median if the local clock is too far
     /// ahead.
     pub fn now(&self, env: &dyn Env) -> Millis {
-        let (own, middle) = (env.now(), self.middle.load(Ordering::Relaxed));
+        let own = env.now();
+        let middle = self.middle.load(Ordering::Relaxed);
         if middle == UNKNOWN {
             return own;
         }
@@ -91,7 +92,9 @@ mod tests {
 
     #[test]
     fn a_clock_that_jumps_ahead_deletes_nothing() {
-        let (controller, clocks, now) = (TestEnv::default(), Clocks::default(), 1000 * DAY);
+        let controller = TestEnv::default();
+        let clocks = Clocks::default();
+        let now = 1000 * DAY;
         let compare = |id, says| clocks.compare(&controller, NodeId(id), Millis(says), 3);
         assert_eq!(compare(1, now + 10 * DAY), None, "one of three proves nothing");
         assert_eq!(compare(2, now), Some(Millis(now)), "of two the one behind");

@@ -67,7 +67,8 @@ mod tests {
 
     #[test]
     fn a_thread_is_inside_while_it_holds_a_lock() {
-        let (one, other) = (Critical::new(1), Critical::new(2));
+        let one = Critical::new(1);
+        let other = Critical::new(2);
         assert!(!is_inside());
         let first = one.lock();
         let second = other.lock();

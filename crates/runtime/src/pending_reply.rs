@@ -69,7 +69,8 @@ mod tests {
     #[test]
     fn a_reply_or_its_refusal_ends_the_wait() {
         let cx = Context::from_waker(Waker::noop());
-        let (answered, refused) = (PendingReply::new(), PendingReply::<u8>::new());
+        let answered = PendingReply::new();
+        let refused = PendingReply::<u8>::new();
         assert!(answered.poll(&cx).is_pending() && refused.poll(&cx).is_pending());
         answered.answer(7);
         refused.refuse(ErrorCode::NotController);

@@ -76,7 +76,8 @@ impl Requests {
 
     /// Counts the error codes in a response.
     pub fn count_errors(&self, answer: &Response) {
-        let (api, mut successes) = (answer.api(), 0);
+        let api = answer.api();
+        let mut successes = 0;
         answer.errors(&mut |code| match code {
             ErrorCode::None => successes += 1,
             code => self.count_error(api, code, 1),
@@ -194,7 +195,8 @@ impl Counts {
         for (bucket, count) in self.buckets.iter().enumerate() {
             let count = *count as f64;
             if count > 0.0 && before + count >= wanted {
-                let (begin, end) = (begin_of(bucket), begin_of(bucket + 1));
+                let begin = begin_of(bucket);
+                let end = begin_of(bucket + 1);
                 return Some(begin + (end - begin) * (wanted - before) / count);
             }
             before += count;

@@ -159,14 +159,16 @@ mod tests {
     fn a_child_ends_alone_and_with_its_parent() {
         let env = Arc::new(TestEnv::default());
         let root = Tasks::new(Arc::<TestEnv>::clone(&env));
-        let (first, second) = (root.child(), root.child());
+        let first = root.child();
+        let second = root.child();
         let tasks = [&root, &first, &second].map(spawn_endless);
         let alive = || tasks.each_ref().map(|task| task.strong_count());
         first.cancel();
         env.run_spawned();
         assert_eq!(alive(), [1, 0, 1]);
 
-        let (mut ending, mut cx) = (pin!(root.end()), Context::from_waker(Waker::noop()));
+        let mut ending = pin!(root.end());
+        let mut cx = Context::from_waker(Waker::noop());
         assert!(ending.as_mut().poll(&mut cx).is_pending(), "the tasks have not been dropped yet");
         env.run_spawned();
         assert!(ending.poll(&mut cx).is_ready());

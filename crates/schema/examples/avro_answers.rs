@@ -46,7 +46,8 @@ fn answer(question: &Json, answer: &mut Members) -> Result<(), Box<dyn Error>> {
         let bytes = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16));
         let payload = bytes.collect::<Result<Vec<_>, _>>()?;
         writer.validate(&[], &payload)?;
-        let (value, mut encoded) = (writer.decode(&[], &payload)?, Vec::new());
+        let value = writer.decode(&[], &payload)?;
+        let mut encoded = Vec::new();
         answer.insert("decoded".to_owned(), value.to_string().into());
         writer.encode(&[], &value, &mut encoded)?;
         let mut hex = String::new();

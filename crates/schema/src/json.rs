@@ -406,7 +406,8 @@ impl<'a> Parser<'a> {
             self.at += len + 1;
             return Ok(rest[..len].to_owned());
         }
-        let (opening, mut len) = (self.at, 0);
+        let opening = self.at;
+        let mut len = 0;
         loop {
             // There is room for a block, and for one more character.
             self.unescaped.resize(self.unescaped.len().max(len + STRING_BLOCK + 4), 0);

@@ -357,7 +357,8 @@ mod tests {
     #[test]
     fn some_topic_that_may_be_written_is_enough_for_an_idempotent_producer() {
         let any = |acls: &[&str], user: &str| {
-            let (state, rules) = (state(acls), AuthorizerConfig::default());
+            let state = state(acls);
+            let rules = AuthorizerConfig::default();
             let principal = Principal::user(user);
             let requester = Requester { principal: &principal, address: "10.0.0.1".parse().unwrap() };
             authorize_any(&rules, &state, requester, Operation::Write, ResourceType::Topic)

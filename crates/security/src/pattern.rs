@@ -61,8 +61,8 @@ impl Pattern {
             Regex::new(pattern)
                 .map_err(|error| error.to_string().lines().last().unwrap_or_default().to_owned())
         };
-        let (whole, anywhere) =
-            (compile(&format!("^(?:{})$", translation.pattern))?, compile(&translation.pattern)?);
+        let whole = compile(&format!("^(?:{})$", translation.pattern))?;
+        let anywhere = compile(&translation.pattern)?;
         Ok(Pattern { translation, whole, anywhere })
     }
 
@@ -76,7 +76,9 @@ impl Pattern {
         if !self.translation.applies_to(text) {
             return None;
         }
-        let (mut replaced, mut copied, mut from) = (String::new(), 0, Some(0));
+        let mut replaced = String::new();
+        let mut copied = 0;
+        let mut from = Some(0);
         for _ in 0..count {
             let Some(groups) = from.and_then(|from| self.anywhere.captures_at(text, from)) else { break };
             let found = groups.get_match();
@@ -107,7 +109,8 @@ impl Pattern {
         mut allows_one_unknown: bool,
     ) -> Result<Replacement, String> {
         let groups = self.anywhere.captures_len() - 1;
-        let (mut pieces, mut letters) = (Vec::new(), text.chars().peekable());
+        let mut pieces = Vec::new();
+        let mut letters = text.chars().peekable();
         let digit = |letter: &char| letter.to_digit(10).map(|digit| digit as usize);
         while let Some(letter) = letters.next() {
             pieces.push(match letter {

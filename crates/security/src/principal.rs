@@ -68,7 +68,8 @@ impl Principal {
         if version != VERSION {
             return Err(DecodeError::UnsupportedVersion { api: "principal", version });
         }
-        let (kind, name) = (from.string("type")?, from.string("name")?);
+        let kind = from.string("type")?;
+        let name = from.string("name")?;
         let principal = Principal { kind, name, by_token: from.bool("token authenticated")? };
         from.skip_tags()?;
         from.end()?;

@@ -216,7 +216,8 @@ async fn start(
             "not in early.start.listeners: served once the ACLs are known"
         };
         tracing::info!(listener = %bound.endpoint(), "{what}");
-        let (acceptor, here) = (Arc::clone(&acceptor), Arc::clone(&node));
+        let acceptor = Arc::clone(&acceptor);
+        let here = Arc::clone(&node);
         let serving = async move {
             if !is_early {
                 here.caught_up().await;

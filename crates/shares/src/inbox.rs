@@ -57,7 +57,8 @@ impl Inbox {
     /// Begins a pass, which yields each ready partition at most once. The next pass goes on where this one was left.
     pub fn pass(&self) -> impl Iterator<Item = PartitionId> + Send {
         self.0.lock().has_news = false;
-        let (mut first, mut has_wrapped) = (None, false);
+        let mut first = None;
+        let mut has_wrapped = false;
         std::iter::from_fn(move || {
             let mut state = self.0.lock();
             let woken_by = state.woken_by.take().filter(|id| first.is_none() && state.ready.contains(id));
@@ -88,7 +89,8 @@ impl Inbox {
 
     /// Returns a wait that ends when a partition has become ready since the last pass began.
     pub fn park(&self) -> Arc<Wait> {
-        let (wait, mut state) = (Wait::new(), self.0.lock());
+        let wait = Wait::new();
+        let mut state = self.0.lock();
         if state.has_news {
             wait.complete(ErrorCode::None);
         } else {

@@ -167,14 +167,15 @@ impl Queue {
         if let Some(synced) = self.source.sync_acknowledged(&cluster.env) {
             synced.over().await;
         }
-        let (log, epoch) = (self.log_offsets().map_err(|refusal| refusal.code)?, self.epoch());
+        let log = self.log_offsets().map_err(|refusal| refusal.code)?;
+        let epoch = self.epoch();
         match cluster.share_group_config(&self.key.group).offset_reset {
             OffsetReset::Earliest => Ok(log.start),
             OffsetReset::Latest => Ok(log.high_watermark),
             OffsetReset::ByDuration { ms } => {
                 let query = TimestampQuery::AtOrAfter(Millis(cluster.env.now().0.saturating_sub(ms).max(0)));
-                let (replicas, client) =
-                    (&self.coordinators.replicas, Client::ShareGroup(self.key.group.clone()));
+                let replicas = &self.coordinators.replicas;
+                let client = Client::ShareGroup(self.key.group.clone());
                 let owner = Owner::node("share groups");
                 let found = replicas.search_by_time(&self.source, epoch, query, &client, &owner).await?;
                 Ok(found.map_or(log.high_watermark, |found| found.offset.min(log.high_watermark)))

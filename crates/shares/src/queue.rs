@@ -208,7 +208,8 @@ impl Queue {
             })
         });
         let offsets = offsets.map_err(|_| super::refusal(ErrorCode::NotLeaderOrFollower))?;
-        let (start, last_stable) = (offsets.log_start, offsets.last_stable);
+        let start = offsets.log_start;
+        let last_stable = offsets.last_stable;
         Ok(LogOffsets { start, last_stable, high_watermark: offsets.high_watermark })
     }
 
@@ -278,7 +279,8 @@ impl State {
 
     /// Offers records, and returns the task's waker if there is work for it.
     fn settle(&mut self, now: Duration) -> Option<Waker> {
-        let (is_open, batches_end) = (self.is_open(), self.batches_end());
+        let is_open = self.is_open();
+        let batches_end = self.batches_end();
         let machine = self.machine.as_ref()?;
         let next_offer = self.waiters.offer(now, || is_open && machine.first_acquirable().is_some());
         let review = self.unused.map(|unused| unused.review_at);

@@ -63,7 +63,8 @@ impl Queue {
         rules: Rules,
     ) -> Result<Delivery, Refusal> {
         let mut reading = Reading { queue: self, is_active: false };
-        let (mut supply, mut rounds) = (None, 0);
+        let mut supply = None;
+        let mut rounds = 0;
         loop {
             let log = self.log_offsets()?;
             rounds += 1;
@@ -158,7 +159,8 @@ impl Queue {
                 Err(code) => Err(refusal(code)),
             },
             Need::Unpack(packed) => {
-                let (is_quick, buffers) = (packed.is_quick(), shares.buffers.clone());
+                let is_quick = packed.is_quick();
+                let buffers = shares.buffers.clone();
                 let index = self.run(is_quick, move || packed.unpack(|bytes| buffers.hold(bytes))).await;
                 Ok(Some(Supply::Index(index)))
             }
@@ -175,7 +177,8 @@ impl Queue {
         let epoch = self.epoch();
         let mut readable = self.plan_read(epoch, from, bytes_max, rules)?;
         if readable.is_remote {
-            let (offsets, read_committed) = (readable.offsets, rules.read_committed);
+            let offsets = readable.offsets;
+            let read_committed = rules.read_committed;
             let request = Request {
                 client: &Client::ShareGroup(self.key.group.clone()),
                 offset: from,
@@ -199,13 +202,15 @@ impl Queue {
         }
         let Some(slice) = readable.slice else { return Ok(Supply::Batches(Vec::new())) };
         let is_quick = slice.size_hint() <= INLINE_READ_BYTES_MAX && slice.is_cached();
-        let (source, planned) = (self.source.clone(), slice.clone());
+        let source = self.source.clone();
+        let planned = slice.clone();
         let read: Bytes =
             shares.buffers.hold(self.run(is_quick, move || source.load(epoch, &planned)).await?);
         let last = || Entries::new(&read).map_while(Result::ok).last().map(Entry::next_offset);
         let aborted = match rules.read_committed.then(last).flatten() {
             Some(end) => {
-                let (source, is_quick) = (self.source.clone(), !self.source.has_aborted_in_files(&slice));
+                let source = self.source.clone();
+                let is_quick = !self.source.has_aborted_in_files(&slice);
                 self.run(is_quick, move || source.aborted_in(epoch, &slice, end)).await?
             }
             None => Vec::new(),

@@ -125,7 +125,8 @@ impl Sessions {
             return Err(ErrorCode::ShareSessionLimitReached);
         }
         registry.opened += 1;
-        let (number, state) = (registry.opened, Mutex::new(State { epoch: 1, ..State::default() }));
+        let number = registry.opened;
+        let state = Mutex::new(State { epoch: 1, ..State::default() });
         let session = Arc::new(Session {
             number,
             connection,
@@ -171,7 +172,8 @@ impl Sessions {
         is_known: impl Fn(PartitionId) -> bool,
         forgotten: impl Iterator<Item = PartitionId>,
     ) -> Result<Vec<PartitionId>, ErrorCode> {
-        let (mut state, mut added) = (session.state.lock(), Vec::new());
+        let mut state = session.state.lock();
+        let mut added = Vec::new();
         for id in named {
             if state.is_closed || state.partitions.contains_key(&id) {
                 continue;

@@ -130,7 +130,8 @@ async fn keep_time(shares: &Shares, queue: &Queue) -> Closure {
             sleep.as_mut().map_or(Poll::Pending, |sleep| sleep.as_mut().poll(cx))
         })
         .await;
-        let (rules, is_crowded) = (rules(shares.cluster(), &queue.key.group), shares.is_crowded());
+        let rules = rules(shares.cluster(), &queue.key.group);
+        let is_crowded = shares.is_crowded();
         queue.change(|state, now| {
             state.timer = None;
             let drops_batches = state.batches_end().is_some_and(|end| end <= now);

@@ -110,7 +110,8 @@ impl Queue {
         let Some((wait, write)) = applied else { return Ok(None) };
         let has_begun_write = write.is_some();
         if let Some((state_epoch, change)) = write {
-            let (writing, owner) = (self.submit(Some(writes), state_epoch, change), Arc::clone(&wait));
+            let writing = self.submit(Some(writes), state_epoch, change);
+            let owner = Arc::clone(&wait);
             self.change(|state, now| {
                 assert!(matches!(state.writer, Writer::Busy), "nobody takes a write that is being submitted");
                 state.writer = Writer::Left { writing, owner, until: now + LEFT_TO_REQUEST };
@@ -121,7 +122,8 @@ impl Queue {
 
     /// The task's part: makes and finishes all writes that no request does.
     pub(super) async fn write_state(&self) -> Closure {
-        let (mut next, mut is_failing) = (None, false);
+        let mut next = None;
+        let mut is_failing = false;
         loop {
             let due = match next.take() {
                 Some((state_epoch, change)) => Due::New(state_epoch, change),

@@ -42,7 +42,8 @@ pub const GOOD_DISK_US: u64 = 20_000;
 impl Machine {
     /// A machine with a good disk.
     pub fn new(host: Host, skew_ms: i64, planted: Option<PlantedFault>) -> Machine {
-        let (skew_ms, disk_us) = (Arc::new(AtomicI64::new(skew_ms)), Arc::new(AtomicU64::new(GOOD_DISK_US)));
+        let skew_ms = Arc::new(AtomicI64::new(skew_ms));
+        let disk_us = Arc::new(AtomicU64::new(GOOD_DISK_US));
         Machine {
             host,
             skew_ms,

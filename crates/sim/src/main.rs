@@ -136,7 +136,8 @@ fn run() -> Result<bool> {
         return Ok(find_planted(options.skip_slow));
     }
     if let Some(partitions) = options.controller_cost {
-        let (brokers, topics) = (options.brokers.try_into()?, usize::try_from(partitions)? / PER_TOPIC);
+        let brokers = options.brokers.try_into()?;
+        let topics = usize::try_from(partitions)? / PER_TOPIC;
         return print_controller_cost(Size { brokers, topics, idle: Duration::from_mins(1) }).map(|()| true);
     }
     let chosen = |name: &str| options.scenario.as_ref().is_none_or(|wanted| wanted == name);
@@ -167,8 +168,8 @@ fn print_controller_cost(size: Size) -> Result<()> {
     let began = Instant::now();
     controller_cost::measure(size, &|| began.elapsed(), &mut |cost| {
         let Cost { phase, lasted, records, log_bytes, requests, sent_bytes, processor } = cost;
-        let (seconds, [log, sent]) =
-            (lasted.as_secs_f64(), [log_bytes, sent_bytes].map(|bytes| bytes / 1000));
+        let seconds = lasted.as_secs_f64();
+        let [log, sent] = [log_bytes, sent_bytes].map(|bytes| bytes / 1000);
         let millis = processor.as_millis();
         let _ =
             writeln!(out, "| {phase} | {seconds:.2} | {records} | {log} | {requests} | {sent} | {millis} |");

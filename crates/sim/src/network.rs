@@ -234,7 +234,9 @@ impl Network {
 
     /// Opens a connection from host `from`, owned by `life`.
     pub fn connect(&self, from: &Host, life: Life, host: &str, port: u16) -> Connecting {
-        let (this, from, to) = (self.clone(), Arc::clone(from), Host::from(host));
+        let this = self.clone();
+        let from = Arc::clone(from);
+        let to = Host::from(host);
         Box::pin(async move {
             this.open(from, life, to, port).await.map(|socket| Box::new(socket) as Box<dyn Link>)
         })
@@ -322,7 +324,8 @@ impl Network {
         let now = self.world.now();
         let Some(wire) = state.wires.get_mut(&id) else { return };
         wire.pipes[side].is_scheduled = false;
-        let (from, to) = (Arc::clone(&wire.ends[side].host), Arc::clone(&wire.ends[1 - side].host));
+        let from = Arc::clone(&wire.ends[side].host);
+        let to = Arc::clone(&wire.ends[1 - side].host);
         let [caller, callee] = &state.wires[&id].ends;
         let passes = state.passes(&from, &to) && state.admits((&caller.host, caller.life), &callee.host);
         let Some(wire) = state.wires.get_mut(&id) else { return };

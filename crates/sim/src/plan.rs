@@ -145,7 +145,8 @@ impl Plan {
     pub fn configuration(&self, node: &NodePlan) -> BTreeMap<String, String> {
         let mut file = self.common.clone();
         let name = host(node.id);
-        let (mut roles, mut listeners) = (Vec::new(), Vec::new());
+        let mut roles = Vec::new();
+        let mut listeners = Vec::new();
         if node.is_broker {
             roles.push("broker");
             listeners.push(format!("PLAINTEXT://{name}:{BROKER_PORT}"));

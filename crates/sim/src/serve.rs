@@ -29,7 +29,8 @@ pub fn listen(world: &World, network: &Network, life: Life, node: &Arc<Node>, at
         reached: None,
         identification: if port == LOGIN_PORT { Identification::Sasl } else { Identification::anonymous() },
     };
-    let (world, node) = (world.clone(), Arc::clone(node));
+    let world = world.clone();
+    let node = Arc::clone(node);
     let accept = move |socket: Socket| {
         let serving = Serving { connection: node.connect(peer.clone()), socket };
         world.spawn(life, Box::pin(serving.run()));

@@ -102,7 +102,8 @@ impl SimStore {
     }
 
     fn condition(&self) -> Condition {
-        let (now, state) = (self.world.now(), self.lock());
+        let now = self.world.now();
+        let state = self.lock();
         if now < state.until { state.condition } else { Condition::Good }
     }
 
@@ -133,12 +134,15 @@ impl SimStore {
 
     /// Sends a request, whose `effect` is a request to [`SimStore::objects`].
     fn send<T: Send + 'static>(&self, key: &str, effect: Pending<'static, T>) -> Pending<'static, T> {
-        let (store, key) = (self.clone(), key.to_owned());
+        let store = self.clone();
+        let key = key.to_owned();
         Box::pin(async move {
             let (lands, answers, error) = store.draw_fate(&key);
             let result = Arc::new(Mutex::new(None));
             if let Some(after) = lands {
-                let (there, result, has_failed) = (store.clone(), Arc::clone(&result), error.is_some());
+                let there = store.clone();
+                let result = Arc::clone(&result);
+                let has_failed = error.is_some();
                 let land = move || {
                     there.objects.set_now(Millis(EPOCH_MS + there.world.now().as_millis() as i64));
                     *result.lock().unwrap_or_else(PoisonError::into_inner) = effect.now_or_never();
@@ -164,7 +168,9 @@ impl Store for SimStore {
     }
 
     fn get(&self, key: &str, range: Option<Range<u64>>) -> Pending<'static, Bytes> {
-        let (store, read, key) = (self.clone(), self.send(key, self.objects.get(key, range)), key.to_owned());
+        let store = self.clone();
+        let read = self.send(key, self.objects.get(key, range));
+        let key = key.to_owned();
         Box::pin(async move {
             let bytes = read.await?;
             // Nothing could tell a wrong index of `LocalTieredStorage` from a right one.
@@ -191,13 +197,15 @@ impl Store for SimStore {
     }
 
     fn delete(&self, key: &str) -> Pending<'static, ()> {
-        let (store, deleted) = (self.clone(), key.to_owned());
+        let store = self.clone();
+        let deleted = key.to_owned();
         let noted = self.objects.delete(key).inspect(move |_| store.lock().events.deleted.push(deleted));
         self.send(key, Box::pin(noted))
     }
 
     fn list(&self, prefix: &str) -> Pending<'static, Vec<Object>> {
-        let (world, listed) = (self.world.clone(), self.send(prefix, self.objects.list(prefix)));
+        let world = self.world.clone();
+        let listed = self.send(prefix, self.objects.list(prefix));
         Box::pin(async move {
             let mut objects = listed.await?;
             objects.sort_by_cached_key(|_| world.bits());

@@ -326,7 +326,9 @@ impl World {
             return Some(Step { life: CLIENTS, halted: false, is_task: false });
         };
         place.is_ready = false;
-        let (life, waker, task) = (place.life, place.waker.clone(), place.task.take());
+        let life = place.life;
+        let waker = place.waker.clone();
+        let task = place.task.take();
         journal::step(state.now, life);
         drop(state);
         let halted = task.is_some_and(|task| self.poll(id, &waker, task));
@@ -398,7 +400,8 @@ mod tests {
         let world = World::new(seed);
         let seen = Arc::new(Mutex::new(Vec::new()));
         for id in 0..5 {
-            let (here, seen) = (world.clone(), Arc::clone(&seen));
+            let here = world.clone();
+            let seen = Arc::clone(&seen);
             world.spawn(
                 CLIENTS,
                 Box::pin(async move {
@@ -427,7 +430,8 @@ mod tests {
         let world = World::new(3);
         let life = world.begin();
         let done = Arc::new(Mutex::new(Vec::new()));
-        let (here, there) = (Arc::clone(&done), Arc::clone(&done));
+        let here = Arc::clone(&done);
+        let there = Arc::clone(&done);
         let nap = world.sleep(life, Duration::from_millis(1));
         world.spawn(
             life,

@@ -36,7 +36,8 @@ fn run_until_seen<const N: usize>(scenario: Scenario, seeds: u64, counted: impl 
 
 #[test]
 fn one_node_keeps_what_it_acknowledged() {
-    let (mut crashes, mut acked) = (0, 0);
+    let mut crashes = 0;
+    let mut acked = 0;
     for seed in 1_000..1_004 {
         let outcome = run(scenarios::single_node::run, seed);
         crashes += outcome.tally.crashes;
@@ -150,7 +151,8 @@ fn tier_restore_brings_a_lost_cluster_back() {
 
 #[test]
 fn a_brokers_failure_costs_the_controller_a_record_for_each_of_its_replicas() {
-    let (size, mut costs) = (Size { brokers: 10, topics: 10, idle: Duration::from_secs(2) }, Vec::new());
+    let size = Size { brokers: 10, topics: 10, idle: Duration::from_secs(2) };
+    let mut costs = Vec::new();
     controller_cost::measure(size, &|| Duration::ZERO, &mut |cost| costs.push(cost)).unwrap();
     let [_, created, idle, killed, returned, leads, stopped] = &costs[..] else { panic!("{costs:#?}") };
     assert!(created.records > 1000 && created.sent_bytes > 9 * created.log_bytes, "{created:?}");

@@ -37,7 +37,9 @@ pub fn region(config: &S3Config, variables: &Variables) -> String {
 }
 
 pub(super) fn build(tier: &TierConfig, config: &S3Config, variables: &Variables) -> Result<Built> {
-    let (mut builder, mut file, mut source) = (AmazonS3Builder::new(), None, None);
+    let mut builder = AmazonS3Builder::new();
+    let mut file = None;
+    let mut source = None;
     let keys = match &config.credentials {
         AwsCredentials::Static { key_id, secret_key, token } => {
             let text = |secret: &Secret| secret.reveal().to_owned();

@@ -82,7 +82,7 @@ impl Shared {
                         *built = new;
                     }
                     Err(error) => {
-                        tracing::warn!(target: crate::LOG_TARGET, "the object store keeps its old credentials: {error:#}")
+                        tracing::warn!(target: crate::LOG_TARGET, "the object store keeps its old credentials: {error:#}");
                     }
                 }
             }
@@ -123,7 +123,8 @@ impl Shared {
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<Object>, Failure> {
-        let (mut objects, mut token) = (Vec::new(), None);
+        let mut objects = Vec::new();
+        let mut token = None;
         loop {
             // Unlike `ObjectStore::list`, this takes a prefix that ends within a part of the path.
             let options = PaginatedListOptions { page_token: token.clone(), ..Default::default() };
@@ -151,7 +152,8 @@ impl Store for Cloud {
     }
 
     fn get(&self, key: &str, range: Option<Range<u64>>) -> Pending<'static, Bytes> {
-        let (shared, key) = (Arc::clone(&self.0), key.to_owned());
+        let shared = Arc::clone(&self.0);
+        let key = key.to_owned();
         self.0.threads.run(Box::pin(async move {
             shared.read(&path(&key)?, range).await.or_else(|failure| match failure {
                 _ if failure.is_past_the_end() => Ok(Bytes::new()),
@@ -162,9 +164,11 @@ impl Store for Cloud {
     }
 
     fn delete(&self, key: &str) -> Pending<'static, ()> {
-        let (shared, key) = (Arc::clone(&self.0), key.to_owned());
+        let shared = Arc::clone(&self.0);
+        let key = key.to_owned();
         self.0.threads.run(Box::pin(async move {
-            let (client, path) = (shared.client(), path(&key)?);
+            let client = shared.client();
+            let path = path(&key)?;
             match shared.timed(0, client.delete(&path)).await {
                 Err(failure) if !failure.is_missing_object() => Err(shared.error("delete", &key, &failure)),
                 _ => Ok(()),
@@ -173,7 +177,8 @@ impl Store for Cloud {
     }
 
     fn list(&self, prefix: &str) -> Pending<'static, Vec<Object>> {
-        let (shared, prefix) = (Arc::clone(&self.0), prefix.to_owned());
+        let shared = Arc::clone(&self.0);
+        let prefix = prefix.to_owned();
         self.0.threads.run(Box::pin(async move {
             shared.list(&prefix).await.map_err(|failure| shared.error("list", &prefix, &failure))
         }))
@@ -188,8 +193,8 @@ pub(super) fn path(key: &str) -> Result<Path, StoreError> {
 
 /// Reads a body until it ends or exceeds `length`.
 async fn collect(found: GetResult, length: u64) -> object_store::Result<Bytes> {
-    let (mut body, mut bytes) =
-        (found.into_stream(), Vec::with_capacity(length.min(RESERVED_BYTES_MAX) as usize));
+    let mut body = found.into_stream();
+    let mut bytes = Vec::with_capacity(length.min(RESERVED_BYTES_MAX) as usize);
     while bytes.len() as u64 <= length
         && let Some(piece) = body.try_next().await?
     {

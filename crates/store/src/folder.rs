@@ -74,7 +74,9 @@ impl Folder {
     ) -> Pending<'static, T> {
         let action = format!("{verb} {}/{key}", self.root.display());
         let late = StoreError::Unavailable(format!("{action}: the file system does not answer"));
-        let (root, key, jobs) = (Arc::clone(&self.root), key.to_owned(), Arc::clone(&self.jobs));
+        let root = Arc::clone(&self.root);
+        let key = key.to_owned();
+        let jobs = Arc::clone(&self.jobs);
         let job = move || {
             if verb != "list" {
                 check_key(&key)?;
@@ -142,7 +144,8 @@ impl FolderUpload {
         &mut self,
         work: impl FnOnce(Partial, &Path, &str) -> io::Result<T> + Send + 'static,
     ) -> Pending<'static, T> {
-        let (partial, has_begun) = (self.partial.take(), std::mem::replace(&mut self.has_begun, true));
+        let partial = self.partial.take();
+        let has_begun = std::mem::replace(&mut self.has_begun, true);
         self.folder.job("write", &self.key, move |root, key| match partial {
             Some(partial) => work(partial, root, key),
             None if has_begun => Err(io::Error::other("an earlier part was not written")),
@@ -222,7 +225,8 @@ impl Drop for Partial {
 }
 
 fn list(root: &Path, prefix: &str) -> io::Result<Vec<Object>> {
-    let (mut objects, mut folders) = (Vec::new(), vec![String::new()]);
+    let mut objects = Vec::new();
+    let mut folders = vec![String::new()];
     while let Some(folder) = folders.pop() {
         let entries = fs::read_dir(root.join(&folder));
         let entries = if folder.is_empty() { Some(entries?) } else { unless_gone(entries)? };

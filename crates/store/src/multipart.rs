@@ -54,7 +54,8 @@ impl CloudUpload {
         bytes: usize,
         send: impl FnOnce(Arc<dyn Client>, Path) -> F + Send + 'static,
     ) -> Pending<'static, T> {
-        let (shared, key) = (Arc::clone(&self.shared), self.key.clone());
+        let shared = Arc::clone(&self.shared);
+        let key = self.key.clone();
         Box::pin(async move {
             let request = send(shared.client(), path(&key)?);
             shared.timed(bytes as u64, request).await.map_err(|failure| shared.error("write", &key, &failure))
@@ -63,7 +64,8 @@ impl CloudUpload {
 
     /// Removes up to one part from the unsent bytes.
     fn take_part(&mut self) -> PutPayload {
-        let (mut pieces, mut wanted) = (Vec::new(), self.shared.part_bytes);
+        let mut pieces = Vec::new();
+        let mut wanted = self.shared.part_bytes;
         while wanted > 0
             && let Some(mut piece) = self.unsent.pop_front()
         {
@@ -102,7 +104,8 @@ impl CloudUpload {
         };
         self.wait_for_parts((SENDING_BYTES_MAX / self.shared.part_bytes).clamp(1, SENDING_PARTS_MAX) - 1)
             .await?;
-        let (index, part) = (self.parts, self.take_part());
+        let index = self.parts;
+        let part = self.take_part();
         self.parts += 1;
         let send = self.request(part.content_length(), move |client, path| async move {
             Ok((index, client.put_part(&path, &id, index, part).await?))
@@ -128,7 +131,8 @@ impl Upload for CloudUpload {
     fn finish(mut self: Box<Self>) -> Pending<'static, ()> {
         Box::pin(async move {
             if self.id.is_none() && self.unsent_bytes <= self.shared.part_bytes {
-                let (whole, options) = (self.take_part(), PutOptions::from(self.shared.attributes.clone()));
+                let whole = self.take_part();
+                let options = PutOptions::from(self.shared.attributes.clone());
                 let put = self.request(whole.content_length(), |client, path| async move {
                     client.put_opts(&path, whole, options).await.map(drop)
                 });

@@ -105,7 +105,8 @@ fn server(answer: fn(&str) -> Option<(u16, &'static str)>) -> (String, Receiver<
             }
         }
     }
-    let (listener, (sender, seen)) = (TcpListener::bind("127.0.0.1:0").unwrap(), channel());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (sender, seen) = channel();
     let url = format!("http://{}", listener.local_addr().unwrap());
     thread::spawn(move || {
         for stream in listener.incoming().map_while(Result::ok) {
@@ -190,7 +191,8 @@ async fn failures_are_told_apart_and_show_no_secret() {
 #[tokio::test]
 async fn credentials_come_from_the_first_source_and_follow_their_file() {
     let (url, seen) = server(|_| Some((204, "")));
-    let (url, dir) = (format!("s3://b?endpoint={url}"), tempfile::tempdir().unwrap());
+    let url = format!("s3://b?endpoint={url}");
+    let dir = tempfile::tempdir().unwrap();
     let key_id = async |store: &dyn Store| {
         store.delete("x").await.unwrap();
         let headers = seen.recv().unwrap().headers;

@@ -93,7 +93,10 @@ impl<'a> Payload<'a> {
     fn add_metric(&mut self, message: &'a [u8], wanted: &impl Fn(&str) -> bool) -> Result<(), Malformed> {
         const GAUGE: u32 = 5;
         const SUM: u32 = 7;
-        let (mut name, mut unit, mut kind, mut data) = ("", "", 0, &[][..]);
+        let mut name = "";
+        let mut unit = "";
+        let mut kind = 0;
+        let mut data = &[][..];
         read(message, |number, field| {
             match (number, field) {
                 (1, Bytes(bytes)) => name = text(bytes)?,
@@ -109,7 +112,8 @@ impl<'a> Payload<'a> {
         }
         let is_usable =
             matches!(kind, GAUGE | SUM) && !name.is_empty() && name.len().max(unit.len()) <= TEXT_BYTES_MAX;
-        let (mut sum, mut points) = (Sum::default(), Vec::new());
+        let mut sum = Sum::default();
+        let mut points = Vec::new();
         read(data, |number, field| {
             match (number, field) {
                 (1, Bytes(bytes)) if is_usable && self.points + points.len() < POINTS_MAX => {
@@ -134,7 +138,8 @@ impl<'a> Payload<'a> {
     /// Encodes an `ExportMetricsServiceRequest` whose resource also names the client and the broker. Such requests can
     /// be concatenated.
     pub fn encode(&self, origin: &Origin, cluster_id: &str, node: NodeId) -> Vec<u8> {
-        let (labels, instance) = (origin.labels(), uuid_to_text(origin.instance_id));
+        let labels = origin.labels();
+        let instance = uuid_to_text(origin.instance_id);
         let mut own: Vec<Attribute<'_>> =
             labels.iter().map(|(key, value)| (*key, Value::Text(value))).collect();
         own.extend([
@@ -159,7 +164,11 @@ impl<'a> Payload<'a> {
 /// Reads a `NumberDataPoint`. Returns it unless it has no finite value (Java sends NaN for the average of nothing), and
 /// whether all its attributes are usable.
 fn point(message: &[u8]) -> Result<(Option<Point<'_>>, bool), Malformed> {
-    let (mut attributes, mut start, mut time, mut value, mut is_whole) = (Vec::new(), 0, 0, None, true);
+    let mut attributes = Vec::new();
+    let mut start = 0;
+    let mut time = 0;
+    let mut value = None;
+    let mut is_whole = true;
     read(message, |number, field| {
         match (number, field) {
             (2, Fixed64(nanos)) => start = nanos,
@@ -181,7 +190,8 @@ fn double(bits: u64) -> Option<Number> {
 
 /// Reads a `KeyValue` into `attributes`. Returns `false` if it is beyond a limit, repeats a key, or is not a scalar.
 fn add_attribute<'a>(attributes: &mut Vec<Attribute<'a>>, message: &'a [u8]) -> Result<bool, Malformed> {
-    let (mut key, mut value) = ("", None);
+    let mut key = "";
+    let mut value = None;
     read(message, |number, field| match (number, field) {
         (1, Bytes(bytes)) => text(bytes).map(|text| key = text),
         (2, Bytes(any)) => read(any, |number, field| {

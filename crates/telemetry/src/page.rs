@@ -322,7 +322,8 @@ mod tests {
 
     #[test]
     fn deltas_add_up_and_gauges_are_replaced() {
-        let (mut page, origin) = (Page::new(100), Origin::example(2));
+        let mut page = Page::new(100);
+        let origin = Origin::example(2);
         let first =
             [("org.apache.kafka.sent.total", DELTA), ("idle", DELTA), ("all", CUMULATIVE), ("gone", None)];
         push(&mut page, &origin, first.map(|(name, sum)| metric(name, sum, 1, 5)).into());
@@ -373,7 +374,9 @@ mod tests {
 
     #[test]
     fn a_full_page_keeps_its_series_until_they_expire() {
-        let (mut page, one, two) = (Page::new(3), Origin::example(2), Origin::example(3));
+        let mut page = Page::new(3);
+        let one = Origin::example(2);
+        let two = Origin::example(3);
         let both = || vec![metric("a", None, 1, 1), metric("b", None, 1, 1)];
         let left_out = [&one, &two, &Origin::example(4), &one].map(|origin| push(&mut page, origin, both()));
         assert_eq!((left_out, page.series(), page.clients.len()), ([0, 1, 2, 0], 3, 2));
@@ -399,7 +402,8 @@ mod tests {
 
     #[test]
     fn another_user_cannot_take_over_an_instance_id() {
-        let (mut page, origin) = (Page::new(100), Origin::example(2));
+        let mut page = Page::new(100);
+        let origin = Origin::example(2);
         push(&mut page, &origin, vec![metric("a", None, 1, 1)]);
         let other = Origin { principal: "User:mallory".to_owned(), ..origin };
         assert_eq!(push(&mut page, &other, vec![metric("a", None, 1, 2)]), 1);

@@ -29,7 +29,9 @@ pub struct Selection {
 impl Selection {
     /// Combines the subscriptions that match the client: all their metrics, at the shortest of their intervals.
     pub fn of<'a>(subscriptions: impl IntoIterator<Item = &'a Subscription>, origin: &Origin) -> Selection {
-        let (mut metrics, mut seen, mut interval_ms) = (Vec::new(), BTreeSet::new(), INTERVAL_MS_MAX);
+        let mut metrics = Vec::new();
+        let mut seen = BTreeSet::new();
+        let mut interval_ms = INTERVAL_MS_MAX;
         for subscription in subscriptions {
             if subscription.matches(|selector| origin.property(selector)) {
                 metrics.extend(subscription.metrics.iter().filter(|prefix| seen.insert(&***prefix)).cloned());

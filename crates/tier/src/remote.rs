@@ -63,7 +63,8 @@ impl State {
 
 impl Remote {
     pub fn new(bucket: Bucket) -> Remote {
-        let (metrics, changes) = (TierMetrics::new(bucket.counters()), Changes::default());
+        let metrics = TierMetrics::new(bucket.counters());
+        let changes = Changes::default();
         Remote { bucket, metrics, state: RwLock::default(), touched: Mutex::default(), changes }
     }
 

@@ -72,7 +72,8 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
         let changed = tiering.cluster.quorum.image_changed();
         let image = tiering.cluster.image();
         if let Some(topic) = image.state.topic_named(METADATA_TOPIC) {
-            let (id, count) = (topic.id, topic.partitions.len());
+            let id = topic.id;
+            let count = topic.partitions.len();
             drop(image);
             follow(&tiering, id, count).await;
             *tiering.catalogs.lock() = Shared::default();
@@ -98,7 +99,8 @@ async fn follow(tiering: &Arc<Tiering>, topic: TopicId, count: usize) {
     let (followed, progress) = blocking::run_as(tiering.env(), Urgency::Maintenance, load).await;
     *tiering.catalogs.lock() = Shared { topic: Some(topic), progress, ..Shared::default() };
     tiering.remote.reset(followed);
-    let (began, mut reader) = (tiering.env().elapsed(), tiering.start_reader(topic));
+    let began = tiering.env().elapsed();
+    let mut reader = tiering.start_reader(topic);
     while tiering.cluster.image().state.topic(topic).is_some() {
         tiering.env().sleep(tiering.tick()).await;
         if tiering.catalogs.lock().must_restart {
@@ -133,7 +135,8 @@ impl Tiering {
             "a batch has the records of one partition"
         );
         let (topic, at) = self.place(first.partition())?;
-        let (mut batch, timestamp) = (BatchBuilder::new(Compression::None), self.env().now());
+        let mut batch = BatchBuilder::new(Compression::None);
+        let timestamp = self.env().now();
         for record in records {
             batch.push(NewRecord { timestamp, value: Some(&record.encode()), ..NewRecord::default() });
         }
@@ -185,8 +188,9 @@ impl Tiering {
         let next = |at| Some((at, self.remote.followed(at, |followed| followed.next)?));
         let from: BTreeMap<_, _> = indexes.filter_map(next).collect();
         drop(shared);
-        let (tasks, here, indexes) =
-            (self.cluster.tasks.child(), Arc::clone(self), from.keys().copied().collect::<Vec<_>>());
+        let tasks = self.cluster.tasks.child();
+        let here = Arc::clone(self);
+        let indexes = from.keys().copied().collect::<Vec<_>>();
         tasks.spawn(async move {
             join_all(indexes.into_iter().map(|at| here.find_goal(topic, at))).await;
         });
@@ -198,7 +202,7 @@ impl Tiering {
                     Ok(Event::Fetched(fetched)) => here.apply(fetched.index, &fetched),
                     Ok(Event::Reset { index, start }) => here.reset(index, start),
                     Err(code @ ErrorCode::TopicAuthorizationFailed) => {
-                        here.warn(format_args!("reading the catalog"), &Failure::Catalog(code))
+                        here.warn(format_args!("reading the catalog"), &Failure::Catalog(code));
                     }
                     Err(_) => {}
                 }
@@ -332,8 +336,8 @@ impl Tiering {
         else {
             return;
         };
-        let ((disk, path), position) =
-            (self.snapshot_file(index), Position { topic_id, index, offset, value });
+        let (disk, path) = self.snapshot_file(index);
+        let position = Position { topic_id, index, offset, value };
         if let Err(error) = snapshot.encode(&position).and_then(|bytes| replace_file(disk, &path, &bytes)) {
             tracing::debug!(%error, path = %path.display(), "the snapshot of a catalog was not written");
         }

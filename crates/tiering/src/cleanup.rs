@@ -44,7 +44,8 @@ struct Cleanup {
 }
 
 pub(super) async fn run(tiering: Arc<Tiering>) {
-    let (mut cleanup, mut failures) = (Cleanup::default(), 0);
+    let mut cleanup = Cleanup::default();
+    let mut failures = 0;
     loop {
         cleanup.find_pending(&tiering);
         let pause = match cleanup.round(&tiering).await {
@@ -65,8 +66,8 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
 impl Cleanup {
     /// Notes the partitions whose segments have changed, whose topic has gone, or whose catalog is new to this broker.
     fn find_pending(&mut self, tiering: &Tiering) {
-        let (image, mut changed) =
-            (tiering.cluster.image(), std::mem::take(&mut tiering.catalogs.lock().changed));
+        let image = tiering.cluster.image();
+        let mut changed = std::mem::take(&mut tiering.catalogs.lock().changed);
         let mut must_scan = false;
         let checked = std::mem::replace(&mut self.checked, image.end);
         if checked != image.end {
@@ -128,12 +129,13 @@ impl Cleanup {
             );
             metrics.delete_requests.inc();
             let deleted = tiering.remote.bucket.delete(&segment).await;
-            (segment, deleted.inspect_err(|_| _ = metrics.delete_errors.inc()))
+            (segment, deleted.inspect_err(|_| metrics.delete_errors.inc()))
         });
         let deletions: Vec<_> = deletions.collect();
         let mut deletions =
             stream::iter(deletions).buffer_unordered(tiering.setting(|tier| tier.deletions_max) as usize);
-        let (mut deleted, mut failures) = (BTreeMap::<PartitionId, Vec<_>>::new(), 0);
+        let mut deleted = BTreeMap::<PartitionId, Vec<_>>::new();
+        let mut failures = 0;
         // One object that cannot be deleted must not keep the others, and a store that is down is not asked for all.
         while failures < FAILURES_MAX
             && let Some((segment, outcome)) = deletions.next().await
@@ -168,7 +170,8 @@ impl Cleanup {
 
     /// Begins the deletion of all segments of the topics that are gone or no longer tiered, oldest first.
     async fn condemn_unwanted(&self, tiering: &Tiering) -> Result<(), Failure> {
-        let (image, mut unwanted) = (tiering.cluster.image(), Vec::new());
+        let image = tiering.cluster.image();
+        let mut unwanted = Vec::new();
         for &(topic_id, index) in self.pending.iter().filter(|(id, _)| !tiering.is_wanted(&image, *id)) {
             let standing = tiering.remote.with(topic_id, index, |segments| {
                 let begun =
@@ -190,8 +193,11 @@ impl Cleanup {
 
     /// Returns the segments whose objects may be deleted now, and forgets the partitions that have nothing to wait for.
     fn due(&mut self, tiering: &Tiering) -> Vec<(Arc<RemoteSegment>, Arc<TopicMetrics>)> {
-        let (image, now, settle) = (tiering.cluster.image(), tiering.env().elapsed(), tiering.settle());
-        let (noticed, mut due) = (std::mem::take(&mut self.noticed), Vec::new());
+        let image = tiering.cluster.image();
+        let now = tiering.env().elapsed();
+        let settle = tiering.settle();
+        let noticed = std::mem::take(&mut self.noticed);
+        let mut due = Vec::new();
         self.postponed.retain(|_, until| *until > now);
         let mut retries = Vec::new();
         let mut lags = BTreeMap::<Arc<str>, (i64, i64)>::new();

@@ -19,10 +19,12 @@ const FOLLOWERS_WAIT: Duration = Duration::from_secs(1);
 
 impl Job {
     pub(super) async fn expire(&mut self, epoch: LeaderEpoch) -> Result<(), Failure> {
-        let (tiering, id) = (Arc::clone(&self.tiering), self.id.clone());
+        let tiering = Arc::clone(&self.tiering);
+        let id = self.id.clone();
         let limits = Limits::of_retention(&self.partition.settings().topic);
         let plan = move |log: &mut chronik_log::Log, high_watermark| {
-            let (lineage, start) = (Lineage::of(log), log.local_start_offset());
+            let lineage = Lineage::of(log);
+            let start = log.local_start_offset();
             Ok(tiering.remote.with(id.topic_id, id.index, |segments| {
                 let uploaded_end = segments.uploaded_end(&lineage).unwrap_or(lineage.start);
                 #[cfg(debug_assertions)]

@@ -111,7 +111,8 @@ impl Service for Tiering {
 impl Tiering {
     /// Returns `None` if the broker has no object store.
     pub fn new(coordinators: &Arc<Coordinators>) -> Option<Arc<Tiering>> {
-        let (cluster, replicas) = (&coordinators.cluster, &coordinators.replicas);
+        let cluster = &coordinators.cluster;
+        let replicas = &coordinators.replicas;
         Some(Arc::new(Tiering {
             remote: replicas.remote.clone()?,
             client: cluster.topic_client("tiering"),

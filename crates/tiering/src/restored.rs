@@ -28,7 +28,8 @@ impl Job {
         };
         let epochs = vec![(Origin::EPOCH, range.start)];
         let remote = RemotePart { start: range.start, end: range.end, epochs, producer_snapshot };
-        let (partition, now) = (Arc::clone(&self.partition), self.tiering.env().now());
+        let partition = Arc::clone(&self.partition);
+        let now = self.tiering.env().now();
         let start = move || partition.start_behind(epoch, lineage.end, &remote, now);
         if self.tiering.cluster.run_maintenance(start).await? { Ok(()) } else { Err(Failure::Stale) }
     }

@@ -99,7 +99,8 @@ impl Tiering {
 
     /// Blocks.
     fn visit_changed(self: &Arc<Self>, have_settings_changed: bool) {
-        let (partitions, mut touched) = (&self.replicas.partitions, self.remote.take_touched());
+        let partitions = &self.replicas.partitions;
+        let mut touched = self.remote.take_touched();
         if have_settings_changed {
             touched.extend(
                 partitions.all().iter().map(|partition| (partition.topic_id, partition.name.partition)),
@@ -115,7 +116,8 @@ impl Tiering {
             }
             partition.mark(Work::Tiering);
         }
-        let (now, mut switched_off) = (self.env().now(), Vec::new());
+        let now = self.env().now();
+        let mut switched_off = Vec::new();
         partitions.visit(Work::Tiering, now, |partition| {
             if partition.dir().is_hanging() {
                 return Next::Again;
@@ -130,8 +132,9 @@ impl Tiering {
     }
 
     fn visit(&self, partition: &Arc<Partition>, now: Millis) -> Next {
-        let (key, settings, epoch) =
-            ((partition.topic_id, partition.name.partition), partition.settings(), partition.leader_epoch());
+        let key = (partition.topic_id, partition.name.partition);
+        let settings = partition.settings();
+        let epoch = partition.leader_epoch();
         let leads = partition.check_leads(epoch).is_ok().then_some(epoch);
         let needs_jobs = settings.topic.remote_storage
             && !partition.dir().is_offline()

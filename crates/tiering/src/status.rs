@@ -40,7 +40,8 @@ impl Tiering {
     /// Measures a replica; a follower counts nothing. Returns `None` while its catalog is not loaded. Blocks.
     pub(super) fn measure(&self, partition: &Partition, leads: bool) -> Option<Amounts> {
         let measured = partition.with_log(|log, _| {
-            let (lineage, local_start) = (Lineage::of(log), log.local_start_offset());
+            let lineage = Lineage::of(log);
+            let local_start = log.local_start_offset();
             let of_catalog =
                 |all: &Segments| (all.size_bytes(), all.count(), all.covered(&lineage, local_start));
             let (bytes, count, covered) =

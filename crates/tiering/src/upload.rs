@@ -74,7 +74,8 @@ impl Job {
     /// know since when it has them, and rolls at once.
     async fn close_old_segment(&mut self, uploaded_end: Offset) -> Result<(), Failure> {
         let Some(interval_ms) = self.tiering.setting(|tier| tier.upload_interval_ms) else { return Ok(()) };
-        let (known, now) = (self.memory.active, self.tiering.env().now());
+        let known = self.memory.active;
+        let now = self.tiering.env().now();
         let roll = move |log: &mut chronik_log::Log, _| {
             let active = log.active_start().filter(|_| log.end_offset() > uploaded_end);
             let since = known.map_or(
@@ -180,7 +181,7 @@ impl Job {
         if let Err(Failure::Store(Error::Refused(_) | Error::Unavailable(_))) = uploaded {
             tiering.suspect_store();
         }
-        segment.custom = uploaded.inspect_err(|_| _ = self.memory.metrics.copy_errors.inc())?.custom;
+        segment.custom = uploaded.inspect_err(|_| self.memory.metrics.copy_errors.inc())?.custom;
         // A file system may have been unmounted during the upload.
         tiering.confirm_store().await?;
         let custom_bytes_max = tiering.remote.bucket.options().layout.custom_bytes_max;
@@ -202,7 +203,8 @@ impl Job {
     /// Gives up the uploads that former leaders, or earlier jobs, have left unfinished. It first waits for
     /// `chronik.tier.settle.ms`, since Kafka brokers would not see that an upload was abandoned before it finished.
     pub(super) async fn abandon_unfinished(&mut self) -> Result<(), Failure> {
-        let (image, env) = (self.tiering.cluster.image(), &self.tiering.cluster.env);
+        let image = self.tiering.cluster.image();
+        let env = &self.tiering.cluster.env;
         let is_left = |segment: &&Arc<RemoteSegment>| {
             let is_kafkas = !is_chronik(&image.state, segment.broker)
                 && image.state.broker(segment.broker).is_some_and(|broker| !broker.fenced);
@@ -211,7 +213,9 @@ impl Job {
         };
         let left: Vec<_> =
             self.segments(|segments| segments.unfinished().filter(is_left).cloned().collect())?;
-        let (now, settle, mut records) = (env.elapsed(), self.tiering.settle(), Vec::new());
+        let now = env.elapsed();
+        let settle = self.tiering.settle();
+        let mut records = Vec::new();
         let known = std::mem::take(&mut self.memory.unfinished);
         for segment in left {
             let noticed = known.get(&segment.id).copied().unwrap_or(now);
@@ -237,7 +241,8 @@ struct Attempt<'a> {
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         let Some(segment) = self.segment.take() else { return };
-        let (tiering, may_finish) = (Arc::clone(self.tiering), self.may_finish);
+        let tiering = Arc::clone(self.tiering);
+        let may_finish = self.may_finish;
         self.tiering.cluster.tasks.spawn(async move {
             let is_deleted = || {
                 let at = tiering.remote.place(segment.partition.topic_id, segment.partition.index);
@@ -260,7 +265,8 @@ impl Tiering {
     /// Completes when an upload must not write any more: it has been abandoned, or it could be and this broker would
     /// not know. Objects that it wrote after they were deleted would stay for ever.
     async fn given_up(&self, segment: &RemoteSegment) -> Failure {
-        let (topic_id, index) = (segment.partition.topic_id, segment.partition.index);
+        let topic_id = segment.partition.topic_id;
+        let index = segment.partition.index;
         let began = self.env().elapsed();
         loop {
             self.env().sleep(self.tick()).await;

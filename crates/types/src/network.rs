@@ -30,7 +30,8 @@ impl Network {
 
     /// Whether `address` is in the network. An IPv6 network other than a mapped one has no IPv4 addresses.
     pub fn contains(self, address: IpAddr) -> bool {
-        let (mut own, mut bits) = (self.address, self.prefix_bits.unwrap_or(u8::MAX));
+        let mut own = self.address;
+        let mut bits = self.prefix_bits.unwrap_or(u8::MAX);
         if own != own.to_canonical() && bits >= MAPPED_PREFIX_BITS {
             (own, bits) = (own.to_canonical(), bits - MAPPED_PREFIX_BITS);
         }

@@ -219,23 +219,24 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn it_behaves_as_a_map(calls in prop::collection::vec((key(), any::<Option<u8>>()), 0..600)) {
-            let (mut map, mut model) = (PartitionMap::default(), BTreeMap::new());
-            for (key, value) in calls {
-                prop_assert_eq!(map.get(&key), model.get(&key));
-                match value {
-                    Some(value) => prop_assert_eq!(map.insert(&key, value), model.insert(key, value)),
-                    None => prop_assert_eq!(map.remove(&key), model.remove(&key)),
+            #[test]
+            fn it_behaves_as_a_map(calls in prop::collection::vec((key(), any::<Option<u8>>()), 0..600)) {
+    let mut map = PartitionMap::default();
+    let mut model = BTreeMap::new();
+                for (key, value) in calls {
+                    prop_assert_eq!(map.get(&key), model.get(&key));
+                    match value {
+                        Some(value) => prop_assert_eq!(map.insert(&key, value), model.insert(key, value)),
+                        None => prop_assert_eq!(map.remove(&key), model.remove(&key)),
+                    }
+                    prop_assert_eq!(map.len(), model.len());
                 }
-                prop_assert_eq!(map.len(), model.len());
+                map.sort();
+                prop_assert!(map.iter().map(|(key, value)| (key, *value)).eq(model.clone()));
+                for key in model.keys() {
+                    map.remove(key);
+                }
+                prop_assert!(map.chunks.is_empty());
             }
-            map.sort();
-            prop_assert!(map.iter().map(|(key, value)| (key, *value)).eq(model.clone()));
-            for key in model.keys() {
-                map.remove(key);
-            }
-            prop_assert!(map.chunks.is_empty());
         }
-    }
 }

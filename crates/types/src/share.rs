@@ -18,7 +18,8 @@ impl SharePartitionKey {
     pub fn parse(text: &str) -> Option<SharePartitionKey> {
         let (rest, partition) = text.rsplit_once(':')?;
         let (group, topic) = rest.rsplit_once(':').filter(|(group, _)| !group.trim().is_empty())?;
-        let (topic, partition) = (TopicId(uuid_from_text(topic)?), PartitionIndex(partition.parse().ok()?));
+        let topic = TopicId(uuid_from_text(topic)?);
+        let partition = PartitionIndex(partition.parse().ok()?);
         Some(SharePartitionKey { group: group.into(), topic, partition })
     }
 }

@@ -98,7 +98,8 @@ mod tests {
         }
         for step in 1..50 {
             let splitter = Splitter::new(1000);
-            let (mut buffer, mut received) = (BytesMut::new(), Vec::new());
+            let mut buffer = BytesMut::new();
+            let mut received = Vec::new();
             for read in wire.chunks(step) {
                 splitter.reserve(&mut buffer);
                 buffer.put_slice(read);

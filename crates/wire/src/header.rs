@@ -55,7 +55,8 @@ impl RequestHeader {
 
     /// Starts the response: room for its size, and its header.
     pub(crate) fn respond(&self, capacity: usize) -> Writer {
-        let (api, version) = (self.api.info(), self.response_version());
+        let api = self.api.info();
+        let version = self.response_version();
         let mut out = Writer::new(api.name, version, api.is_flexible(version), capacity);
         out.i32(0);
         out.i32(self.correlation_id);

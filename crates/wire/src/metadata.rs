@@ -47,7 +47,8 @@ impl EncodedTopics {
         mut fill: impl FnMut(&mut MetadataResponsePartition),
     ) {
         let version = self.out.version();
-        let (out, partition) = (&mut self.out, &mut self.partition);
+        let out = &mut self.out;
+        let partition = &mut self.partition;
         self.count += 1;
         *self.errors.entry(topic.error_code.code()).or_default() += 1;
         topic.error_code.write(out);
@@ -92,7 +93,8 @@ impl EncodedTopics {
         header: &RequestHeader,
         response: &MetadataResponse,
     ) -> Result<Outgoing, EncodeError> {
-        let (mut out, version) = (header.respond(256), header.version);
+        let mut out = header.respond(256);
+        let version = header.version;
         if version >= 3 {
             out.i32(response.throttle_time_ms);
         }

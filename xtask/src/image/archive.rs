@@ -169,7 +169,8 @@ mod tests {
     #[test]
     fn every_part_is_found_by_its_digest_and_the_same_program_gives_the_same_image() {
         let dir = tempfile::tempdir().unwrap();
-        let (first, second) = (dir.path().join("1.tar"), dir.path().join("2.tar"));
+        let first = dir.path().join("1.tar");
+        let second = dir.path().join("2.tar");
         let contents = contents::plain(b"program".to_vec());
         let label = Label { kind: Kind::Plain, name: "chronik".to_owned(), version: "1.0".to_owned() };
         let id = write_image(&first, &contents, &label).unwrap();

@@ -111,7 +111,8 @@ fn imported(code: &str, prefix: &str) -> BTreeSet<String> {
             names.insert(first_word(rest));
             continue;
         };
-        let (mut depth, mut is_next) = (0, true);
+        let mut depth = 0;
+        let mut is_next = true;
         for (at, sign) in group.char_indices() {
             match sign {
                 '{' => depth += 1,

@@ -81,7 +81,8 @@ fn find(chars: &[char], from: usize, wanted: char) -> usize {
 }
 
 fn block_comment(chars: &[char], start: usize) -> usize {
-    let (mut at, mut depth) = (start + 2, 1);
+    let mut at = start + 2;
+    let mut depth = 1;
     while at < chars.len() && depth > 0 {
         match (chars[at], chars.get(at + 1)) {
             ('/', Some('*')) => (at, depth) = (at + 2, depth + 1),

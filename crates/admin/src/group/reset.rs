@@ -121,7 +121,8 @@ fn partitions_named(client: &mut Client, names: &[String]) -> Result<Wanted> {
             let partition =
                 index.trim().parse().ok().with_context(|| format!("`{index}` is not a partition"))?;
             if topic.partition(partition).is_none() {
-                let (topic, count) = (topic.name.clone(), topic.partitions.len());
+                let count = topic.partitions.len();
+                let topic = topic.name.clone();
                 bail!(Error::MissingPartition { topic, partition, count });
             }
             indexes.push(partition);
@@ -150,7 +151,8 @@ fn moves_in(client: &mut Client, all: &Wanted, to: &To, current: &Current) -> Re
     let by_time = millis.map(|millis| client.every_offset(all, At::Timestamp(millis))).transpose()?;
     let mut moves = Vec::new();
     for key in all.iter().flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.clone(), *index))) {
-        let (topic, partition) = (&key.0, key.1);
+        let topic = &key.0;
+        let partition = key.1;
         // Only a topic that was deleted meanwhile is missing.
         let find = |found: &FoundOffsets| {
             found.get(&key).copied().ok_or_else(|| Error::MissingTopic { name: topic.clone() })

@@ -79,7 +79,8 @@ pub fn totals(
         by_coordinator.entry((group.coordinator, is_share)).or_default().push(&group.group);
     }
     let is_wanted = |name: &str| topic.is_none_or(|topic| topic == name);
-    let (mut all, mut ends) = (BTreeMap::new(), Ends::new());
+    let mut all = BTreeMap::new();
+    let mut ends = Ends::new();
     for ((coordinator, is_share), groups) in by_coordinator {
         for batch in groups.chunks(GROUPS_MAX).take_while(|_| Instant::now() < deadline) {
             if is_share {

@@ -74,7 +74,8 @@ pub fn read_state(dir: &Path) -> Result<ClusterState> {
 
 fn list(dir: &Path) -> Result<Listing> {
     let dir = log_dir(dir)?;
-    let (mut segments, mut snapshots) = (Vec::new(), Vec::new());
+    let mut segments = Vec::new();
+    let mut snapshots = Vec::new();
     for entry in std::fs::read_dir(&dir).with_context(|| format!("list {}", dir.display()))? {
         let path = entry.with_context(|| format!("list {}", dir.display()))?.path();
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();

@@ -219,7 +219,8 @@ impl Member {
 
     /// Returns the acquired records of a response, and the error of a partition, preferring one that is final.
     fn acquired_in(&self, leader: NodeId, answer: ShareFetchResponse) -> (Vec<Acquired>, Option<Error>) {
-        let (mut all, mut failure) = (Vec::new(), None);
+        let mut all = Vec::new();
+        let mut failure = None;
         let lock = Duration::from_millis(answer.acquisition_lock_timeout_ms.max(0) as u64);
         for response in answer.responses {
             let Some(topic) = self.topics.iter().find(|topic| topic.id == response.topic_id) else {
@@ -312,7 +313,8 @@ impl Acquired {
         let next = self.ranges.first().map_or(0, |range| range.first_offset.0);
         let mut position = Position { partition: self.partition(), next, end: i64::MAX };
         let mut ranges = self.ranges.iter().peekable();
-        let (mut taken, mut until) = (Vec::new(), i64::MAX);
+        let mut taken = Vec::new();
+        let mut until = i64::MAX;
         self.fetched.read(&mut position, |timestamp_type, record| {
             while ranges.next_if(|range| range.last_offset < record.offset).is_some() {}
             // A batch may also hold records that are finished, or that other members have.
@@ -348,7 +350,8 @@ impl Acquired {
         };
         let mut taken = self.taken.iter().copied().peekable();
         for range in &self.ranges {
-            let (mut next, last) = (range.first_offset.0, range.last_offset.0.min(self.until - 1));
+            let mut next = range.first_offset.0;
+            let last = range.last_offset.0.min(self.until - 1);
             while let Some(offset) = taken.next_if(|offset| *offset <= last) {
                 add(next, offset - 1, GAP);
                 add(offset, offset, how as i8);

@@ -100,7 +100,8 @@ impl Letters {
         };
         let fetched = fetch_one(client, &self.topic, *position, Isolation::ReadUncommitted, FETCH_BYTES)?;
         if fetched.records.is_empty() {
-            let (topic, Position { partition, next, end }) = (&self.topic.name, *position);
+            let topic = &self.topic.name;
+            let Position { partition, next, end } = *position;
             anyhow::bail!("{topic}-{partition} ended at {end}, but has nothing at offset {next}; try again");
         }
         let end = position.end;

@@ -100,7 +100,8 @@ impl Redrive {
         })?;
         let Some(position) = position else { return Ok(None) };
         let mut sources = self.look_up(letters.iter().map(|(_, origin, _)| origin))?;
-        let (mut handled, mut records) = (Vec::new(), Vec::new());
+        let mut handled = Vec::new();
+        let mut records = Vec::new();
         for (offset, origin, letter) in letters {
             let (outcome, record) = match sources.get_mut(&(origin.topic.clone(), origin.partition)) {
                 Some(found) => choose(letter, found.remove(&origin.offset)),
@@ -185,7 +186,8 @@ impl Writer {
     fn push(&mut self, partition: i32, record: &Owned) -> Result<(), Error> {
         let headers: Vec<_> =
             record.headers.iter().map(|(key, value)| (&key[..], value.as_deref())).collect();
-        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        let key = record.key.as_deref();
+        let value = record.value.as_deref();
         let parts = headers.iter().flat_map(|(key, value)| [Some(*key), *value]).chain([key, value]);
         let bytes = OVERHEAD_BYTES + parts.map(|part| 5 + part.map_or(0, <[u8]>::len)).sum::<usize>();
         if self.pending_bytes + bytes > self.bytes_max {
@@ -240,8 +242,10 @@ mod tests {
 
     #[test]
     fn the_source_is_preferred_unless_it_is_another_record() {
-        let (copy, bare) = (record(Some("a"), 10, "__dlq"), record(None, 10, "__dlq"));
-        let (own, later) = (record(Some("a"), 5, "trace"), record(Some("b"), 2 * AHEAD_MS, "trace"));
+        let copy = record(Some("a"), 10, "__dlq");
+        let bare = record(None, 10, "__dlq");
+        let own = record(Some("a"), 5, "trace");
+        let later = record(Some("b"), 2 * AHEAD_MS, "trace");
         for letter in [&copy, &bare] {
             let chosen = choose(letter.clone(), Some(Source::Record(own.clone())));
             assert_eq!(chosen, (Outcome::FromSource, Some(own.clone())));

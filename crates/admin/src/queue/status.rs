@@ -126,7 +126,8 @@ pub fn status(client: &mut Client, group: &str) -> Result<Status, Error> {
             Dead::Discarded => live.given_up,
             Dead::Unknown(_) => None,
         };
-        let (start, end) = (live.offset.or(stored.offset), ends.get(&key).copied());
+        let start = live.offset.or(stored.offset);
+        let end = ends.get(&key).copied();
         let counts = Counts { dead, ..counts(&stored, &live) };
         rows.push(Row { topic: key.0, partition: key.1, start, end, counts, blocked: live.blocked });
     }
@@ -156,7 +157,8 @@ fn count_dead(client: &mut Client, group: &str) -> Result<(Dead, ByPartition)> {
     let Some(name) = dead_letter_topic(client, group)? else { return Ok((Dead::Discarded, BTreeMap::new())) };
     let topic = client.topic_now(&name, false)?;
     let mut letters = Letters::open(client, group, topic)?;
-    let (deadline, mut origins) = (Instant::now() + READ_TIME, BTreeSet::new());
+    let deadline = Instant::now() + READ_TIME;
+    let mut origins = BTreeSet::new();
     for _ in (0..COUNT_FETCHES_MAX).take_while(|_| Instant::now() < deadline) {
         letters.read(client, |origin, _| {
             origins.insert(origin);

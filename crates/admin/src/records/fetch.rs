@@ -166,7 +166,8 @@ pub(super) mod tests {
         let builder = BatchBuilder::new(Compression::None).base_offset(Offset(offset));
         let mut builder =
             builder.producer(ProducerId(producer), ProducerEpoch(0), -1).transactional().control();
-        let (key, value) = (marker.control_type().key(), marker.value());
+        let key = marker.control_type().key();
+        let value = marker.value();
         builder.push(NewRecord { key: Some(&key), value: Some(&value), ..NewRecord::default() });
         builder.build()
     }

@@ -63,7 +63,8 @@ impl Outcomes {
         for entry in fetched.entries() {
             let Entry::Batch(batch) = entry else { continue };
             let header = batch.header();
-            let (producer, offset) = (header.producer_id().0, header.base_offset().0);
+            let producer = header.producer_id().0;
+            let offset = header.base_offset().0;
             if header.is_control() {
                 outcomes.markers.insert((producer, offset), is_abort(batch)?);
                 unfinished.remove(&producer);

@@ -94,7 +94,8 @@ pub fn positions(
         };
         Ok(positions.iter().enumerate().map(offset).collect())
     };
-    let (from, until) = (find(span.from)?, span.until.map(&mut find).transpose()?);
+    let from = find(span.from)?;
+    let until = span.until.map(&mut find).transpose()?;
     for (index, position) in positions.iter_mut().enumerate() {
         let committed = span.committed.get(&(topic.name.clone(), position.partition));
         // The committed offset may be below the log start offset, if retention has deleted records since.

@@ -39,7 +39,8 @@ impl Client {
         topics: &[Topic],
         keep: impl Fn(&ProducerState) -> bool,
     ) -> Result<Vec<PartitionProducer>, Error> {
-        let (led, mut found) = (led_partitions(topics), Vec::new());
+        let led = led_partitions(topics);
+        let mut found = Vec::new();
         for (leader, part) in
             led.iter().flat_map(|(leader, wanted)| in_requests(wanted).map(|part| (*leader, part)))
         {
@@ -51,7 +52,8 @@ impl Client {
                 self.call_node(leader, 0, |_| DescribeProducersRequest { topics: wanted.collect() })?.topics
             {
                 for answer in topic.partitions {
-                    let (topic, partition) = (&*topic.name, answer.partition_index.0);
+                    let topic = &*topic.name;
+                    let partition = answer.partition_index.0;
                     Error::check(format!("producers of {topic}-{partition}"), answer.error_code, None)?;
                     let kept = answer.active_producers.into_iter().filter(&keep);
                     found.extend(kept.map(|producer| PartitionProducer {

@@ -95,7 +95,8 @@ impl Reader {
             name != Some(&topic.name) || (topic.is_tiered && !has_copy && !selection.skip_schemas)
         });
         let registry = registry.filter(|registry| has_copy || !registry.topic.is_tiered);
-        let (mut topics, mut known) = (BTreeMap::new(), std::mem::take(&mut self.manifests));
+        let mut topics = BTreeMap::new();
+        let mut known = std::mem::take(&mut self.manifests);
         for (id, mut topic) in found.into_iter().filter(|(_, topic)| selection.includes(&topic.name)) {
             let mut of_topic = SourceTopic::new(id.0);
             if topic.is_tiered {
@@ -321,7 +322,8 @@ fn guess_topics(listing: &Listing, warnings: &mut Warnings) -> BTreeMap<Id, Save
             warnings
                 .add(format!("{} topics were named {name}; taking the latest, with id {id}", found.len()));
         }
-        let (name, settings) = (name.to_owned(), settings.clone());
+        let name = name.to_owned();
+        let settings = settings.clone();
         Some((
             Id(*id),
             SavedTopic { name, partitions: 1, replication_factor: None, is_tiered: true, settings },

@@ -73,7 +73,8 @@ impl<'a> Target<'a> {
                 outcomes.insert(topic.name.clone(), Outcome::Deleted);
             }
         }
-        let (brokers, mut names) = (self.client.brokers()?.len(), Vec::new());
+        let brokers = self.client.brokers()?.len();
+        let mut names = Vec::new();
         for (name, source) in &contents.topics {
             let done = match taken.get(name.as_str()) {
                 None if self.options.follows && !source.saved.is_tiered => continue,
@@ -166,11 +167,15 @@ impl<'a> Target<'a> {
         let all = by_topic(all);
         let starts = self.client.every_offset(&all, At::Beginning)?;
         let ends = self.client.every_offset(&all, At::End)?;
-        let (mut steps, mut awaited, mut raised) = (Step::default(), BTreeMap::new(), Vec::new());
+        let mut steps = Step::default();
+        let mut awaited = BTreeMap::new();
+        let mut raised = Vec::new();
         for topic in topics {
-            let (source, mut new_starts) = (&contents.topics[&topic.name], BTreeMap::new());
+            let source = &contents.topics[&topic.name];
+            let mut new_starts = BTreeMap::new();
             for (&index, wanted) in &source.partitions {
-                let (key, index) = ((topic.name.clone(), index), PartitionIndex(index));
+                let key = (topic.name.clone(), index);
+                let index = PartitionIndex(index);
                 let (Some(&Some(start)), Some(&Some(end))) = (starts.get(&key), ends.get(&key)) else {
                     bail!("{}-{index} is not known to all brokers yet; run the command again", topic.name);
                 };
@@ -233,7 +238,8 @@ impl<'a> Target<'a> {
         let mut deadline = env.elapsed() + self.client.timeout();
         while !awaited.is_empty() {
             let wanted: Wanted = by_topic(awaited.keys().map(|(topic, index)| (topic.as_str(), *index)));
-            let (ends, before) = (self.client.end_offsets(&wanted)?, awaited.len());
+            let ends = self.client.end_offsets(&wanted)?;
+            let before = awaited.len();
             awaited.retain(|key, end| ends.get(key).is_none_or(|reached| *reached < end.0));
             if awaited.len() < before {
                 deadline = env.elapsed() + self.client.timeout();

@@ -206,7 +206,8 @@ impl<'a> Restore<'a> {
     /// # Errors
     /// The bucket or the cluster fails. The failure of a single topic is in the report instead.
     pub fn finish(&mut self, target: &mut Target<'_>) -> Result<Report> {
-        let (contents, mut outcomes) = (self.begin(target, true)?, BTreeMap::new());
+        let contents = self.begin(target, true)?;
+        let mut outcomes = BTreeMap::new();
         let mut topics = target.prepare(&contents, &mut outcomes)?;
         target.fill(&contents, &topics, &mut outcomes, &mut self.warnings)?;
         topics.retain(|topic| !matches!(outcomes.get(&topic.name), Some(Outcome::Failed(_))));

@@ -20,7 +20,8 @@ pub fn pretty(format: Format, text: &str) -> String {
 
 /// Returns the lines of two texts, each with `-` if only the old one has it, `+` if only the new one, or else a blank.
 pub fn differences<'a>(old: &'a str, new: &'a str) -> Vec<(char, &'a str)> {
-    let (old, new): (Vec<_>, Vec<_>) = (old.lines().collect(), new.lines().collect());
+    let old: Vec<_> = old.lines().collect();
+    let new: Vec<_> = new.lines().collect();
     let deadline = std::time::Instant::now() + std::time::Duration::from_millis(200);
     let operations =
         similar::capture_diff_slices_deadline(similar::Algorithm::Myers, &old, &new, Some(deadline));

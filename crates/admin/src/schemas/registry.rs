@@ -112,8 +112,8 @@ impl Registry {
     /// # Errors
     /// A [`Refusal`], or the registry cannot be reached.
     pub fn call(&mut self, method: &str, target: &str, body: Option<&Json>) -> Result<Json> {
-        let (authorization, content) =
-            (self.authorization.as_deref(), body.map(Json::to_string).unwrap_or_default());
+        let authorization = self.authorization.as_deref();
+        let content = body.map(Json::to_string).unwrap_or_default();
         let sent = url::Body { authorization, content_type: CONTENT_TYPE, content: content.into() };
         let answer = url::exchange(method, &format!("{}{target}", self.url), sent, &self.tls);
         let (status, answer) = answer.context("the schema registry does not answer")?;
@@ -164,7 +164,8 @@ impl Registry {
 
     /// Lists the versions that `query` selects, from all pages.
     pub fn list(&mut self, query: &str) -> Result<Vec<Stored>> {
-        let (mut all, mut limit) = (Vec::new(), PAGE);
+        let mut all = Vec::new();
+        let mut limit = PAGE;
         loop {
             let page = match self.get(&format!("/schemas?{query}&limit={limit}&offset={}", all.len())) {
                 Err(error) if limit > 1 && has_status(&error, 413) => {

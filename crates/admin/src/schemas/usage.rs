@@ -31,7 +31,8 @@ pub fn scan(
     let span =
         Span { from: last.map_or(From::Beginning, From::BeforeEnd), until: None, committed: &Offsets::new() };
     for mut position in positions(client, &topic, &partitions, &span, Isolation::ReadCommitted)? {
-        let (partition, end) = (position.partition, position.end);
+        let partition = position.partition;
+        let end = position.end;
         while position.next < end {
             let fetched = fetch_one(client, &topic, position, Isolation::ReadCommitted, FETCH_BYTES_MAX)?;
             anyhow::ensure!(

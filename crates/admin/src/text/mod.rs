@@ -61,7 +61,8 @@ pub fn counted(number: usize, what: &str) -> String {
 /// Formats a byte count in binary units: `512 B`, `1.5 KiB`, `150 MiB`.
 pub fn size(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
-    let (mut value, mut unit) = (bytes as f64, 0);
+    let mut value = bytes as f64;
+    let mut unit = 0;
     while value >= 1023.5 && unit + 1 < UNITS.len() {
         value /= 1024.0;
         unit += 1;

@@ -36,7 +36,9 @@ fn start(context: &RequestContext, request: Request) -> Started {
 }
 
 fn handle(context: &RequestContext, request: Request) -> Response {
-    let (cluster, client, header) = (context.cluster(), &context.client, &context.header);
+    let cluster = context.cluster();
+    let client = &context.client;
+    let header = &context.header;
     let mut announced = announced(client.peer.listener);
     if header.unsupported_api_versions() {
         announced.retain(|api| api.api_key == ApiKey::ApiVersions.key());
@@ -133,7 +135,8 @@ mod tests {
             offer(ApiKey::AlterPartitionReassignments, 0, 0),
             offer(ApiKey::DeleteTopics, 0, 0),
         ];
-        let (own, mut limited) = (announced(Listener::Broker), announced(Listener::Broker));
+        let own = announced(Listener::Broker);
+        let mut limited = announced(Listener::Broker);
         limit_forwarded(&mut limited, &controller.into_iter().collect());
         let range = |apis: &[ApiVersion], key: ApiKey| {
             apis.iter().find(|api| api.api_key == key.key()).map(|api| (api.min_version, api.max_version))

@@ -111,7 +111,8 @@ pub(super) async fn alter<A: Ask<Answer = ConfigResults>, C>(
         *times.entry(*name).or_default() += 1;
     }
     let mut results = Vec::with_capacity(names.len());
-    let (mut places, mut resources) = (Vec::new(), Vec::new());
+    let mut places = Vec::new();
+    let mut resources = Vec::new();
     for (at, &(kind, name)) in names.iter().enumerate() {
         let asked = if times[&(kind, name)] > 1 {
             Err(CommandError::new(

@@ -17,7 +17,8 @@ use crate::context::RequestContext;
 super::serve!(DeleteTopicsRequest => async handle);
 
 async fn handle(context: RequestContext, request: Request) -> Response {
-    let (cluster, version) = (context.cluster(), context.header.version);
+    let cluster = context.cluster();
+    let version = context.header.version;
     let mut topics: Vec<TopicRef> =
         request.topic_names.iter().map(|name| TopicRef::Name(name.clone())).collect();
     let mut refused = Vec::new();

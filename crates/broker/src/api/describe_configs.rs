@@ -41,7 +41,8 @@ fn handle(context: &RequestContext, request: Request) -> Response {
             resource_name: wanted.resource_name.clone(),
             ..Default::default()
         };
-        let (kind, name) = (wanted.resource_type, &wanted.resource_name);
+        let kind = wanted.resource_type;
+        let name = &wanted.resource_name;
         let permitted = authorize(context, Operation::DescribeConfigs, kind, name);
         let described = permitted.and_then(|()| {
             others += usize::from(kind != ResourceKind::Topic.code());

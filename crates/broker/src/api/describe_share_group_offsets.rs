@@ -33,7 +33,8 @@ async fn handle(context: RequestContext, mut request: Request) -> Response {
     // Each repetition of a group could ask for all of its partitions again.
     let mut seen = BTreeSet::new();
     request.groups.retain(|group| seen.insert(group.group_id.clone()));
-    let (context, from_leader) = (&context, request.from_leader);
+    let context = &context;
+    let from_leader = request.from_leader;
     let groups = request.groups.into_iter().map(|asked| async move {
         let described = if from_leader {
             describe_as_leader(context, &asked.group_id, asked.topics.unwrap_or_default()).await
@@ -89,7 +90,8 @@ async fn describe_as_leader(
     check_share_groups_enabled(context.cluster())?;
     context.authorize_group(Operation::Describe, group)?;
     let mut topics: Vec<Topic> = asked.into_iter().map(|topic| named_topic(context, topic)).collect();
-    let (image, mut led) = (context.image(), BTreeMap::new());
+    let image = context.image();
+    let mut led = BTreeMap::new();
     for topic in &mut topics {
         for one in topic.partitions.iter_mut().filter(|one| one.error_code == ErrorCode::None) {
             let source = context.replicas().led_by_id(&image, topic.topic_id, one.partition_index);
@@ -179,8 +181,8 @@ async fn look_up(
         let described = summary.map_or_else(
             |code| unknown(at.1, code),
             |summary| {
-                let (start_offset, complete) =
-                    (summary.start_offset, i64::from(summary.delivery_complete_count));
+                let start_offset = summary.start_offset;
+                let complete = i64::from(summary.delivery_complete_count);
                 let lag = match ends.get(&at) {
                     Some(Ok(end)) if start_offset.0 >= 0 && complete >= 0 => {
                         end.0.saturating_sub(start_offset.0).saturating_sub(complete)

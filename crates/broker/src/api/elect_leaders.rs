@@ -18,7 +18,8 @@ type Partitions = Vec<(Name, Vec<PartitionIndex>)>;
 super::serve!(ElectLeadersRequest => async handle);
 
 async fn handle(context: RequestContext, request: Request) -> Response {
-    let (cluster, version) = (context.cluster(), context.header.version);
+    let cluster = context.cluster();
+    let version = context.header.version;
     let partitions: Option<Partitions> =
         request.topic_partitions.map(|all| all.into_iter().map(|one| (one.topic, one.partitions)).collect());
     if let Err(code) = context.authorize_cluster(Operation::Alter) {

@@ -16,7 +16,8 @@ use crate::reply::{Reply, Started, parked};
 super::serve!(EndTxnRequest => start);
 
 fn start(context: &RequestContext, request: Request) -> Started {
-    let (id, own) = (&*request.transactional_id, context.client.number());
+    let id = &*request.transactional_id;
+    let own = context.client.number();
     if context.header.version < 5
         && context.may(Operation::Write, ResourceType::TransactionalId, id)
         && context.coordinators().producer_connections.record(id, own, context.cluster().env.elapsed()) > own

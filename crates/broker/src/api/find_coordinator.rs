@@ -30,7 +30,8 @@ struct Missing {
 super::serve!(FindCoordinatorRequest => async handle);
 
 async fn handle(context: RequestContext, request: Request) -> Response {
-    let (cluster, version) = (context.cluster(), context.header.version);
+    let cluster = context.cluster();
+    let version = context.header.version;
     let keys = if version >= 4 { request.coordinator_keys } else { vec![request.key] };
     let permitted: Vec<_> = keys.iter().map(|key| authorize(&context, request.key_type, key)).collect();
     let created = match permitted.iter().find_map(|permitted| permitted.ok()) {

@@ -33,7 +33,8 @@ async fn handle(context: RequestContext, request: Request) -> Response {
 }
 
 async fn producer(context: &RequestContext, request: &Request) -> Result<Producer, ErrorCode> {
-    let (id, epoch) = (request.producer_id.0, request.producer_epoch);
+    let id = request.producer_id.0;
+    let epoch = request.producer_epoch;
     if (id == -1) != (epoch == ProducerEpoch::NONE) {
         return Err(ErrorCode::InvalidRequest);
     }

@@ -22,7 +22,8 @@ const ALL: [ResourceKind; 5] = [
 super::serve!(ListConfigResourcesRequest => handle, else error_code);
 
 fn handle(context: &RequestContext, request: Request) -> Result<Response, ErrorCode> {
-    let (cluster, version) = (context.cluster(), context.header.version);
+    let cluster = context.cluster();
+    let version = context.header.version;
     let kinds: Vec<ResourceKind> = match version {
         0 => vec![ResourceKind::ClientMetrics],
         _ if request.resource_types.is_empty() => ALL.to_vec(),

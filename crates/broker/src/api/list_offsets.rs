@@ -79,7 +79,8 @@ async fn handle(context: RequestContext, request: Request) -> Response {
         topics.push(ListOffsetsTopicResponse { name: topic.name, partitions });
     }
     if !remote.is_empty() {
-        let (context, cluster) = (&context, context.cluster());
+        let cluster = context.cluster();
+        let context = &context;
         let asked = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0);
         let timeout =
             Duration::from_millis(asked.unwrap_or(cluster.config.load().tier.list_offsets_timeout_ms));
@@ -153,7 +154,8 @@ async fn locate(
     wanted: &ListOffsetsPartition,
     bound: Bound,
 ) -> Result<Option<Located>, ErrorCode> {
-    let (replicas, version) = (context.replicas(), context.header.version);
+    let replicas = context.replicas();
+    let version = context.header.version;
     let partition = replicas.led_partition(&replicas.cluster.image(), topic, wanted.partition_index)?;
     let asked_epoch = wanted.current_leader_epoch;
     if bound != Bound::LogEndOfAnyReplica {

@@ -53,7 +53,8 @@ const INLINE_PARTITIONS_MAX: usize = 2048;
 super::serve!(MetadataRequest => async handle);
 
 async fn handle(context: RequestContext, request: Request) -> Reply {
-    let (cluster, version) = (context.cluster(), context.header.version);
+    let cluster = context.cluster();
+    let version = context.header.version;
     // Versions 10 and 11 have a topic id field, but their responses require topic names.
     let has_name_only =
         |topic: &MetadataRequestTopic| topic.name.is_some() && topic.topic_id == TopicId::ZERO;
@@ -86,7 +87,8 @@ async fn handle(context: RequestContext, request: Request) -> Reply {
         View::new(state, context, with_operations).topics(wanted.as_deref(), &refused)
     };
     let topics = if is_large {
-        let (asking, image) = (context.clone(), Arc::clone(&image));
+        let asking = context.clone();
+        let image = Arc::clone(&image);
         context.compute(move |_| encode(&asking, &image.state)).await
     } else {
         encode(&context, &image.state)

@@ -210,7 +210,8 @@ async fn validate_nodes(context: &RequestContext, changes: Vec<Change>) -> Vec<R
         let verdict = |change| if is_node(change) { Err(CommandError::code(refusal)) } else { Ok(()) };
         return changes.iter().map(verdict).collect();
     }
-    let (cluster, listener) = (Arc::clone(context.cluster()), context.client.peer.listener);
+    let cluster = Arc::clone(context.cluster());
+    let listener = context.client.peer.listener;
     let work = move || {
         let mut times: BTreeMap<&str, usize> = BTreeMap::new();
         for change in changes.iter().filter(|change| is_node(change)) {
@@ -227,7 +228,8 @@ async fn validate_nodes(context: &RequestContext, changes: Vec<Change>) -> Vec<R
 }
 
 fn validate(cluster: &Cluster, listener: Listener, change: &Change) -> Result<(), CommandError> {
-    let (image, name) = (cluster.image(), &*change.name);
+    let image = cluster.image();
+    let name = &*change.name;
     let stored = image.state.config(&ConfigResource::new(ResourceKind::Broker, name));
     let before: Overrides =
         stored.into_iter().flatten().map(|(key, value)| (key.to_string(), value.to_string())).collect();

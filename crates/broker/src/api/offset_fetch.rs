@@ -22,7 +22,8 @@ use crate::context::RequestContext;
 super::serve!(OffsetFetchRequest => async handle);
 
 async fn handle(context: RequestContext, request: Request) -> Response {
-    let (version, require_stable) = (context.header.version, request.require_stable);
+    let version = context.header.version;
+    let require_stable = request.require_stable;
     let mut wanted = if version >= 8 { request.groups } else { vec![only_group(request)] };
     drop_repeats(&mut wanted);
     let answers = wanted.iter().map(|group| async {

@@ -122,7 +122,8 @@ fn start(context: &RequestContext, request: ProduceRequest) -> Started {
 
 /// Validates records against their schemas, for the topics that ask for it, then goes on to the transaction.
 fn check_schemas(context: &RequestContext, mut produce: Produce) -> Started {
-    let (mut slow, mut budget) = (Vec::new(), validate::INLINE_BYTES_MAX);
+    let mut slow = Vec::new();
+    let mut budget = validate::INLINE_BYTES_MAX;
     for (topic, partition, stage) in produce.stages() {
         let Stage::Valid(log, batch, _) = stage else { continue };
         let Some(produced) = Produced::of(log, batch) else { continue };
@@ -164,7 +165,8 @@ fn join_transaction(context: &RequestContext, mut produce: Produce) -> Started {
     let verifies = adds
         || verifies
             && context.cluster().env.planted_fault() != Some(chronik_runtime::PlantedFault::SkipVerification);
-    let (mut producer, mut first_batches) = (None, Vec::new());
+    let mut producer = None;
+    let mut first_batches = Vec::new();
     for (topic, partition, stage) in produce.stages() {
         let Stage::Valid(log, batch, verified) = stage else { continue };
         let header = batch.header();
@@ -556,7 +558,8 @@ fn with_leaders(context: &RequestContext, mut response: ProduceResponse) -> Repl
     {
         return response.into();
     }
-    let (image, mut leaders) = (context.image(), BTreeSet::new());
+    let image = context.image();
+    let mut leaders = BTreeSet::new();
     for of in &mut response.responses {
         let Ok(topic) = find(&image.state, &TopicKey::of(version >= 13, &of.name, of.topic_id)) else {
             continue;

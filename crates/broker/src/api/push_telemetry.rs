@@ -19,7 +19,8 @@ async fn handle(context: &RequestContext, request: Request) -> Result<Response, 
     if request.client_instance_id.as_u128() <= 1 {
         return Err(ErrorCode::InvalidRequest);
     }
-    let (cluster, telemetry) = (context.cluster(), Arc::clone(&context.shared.telemetry));
+    let cluster = context.cluster();
+    let telemetry = Arc::clone(&context.shared.telemetry);
     let origin = context.origin(request.client_instance_id);
     let codec = u8::try_from(request.compression_type).ok().and_then(Codec::from_bits);
     let selection = {

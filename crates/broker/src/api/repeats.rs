@@ -8,7 +8,8 @@ const ANSWERED_MAX: usize = 3;
 
 /// Returns a predicate that is called with each name of a list in order, and says whether to answer it.
 pub(super) fn limit_repeats<K: Ord>() -> impl FnMut(K) -> bool {
-    let (mut seen, mut repeats) = (BTreeSet::new(), 0);
+    let mut seen = BTreeSet::new();
+    let mut repeats = 0;
     move |name| {
         let is_first = seen.insert(name);
         repeats += usize::from(!is_first);

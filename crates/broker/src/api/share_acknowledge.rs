@@ -53,7 +53,8 @@ fn begin(context: &RequestContext, request: &Request) -> Result<Started, Refusal
 }
 
 fn answer(context: &RequestContext, results: Vec<(PartitionId, Result<(), Refusal>)>) -> Response {
-    let (mut responses, mut leaders) = (Vec::<ShareAcknowledgeTopicResponse>::new(), BTreeSet::new());
+    let mut responses = Vec::<ShareAcknowledgeTopicResponse>::new();
+    let mut leaders = BTreeSet::new();
     for (id @ (topic_id, partition_index), result) in results {
         let (error_code, error_message) = outcome(result);
         let mut partition =

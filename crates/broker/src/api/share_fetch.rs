@@ -89,7 +89,8 @@ fn begin(
     if !matches!(request.share_acquire_mode, BATCH_OPTIMIZED | RECORD_LIMIT) {
         return Err(invalid("The acquire mode is unknown."));
     }
-    let (sessions, config) = (&context.shared.shares.sessions, context.cluster().config.load());
+    let sessions = &context.shared.shares.sessions;
+    let config = context.cluster().config.load();
     let session = match request.share_session_epoch {
         INITIAL_EPOCH if batches.clone().next().is_some() => {
             return Err(invalid("A request that opens a share session cannot acknowledge records."));
@@ -159,7 +160,8 @@ impl Fetch {
             })
             .await;
         let env = Arc::clone(&self.context.cluster().env);
-        let (mut timer, mut is_late) = (None, env.elapsed() >= self.deadline);
+        let mut timer = None;
+        let mut is_late = env.elapsed() >= self.deadline;
         while self.demand.records_max > 0 && self.demand.bytes_max > 0 && !self.session.is_empty() {
             if let Some(debt) = self.context.byte_debt() {
                 self.context.throttle.throttle_for(debt);
@@ -204,7 +206,9 @@ impl Fetch {
         if self.min_bytes <= 1 {
             return true;
         }
-        let (mut bytes, mut visited, session) = (0, Vec::new(), Arc::clone(&self.session));
+        let mut bytes = 0;
+        let mut visited = Vec::new();
+        let session = Arc::clone(&self.session);
         for id in session.inbox.ready() {
             let queue = match self.queue(id) {
                 Ok(Some(queue)) => queue,
@@ -228,7 +232,8 @@ impl Fetch {
 
     /// Visits the ready partitions until the demand is met. Returns whether there are records or errors to send.
     async fn acquire(&mut self) -> bool {
-        let (context, session) = (self.context.clone(), Arc::clone(&self.session));
+        let context = self.context.clone();
+        let session = Arc::clone(&self.session);
         let bytes_max = self.demand.bytes_max.min(context.client.unread.room()).min(context.bytes_left());
         let mut left = Demand { bytes_max, ..self.demand.clone() };
         for id in session.inbox.pass() {
@@ -279,7 +284,8 @@ impl Fetch {
     }
 
     fn answer(self) -> Response {
-        let (mut responses, mut leaders) = (Vec::<ShareFetchableTopicResponse>::new(), BTreeSet::new());
+        let mut responses = Vec::<ShareFetchableTopicResponse>::new();
+        let mut leaders = BTreeSet::new();
         let mut bytes = 0;
         for (id @ (topic_id, _), mut partition) in self.answers {
             let errors = [partition.error_code, partition.acknowledge_error_code];

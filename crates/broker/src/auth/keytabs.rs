@@ -67,7 +67,8 @@ impl Keytabs {
 
 /// Reads the files until other settings have replaced `source`.
 async fn follow(env: Arc<dyn Env>, listener: String, source: Arc<Source>) {
-    let (mut in_use, mut failure) = (None, None);
+    let mut in_use = None;
+    let mut failure = None;
     while Arc::strong_count(&source) > 1 {
         // Subscribe first, so that a miss during the read or the pause causes another read.
         let missed = source.missed.next();

@@ -367,7 +367,8 @@ impl Accounts for KnownAccounts<'_> {
     }
 
     fn ticket(&self, token: &[u8]) -> Result<Accepted, Refusal> {
-        let (env, acceptor) = (&self.cluster.env, self.acceptor.ok_or(Refusal::NoKeytab));
+        let env = &self.cluster.env;
+        let acceptor = self.acceptor.ok_or(Refusal::NoKeytab);
         acceptor.and_then(|acceptor| acceptor.accept(token, env.now(), &self.logins.replays)).inspect_err(
             |error| {
                 if let Some(left_out) = self.logins.failed.take(env.elapsed()) {

@@ -118,7 +118,8 @@ impl RequestContext {
     }
 
     fn audit(&self, outcome: Outcome<'_>) {
-        let (address, api) = (self.address, self.api_name());
+        let address = self.address;
+        let api = self.api_name();
         self.cluster().env.audit(&AuditEvent { principal: Some(&self.principal), address, api, outcome });
     }
 
@@ -177,7 +178,8 @@ impl RequestContext {
     ///
     /// Errors: `TOPIC_AUTHORIZATION_FAILED`.
     pub(crate) fn authorize_creation(&self, name: &str) -> Result<(), ErrorCode> {
-        let (operation, resource) = (Operation::Create, ResourceType::Topic);
+        let operation = Operation::Create;
+        let resource = ResourceType::Topic;
         let is_guarded =
             |rules| acl::is_guarded(rules, &self.image().state, Action { operation, resource, name });
         let needs_own_acl =
@@ -219,7 +221,8 @@ impl RequestContext {
         let Some(rules) = &self.cluster().options.authorizer else { return Ok(()) };
         let image = self.image();
         let some_topic = || {
-            let (operation, resource) = (Operation::Write, ResourceType::Topic);
+            let operation = Operation::Write;
+            let resource = ResourceType::Topic;
             acl::authorize_any(rules, &image.state, self.requester(), operation, resource)
         };
         if self.may(Operation::IdempotentWrite, ResourceType::Cluster, CLUSTER_NAME) || some_topic() {

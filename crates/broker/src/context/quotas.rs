@@ -214,7 +214,8 @@ impl RequestContext {
     pub(crate) fn charge_mutations(&self, partitions: usize) -> Result<(), CommandError> {
         let Quota::Mutation(refused_from) = self.header.api.info().quota else { return Ok(()) };
         let image = self.image();
-        let (user, client_id) = (&self.principal.name, &self.header.client_id);
+        let user = &self.principal.name;
+        let client_id = &self.header.client_id;
         let Some((rate, sharers)) = image.state.client_quota(QuotaKey::Mutation, user, client_id) else {
             return Ok(());
         };

@@ -43,8 +43,8 @@ impl Pace {
         if let Some(burst) = self.burst.take_if(|burst| now >= burst.last + BACK_OFF.start) {
             let per_second =
                 |queues: f64, until: Duration| queues / until.saturating_sub(burst.first).as_secs_f64();
-            let (taken, with_pause) =
-                (per_second(burst.queues - 1.0, burst.last), per_second(burst.queues, now));
+            let taken = per_second(burst.queues - 1.0, burst.last);
+            let with_pause = per_second(burst.queues, now);
             self.rate = (now < burst.last + BACK_OFF.end && taken > with_pause).then_some(taken);
         }
         self.due.saturating_sub(now)
@@ -81,7 +81,9 @@ mod tests {
     /// Simulates librdkafka reading 2 GB for an application that consumes `taken` bytes per second. Returns the total
     /// seconds and the seconds of pacing delay.
     fn read(pace: &mut Pace, taken: f64, back_off: Duration) -> (f64, f64) {
-        let (mut now, mut delayed, mut queue) = (Duration::ZERO, Duration::ZERO, 0.0_f64);
+        let mut now = Duration::ZERO;
+        let mut delayed = Duration::ZERO;
+        let mut queue = 0.0_f64;
         for _ in 0..2000 {
             let pause = if queue >= QUEUE_BYTES { back_off } else { Duration::ZERO };
             let delay = pace.fetch_arrived(now + pause);

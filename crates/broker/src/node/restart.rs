@@ -55,13 +55,15 @@ impl Node {
 
     /// Returns what speaks against stopping this node now. Takes time in proportion to its replicas.
     pub fn obstacles_to_stop(&self, voters: &[Voter]) -> Obstacles {
-        let (cluster, mut obstacles) = (&self.shared.cluster, Obstacles::new(self.id()));
+        let cluster = &self.shared.cluster;
+        let mut obstacles = Obstacles::new(self.id());
         obstacles.check_quorum(voters);
         let image = cluster.image();
         cluster.with_layers(&image, |layers| {
             let min_isr =
                 |overrides: &dyn Lookup| TopicConfig::resolve(overrides, layers).min_insync_replicas as usize;
-            let (usual, mut last) = (min_isr(&NoOverrides), None);
+            let usual = min_isr(&NoOverrides);
+            let mut last = None;
             let ids = |nodes: &[NodeId]| nodes.iter().map(|id| id.0).collect::<Vec<_>>();
             for (topic, index, partition) in image.state.partitions_of(self.id()) {
                 last.take_if(|(id, _)| *id != topic.id);

@@ -64,7 +64,8 @@ impl Telemetry {
         codec: Codec,
         push: &PushTelemetryRequest,
     ) -> Result<(), String> {
-        let (cluster, config) = (&self.cluster, &self.cluster.options.telemetry);
+        let cluster = &self.cluster;
+        let config = &self.cluster.options.telemetry;
         let codec = if push.metrics.is_empty() { Codec::None } else { codec };
         let plain = decompress_body(codec, &push.metrics, config.push_bytes_max)
             .map_err(|error| error.to_string())?;

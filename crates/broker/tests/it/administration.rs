@@ -170,8 +170,9 @@ pub fn api_versions() -> ApiVersionsRequest {
 fn a_client_that_expects_another_broker_is_told_to_bootstrap_again() {
     let node = node(&MemoryDisk::new(1), &[("cluster.id", "ours")]);
     let mut clients = [Listener::Broker, Listener::Controller].map(|listener| Client::new(&node, listener));
-    let (fine, invalid, another) =
-        (ErrorCode::None, ErrorCode::InvalidRequest, ErrorCode::RebootstrapRequired);
+    let fine = ErrorCode::None;
+    let invalid = ErrorCode::InvalidRequest;
+    let another = ErrorCode::RebootstrapRequired;
     for (cluster_id, node_id, expected) in [
         (Some("theirs"), 1, [another, fine]),
         (Some("ours"), 2, [another, fine]),
@@ -227,7 +228,8 @@ fn duplicate_and_ambiguous_names_are_refused() {
     assert_eq!(reported.len(), 1, "an answer is large, and a name is small");
 
     let topic = |name, id| delete_topics_request::DeleteTopicState { name, topic_id: id };
-    let (id, none) = (reported[0].topic_id, uuid::Uuid::nil());
+    let id = reported[0].topic_id;
+    let none = uuid::Uuid::nil();
     let unclear = vec![topic(Some("other".into()), id), topic(None, TopicId(none))];
     let answered =
         client.call(6, &DeleteTopicsRequest { topics: unclear, timeout_ms: 1000, ..Default::default() });

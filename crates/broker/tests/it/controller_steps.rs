@@ -38,7 +38,8 @@ fn creation(name: &str, partitions: usize, broker_ids: &[NodeId]) -> CreateTopic
 fn only_heartbeats_of_other_brokers_pass_the_steps() {
     let (node, env) = node_and_tasks(&MemoryDisk::new(1), &[]);
     let mut clients = [(); 4].map(|()| Client::new(&node, Listener::Controller));
-    let (leaving, other) = (register_as(&node, &mut clients[0], 2), register_as(&node, &mut clients[1], 3));
+    let leaving = register_as(&node, &mut clients[0], 2);
+    let other = register_as(&node, &mut clients[1], 3);
     let both = [leaving.broker_id, other.broker_id];
     assert_eq!(
         clients[2].call(7, &creation("many", PARTITIONS, &both)).topics[0].error_code,
@@ -114,9 +115,11 @@ fn a_start_publishes_one_image_for_the_log_that_it_replays() {
     drop((controller, first));
     disk.kill();
 
-    let (env, mut second) = (Arc::new(TestEnv::default()), None);
+    let env = Arc::new(TestEnv::default());
+    let mut second = None;
     let boot = || second = Node::boot(Arc::<TestEnv>::clone(&env), options(&disk, &[])).ok();
-    let (mut jobs, mut counts) = (VecDeque::from(env.catch_control(boot)), Vec::new());
+    let mut jobs = VecDeque::from(env.catch_control(boot));
+    let mut counts = Vec::new();
     while let Some(job) = jobs.pop_front() {
         jobs.extend(env.catch_control(job));
         counts.push(second.as_ref().unwrap().inspect().image.state.partition_count());

@@ -12,7 +12,8 @@ use chronik_wire::messages::{DeleteTopicsRequest, delete_topics_request};
 
 /// Returns the topics that have live folders, and those whose folders are marked for deletion.
 fn folders(disk: &MemoryDisk) -> (Vec<String>, Vec<String>) {
-    let (mut there, mut deleted) = (Vec::new(), Vec::new());
+    let mut there = Vec::new();
+    let mut deleted = Vec::new();
     for entry in disk.list(Path::new("/data")).expect("the node has made it") {
         match entry.name.split_once("-0") {
             Some((topic, "")) if !topic.starts_with("__") => there.push(topic.to_owned()),
@@ -33,7 +34,8 @@ fn delete(client: &mut Client, topic: &str) {
 fn delete_on_a_full_disk(disk: &MemoryDisk, client: &mut Client) {
     create(client, "orders", &[]);
     assert_eq!(produce(client, "orders", batch(&["a"])), Ok(0));
-    let (operation, failure) = (Some(Operation::Rename), Failure::Error(std::io::ErrorKind::StorageFull));
+    let operation = Some(Operation::Rename);
+    let failure = Failure::Error(std::io::ErrorKind::StorageFull);
     disk.inject(Fault { operation, path: "orders-0".into(), after: 0, times: 1000, failure });
     delete(client, "orders");
 }

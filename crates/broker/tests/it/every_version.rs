@@ -493,12 +493,14 @@ fn random_requests() -> impl Iterator<Item = (ApiKey, i16, Bytes)> {
     let mut api = None;
     include_str!("../../../wire/tests/fixtures/golden.txt").lines().filter_map(move |line| {
         let mut words = line.split(' ');
-        let (first, hex) = (words.next()?, words.next());
+        let first = words.next()?;
+        let hex = words.next();
         let Some(hex) = hex else {
             api = APIS.iter().find(|api| first.strip_suffix("Request") == Some(api.name));
             return None;
         };
-        let (api, version) = (api?, first.parse().expect("a version"));
+        let api = api?;
+        let version = first.parse().expect("a version");
         let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex");
         let body = if hex == "-" { Bytes::new() } else { (0..hex.len()).step_by(2).map(byte).collect() };
         api.has_version(version).then_some((api.key, version, body))

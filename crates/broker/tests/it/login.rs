@@ -148,7 +148,8 @@ fn settings_that_fail_the_validation_are_neither_stored_nor_applied() {
             (layers.broker.get(JAAS), occasion),
             (Some("refused"), _) | (Some("stored"), Occasion::Stored)
         );
-        let (listener, message) = (Some("LOGIN".into()), "invalid".to_owned());
+        let listener = Some("LOGIN".into());
+        let message = "invalid".to_owned();
         Vec::from_iter(is_invalid.then_some(Finding {
             listener,
             concerns_sasl: true,
@@ -271,7 +272,8 @@ fn a_kerberos_login_waits_for_a_new_keytab_and_cannot_be_replayed() {
         client
     };
     let carrying = |bytes: &Bytes| SaslAuthenticateRequest { auth_bytes: bytes.clone() };
-    let (framed, bare) = (messages("java-18"), messages("java-20"));
+    let framed = messages("java-18");
+    let bare = messages("java-20");
     // The skew covers the time between the test's clock and the recording.
     let krb5 = b"[libdefaults]\ndefault_realm = EXAMPLE.TEST\nclockskew = 1000000000";
     tasks.files.lock().unwrap().insert("krb5.conf", krb5);

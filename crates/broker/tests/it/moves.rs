@@ -197,7 +197,8 @@ fn at_every_step(failure: Failure, end: fn(&MemoryDisk)) {
         let mut rig = Rig::new(after);
         let before = rig.disk.operations();
         rig.disk.inject(Fault { operation: None, path: String::new(), after, times: 1, failure });
-        let (mut has_begun, mut cx) = (false, Context::from_waker(Waker::noop()));
+        let mut has_begun = false;
+        let mut cx = Context::from_waker(Waker::noop());
         // The node halts if it is left without a directory.
         let _ = catch_unwind(AssertUnwindSafe(|| {
             rig.env.hold_work();

@@ -55,8 +55,8 @@ fn requests_in_one_packet_see_what_those_before_them_did() {
 #[test]
 fn records_acknowledged_with_acks_1_are_visible_at_once() {
     let node = node(&MemoryDisk::new(1), &[]);
-    let (mut writer, mut other) =
-        (Client::new(&node, Listener::Broker), Client::new(&node, Listener::Broker));
+    let mut writer = Client::new(&node, Listener::Broker);
+    let mut other = Client::new(&node, Listener::Broker);
     create(&mut writer, "orders", &[]);
     // With acks=1 the response is sent before the batch is synced.
     let mut write = |value| {
@@ -91,7 +91,8 @@ fn a_fetch_does_not_wait_for_more_than_its_answer_can_hold() {
 #[test]
 fn highly_compressed_batches_are_checked_in_the_background() {
     let (node, env) = node_and_tasks(&MemoryDisk::new(1), &[]);
-    let (mut heavy, mut other) = (Client::new(&node, Listener::Broker), Client::new(&node, Listener::Broker));
+    let mut heavy = Client::new(&node, Listener::Broker);
+    let mut other = Client::new(&node, Listener::Broker);
     create(&mut other, "orders", &[]);
     let mut zeros = BatchBuilder::new(Compression::Zstd(3));
     zeros.push(NewRecord { timestamp: NOW, value: Some(&vec![0; 10 << 20]), ..NewRecord::default() });

@@ -103,7 +103,8 @@ const DECOMPRESSED_MAX: &str = "max.decompressed.message.bytes";
 #[test]
 fn the_limit_for_decompressed_bytes_applies_to_each_record_of_a_compressed_batch() {
     let mut client = client();
-    let (fits, too_large) = ("v".repeat(993), "v".repeat(994));
+    let fits = "v".repeat(993);
+    let too_large = "v".repeat(994);
     for stored_as in ["producer", "gzip", "uncompressed"] {
         create(&mut client, stored_as, &[(DECOMPRESSED_MAX, "1000"), ("compression.type", stored_as)]);
         for codec in Codec::ALL {

@@ -139,8 +139,8 @@ fn a_share_consumer_needs_to_read_its_group_and_its_topics() {
     let topic = admin.call(7, &create_request("work", &[])).topics[0].topic_id;
     allow(&mut admin, "127.0.0.1", (GROUP, "*"), ALL);
     let mut other = Client::at(&node, Listener::Broker, OTHER);
-    let (fetch, acknowledge) =
-        (shares::fetch(topic, "m", 0, &[]), shares::acknowledge(topic, "m", 1, &[(0, 0, 1)]));
+    let fetch = shares::fetch(topic, "m", 0, &[]);
+    let acknowledge = shares::acknowledge(topic, "m", 1, &[(0, 0, 1)]);
     assert_eq!(other.call(2, &fetch).error_code, ErrorCode::GroupAuthorizationFailed);
     assert_eq!(other.call(2, &acknowledge).error_code, ErrorCode::GroupAuthorizationFailed);
     assert!(node.metrics_page().contains("chronik_share_sessions 0"));
@@ -154,7 +154,8 @@ fn a_share_consumer_needs_to_read_its_group_and_its_topics() {
 #[test]
 fn only_brokers_reach_the_share_coordinator() {
     let (node, _) = guarded();
-    let (mut other, topic) = (Client::at(&node, Listener::Broker, OTHER), TopicId::METADATA);
+    let mut other = Client::at(&node, Listener::Broker, OTHER);
+    let topic = TopicId::METADATA;
     let codes = [
         other.call(6, &share_state::find(&format!("g:{topic}:0"))).coordinators[0].error_code,
         other.call(0, &share_state::initialize(topic, 1, 0)).results[0].partitions[0].error_code,
@@ -228,7 +229,8 @@ fn a_share_group_needs_rights_on_the_group_and_on_its_topics() {
     (0..3).for_each(|_| tasks.run_spawned());
     assert_eq!(admin.call(1, &heartbeat(0, "t")).error_code, ErrorCode::None);
     let mut other = Client::at(&node, Listener::Broker, OTHER);
-    let (group, topic) = (ErrorCode::GroupAuthorizationFailed, ErrorCode::TopicAuthorizationFailed);
+    let group = ErrorCode::GroupAuthorizationFailed;
+    let topic = ErrorCode::TopicAuthorizationFailed;
     assert_eq!(other.call(1, &heartbeat(0, "t")).error_code, group);
     assert_eq!(other.call(1, &describe()).groups[0].error_code, group);
     assert_eq!(other.call(1, &describe_offsets(None)).groups[0].error_code, group);
@@ -286,7 +288,8 @@ fn a_producer_does_not_escape_its_quota_by_sending_ahead_or_reconnecting() {
     limit(&mut connect(), "producer_byte_rate", 1000.0);
     let request = crate::support::encode(9, &produce_request("t", -1, batch(&["x".repeat(2000).as_str()])));
     let written = || fetch(&mut connect(), "t", 0).unwrap().len();
-    let (mut ahead, mut again) = (connect(), connect());
+    let mut ahead = connect();
+    let mut again = connect();
     ahead.together(vec![request.clone(); 100]);
     assert_eq!(written(), 5);
     assert!(again.together([request]).is_empty());

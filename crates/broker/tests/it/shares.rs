@@ -94,7 +94,8 @@ impl World {
     }
 
     fn metric(&self, name: &str) -> String {
-        let (page, name) = (self.node.metrics_page(), format!("chronik_share_{name}"));
+        let page = self.node.metrics_page();
+        let name = format!("chronik_share_{name}");
         let line = page.lines().find(|line| line.starts_with(&name));
         line.and_then(|line| line.rsplit(' ').next()).unwrap_or("none").to_owned()
     }
@@ -177,7 +178,8 @@ fn acknowledgements_that_arrive_during_a_write_share_the_next_one() {
         world.produce(&["x"]);
         member.fetch(&[]);
     }
-    let (writes, mut cx) = (world.node.metrics.share_state.writes.get(), Context::from_waker(Waker::noop()));
+    let writes = world.node.metrics.share_state.writes.get();
+    let mut cx = Context::from_waker(Waker::noop());
     for (offset, member) in (0..).zip(&mut members) {
         let request = shares::acknowledge(member.topic, member.id, 1, &[(offset, offset, ACCEPT)]);
         member.client.connection.start(encode(2, &request), &mut cx).unwrap();
@@ -195,7 +197,8 @@ fn acknowledgements_that_arrive_during_a_write_share_the_next_one() {
 fn a_write_that_fails_is_repeated_and_its_records_wait() {
     let mut world = World::new(0);
     world.produce(&["a", "b"]);
-    let (mut member, mut other) = (world.member("m"), world.member("o"));
+    let mut member = world.member("m");
+    let mut other = world.member("o");
     member.fetch(&[]);
     assert_eq!(other.fetch(&[]), "parked");
     world.disk.set_capacity(0);
@@ -230,7 +233,8 @@ fn parked_fetches_get_records_in_the_order_of_their_arrival() {
 #[test]
 fn a_fetch_waits_for_min_bytes_and_keeps_nothing_from_others_meanwhile() {
     let mut world = World::new(0);
-    let (mut patient, mut other) = (world.member("p"), world.member("o"));
+    let mut patient = world.member("p");
+    let mut other = world.member("o");
     let request = ShareFetchRequest { min_bytes: 300, ..patient.request(&[]) };
     assert_eq!([shown(patient.send(&request)), other.fetch(&[])], ["parked"; 2]);
     world.produce(&["a"]);
@@ -245,7 +249,8 @@ fn a_fetch_waits_for_min_bytes_and_keeps_nothing_from_others_meanwhile() {
 fn a_lock_times_out_unless_it_is_renewed() {
     let mut world = World::new(0);
     world.produce(&["a", "b"]);
-    let (mut slow, mut other) = (world.member("s"), world.member("o"));
+    let mut slow = world.member("s");
+    let mut other = world.member("o");
     slow.fetch(&[]);
     world.env.pass(20_000);
     assert_eq!(slow.acknowledge(&[(1, 1, RENEW)]), ErrorCode::None);
@@ -264,7 +269,8 @@ fn a_throttled_fetch_acquires_nothing() {
     let mut world = World::new(0);
     world.produce(&[&"a".repeat(1000)]);
     limit(&mut world.admin, "consumer_byte_rate", 10.0);
-    let (mut first, mut second) = (world.member("a"), world.member("b"));
+    let mut first = world.member("a");
+    let mut second = world.member("b");
     assert!(first.fetch(&[]).starts_with("0-0x1"));
     world.produce(&["b"]);
     let request = second.request(&[]);

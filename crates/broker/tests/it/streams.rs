@@ -141,14 +141,15 @@ fn each_step_needs_the_clients_own_rights() {
     }
     let mut other = Client::at(&node, Listener::Broker, [10, 0, 0, 2]).running(&tasks);
     let codes = |client: &mut Client| {
-        let (joined, updated) =
-            (beat(client, &join("in", 0)).0, client.call(0, &update_description()).error_code);
+        let joined = beat(client, &join("in", 0)).0;
+        let updated = client.call(0, &update_description()).error_code;
         [joined, updated, client.call(1, &describe(1)).groups[0].error_code]
     };
     assert_eq!(codes(&mut other), [ErrorCode::GroupAuthorizationFailed; 3]);
     allow(&mut admin, "10.0.0.2", (GROUP, "app"), READ);
     allow(&mut admin, "10.0.0.2", (TOPIC, "in"), READ);
-    let (topic, none) = (ErrorCode::TopicAuthorizationFailed, ErrorCode::None);
+    let topic = ErrorCode::TopicAuthorizationFailed;
+    let none = ErrorCode::None;
     assert_eq!(codes(&mut other), [topic, ErrorCode::GroupIdNotFound, ErrorCode::GroupIdNotFound]);
     allow(&mut admin, "10.0.0.2", (TOPIC, "app-changelog"), DESCRIBE);
     let refused = format!("{MISSING}; The client lacks Create on the topics app-changelog.");
@@ -166,8 +167,8 @@ fn each_step_needs_the_clients_own_rights() {
 #[test]
 fn the_feature_level_and_the_list_of_protocols_each_switch_streams_groups_off() {
     let is_off = |client: &mut Client| {
-        let (joined, updated) =
-            (beat(client, &join("in", 0)).0, client.call(0, &update_description()).error_code);
+        let joined = beat(client, &join("in", 0)).0;
+        let updated = client.call(0, &update_description()).error_code;
         [joined, updated, client.call(1, &describe(1)).groups[0].error_code]
             == [ErrorCode::UnsupportedVersion; 3]
     };

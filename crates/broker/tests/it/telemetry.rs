@@ -61,7 +61,8 @@ impl World {
     fn export(&self) -> (usize, u64, u64) {
         self.env.run_spawned();
         self.env.wake_all();
-        let (metrics, posts) = (&self.node.metrics, self.env.posted.lock().unwrap().len());
+        let metrics = &self.node.metrics;
+        let posts = self.env.posted.lock().unwrap().len();
         (posts, metrics.telemetry_points_exported.get(), metrics.telemetry_points_dropped.get())
     }
 }
@@ -82,7 +83,8 @@ fn without_a_subscription_nothing_is_asked_for_or_read() {
 #[test]
 fn subscribed_metrics_are_shown_until_the_client_stops_pushing() {
     let mut world = World::new(&[]);
-    let (name, version) = ("shop".into(), "1.0".into());
+    let name = "shop".into();
+    let version = "1.0".into();
     let hello = ApiVersionsRequest {
         client_software_name: name,
         client_software_version: version,

@@ -152,7 +152,8 @@ fn of(topic: &str, partitions: impl IntoIterator<Item = i32>) -> Vec<(String, i3
 #[test]
 fn a_wide_produce_and_a_wide_session_proceed_in_bounded_steps() {
     let node = node(&MemoryDisk::new(1), &[]);
-    let (mut producer, mut cx) = (Client::new(&node, Listener::Broker), Context::from_waker(Waker::noop()));
+    let mut producer = Client::new(&node, Listener::Broker);
+    let mut cx = Context::from_waker(Waker::noop());
     create(&mut producer, "wide", WIDE, &[1]);
     let before = node.metrics.batches_in.get();
     producer.connection.start(encode(11, &to_each("wide", WIDE)), &mut cx).unwrap();
@@ -178,8 +179,8 @@ fn a_wide_produce_and_a_wide_session_proceed_in_bounded_steps() {
     sessionless.list("wide", 0..WIDE, 0, -1);
     assert_eq!(sessionless.fetch(), of("wide", 0..WIDE), "or it would list them all again");
 
-    let (silent, before) =
-        (ProduceRequest { acks: 0, ..to_each("wide", WIDE) }, node.metrics.batches_in.get());
+    let silent = ProduceRequest { acks: 0, ..to_each("wide", WIDE) };
+    let before = node.metrics.batches_in.get();
     producer.connection.start(encode(11, &silent), &mut cx).unwrap();
     drop(producer);
     assert_eq!(node.metrics.batches_in.get() - before, WIDE as u64, "with acks=0 the client need not stay");
@@ -189,7 +190,8 @@ fn a_wide_produce_and_a_wide_session_proceed_in_bounded_steps() {
 fn a_wide_fetch_that_waits_for_more_is_not_read_again_for_every_record() {
     let (node, env) = node_and_tasks(&MemoryDisk::new(1), &[]);
     env.end_spawned();
-    let (mut producer, mut cx) = (Client::new(&node, Listener::Broker), Context::from_waker(Waker::noop()));
+    let mut producer = Client::new(&node, Listener::Broker);
+    let mut cx = Context::from_waker(Waker::noop());
     create(&mut producer, "wide", 300, &[1]);
     let mut consumer = Session::new(&node, NodeId::NONE);
     consumer.list("wide", 0..300, 0, -1);
@@ -209,7 +211,8 @@ fn a_wide_fetch_that_waits_for_more_is_not_read_again_for_every_record() {
 #[test]
 fn a_backlog_does_not_delay_a_partition_that_is_in_sync() {
     let node = node(&MemoryDisk::new(1), &[]);
-    let (mut peer, mut producer) = (Peer::register(&node), Client::new(&node, Listener::Broker));
+    let mut peer = Peer::register(&node);
+    let mut producer = Client::new(&node, Listener::Broker);
     create(&mut producer, "behind", 50, &[1, 2]);
     peer.set_fenced(true);
     producer.call(11, &to_each("behind", 50));
@@ -237,7 +240,8 @@ fn first_fetch(mut session: Session, topic: &str) -> Vec<(String, i32)> {
 #[test]
 fn a_follower_that_knows_a_new_leader_first_is_not_sent_away() {
     let node = node(&MemoryDisk::new(1), &[]);
-    let (mut peer, mut producer) = (Peer::register(&node), Client::new(&node, Listener::Broker));
+    let mut peer = Peer::register(&node);
+    let mut producer = Client::new(&node, Listener::Broker);
     create(&mut producer, "other", 1, &[1, 2]);
     create(&mut producer, "moved", 1, &[2, 1]);
     let mut follower = Session::new(&node, FOLLOWER);

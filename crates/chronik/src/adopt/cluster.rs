@@ -153,7 +153,8 @@ mod tests {
     #[test]
     fn a_migration_from_zookeeper_blocks_until_it_is_finalized() {
         for (zk_migration_state, blockers) in [(0, 0), (2, 1), (1, 1), (3, 0)] {
-            let (mut state, mut report) = (ClusterState::default(), Report::default());
+            let mut state = ClusterState::default();
+            let mut report = Report::default();
             state.apply(&Change::new(ZkMigrationStateRecord { zk_migration_state, ..Default::default() }));
             examine(&state, NodeId(1), &mut report);
             assert_eq!(report.blockers.len(), blockers, "state {zk_migration_state}");
@@ -162,7 +163,8 @@ mod tests {
 
     #[test]
     fn a_newer_cluster_and_a_tiered_topic_without_a_store_block_a_migration() {
-        let (mut state, mut report) = (ClusterState::default(), Report::default());
+        let mut state = ClusterState::default();
+        let mut report = Report::default();
         let level =
             FeatureLevelRecord { name: "metadata.version".into(), feature_level: 34, ..Default::default() };
         state.apply(&Change::new(level));

@@ -39,7 +39,8 @@ pub(super) fn examine(node: &NodeConfig, report: &mut Report) -> Result<()> {
 }
 
 fn logs(dir: &Path, report: &mut Report) -> Result<()> {
-    let (mut replicas, mut bytes) = (0, 0);
+    let mut replicas = 0;
+    let mut bytes = 0;
     for entry in RealDisk.list(dir).with_context(|| format!("list {}", dir.display()))? {
         let is_partition = entry.is_dir && entry.name != METADATA_LOG;
         let Some(name) = DirName::parse(&entry.name).filter(|_| is_partition) else { continue };

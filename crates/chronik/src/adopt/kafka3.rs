@@ -43,7 +43,8 @@ mod tests {
     use super::*;
 
     fn differences(max_supported_version: i16, file: &BTreeMap<&str, &str>) -> Vec<String> {
-        let (mut state, mut report) = (ClusterState::default(), Report::default());
+        let mut state = ClusterState::default();
+        let mut report = Report::default();
         let range =
             FeatureRangeRecord { name: METADATA_VERSION.into(), max_supported_version, ..Default::default() };
         let broker =

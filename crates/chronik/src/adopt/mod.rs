@@ -89,8 +89,8 @@ fn node(loaded: &Loaded, file: &Path, report: &mut Report) -> Result<()> {
     cluster::examine_tiering(&state, &loaded.node, report);
     cluster::examine_writers(&state, &loaded.node, report);
     let stored = |resource| state.config(&resource).cloned().unwrap_or_default();
-    let (own, all) =
-        (stored(ConfigResource::broker(loaded.node.node_id)), stored(ConfigResource::all_brokers()));
+    let own = stored(ConfigResource::broker(loaded.node.node_id));
+    let all = stored(ConfigResource::all_brokers());
     // The node starts with only its config file and applies the dynamic configs later, so both must be valid.
     let at_start = preflight::on_this_machine(loaded, &Layers { file: &loaded.file, ..Layers::none() })?;
     let layers = Layers { broker: &own, cluster: &all, file: &loaded.file };
@@ -124,7 +124,8 @@ fn node(loaded: &Loaded, file: &Path, report: &mut Report) -> Result<()> {
 }
 
 fn commands(loaded: &Loaded, file: &Path, report: &mut Report) {
-    let (file, id) = (file.display(), loaded.node.node_id);
+    let file = file.display();
+    let id = loaded.node.node_id;
     let status =
         "chronik cluster status -b BROKER:PORT  # until all replicas are in sync; then the next node";
     report.migrate = vec![

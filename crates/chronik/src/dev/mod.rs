@@ -170,8 +170,10 @@ pub fn run(arguments: &Arguments, output: Output) -> Result<ExitCode> {
         }
         if let Some(Secured { users, .. }) = secured.as_ref().filter(|secured| !secured.users.is_empty()) {
             // Format every node with the users, because whichever node is elected first creates them.
-            let (voters, users) = (InitialVoters::Elsewhere, users.clone());
-            let (cluster_id, levels) = (cluster_id.as_deref(), InitialLevels::default());
+            let voters = InitialVoters::Elsewhere;
+            let users = users.clone();
+            let cluster_id = cluster_id.as_deref();
+            let levels = InitialLevels::default();
             let new =
                 Format { config: &loaded.node, cluster_id, voters, levels, users, ignore_formatted: false };
             format_directories(
@@ -379,7 +381,8 @@ fn announce(place: &ClusterInfo, nodes: &[Arc<Node>], output: Output) -> Result<
         printer.line(format!("console: http://localhost:{port}"))?;
     }
     if let Some(file) = &place.client_file {
-        let (user, file) = (secure::USER, file.display());
+        let user = secure::USER;
+        let file = file.display();
         printer.line(format!("log in as {user} with -b {bootstrap} --command-config {file}"))?;
     }
     printer.flush()

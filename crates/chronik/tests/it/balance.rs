@@ -105,7 +105,8 @@ fn member_with(root: &Path, id: i32, port: u16, more: &[&str]) -> Node {
 
 #[test]
 fn a_node_is_drained_while_another_is_down_and_an_interrupted_run_leaves_no_limit() {
-    let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(1)[0]);
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_ports(1)[0];
     let one = member(dir.path(), 1, port);
     wait_until("the change feed", || one.run(&["topic", "list", "--internal"], "").contains("__meta"));
     let _two = member(dir.path(), 2, port);
@@ -168,7 +169,8 @@ fn a_node_is_drained_while_another_is_down_and_an_interrupted_run_leaves_no_limi
 
 #[test]
 fn one_partition_moves_and_a_stopped_broker_is_unregistered() {
-    let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(1)[0]);
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_ports(1)[0];
     let one = member(dir.path(), 1, port);
     let two = member(dir.path(), 2, port);
     let run = |command: &str| one.try_run(&command.split(' ').collect::<Vec<_>>(), "");
@@ -194,7 +196,8 @@ fn one_partition_moves_and_a_stopped_broker_is_unregistered() {
 
 #[test]
 fn a_restarted_broker_is_in_sync_and_leads_again_long_before_the_periodic_check() {
-    let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(1)[0]);
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_ports(1)[0];
     let one = member_with(dir.path(), 1, port, &["auto.leader.rebalance.enable=true"]);
     let two = member(dir.path(), 2, port);
     let leader = || {

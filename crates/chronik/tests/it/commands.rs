@@ -283,10 +283,8 @@ fn dashboards_for_kafka_find_their_names() {
         found.unwrap_or_else(|| panic!("no {name} in {page}")).parse().unwrap()
     };
     assert_eq!(value("kafka_server_brokertopicmetrics_messagesin_total{topic=\"orders\"}"), 3);
-    let (written, read) = (
-        value("kafka_server_brokertopicmetrics_bytesin_total{topic=\"orders\"}"),
-        value("kafka_server_brokertopicmetrics_bytesout_total{topic=\"orders\"}"),
-    );
+    let written = value("kafka_server_brokertopicmetrics_bytesin_total{topic=\"orders\"}");
+    let read = value("kafka_server_brokertopicmetrics_bytesout_total{topic=\"orders\"}");
     assert!(written > 0 && written == read, "{written} {read}");
     assert!(value("kafka_server_brokertopicmetrics_messagesin_total") >= 3);
     let sizes =

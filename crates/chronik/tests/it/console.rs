@@ -129,7 +129,9 @@ fn every_record_is_on_one_page_of_many() {
         node.run(&["produce", "many", "--key-separator", ":"], &lines(batch));
     }
     let mut visitor = Visitor::of(&node);
-    let (mut seen, mut pages, mut next) = (Vec::new(), 0, Some("/records?topic=many".to_owned()));
+    let mut seen = Vec::new();
+    let mut pages = 0;
+    let mut next = Some("/records?topic=many".to_owned());
     while let Some(path) = next {
         let page = visitor.see(&path).body;
         let links = page.split("href=\"").skip(1).filter_map(|rest| rest.split('"').next());
@@ -250,14 +252,16 @@ fn a_visitor_sees_only_the_schemas_of_topics_that_the_user_may_describe() {
         let schema =
             format!(r#"{{"type":"record","name":"R","fields":[{{"name":"{topic}_field","type":"int"}}]}}"#);
         std::fs::write(&file, schema).unwrap();
-        let (subject, file, settings) =
-            (format!("{topic}-value"), file.to_str().unwrap(), settings.to_str().unwrap());
+        let subject = format!("{topic}-value");
+        let file = file.to_str().unwrap();
+        let settings = settings.to_str().unwrap();
         node.run(
             &["schema", "register", &subject, file, "--registry", &registry, "--command-config", settings],
             "",
         );
     }
-    let (mut root, mut alice) = (log_in("user=root&password=its"), log_in("user=alice&password=hers"));
+    let mut root = log_in("user=root&password=its");
+    let mut alice = log_in("user=alice&password=hers");
     root.send("/records/write", "topic=open&value-as=schema&value=%7B%22open_field%22%3A1%7D")
         .says("offset 0");
     // This record names the schema of the other topic.
@@ -339,7 +343,8 @@ fn slow_connections_do_not_keep_a_probe_from_the_health_page() {
 fn the_console_is_closed_where_clients_need_certificates() {
     let (dir, data) = data_dir();
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-    let (keys, trusted) = (dir.path().join("keys.pem"), dir.path().join("trusted.pem"));
+    let keys = dir.path().join("keys.pem");
+    let trusted = dir.path().join("trusted.pem");
     std::fs::write(&keys, made.signing_key.serialize_pem() + &made.cert.pem()).unwrap();
     std::fs::write(&trusted, made.cert.pem()).unwrap();
     let node = Node::start(
@@ -371,7 +376,8 @@ fn passwords_in_the_metadata_log_stay_private() {
     node.stop();
     let folder = data.join("__cluster_metadata-0");
     let segment = folder.join("00000000000000000000.log");
-    let (dir, file) = (data.to_str().unwrap(), segment.to_str().unwrap());
+    let dir = data.to_str().unwrap();
+    let file = segment.to_str().unwrap();
     for dump in [["metadata", "dump", "--dir", dir], ["log", "dump", "--records", file]] {
         let text = String::from_utf8(crate::node::chronik(&dump, "").stdout).unwrap();
         assert!(text.contains("ssl.key.password") && !text.contains("hunter2"), "{text}");

@@ -17,7 +17,8 @@ use serde_json::Value;
 fn a_temporary_cluster_starts_and_cleans_up() {
     let cluster = Cluster::start(&[]);
     let ready = cluster.began.elapsed();
-    let (idle_kb, before) = (cluster.resident_kb(), Instant::now());
+    let idle_kb = cluster.resident_kb();
+    let before = Instant::now();
     let written = cluster.run(&["produce", "orders", "-o", "json"], "first\n");
     assert_eq!(serde_json::from_str::<Value>(&written).unwrap()["records"], 1);
     eprintln!(

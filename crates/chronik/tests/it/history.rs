@@ -101,7 +101,8 @@ fn a_damaged_batch_without_another_replica_is_not_healthy() {
 #[test]
 fn a_moved_log_is_not_given_up_for_an_empty_one() {
     let (_dir, data) = data_dir();
-    let (first, second) = (data.join("first"), data.join("second"));
+    let first = data.join("first");
+    let second = data.join("second");
     let both = format!("log.dirs={},{}", first.display(), second.display());
     let node = Node::start(&first, &[&both]);
     node.run(&["produce", "orders"], "first\n");
@@ -124,7 +125,8 @@ fn a_moved_log_is_not_given_up_for_an_empty_one() {
 #[test]
 fn a_partition_in_a_missing_directory_is_not_healthy() {
     let (_dir, data) = data_dir();
-    let (first, second) = (data.join("first"), data.join("second"));
+    let first = data.join("first");
+    let second = data.join("second");
     let both = format!("log.dirs={},{}", first.display(), second.display());
     let node = Node::start(&first, &[&both]);
     let topics = ["one", "two"];

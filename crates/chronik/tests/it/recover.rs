@@ -55,7 +55,8 @@ fn truncated_records_are_listed_printed_restored_and_deleted() {
     let written = recover(&data, &["--to", "restored", "-b", &node.address, "-o", "json"]);
     assert_eq!(serde_json::from_str::<Value>(&written).unwrap()["records"], 2);
     let shown = |topic: &str| node.run(&["consume", topic, "--print", "timestamp,key,value"], "");
-    let (restored, original) = (shown("restored"), shown("orders"));
+    let restored = shown("restored");
+    let original = shown("orders");
     assert_eq!(restored.lines().collect::<Vec<_>>(), original.lines().skip(2).collect::<Vec<_>>());
     assert!(aside.exists(), "it stays until it is deleted");
     recover(&data, &["--delete"]);

@@ -152,7 +152,8 @@ fn three_nodes_with_both_roles_are_a_cluster() {
 
 #[test]
 fn the_secure_sample_is_a_cluster_that_its_administrator_can_examine() {
-    let (dir, ports) = (tempfile::tempdir().unwrap(), free_ports(9));
+    let dir = tempfile::tempdir().unwrap();
+    let ports = free_ports(9);
     let write = |name: &str, text: &str| {
         let path = dir.path().join(name);
         fs::write(&path, text.replace("/etc/chronik", dir.path().to_str().unwrap())).unwrap();
@@ -192,7 +193,8 @@ fn the_secure_sample_is_a_cluster_that_its_administrator_can_examine() {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         if done.status.success() { Ok(text(&done.stdout)) } else { Err(text(&done.stderr)) }
     };
-    let (admin, alice) = (("PLAIN", "admin"), ("SCRAM-SHA-512", "alice"));
+    let admin = ("PLAIN", "admin");
+    let alice = ("SCRAM-SHA-512", "alice");
     run(admin, &["topic", "create", "t"], "").unwrap();
     run(admin, &["user", "add", "alice", "--password-file", "-"], "of-alice\n").unwrap();
     assert!(run(alice, &["produce", "t"], "a record\n").unwrap_err().contains("AUTHORIZATION_FAILED"));
@@ -229,7 +231,8 @@ fn a_controller_and_a_broker_are_a_cluster() {
     let set = chronik(&["config", "set", "--broker", "1", "max.connections=500", "-b", &at], "");
     assert!(set.status.success(), "{}", String::from_utf8_lossy(&set.stderr));
     let file = deploy().join("controller.properties");
-    let (listener, quorum) = (listeners(None, Some(ports[1])).remove(0), voters(&ports[1..]));
+    let listener = listeners(None, Some(ports[1])).remove(0);
+    let quorum = voters(&ports[1..]);
     let examined =
         chronik(&["doctor", "--config", file.to_str().unwrap(), "--set", &listener, "--set", &quorum], "");
     let examined = String::from_utf8(examined.stdout).unwrap();

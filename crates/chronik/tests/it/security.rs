@@ -246,7 +246,8 @@ fn a_dynamic_change_that_cannot_work_is_refused_and_changes_nothing() {
 #[test]
 fn listeners_are_added_and_removed_while_the_node_runs() {
     let (dir, data) = data_dir();
-    let (port, store) = (crate::node::free_ports(1)[0], dir.path().join("own.pem"));
+    let port = crate::node::free_ports(1)[0];
+    let store = dir.path().join("own.pem");
     fs::copy(format!("{FIXTURES}/node.pem"), &store).unwrap();
     let listeners = |port: u16| {
         format!("listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0,NEW://localhost:{port}")
@@ -303,7 +304,8 @@ fn the_metadata_log_is_read_from_a_controller_with_another_protocol() {
 #[test]
 fn a_required_client_certificate_stays_required_when_its_trust_store_is_gone() {
     let (dir, data) = data_dir();
-    let (trust, client) = (dir.path().join("trust.pem"), dir.path().join("client.properties"));
+    let trust = dir.path().join("trust.pem");
+    let client = dir.path().join("client.properties");
     fs::copy(format!("{FIXTURES}/ca.pem"), &trust).unwrap();
     fs::write(&client, format!("security.protocol=SSL\nssl.truststore.location={FIXTURES}/ca.pem")).unwrap();
     let store = format!("ssl.keystore.location={FIXTURES}/node.pem");
@@ -331,10 +333,8 @@ fn the_ca_between_nodes_is_changed_in_three_steps() {
     let both = dir.path().join("both.pem");
     let read = |name: &str| fs::read_to_string(format!("{FIXTURES}/{name}")).unwrap();
     fs::write(&both, read("ca.pem") + &read("old-cas.pem")).unwrap();
-    let (own, trust) = (
-        format!("ssl.keystore.location={FIXTURES}/node.pem"),
-        format!("ssl.truststore.location={FIXTURES}/ca.pem"),
-    );
+    let own = format!("ssl.keystore.location={FIXTURES}/node.pem");
+    let trust = format!("ssl.truststore.location={FIXTURES}/ca.pem");
     let listeners = "listeners=PLAINTEXT://localhost:0,SSL://localhost:0,CONTROLLER://localhost:0";
     let free = ["ssl.allow.dn.changes=true", "ssl.allow.san.changes=true"];
     let node =
@@ -345,7 +345,8 @@ fn the_ca_between_nodes_is_changed_in_three_steps() {
             "",
         )
     };
-    let (new_key, new_ca) = (format!("{FIXTURES}/version-1.pem"), format!("{FIXTURES}/old-cas.pem"));
+    let new_key = format!("{FIXTURES}/version-1.pem");
+    let new_ca = format!("{FIXTURES}/old-cas.pem");
     assert!(error(&set("keystore", &new_key)).contains("would refuse this node"));
     text(&set("truststore", both.to_str().unwrap()));
     text(&set("keystore", &new_key));

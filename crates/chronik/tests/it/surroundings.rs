@@ -154,7 +154,8 @@ fn a_node_goes_on_without_a_log_and_stops_cleanly_with_its_terminal() {
 
 #[test]
 fn a_node_without_a_quorum_says_what_it_waits_for() {
-    let (dir, ports) = (tempfile::tempdir().unwrap(), free_ports(2));
+    let dir = tempfile::tempdir().unwrap();
+    let ports = free_ports(2);
     let first = Process::start(&settings(&dir, 1, &ports, "broker,controller"));
     let pages = first.wait_for_log("metrics page at /metrics address=");
     for path in ["/healthz", "/metrics"] {
@@ -172,7 +173,8 @@ fn a_node_without_a_quorum_says_what_it_waits_for() {
 
 #[test]
 fn every_command_reports_a_lost_quorum() {
-    let (dir, ports) = (tempfile::tempdir().unwrap(), free_ports(2));
+    let dir = tempfile::tempdir().unwrap();
+    let ports = free_ports(2);
     let start = |id| {
         let node = Process::start(&settings(&dir, id, &ports, "broker,controller"));
         let pages = node.wait_for_log("metrics page at /metrics address=");
@@ -209,7 +211,8 @@ fn every_command_reports_a_lost_quorum() {
     assert!(text(&status.stderr).contains("no controller answers"), "{}", text(&status.stderr));
     assert!(shown.contains("controller  NONE") && shown.contains("\norders-0 "), "{shown}");
     let described = chronik(&["topic", "describe", "orders", "-b", &address], "");
-    let (shown, printed) = (text(&described.stdout), text(&described.stderr));
+    let shown = text(&described.stdout);
+    let printed = text(&described.stderr);
     assert!(shown.contains("\n0 ") && shown.contains("\n1 "), "{shown}{printed}");
     assert!(printed.contains("no offsets of the partitions that node "), "{printed}");
     let refused = chronik(&["topic", "create", "more", "--timeout", "1", "-b", &address], "");
@@ -221,7 +224,8 @@ fn every_command_reports_a_lost_quorum() {
 
 #[test]
 fn a_node_of_another_cluster_is_told_so() {
-    let (dir, ports) = (tempfile::tempdir().unwrap(), free_ports(1));
+    let dir = tempfile::tempdir().unwrap();
+    let ports = free_ports(1);
     let controller = Process::start(&settings(&dir, 1, &ports, "broker,controller"));
     controller.wait_for_log(" ready ");
     let mut wrong = settings(&dir, 2, &ports, "broker");
@@ -239,7 +243,8 @@ fn a_node_of_another_cluster_is_told_so() {
 
 #[test]
 fn two_nodes_do_not_share_a_port() {
-    let (dir, port) = (tempfile::tempdir().unwrap(), free_ports(1)[0]);
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_ports(1)[0];
     let node = |id: u8| {
         Process::start(&[
             "listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0".to_owned(),
@@ -278,7 +283,8 @@ fn clients_cannot_shut_out_other_nodes() {
     ]);
     node.wait_for_log(" ready");
     let connect = |port| TcpStream::connect(("localhost", port)).unwrap();
-    let (mut first, mut second) = (connect(clients), connect(clients));
+    let mut first = connect(clients);
+    let mut second = connect(clients);
     assert!(is_served(&mut first, TIMEOUT));
     assert!(!is_served(&mut second, Duration::from_millis(50)), "it waits for the first to leave");
     assert!(is_served(&mut connect(brokers), TIMEOUT));
@@ -301,7 +307,8 @@ fn a_listener_has_limits_of_its_own() {
     ]);
     node.wait_for_log(" ready");
     let connect = |port| TcpStream::connect(("localhost", port)).unwrap();
-    let (mut first, mut second) = (connect(few), connect(few));
+    let mut first = connect(few);
+    let mut second = connect(few);
     assert!(is_served(&mut first, TIMEOUT));
     assert!(!is_served(&mut second, Duration::from_millis(50)), "it waits for the first to leave");
     let begun = std::time::Instant::now();

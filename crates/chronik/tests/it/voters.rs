@@ -26,7 +26,8 @@ fn member(root: &Path, id: usize, ports: &[u16]) -> Node {
 
 #[test]
 fn a_leader_that_knows_only_itself_is_removed_and_finds_its_successor() {
-    let (dir, ports) = (tempfile::tempdir().unwrap(), free_ports(2));
+    let dir = tempfile::tempdir().unwrap();
+    let ports = free_ports(2);
     let one = member(dir.path(), 1, &ports);
     let _two = member(dir.path(), 2, &ports);
     let address = format!("localhost:{}", ports[1]);

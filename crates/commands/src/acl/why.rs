@@ -59,7 +59,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         permission: Permission::Allow,
     };
     // Deleting one deny ACL may not be enough: another may also deny the operation, or no ACL may allow it.
-    let (mut changes, mut then) = (Vec::new(), verdict.clone());
+    let mut changes = Vec::new();
+    let mut then = verdict.clone();
     while !then.is_allowed {
         let Reason::Entry(denying) = &then.because else {
             changes.push(command("add", &wanted));

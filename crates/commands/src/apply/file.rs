@@ -86,7 +86,8 @@ impl Topic {
 impl Rule {
     pub fn acls(&self) -> Result<Vec<Acl>> {
         let parse = || -> Result<Vec<Acl>, String> {
-            let (user, resource) = (self.user.parse::<Principal>()?, self.resource.parse::<Resource>()?);
+            let user = self.user.parse::<Principal>()?;
+            let resource = self.resource.parse::<Resource>()?;
             let from = self
                 .from
                 .as_deref()

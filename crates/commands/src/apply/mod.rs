@@ -92,7 +92,8 @@ fn is_starting(error: &anyhow::Error) -> bool {
 }
 
 fn plan(connect: &Connect, declared: &Declared) -> Result<Plan> {
-    let (mut client, mut plan) = (connect.client(), Plan::new());
+    let mut client = connect.client();
+    let mut plan = Plan::new();
     plan_topics(&mut client, &declared.topics, &mut plan)?;
     plan_users(connect, &declared.users, &mut plan)?;
     let mut acls = if declared.acls.is_empty() { Vec::new() } else { client.acls()? };
@@ -123,7 +124,9 @@ fn plan_topics(client: &mut Client, declared: &[file::Topic], plan: &mut Plan) -
         let checked = client.create_topic(&new, true)?;
         let settings: Vec<String> =
             new.settings.iter().map(|(key, value)| format!(", {key}={value}")).collect();
-        let (count, factor, settings) = (checked.partitions, checked.replication_factor, settings.concat());
+        let count = checked.partitions;
+        let factor = checked.replication_factor;
+        let settings = settings.concat();
         let line = format!("+ topic {}: partitions {count}, replication factor {factor}{settings}", new.name);
         plan.push((line, Change::CreateTopic(new)));
     }
@@ -131,7 +134,8 @@ fn plan_topics(client: &mut Client, declared: &[file::Topic], plan: &mut Plan) -
 }
 
 fn plan_topic(client: &mut Client, wanted: &file::Topic, topic: &Topic, plan: &mut Plan) -> Result<()> {
-    let (name, count) = (&topic.name, i32::try_from(topic.partitions.len())?);
+    let name = &topic.name;
+    let count = i32::try_from(topic.partitions.len())?;
     match wanted.partitions {
         Some(fewer) if fewer < count => {
             bail!("topic {name} has {count} partitions, and cannot shrink to {fewer}")
@@ -150,7 +154,8 @@ fn plan_topic(client: &mut Client, wanted: &file::Topic, topic: &Topic, plan: &m
         );
     }
     let current = client.settings(&Owner::Topic(name.clone()))?;
-    let (mut lines, mut settings) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut settings = Vec::new();
     for (key, value) in wanted.settings()? {
         let own = current.iter().find(|setting| setting.name == key && setting.source == Source::Topic);
         let before = own.and_then(|setting| setting.value.as_deref());
@@ -171,7 +176,8 @@ fn plan_topic(client: &mut Client, wanted: &file::Topic, topic: &Topic, plan: &m
 
 fn plan_users(connect: &Connect, declared: &[file::User], plan: &mut Plan) -> Result<()> {
     for user in declared {
-        let (name, password) = (&user.name, password::read(&user.password_file)?);
+        let name = &user.name;
+        let password = password::read(&user.password_file)?;
         let mut hashes = HASHES.to_vec();
         let line = match credentials::find(&mut connect.client(), Some(name))? {
             None => format!("+ user {name}"),

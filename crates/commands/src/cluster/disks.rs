@@ -229,7 +229,9 @@ fn run_moves(
     interrupted: &AtomicBool,
 ) -> Result<Vec<(i32, PartitionName)>> {
     let left = |plans: &[Plan]| plans.iter().map(Plan::left).sum::<usize>();
-    let (total, mut reported, mut failed) = (left(plans), None, Vec::new());
+    let total = left(plans);
+    let mut reported = None;
+    let mut failed = Vec::new();
     while left(plans) > 0 {
         if interrupted.load(Ordering::Relaxed) {
             bail!("interrupted with {} not moved yet", counted(left(plans), "replica"));

@@ -71,7 +71,9 @@ pub fn run_moves(
     let mut rest = moves;
     let mut open: BTreeSet<PartitionName> = awaited.clone();
     let total = moves.len() + open.len();
-    let (mut reported, mut stuck, mut stuck_deadline) = (None, 0, None);
+    let mut reported = None;
+    let mut stuck = 0;
+    let mut stuck_deadline = None;
     while !rest.is_empty() || !open.is_empty() {
         if interrupted.load(Ordering::Relaxed) {
             bail!(

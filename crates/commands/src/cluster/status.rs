@@ -61,7 +61,8 @@ fn print(facts: &Facts, printer: &mut Printer, all: bool) -> Result<()> {
         let topics = facts.topics.iter().filter(|topic| topic.is_internal == is_internal);
         (topics.clone().count(), counted(topics.map(|topic| topic.partitions.len()).sum(), "partition"))
     };
-    let ((topics, of_topics), (internal, of_internal)) = (sized(false), sized(true));
+    let (topics, of_topics) = sized(false);
+    let (internal, of_internal) = sized(true);
     printer.line(format!("topics      {topics} with {of_topics}; {internal} internal with {of_internal}"))?;
     printer.line(format!("partitions  {}", troubles.join(", ")))?;
     for hidden in facts.hidden() {
@@ -155,7 +156,8 @@ mod tests {
             error: ErrorCode::None,
             partitions: vec![partition],
         };
-        let (brokers, dirs) = ([broker(1), broker(2), broker(3)].into(), BTreeMap::new());
+        let brokers = [broker(1), broker(2), broker(3)].into();
+        let dirs = BTreeMap::new();
         Facts {
             cluster: "c".into(),
             brokers,
@@ -178,7 +180,8 @@ mod tests {
     #[test]
     fn eighty_columns_are_enough_and_nothing_unknown_is_shown() {
         let voters = vec![member(1, 1_234_567, NOW), member(2, 1_234_560, NOW - 300), member(3, -1, -1)];
-        let (leader, observers) = (NodeId(1), vec![member(4, 1_200_000, NOW - 150_000)]);
+        let leader = NodeId(1);
+        let observers = vec![member(4, 1_200_000, NOW - 150_000)];
         let quorum = Quorum { leader, epoch: 5, high_watermark: 1_234_560, voters, observers };
         expect![[r#"
             cluster     c

@@ -45,7 +45,8 @@ pub fn limit(client: &mut Client, observed: &Observed, moves: &[Move], rate: u64
 /// Returns the values of a topic's two settings. A value holds about 4,000 replicas. Beyond that, the leaders throttle
 /// the whole topic. The followers' list is only cut, because [`lift`] must still find a list.
 fn values([from, to]: &[Vec<String>; 2]) -> [String; 2] {
-    let (from, mut to) = (from.join(","), to.join(","));
+    let from = from.join(",");
+    let mut to = to.join(",");
     if from.len().max(to.len()) <= STRING_BYTES_MAX {
         return [from, to];
     }

@@ -214,8 +214,12 @@ impl Reader<'_> {
         for fetched in fetch(&mut self.client, &source.topic, &wanted, self.isolation, WAIT / open as u32)? {
             let Some(at) = find(&source.positions, fetched.partition) else { continue };
             let position = &mut source.positions[at];
-            let (left, decoding, progress) = (&mut self.left, &mut self.decoding, &mut self.progress);
-            let (arguments, before, end) = (self.arguments, position.next, position.end);
+            let left = &mut self.left;
+            let decoding = &mut self.decoding;
+            let progress = &mut self.progress;
+            let arguments = self.arguments;
+            let before = position.next;
+            let end = position.end;
             fetched.read(position, |timestamp_type, record| {
                 if *left == 0 || (!arguments.follows() && record.offset.0 >= end) {
                     return Ok(false);

@@ -66,7 +66,9 @@ fn consume(
     let mut decoding = Decoding::new(arguments);
     let mut left = arguments.max_messages.unwrap_or(u64::MAX);
     let assignment_deadline = Instant::now() + arguments.connect.options().timeout;
-    let (mut idle_since, mut release_at, mut unacknowledged) = (Instant::now(), None, 0);
+    let mut idle_since = Instant::now();
+    let mut release_at = None;
+    let mut unacknowledged = 0;
     while left > 0 && !interrupted.load(Ordering::Relaxed) && release_at.is_none_or(|at| Instant::now() < at)
     {
         let polled = consumer.poll(left)?;
@@ -77,7 +79,9 @@ fn consume(
             break;
         }
         for mut acquired in polled {
-            let (topic, partition, before) = (acquired.topic.clone(), acquired.partition(), left);
+            let topic = acquired.topic.clone();
+            let partition = acquired.partition();
+            let before = left;
             acquired.read(|timestamp_type, record, count| {
                 if left == 0 {
                     return Ok(false);

@@ -199,8 +199,8 @@ mod tests {
             sources: vec![("jobs".into(), 1000)],
             blocked: Vec::new(),
         };
-        let (mut brokers, mut level) =
-            (DeadLetterConfig { topic_prefix: "dlq.".into(), auto_create: false }, 2);
+        let mut brokers = DeadLetterConfig { topic_prefix: "dlq.".into(), auto_create: false };
+        let mut level = 2;
         change(&mut queue, &mut brokers, &mut level);
         let findings = judge(&queue, &brokers, level);
         assert!(

@@ -32,7 +32,8 @@ fn partitions_with(status: &Status, is_so: fn(&TieredPartition) -> bool) -> Vec<
 }
 
 fn judge(topics: &[TieredTopic], status: &Status) -> Vec<Finding> {
-    let (mut findings, mut kafka) = (Vec::new(), Vec::new());
+    let mut findings = Vec::new();
+    let mut kafka = Vec::new();
     for (id, answer) in &status.brokers {
         match answer {
             Ok(Some(state)) if !state.has_store => findings.push(Finding::wrong(
@@ -120,7 +121,8 @@ mod tests {
 
     #[test]
     fn each_fault_is_told() {
-        let (name, error) = ("orders".to_owned(), ErrorCode::None);
+        let name = "orders".to_owned();
+        let error = ErrorCode::None;
         let topic = Topic { name, id: TopicId::ZERO, is_internal: false, error, partitions: Vec::new() };
         let topics = [TieredTopic { topic, is_read_only: false, is_compacted: false }];
         let told = |state: Option<TierState>, partition: TieredPartition| {
@@ -132,7 +134,8 @@ mod tests {
             assert_eq!(findings.len(), 1);
             format!("{} {}", findings[0].severity.word(), findings[0].text)
         };
-        let (state, idle) = (TierState { has_store: true, ..TierState::default() }, TieredPartition::default);
+        let state = TierState { has_store: true, ..TierState::default() };
+        let idle = TieredPartition::default;
         for (state, partition, expected) in [
             (Some(state.clone()), idle(), "ok uploads"),
             (None, idle(), "warning Kafka runs"),

@@ -28,7 +28,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     } else {
         arguments.groups.clone()
     };
-    let (mut rows, mut queues) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut queues = Vec::new();
     for group in &groups {
         let described = client.retry(|client| describe(client, group))?;
         if described.kind == Kind::Share {

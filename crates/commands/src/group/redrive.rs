@@ -43,7 +43,8 @@ struct Tally {
 }
 
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
-    let (group, mut client) = (&arguments.group, connect.client());
+    let group = &arguments.group;
+    let mut client = connect.client();
     let kind = client.retry(|client| describe(client, group))?.kind;
     if kind != Kind::Share {
         bail!("{group} is a {} group; only share groups have dead letters", kind.name());

@@ -73,7 +73,8 @@ pub fn times(report: &mut Report<'_>, base: Offset, bytes: &[u8]) -> Result<()> 
 
 /// `.txnindex`: version i16, producer id, first, last and last stable offset i64.
 pub fn transactions(report: &mut Report<'_>, bytes: &[u8]) -> Result<()> {
-    let (entries, rest) = (bytes.chunks_exact(TRANSACTION_ENTRY), bytes.len() % TRANSACTION_ENTRY);
+    let entries = bytes.chunks_exact(TRANSACTION_ENTRY);
+    let rest = bytes.len() % TRANSACTION_ENTRY;
     let item = Item::new("entries").with("count", entries.len());
     report.item(item)?;
     for (index, entry) in entries.enumerate() {

@@ -21,7 +21,8 @@ pub fn change(item: Item, record: &Record<'_>) -> Result<Item, String> {
 
 /// Adds a decoded control record to `item`: a transaction marker or a KRaft control record.
 pub fn control(item: Item, record: &Record<'_>) -> Result<Item, String> {
-    let (key, value) = (record.key.unwrap_or_default(), record.value.unwrap_or_default());
+    let key = record.key.unwrap_or_default();
+    let value = record.value.unwrap_or_default();
     if let Some(marker) = EndTxnMarker::of(record).map_err(|error| error.to_string())? {
         let name = if marker.commit { "COMMIT" } else { "ABORT" };
         return Ok(item.with("control", name).with("coordinator_epoch", marker.coordinator_epoch));

@@ -33,7 +33,8 @@ pub fn dump(report: &mut Report<'_>, file: File, len: u64, content: Content) -> 
 }
 
 fn describe(header: Header<'_>, position: u64) -> Item {
-    let (first, last) = (header.base_offset().0, header.last_offset().0);
+    let first = header.base_offset().0;
+    let last = header.last_offset().0;
     let codec = header.codec().map_or("unknown", |codec| codec.name());
     let timestamp = header.max_timestamp();
     let mut item = Item::new("batch")

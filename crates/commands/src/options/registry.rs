@@ -79,7 +79,8 @@ impl SchemaFile {
     }
 
     pub fn read(&self) -> Result<Content> {
-        let (path, is_stdin) = (self.file.display(), self.file == Path::new("-"));
+        let path = self.file.display();
+        let is_stdin = self.file == Path::new("-");
         let by_ending = match self.file.extension().and_then(|ending| ending.to_str()) {
             Some("avsc") => Some(Format::Avro),
             Some("proto") => Some(Format::Protobuf),

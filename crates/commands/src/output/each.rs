@@ -24,7 +24,8 @@ pub fn each(
     printer: &mut Printer,
     mut act: impl FnMut(&str) -> Result<Done, Error>,
 ) -> Result<()> {
-    let (mut documents, mut failures) = (Vec::new(), Vec::new());
+    let mut documents = Vec::new();
+    let mut failures = Vec::new();
     for name in names {
         match act(name) {
             Ok(done) => {

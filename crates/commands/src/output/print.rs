@@ -147,7 +147,8 @@ pub fn table(headings: &[&str], rows: Vec<Vec<String>>) -> String {
     }
     let mut text = String::new();
     for row in rows {
-        let (mut line, mut gap) = (String::new(), 0);
+        let mut line = String::new();
+        let mut gap = 0;
         for (cell, width) in row.iter().map(|cell| printable(cell)).zip(&widths) {
             line.extend(std::iter::repeat_n(' ', gap));
             line.push_str(&cell);

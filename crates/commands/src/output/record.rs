@@ -72,7 +72,8 @@ enum Piece {
 
 impl Template {
     fn parse(text: &str) -> Result<Template, String> {
-        let (mut chars, mut pieces) = (text.chars(), Vec::new());
+        let mut chars = text.chars();
+        let mut pieces = Vec::new();
         while let Some(first) = chars.next() {
             pieces.push(
                 match (first, if matches!(first, '%' | '\\') { chars.next() } else { Some(first) }) {

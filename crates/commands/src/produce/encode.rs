@@ -51,7 +51,8 @@ impl Encoder {
             }
             None => vec![0],
         };
-        let (is_in_header, mut frame) = (arguments.schema_in_header, Vec::new());
+        let is_in_header = arguments.schema_in_header;
+        let mut frame = Vec::new();
         let identifier =
             if is_in_header { Identifier::Guid(stored.content.guid()) } else { Identifier::Id(id) };
         identifier.write(schema.format(), &message, &mut frame);

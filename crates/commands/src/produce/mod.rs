@@ -182,7 +182,8 @@ fn produce(
             check.run(line, &parts).with_context(|| format!("line {number}"))?;
             let own = parts.headers.iter().map(|(key, value)| (key.as_slice(), value.as_deref()));
             let headers: Vec<_> = own.chain(headers.iter().copied()).collect();
-            let (key, value) = (parts.key.as_deref(), parts.value.as_deref());
+            let key = parts.key.as_deref();
+            let value = parts.value.as_deref();
             let timestamp = parts.timestamp.unwrap_or_else(clock::now);
             sender.push(partitioner.partition(key), NewRecord { timestamp, key, value, headers: &headers })
         } else {

@@ -22,7 +22,8 @@ pub struct Arguments {
 /// # Errors
 /// There is no such quota, or the cluster rejects the request.
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
-    let (entity, mut client) = (arguments.whom.entity(), connect.client());
+    let entity = arguments.whom.entity();
+    let mut client = connect.client();
     // Compare entities regardless of the order of their parts.
     let is_same = |other: &[_]| other.len() == entity.len() && other.iter().all(|part| entity.contains(part));
     let quotas = client.quotas()?.into_iter().filter(|quota| is_same(&quota.entity));

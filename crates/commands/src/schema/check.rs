@@ -34,7 +34,8 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> {
-    let (content, mut registry) = (arguments.schema.read()?, target.open()?);
+    let content = arguments.schema.read()?;
+    let mut registry = target.open()?;
     let path =
         format!("/compatibility/subjects/{}/versions?verbose=true&warnings=true", escape(&arguments.subject));
     let verdict = registry.call("POST", &path, Some(&content.to_json()))?;
@@ -42,7 +43,8 @@ pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Res
         let items = verdict.get(name).and_then(Json::as_array).unwrap_or_default();
         items.iter().filter_map(Json::as_str).map(str::to_owned).collect()
     };
-    let (messages, warnings) = (texts("messages"), texts("warnings"));
+    let messages = texts("messages");
+    let warnings = texts("warnings");
     let is_compatible = verdict.get("is_compatible") == Some(&true.into());
     let (tested, problems) = match (&arguments.topic, registry.parse(&arguments.subject, &content)) {
         (Some(topic), Ok(schema)) => test_records(arguments, target, &mut registry, topic, &schema)?,
@@ -95,7 +97,9 @@ fn test_records(
     schema: &Schema,
 ) -> Result<(usize, Vec<String>)> {
     let part = if arguments.subject.ends_with("-key") { Part::Key } else { Part::Value };
-    let (mut decoder, mut verdicts, mut tested) = (Decoder::default(), BTreeMap::new(), 0);
+    let mut decoder = Decoder::default();
+    let mut verdicts = BTreeMap::new();
+    let mut tested = 0;
     let mut problems: BTreeMap<String, (usize, String)> = BTreeMap::new();
     scan(&mut target.connect.client(), topic, Some(arguments.last.into()), |partition, record| {
         let Some(bytes) = part.of(record.key, record.value) else { return Ok(()) };

@@ -20,7 +20,8 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> {
-    let (mut registry, subject) = (target.open()?, &arguments.subject);
+    let mut registry = target.open()?;
+    let subject = &arguments.subject;
     let new = registry.version(subject, &arguments.to)?;
     let from = match arguments.from.clone() {
         Some(from) => from,
@@ -41,13 +42,14 @@ pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Res
     let old = registry.version(subject, &from)?;
     let [old_text, new_text] = [&old, &new].map(|stored| pretty(stored.content.format, &stored.content.text));
     let lines = differences(&old_text, &new_text).into_iter().map(|(mark, line)| format!("{mark} {line}"));
-    let (before, after) =
-        (registry.parse(&old.subject, &old.content)?, registry.parse(&new.subject, &new.content)?);
+    let before = registry.parse(&old.subject, &old.content)?;
+    let after = registry.parse(&new.subject, &new.content)?;
     let problems = |reader: &Schema, writer| -> Vec<String> {
         let found = reader.incompatibilities(writer, Policy::Strict);
         found.into_iter().map(|found| format!("{}: {}", found.path, found.problem)).collect()
     };
-    let (backward, forward) = (problems(&after, &before), problems(&before, &after));
+    let backward = problems(&after, &before);
+    let forward = problems(&before, &after);
     let mut warnings =
         after.hazards(&before).into_iter().map(|hazard| format!("{}: {}", hazard.path, hazard.problem));
     if printer.is_json() {

@@ -60,8 +60,10 @@ fn schemas(registry: &mut Registry) -> Result<Vec<Finding>> {
 }
 
 fn cluster(client: &mut Client, findings: &mut Vec<Finding>) -> Result<()> {
-    let (brokers, mut without) = (client.brokers()?, Vec::new());
-    let (mut topic, mut group) = ("_schemas".to_owned(), "schema-registry".to_owned());
+    let brokers = client.brokers()?;
+    let mut without = Vec::new();
+    let mut topic = "_schemas".to_owned();
+    let mut group = "schema-registry".to_owned();
     let mut unnamed = Vec::new();
     for broker in &brokers {
         let mut setting = |key| client.setting(Owner::Broker(*broker), key);

@@ -20,7 +20,8 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> {
-    let (mut registry, subject) = (target.open()?, arguments.subject.as_deref().unwrap_or_default());
+    let mut registry = target.open()?;
+    let subject = arguments.subject.as_deref().unwrap_or_default();
     let stored = match &arguments.id {
         None => registry.version(subject, &arguments.version)?,
         Some(id) => {

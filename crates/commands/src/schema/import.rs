@@ -61,7 +61,8 @@ pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Res
                 .with_context(|| format!("the {kind} of '{subject}'"))?;
         }
     }
-    let (imported, present) = (missing.len(), versions.len() - missing.len());
+    let imported = missing.len();
+    let present = versions.len() - missing.len();
     printer.document(&json!({ "imported": imported, "present": present }))?;
     printer.line(format!("imported {}; the registry had {present} already", counted(imported, "version")))
 }
@@ -112,8 +113,8 @@ fn in_order(mut rest: Vec<&Stored>) -> Vec<&Stored> {
         let pending: BTreeSet<_> =
             rest.iter().map(|stored| (stored.subject.clone(), stored.version)).collect();
         let waits = |stored: &&Stored| {
-            let (context, mut references) =
-                (name::split(&stored.subject).0, stored.content.references.iter());
+            let context = name::split(&stored.subject).0;
+            let mut references = stored.content.references.iter();
             references.any(|to| pending.contains(&(name::within(context, &to.subject), to.version.0.into())))
         };
         let (waiting, ready): (Vec<_>, Vec<_>) = rest.into_iter().partition(waits);
@@ -128,7 +129,8 @@ fn in_order(mut rest: Vec<&Stored>) -> Vec<&Stored> {
 }
 
 fn import(registry: &mut Registry, stored: &Stored) -> Result<()> {
-    let (subject, version) = (&stored.subject, stored.version);
+    let subject = &stored.subject;
+    let version = stored.version;
     let mode = format!("/mode/{}", escape(subject));
     let before = registry.find(&mode)?;
     registry.call("PUT", &format!("{mode}?force=true"), Some(&Json::object([("mode", "IMPORT".into())])))?;

@@ -53,7 +53,8 @@ pub(super) fn count(
 }
 
 pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> {
-    let (mut registry, topic) = (target.open()?, &*arguments.topic);
+    let mut registry = target.open()?;
+    let topic = &*arguments.topic;
     let has_room =
         |counts: &Counts, part, id| counts.len() < LISTED_MAX || counts.contains_key(&(part, Some(id)));
     let counts = count(&mut target.connect.client(), topic, arguments.last, has_room)?;

@@ -31,7 +31,8 @@ pub fn wait_for_quit(limit: Duration) -> bool {
 }
 
 fn reads_quit(deadline: Instant) -> bool {
-    let (input, mut keys) = (stdin(), [0; 64]);
+    let input = stdin();
+    let mut keys = [0; 64];
     while let Ok(left) = Timespec::try_from(deadline.saturating_duration_since(Instant::now()))
         && poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&left)) == Ok(1)
         && let Ok(count @ 1..) = rustix::io::read(&input, &mut keys)

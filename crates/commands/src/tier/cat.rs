@@ -56,7 +56,8 @@ struct Cat<'a> {
 }
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let (bucket, left) = (arguments.source.bucket()?, arguments.max_messages.unwrap_or(u64::MAX));
+    let bucket = arguments.source.bucket()?;
+    let left = arguments.max_messages.unwrap_or(u64::MAX);
     System::block_on(Cat { arguments, bucket, printer, left }.topic())
 }
 
@@ -148,8 +149,8 @@ impl Cat<'_> {
                 continue;
             }
             let open = self.bucket.open(segment).await?;
-            let (indexes, damaged) =
-                (open.indexes().await?, || format!("the indexes of {} are damaged", open.key()));
+            let damaged = || format!("the indexes of {} are damaged", open.key());
+            let indexes = open.indexes().await?;
             let listed = aborted_in_index(&indexes.transaction.unwrap_or_default(), segment.start)
                 .with_context(damaged)?;
             let listed = listed.iter().filter(|txn| txn.last_offset < segment.end);
@@ -170,7 +171,8 @@ impl Cat<'_> {
         aborted: &Aborted,
         position: &mut Position,
     ) -> Result<()> {
-        let (open, from) = (self.bucket.open(segment).await?, Offset(position.next));
+        let open = self.bucket.open(segment).await?;
+        let from = Offset(position.next);
         let index =
             if from > segment.start { open.index(IndexKind::Offset).await? } else { bytes::Bytes::new() };
         let mut batches = open.batches(position_before(&index, segment.start, from).into());
@@ -178,7 +180,8 @@ impl Cat<'_> {
             && let Some(bytes) = batches.next().await?.filter(|_| batches.next_offset() <= segment.end)
         {
             let header = Entry::parse(&bytes)?.describe();
-            let (header, partition) = (header.view(), position.partition);
+            let header = header.view();
+            let partition = position.partition;
             let mut later = aborted.range(
                 (header.producer_id(), header.last_offset())..=(header.producer_id(), Offset(i64::MAX)),
             );

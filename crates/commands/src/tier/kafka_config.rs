@@ -23,7 +23,8 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let (file, config) = (arguments.source.settings()?, arguments.source.config()?);
+    let file = arguments.source.settings()?;
+    let config = arguments.source.config()?;
     let lines = lines(&file, &config, &arguments.plugin_dir, &Variables(jvm::environment()))?;
     printer.document(&lines)?;
     if lines.is_empty() {

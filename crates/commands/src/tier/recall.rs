@@ -61,7 +61,8 @@ struct Survey {
 /// # Errors
 /// There is no such topic, a replica cannot take its records, or the cluster refuses a change.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let (name, mut client) = (&arguments.topic, arguments.connect.client());
+    let name = &arguments.topic;
+    let mut client = arguments.connect.client();
     let topic = client.topic(name, false)?;
     let Some(TieredTopic { is_read_only, .. }) = tiered(&mut client, std::slice::from_ref(&topic))?.pop()
     else {
@@ -80,7 +81,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         bail!("topic {name} cannot be recalled now, and nothing was changed:\n  {obstacles}");
     }
     alter(&mut client, name, &KEEP_LOCAL)?;
-    let (bytes, replicas) = (size(first.missing_bytes), counted(first.replicas, "replica"));
+    let bytes = size(first.missing_bytes);
+    let replicas = counted(first.replicas, "replica");
     printer.line(format!("topic {name}: uploads are off; copying {bytes} to {replicas}"))?;
     printer.flush()?;
     wait(&mut client, &topic, first.missing_bytes)?;
@@ -106,7 +108,8 @@ fn report(printer: &mut Printer, name: &str, state: &str, text: &str) -> Result<
 
 /// Waits until all replicas are in sync and have the whole log. Each new obstacle is printed to stderr.
 fn wait(client: &mut Client, topic: &Topic, bytes: u64) -> Result<()> {
-    let (mut progress, mut told) = (Progress::new(Some(bytes)), BTreeSet::new());
+    let mut progress = Progress::new(Some(bytes));
+    let mut told = BTreeSet::new();
     loop {
         // Another command may have overwritten the list.
         set_listed(client, topic, true)?;
@@ -127,7 +130,8 @@ fn wait(client: &mut Client, topic: &Topic, bytes: u64) -> Result<()> {
 fn survey(client: &mut Client, known: &Topic) -> Result<Survey> {
     let topic = client.topic(&known.name, false)?;
     ensure!(topic.id == known.id, "topic {} was deleted and created again", topic.name);
-    let (mut survey, mut brokers) = (Survey::default(), BTreeMap::<i32, Vec<PartitionIndex>>::new());
+    let mut survey = Survey::default();
+    let mut brokers = BTreeMap::<i32, Vec<PartitionIndex>>::new();
     for partition in &topic.partitions {
         for &broker in &partition.replicas {
             survey.replicas += 1;
@@ -196,7 +200,8 @@ fn listed(client: &mut Client) -> Result<BTreeSet<String>> {
 }
 
 fn set_listed(client: &mut Client, topic: &Topic, is_listed: bool) -> Result<()> {
-    let (mut ids, id) = (listed(client)?, topic.id.to_string());
+    let mut ids = listed(client)?;
+    let id = topic.id.to_string();
     let has_changed = if is_listed { ids.insert(id) } else { ids.remove(&id) };
     if has_changed {
         let list = Some(Vec::from_iter(ids).join(",")).filter(|list| !list.is_empty());

@@ -133,12 +133,14 @@ fn examine(arguments: &Arguments) -> Result<Report> {
         |one: &&RemoteSegment| one.origin.as_ref().is_none_or(|origin| origin.log_start < one.end);
     let finished = before.values().filter(|one| one.state == SegmentState::CopyFinished).filter(has_objects);
     let checks = stream::iter(finished).map(|segment| {
-        let (bucket, listed) = (&bucket, objects.get(&segment.id).copied().unwrap_or_default());
+        let bucket = &bucket;
+        let listed = objects.get(&segment.id).copied().unwrap_or_default();
         async move { (segment, check(bucket, segment, listed, arguments.deep).await) }
     });
     let checked: Vec<_> =
         client.block_on(checks.buffered(if arguments.deep { 4 } else { READS_MAX }).collect());
-    let (after, mut report) = (read_catalog(&mut catalog, &mut client)?, Report::default());
+    let after = read_catalog(&mut catalog, &mut client)?;
+    let mut report = Report::default();
     for (segment, outcome) in checked {
         if after.get(&segment.id).is_none_or(|now| now.state != SegmentState::CopyFinished) {
             continue;

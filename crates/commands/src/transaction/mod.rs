@@ -55,7 +55,8 @@ fn open_since(state: &TransactionState) -> Option<String> {
 
 fn describe(arguments: &One, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let state = transactions::describe(&mut connect.client(), &arguments.id)?;
-    let (open, partitions) = (open_since(&state), partitions(&state));
+    let open = open_since(&state);
+    let partitions = partitions(&state);
     printer.document(&json!({
         "transactionalId": arguments.id,
         "state": state.transaction_state.to_string(),

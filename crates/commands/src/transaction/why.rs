@@ -48,7 +48,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
 }
 
 fn explain(open: &Open) -> String {
-    let (partition, offset) = (&open.partition, open.producer.current_txn_start_offset);
+    let partition = &open.partition;
+    let offset = open.producer.current_txn_start_offset;
     let waits = format!("{partition}: consumers wait at offset {offset}");
     let Some(state) = &open.coordinated else {
         return format!(

@@ -212,7 +212,8 @@ fn read_aiven_layout(read: &FileReader<'_>, layout: &mut LayoutConfig) -> Result
 
 fn encryption(read: &FileReader<'_>) -> Result<EncryptionConfig, ConfigError> {
     const ACTIVE: &str = "rsm.config.encryption.key.pair.id";
-    let (active, ids) = (required(read, ACTIVE)?, read.required_list(KEY_PAIRS)?);
+    let active = required(read, ACTIVE)?;
+    let ids = read.required_list(KEY_PAIRS)?;
     if !ids.contains(&active) {
         return Err(invalid(ACTIVE, &active, format!("it must be one of {KEY_PAIRS}")));
     }

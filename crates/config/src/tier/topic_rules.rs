@@ -34,7 +34,8 @@ impl Topic<'_> {
 /// Returns the rules that a topic with these overrides violates. Whether it may also be compacted depends on the
 /// cluster, so the controller decides that.
 pub(crate) fn violations(overrides: &dyn Lookup, layers: &Layers<'_>) -> Vec<ConfigError> {
-    let (topic, mut found) = (Topic(overrides, layers), Vec::new());
+    let topic = Topic(overrides, layers);
+    let mut found = Vec::new();
     if !topic.flag(ENABLE) {
         return found;
     }
@@ -85,7 +86,8 @@ pub(crate) fn check_switch_off(
 pub(crate) fn check_defaults(layers: &Layers<'_>) -> Result<(), ConfigError> {
     let topic = Topic(&NoOverrides, layers);
     LIMITS.into_iter().filter(|_| is_enabled(layers.file)).try_for_each(|[total, local, _]| {
-        let (total_key, local_key) = (format!("log.{total}"), format!("log.{local}"));
+        let total_key = format!("log.{total}");
+        let local_key = format!("log.{local}");
         check_local_retention((&total_key, topic.number(total)), (&local_key, topic.number(local)))
     })
 }

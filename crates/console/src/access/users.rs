@@ -45,7 +45,8 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
 
 /// Adds a user, or changes a password.
 pub(crate) fn add(visit: &Visit) -> Result<Answer> {
-    let (name, password) = (visit.field("name"), visit.raw_field("password"));
+    let name = visit.field("name");
+    let password = visit.raw_field("password");
     if name.is_empty() || password.is_empty() {
         bail!("Enter a name and a password.");
     }

@@ -19,7 +19,8 @@ use super::visit::link;
 /// Renders a group's offset as a link to the records from there on.
 fn offset_link(topic: &str, partition: i32, offset: Option<i64>) -> Markup {
     let Some(offset) = offset else { return html! { span.quiet { "none" } } };
-    let (partition, at) = (partition.to_string(), offset.to_string());
+    let partition = partition.to_string();
+    let at = offset.to_string();
     html! { a href=(link("/records", &[("topic", topic), ("partition", &partition), ("from", "at"), ("at", &at)])) { (count(offset)) } }
 }
 

@@ -42,7 +42,8 @@ fn to(visit: &Visit) -> Result<(To, String)> {
 fn topics(visit: &Visit) -> Result<Vec<String>> {
     let words =
         |name| visit.field(name).split([',', ' ']).filter(|word| !word.is_empty()).collect::<Vec<_>>();
-    let (topics, partitions) = (words("topic"), words("partitions").join(","));
+    let topics = words("topic");
+    let partitions = words("partitions").join(",");
     if topics.is_empty() && !partitions.is_empty() {
         bail!("Name the topic whose partitions are to be reset.");
     }
@@ -74,7 +75,8 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
 
 fn plan(visit: &Visit, id: &str) -> Result<Markup> {
     let mut client = visit.client();
-    let ((to, words), topics) = (to(visit)?, topics(visit)?);
+    let (to, words) = to(visit)?;
+    let topics = topics(visit)?;
     let found = group::describe_if_exists(&mut client, id)?;
     let (kind, members) = found.map_or((Kind::Classic, 0), |group| (group.kind, group.members.len()));
     let moves = group::plan(&mut client, id, kind, &topics, &to)?;

@@ -118,8 +118,8 @@ impl<'a> Decoder<'a> {
         let internal = InternalRecord::decode(self.topic, record.key, record.value);
         let (key, value) = internal.map_or((None, None), |internal| (Some(internal.key), internal.value));
         [(Part::Key, key), (Part::Value, value)].map(|(part, internal)| {
-            let (bytes, format) =
-                (part.of(record.key, record.value), part.of(self.key_format, self.value_format));
+            let bytes = part.of(record.key, record.value);
+            let format = part.of(self.key_format, self.value_format);
             let text = |text, basis| Decoded::text(text, basis, bytes.map_or(0, <[u8]>::len), self.limit);
             let plain = || Decoded::plain(bytes, format, self.limit);
             match (format, internal, framed(record, part)) {

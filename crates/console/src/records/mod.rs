@@ -342,7 +342,8 @@ fn formats(visit: &Visit) -> Markup {
 pub(crate) fn one(visit: &Visit) -> Result<Answer> {
     let mut client = visit.client();
     let mut wanted = Wanted::of(visit, &mut client)?;
-    let (partition, offset) = (wanted.one, visit.number::<i64>("offset")?);
+    let partition = wanted.one;
+    let offset = visit.number::<i64>("offset")?;
     let (partition, offset) = partition.zip(offset).context("the URL must name a partition and an offset")?;
     (wanted.partitions, wanted.order, wanted.at) = (vec![partition], Order::At, offset.to_string());
     let mut places = wanted.begin(visit, &mut client)?;

@@ -80,7 +80,8 @@ impl Reading<'_> {
     /// A leader does not respond, or the visitor is not authorized to read.
     pub(crate) fn run(&self, client: &mut Client, positions: &mut [Position]) -> Result<(Vec<Found>, u64)> {
         let until = Instant::now() + SEARCH_TIMEOUT;
-        let (mut all, mut seen) = (Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut seen = 0;
         for position in positions {
             let mut found: Vec<Found> = Vec::new();
             while position.next < position.end && !self.is_enough(&found) && Instant::now() < until {
@@ -107,11 +108,13 @@ impl Reading<'_> {
         seen: &mut u64,
         until: Instant,
     ) -> Result<()> {
-        let (topic, partition) = (self.topic, at.partition);
+        let topic = self.topic;
+        let partition = at.partition;
         // The records exist, so the leader waits only if they are in its object store.
         let wait = until.saturating_duration_since(Instant::now());
         for data in fetch(client, topic, &[*at], Isolation::ReadUncommitted, wait)? {
-            let (end, mut stopped) = (at.end, None);
+            let end = at.end;
+            let mut stopped = None;
             let outcomes = Outcomes::find(client, topic, *at, &data)?;
             data.read_with_headers(at, &mut |batch, record| {
                 if record.offset.0 >= end || self.is_enough(found) || Instant::now() >= until {

@@ -62,7 +62,8 @@ fn explain(outcome: Outcome) -> &'static str {
 
 /// Renders a record's key, value and headers. `is_listed` is false on the record's own page.
 pub(super) fn whole(visit: &Visit, record: &Found, is_listed: bool) -> Markup {
-    let (partition, offset) = (record.partition.to_string(), record.offset.to_string());
+    let partition = record.partition.to_string();
+    let offset = record.offset.to_string();
     let kept =
         ["topic", Format::field(Part::Key), Format::field(Part::Value)].map(|name| (name, visit.field(name)));
     let own = link("/record", &[&kept[..], &[("partition", &partition), ("offset", &offset)]].concat());

@@ -65,7 +65,8 @@ impl Target {
     /// Returns the bytes of the key or the value in the form; `None` for a null.
     fn encode(&self, visit: &Visit, part: Part) -> Result<Option<Vec<u8>>> {
         // Browsers send every line break of a text area as CR LF.
-        let (name, text) = (part.name(), visit.raw_field(part.name()).replace("\r\n", "\n"));
+        let name = part.name();
+        let text = visit.raw_field(part.name()).replace("\r\n", "\n");
         let chosen = visit.field(Format::field(part));
         if chosen == NULL || (part == Part::Key && text.is_empty()) {
             return Ok(None);
@@ -94,7 +95,8 @@ impl Target {
 
     /// Writes the record in the form. Returns its partition and, if the broker tells it, its offset.
     fn send(&self, visit: &Visit, client: Client) -> Result<(i32, Option<i64>)> {
-        let (key, value) = (self.encode(visit, Part::Key)?, self.encode(visit, Part::Value)?);
+        let key = self.encode(visit, Part::Key)?;
+        let value = self.encode(visit, Part::Value)?;
         let mut headers = Vec::new();
         for line in visit.field("headers").lines().filter(|line| !line.trim().is_empty()) {
             let Some((name, value)) = line.split_once('=') else {
@@ -126,7 +128,8 @@ impl Target {
 /// Renders the form, below a link to the record that it has just written.
 pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
     let target = Target::find(visit, &mut visit.client())?;
-    let (partition, offset) = (visit.number::<i32>("written-to")?, visit.number::<i64>("offset")?);
+    let partition = visit.number::<i32>("written-to")?;
+    let offset = visit.number::<i64>("offset")?;
     let notice = html! { @if let Some(partition) = partition { p.done role="status" {
         "The record was written to partition " (partition)
         @if let Some(offset) = offset {
@@ -143,8 +146,8 @@ pub(crate) fn write(visit: &Visit) -> Result<Answer> {
     let target = Target::find(visit, &mut client)?;
     match target.send(visit, client) {
         Ok((partition, offset)) => {
-            let (partition, offset) =
-                (partition.to_string(), offset.map(|offset| offset.to_string()).unwrap_or_default());
+            let partition = partition.to_string();
+            let offset = offset.map(|offset| offset.to_string()).unwrap_or_default();
             let fields = [("topic", &*target.topic.name), ("written-to", &partition), ("offset", &offset)];
             Ok(Answer::Redirect(link("/records/write", &fields)))
         }
@@ -199,7 +202,8 @@ fn form(visit: &Visit, target: &Target, notice: &Markup) -> Markup {
 /// Renders the fields of the key or the value.
 fn fields(visit: &Visit, target: &Target, part: Part) -> Markup {
     let format = target.schema(part).map(|(_, schema)| schema.format());
-    let (chosen, message) = (visit.field(Format::field(part)), part.of("key-message", "value-message"));
+    let chosen = visit.field(Format::field(part));
+    let message = part.of("key-message", "value-message");
     html! {
         label { (part.of("Key", "Value"))
             // Browsers drop the first line break of a text area.

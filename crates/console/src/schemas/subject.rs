@@ -23,8 +23,10 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     if !Registry::is_enabled(visit) {
         return Ok(no_registry_page(visit));
     }
-    let (subject, mut client) = (visit.raw_field("subject"), visit.client());
-    let (registry, escaped) = (Registry::open(visit, &mut client)?, escape(subject));
+    let subject = visit.raw_field("subject");
+    let mut client = visit.client();
+    let registry = Registry::open(visit, &mut client)?;
+    let escaped = escape(subject);
     let numbers =
         registry.get(&format!("/subjects/{escaped}/versions?deleted=true&deletedAsNegative=true"))?;
     let numbers: Vec<i64> = numbers.as_array().unwrap_or_default().iter().filter_map(Json::as_i64).collect();
@@ -34,7 +36,8 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let version = |number: i64| {
         Stored::new(registry.get(&format!("/subjects/{escaped}/versions/{number}?deleted=true"))?)
     };
-    let (shown, other) = (version(number)?, visit.number("from")?.map(version).transpose()?);
+    let shown = version(number)?;
+    let other = visit.number("from")?.map(version).transpose()?;
     let config = registry.get(&format!("/config/{escaped}?defaultToGlobal=true"))?;
     let topic = find(&mut client, name::topic_of(subject)).ok();
     let previous = numbers.iter().map(|number| number.abs()).filter(|other| *other < number).max();

@@ -16,7 +16,8 @@ use crate::visit::{Answer, Visit, link};
 
 /// Renders the list of topics.
 pub(crate) fn list(visit: &Visit) -> Result<Answer> {
-    let (wanted, with_internal) = (visit.field("q").to_lowercase(), !visit.field("internal").is_empty());
+    let wanted = visit.field("q").to_lowercase();
+    let with_internal = !visit.field("internal").is_empty();
     let mut client = visit.client();
     let mut topics = client.retry(Client::all_topics)?;
     topics

@@ -11,7 +11,8 @@ use crate::visit::{Answer, Visit, link};
 
 /// Renders the setting's documentation and a form for its value.
 pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
-    let (name, key) = (visit.field("name"), visit.field("key"));
+    let name = visit.field("name");
+    let key = visit.field("key");
     let settings = visit.client().settings(&Owner::Topic(name.to_owned()))?;
     let setting = settings.iter().find(|setting| setting.name == key);
     let setting = setting.with_context(|| format!("topics have no setting {key:?}"))?;
@@ -42,7 +43,8 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
 
 /// Sets or removes the topic's override.
 pub(crate) fn set(visit: &Visit) -> Result<Answer> {
-    let (name, key) = (visit.field("name"), visit.field("key"));
+    let name = visit.field("name");
+    let key = visit.field("key");
     let value = visit.field("unset").is_empty().then(|| visit.field("value").to_owned());
     visit.client().alter_settings(&[(Owner::Topic(name.to_owned()), vec![(key.to_owned(), value)])])?;
     Ok(Answer::Redirect(link("/topic", &[("name", name)])))

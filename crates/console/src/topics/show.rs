@@ -95,7 +95,8 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
 }
 
 fn title(topic: &Topic) -> Markup {
-    let (name, (how, words)) = (&*topic.name, state(topic));
+    let name = &*topic.name;
+    let (how, words) = state(topic);
     html! { div.title {
         h1 { (name) } (badge(how, &words))
         @if topic.is_internal { (badge(State::Neutral, "internal")) }

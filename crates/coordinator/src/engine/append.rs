@@ -97,7 +97,8 @@ fn of_marker(producer: Producer) -> BatchBuilder {
 /// A transaction marker as a batch.
 pub fn marker_batch(producer: Producer, marker: EndTxnMarker, now: Millis) -> Validated {
     let mut builder = of_marker(producer);
-    let (key, value) = (marker.control_type().key(), marker.value());
+    let key = marker.control_type().key();
+    let value = marker.value();
     builder.push(NewRecord { timestamp: now, key: Some(&key), value: Some(&value), headers: &[] });
     builder.build_validated()
 }

@@ -83,7 +83,8 @@ pub(super) async fn load<C: Coordinator, B: Broker>(
 impl<C: Coordinator> Loader<C> {
     /// Replays the next chunk of about `bytes_max` bytes.
     fn replay_chunk(&mut self, bytes_max: usize) -> Result<(), LoadError> {
-        let (next, end) = (self.next, self.end);
+        let next = self.next;
+        let end = self.end;
         let slice =
             self.partition.with_log(|log, _| log.read(next.max(log.start_offset()), bytes_max, end, true));
         let slice = slice.ok_or(LoadError::Partition(ErrorCode::NotLeaderOrFollower))??;
@@ -97,8 +98,8 @@ impl<C: Coordinator> Loader<C> {
         for entry in Entries::new(&bytes) {
             let entry = entry.map_err(damaged(reached))?;
             if let Err(error) = entry.verify_crc() {
-                let (at, error) =
-                    (reached.max(entry.stored_offset()), io::Error::new(io::ErrorKind::InvalidData, error));
+                let at = reached.max(entry.stored_offset());
+                let error = io::Error::new(io::ErrorKind::InvalidData, error);
                 return self.skip_damage(at, self.partition.read_failed(self.epoch, at, error));
             }
             let batch = entry.to_batch(&mut upgraded, DECOMPRESSED_BYTES_MAX);

@@ -51,8 +51,8 @@ mod tests {
 
     #[test]
     fn only_callers_without_an_answer_time_out_and_the_timer_moves_when_it_is_due() {
-        let (mut timeouts, callers) =
-            (Timeouts::new(), [10, 20].map(|deadline| (Millis(deadline), PendingReply::new())));
+        let mut timeouts = Timeouts::new();
+        let callers = [10, 20].map(|deadline| (Millis(deadline), PendingReply::new()));
         for (deadline, caller) in &callers {
             timeouts.add(*deadline, caller);
         }

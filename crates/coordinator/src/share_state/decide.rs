@@ -101,7 +101,8 @@ impl Context<'_> {
         };
         let batches = combine(&[], &write.batches, start_offset);
         require(bytes_max(self.key, batches.len()) <= self.batch_bytes_max, ErrorCode::UnknownServerError)?;
-        let (snapshot_epoch, leader_epoch) = (stored.snapshot_epoch, write.leader_epoch);
+        let snapshot_epoch = stored.snapshot_epoch;
+        let leader_epoch = write.leader_epoch;
         let log_epoch = Some(write.log_epoch).filter(|epoch| epoch.0 >= 0);
         let update = Update {
             snapshot_epoch,

@@ -66,7 +66,8 @@ impl ShareStates {
             });
             let cold: Vec<_> = cold.map(|(key, stored)| (key.clone(), stored.clone())).collect();
             for (key, stored) in cold {
-                let (snapshot_epoch, at) = (stored.snapshot_epoch.wrapping_add(1), self.ledger.end());
+                let snapshot_epoch = stored.snapshot_epoch.wrapping_add(1);
+                let at = self.ledger.end();
                 let snapshot = Snapshot { snapshot_epoch, written: now, updates: 0, at, ..stored };
                 self.ledger.write(&[Change::Snapshot(key, Some(snapshot))], None);
             }

@@ -53,7 +53,8 @@ struct World {
 fn lead(machine: Machine<ShareState>, end: usize, now: Millis) -> ShareStates {
     let mut config = BrokerConfig::resolve(&Layers::none());
     config.shares.state.updates_per_snapshot = 3;
-    let (end, at) = (Offset(end as i64), EventContext { now, clock: now, view: &Partitions(0) });
+    let end = Offset(end as i64);
+    let at = EventContext { now, clock: now, view: &Partitions(0) };
     ShareStates::lead(&config, 1000, machine, Log { epoch: LeaderEpoch(1), end, committed: end }, &at)
 }
 
@@ -74,7 +75,8 @@ fn read(leader_epoch: i32) -> Read {
 }
 
 fn write(start: i64, delivery_complete_count: i32, batches: &[StateBatch]) -> Write {
-    let (start_offset, batches) = (Offset(start), batches.to_vec());
+    let start_offset = Offset(start);
+    let batches = batches.to_vec();
     Write {
         state_epoch: 1,
         leader_epoch: LeaderEpoch(0),
@@ -277,7 +279,8 @@ fn nothing_is_pruned_for_snapshots_that_are_not_committed() {
 
 #[test]
 fn the_state_of_a_deleted_topic_goes_even_if_the_deletion_was_missed() {
-    let (mut told, mut missed) = (World::new(), World::new());
+    let mut told = World::new();
+    let mut missed = World::new();
     told.shard.topics_deleted(&[(TOPIC, "t".into())]);
     told.commit();
     assert_eq!(told.kinds(), "S-");

@@ -166,7 +166,8 @@ fn older(known: &Transaction, request: &EndTransaction) -> Result<End, ErrorCode
 
 /// Validates EndTxn from version 5 on (`endTransaction`).
 fn newer(known: &Transaction, request: &EndTransaction) -> Result<End, ErrorCode> {
-    let (given, current) = (request.producer, known.producer);
+    let given = request.producer;
+    let current = known.producer;
     let (prepared, completed) = Status::of_end(request.commit);
     let is_next = given.id == current.id && given.epoch == current.epoch;
     // A retry carries the previous epoch or, if the epoch overflowed, the previous producer id with its last usable

@@ -67,7 +67,8 @@ impl FoundMetadata {
 /// Errors: a directory cannot be read.
 pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> Result<Scanned, StartError> {
     let mut dirs = Vec::new();
-    let (mut unclaimed, mut futures) = (Unclaimed::default(), FoundFutures::default());
+    let mut unclaimed = Unclaimed::default();
+    let mut futures = FoundFutures::default();
     let mut metadata =
         FoundMetadata { clean: false, recovery_point: Offset::ZERO, broker_epoch: BrokerEpoch(-1) };
     let mut epochs = Vec::new();
@@ -78,7 +79,8 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
             log_replay(opened.log_dir.path(), replayed);
         }
         found.files.iter().for_each(|name| markers.add_file(at, name));
-        let (mut unrecovered, mut entries) = (0, Vec::new());
+        let mut unrecovered = 0;
+        let mut entries = Vec::new();
         // A killed run still counts as lossless if its directory can prove that. A log that did lose records is
         // detected as damaged.
         let killed_in = opened.log_dir.bounds().lossless_epoch().filter(|_| !found.clean);

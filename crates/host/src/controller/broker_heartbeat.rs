@@ -55,7 +55,9 @@ impl ControllerRequest for BrokerHeartbeatRequest {
 
 /// Stores a registered broker's health report and assesses it against those of the other brokers.
 fn assess(cluster: &Cluster, request: &BrokerHeartbeatRequest, timeout: Duration) -> Option<Assessment> {
-    let (image, now, id) = (cluster.image(), cluster.env.elapsed(), request.broker_id);
+    let image = cluster.image();
+    let now = cluster.env.elapsed();
+    let id = request.broker_id;
     image.state.broker(id).filter(|broker| broker.epoch == request.broker_epoch)?;
     let is_active = |id| image.state.broker(id).is_some_and(|broker| broker.is_active());
     let unreachable = request.unreachable_brokers.iter().copied().filter(|id| is_active(*id));

@@ -20,7 +20,8 @@ impl Hosted for Groups {
     const TOPIC: CoordinatorTopic = CoordinatorTopic::GROUPS;
 
     fn act(coordinators: &Arc<Coordinators>, shard: &Arc<Shard<Groups>>, job: ShareJob) {
-        let (coordinators, of) = (Arc::clone(coordinators), Arc::clone(shard));
+        let coordinators = Arc::clone(coordinators);
+        let of = Arc::clone(shard);
         shard.tasks().spawn(async move { share_jobs::run(&coordinators, &of, job).await });
     }
 }

@@ -51,7 +51,8 @@ impl Coordinators {
 
     /// Returns the committed offset and lag per group and partition, and how many were omitted because of the cap.
     pub fn progress_of_groups(&self) -> (Vec<Progress>, usize) {
-        let (mut named, mut count) = (Vec::new(), 0);
+        let mut named = Vec::new();
+        let mut count = 0;
         for shard in self.engine.shards::<Groups>().all() {
             count += shard.inspect(|groups| committed(groups, &mut named)).unwrap_or(0);
         }

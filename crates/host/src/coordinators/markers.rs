@@ -117,7 +117,8 @@ pub async fn write(
     partitions: &[TopicPartition],
     ending: TransactionResult,
 ) -> Vec<ErrorCode> {
-    let (env, mut unsynced) = (&coordinators.cluster.env, Vec::new());
+    let env = &coordinators.cluster.env;
+    let mut unsynced = Vec::new();
     let written = partitions.iter().map(|at| {
         let is_of_groups = *at.topic == *CoordinatorTopic::GROUPS.name;
         let appended = (!is_of_groups).then(|| append(coordinators, at, ending, &mut unsynced));

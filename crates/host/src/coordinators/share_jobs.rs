@@ -87,7 +87,8 @@ fn starts_at_end(coordinators: &Coordinators, group: &str) -> bool {
 
 /// Sends the requests of all partitions together, and stores each result as it arrives.
 async fn carry_out(coordinators: &Arc<Coordinators>, job: &mut ShareJob) {
-    let (group, kind) = (&job.group, job.kind);
+    let group = &job.group;
+    let kind = job.kind;
     let calls = job.partitions.iter_mut().map(|one| async move {
         let key = SharePartitionKey { group: group.clone(), topic: one.topic, partition: one.index };
         one.error = change_state(coordinators, key, kind, one.start).await.err().unwrap_or(ErrorCode::None);

@@ -23,7 +23,8 @@ impl Hosted for TransactionShard {
     const TOPIC: CoordinatorTopic = CoordinatorTopic::TRANSACTIONS;
 
     fn act(coordinators: &Arc<Coordinators>, shard: &Arc<Shard<TransactionShard>>, markers: Markers) {
-        let (coordinators, of) = (Arc::clone(coordinators), Arc::clone(shard));
+        let coordinators = Arc::clone(coordinators);
+        let of = Arc::clone(shard);
         shard.tasks().spawn(async move { markers::send_markers(&coordinators, &of, markers).await });
     }
 }

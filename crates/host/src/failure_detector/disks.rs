@@ -101,7 +101,9 @@ impl Disk {
         }
         let latency = Arc::new(OnceLock::new());
         self.running = Some(Probe { age: Duration::ZERO, latency: Arc::clone(&latency) });
-        let (clock, dir, began) = (Arc::clone(env), Arc::clone(dir), env.elapsed());
+        let clock = Arc::clone(env);
+        let dir = Arc::clone(dir);
+        let began = env.elapsed();
         let probe = move || {
             dir.probe();
             latency.get_or_init(|| clock.elapsed().saturating_sub(began));

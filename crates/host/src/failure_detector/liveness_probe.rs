@@ -124,7 +124,8 @@ mod tests {
 
     #[test]
     fn callers_during_a_probe_share_the_next_one() {
-        let (call, at) = (Waiting::default(), Address::from(("leader".into(), 9092)));
+        let call = Waiting::default();
+        let at = Address::from(("leader".into(), 9092));
         let (first, asks) = call.join(at.clone());
         assert!(asks);
         let of_first = call.next(&at).expect("somebody waits");

@@ -59,7 +59,8 @@ impl Peers {
 
     /// Watches the active brokers that this one follows, that are suspected, or that have not answered for a while.
     fn choose(&mut self, replicas: &Replicas, suspects: &BTreeSet<NodeId>, timeout: Duration) {
-        let (image, leaders) = (replicas.cluster.image(), replicas.replication.leaders());
+        let image = replicas.cluster.image();
+        let leaders = replicas.replication.leaders();
         let epoch_of = |id: NodeId| {
             image.state.broker(id).filter(|broker| broker.is_active()).map(|broker| broker.epoch)
         };
@@ -82,7 +83,8 @@ impl Peers {
 
 fn ping(cluster: &Cluster, broker: NodeId, timeout: Duration, running: Arc<()>) {
     let Some(channel) = cluster.channel_to(broker, Purpose::Liveness) else { return };
-    let (answer, health) = (channel.ask(timeout, |_| api_versions_request()), Arc::clone(&cluster.health));
+    let answer = channel.ask(timeout, |_| api_versions_request());
+    let health = Arc::clone(&cluster.health);
     cluster.tasks.spawn(async move {
         if answer.await.is_ok() {
             health.responsive.lock().insert(broker);

@@ -48,7 +48,8 @@ pub async fn check_may_format(
     if is_formatted(&config.metadata_log_dir) {
         return Ok(None);
     }
-    let (tasks, name) = (Tasks::new(Arc::clone(env)), format!("chronik-{}", config.node_id));
+    let tasks = Tasks::new(Arc::clone(env));
+    let name = format!("chronik-{}", config.node_id);
     let peers = Peers::new(Arc::clone(env), Arc::clone(&tasks), name, Arc::default());
     let joins_by_itself = config.is_controller
         && config.quorum.auto_join

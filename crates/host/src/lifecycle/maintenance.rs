@@ -70,7 +70,8 @@ fn every(replicas: &Arc<Replicas>, interval_ms: fn(&BrokerConfig) -> u64, work: 
 
 /// Tries again to open logs that could not be opened because the disk was full, for as long as the node runs.
 fn reopen(replicas: &Arc<Replicas>) {
-    let (env, here) = (Arc::clone(&replicas.cluster.env), Arc::clone(replicas));
+    let env = Arc::clone(&replicas.cluster.env);
+    let here = Arc::clone(replicas);
     replicas.cluster.tasks.spawn(async move {
         loop {
             env.sleep(REOPEN_INTERVAL).await;
@@ -85,13 +86,15 @@ fn reopen(replicas: &Arc<Replicas>) {
 fn tick_journals(replicas: &Arc<Replicas>) {
     for dir in replicas.dirs.iter() {
         let Some(journal) = dir.data.journal.clone() else { continue };
-        let (env, dir) = (Arc::clone(&replicas.cluster.env), Arc::clone(&dir.data));
+        let env = Arc::clone(&replicas.cluster.env);
+        let dir = Arc::clone(&dir.data);
         let checkpoints = Arc::clone(&replicas.checkpoints);
         replicas.cluster.tasks.spawn(async move {
             loop {
                 env.sleep(journal.tick_interval()).await;
                 if !dir.is_unusable() {
-                    let (dir, checkpoints) = (Arc::clone(&dir), Arc::clone(&checkpoints));
+                    let dir = Arc::clone(&dir);
+                    let checkpoints = Arc::clone(&checkpoints);
                     let tick = move |journal: &Journal| {
                         if journal.tick()? {
                             checkpoints.summarize();
@@ -106,7 +109,8 @@ fn tick_journals(replicas: &Arc<Replicas>) {
 }
 
 fn retention(replicas: &Arc<Replicas>) {
-    let (mut blocked, mut unchecked) = (BlockedRetention::new(), Vec::new());
+    let mut blocked = BlockedRetention::new();
+    let mut unchecked = Vec::new();
     let now = || replicas.cluster.clocks.now(&*replicas.cluster.env);
     replicas.partitions.visit(Work::Retention, now(), |partition| {
         if partition.dir().is_unusable() {
@@ -191,7 +195,8 @@ fn flush(replicas: &Arc<Replicas>) {
     let files = replicas.dirs.first().map(|dir| dir.log_dir.files());
     files.inspect(|files| files.close_idle());
     let is_crowded = files.is_some_and(|files| files.is_crowded());
-    let (until, mut due) = (if is_crowded { Millis(i64::MAX) } else { now }, Vec::new());
+    let until = if is_crowded { Millis(i64::MAX) } else { now };
+    let mut due = Vec::new();
     replicas.partitions.visit(Work::Flush, until, |partition| {
         match partition.flush_deadline().filter(|_| !partition.dir().is_offline()) {
             Some(deadline) if deadline <= until => {

@@ -172,7 +172,8 @@ impl Lifecycle {
     /// Says what to do about the session that has kept this broker out for `waited`. Kafka 4.4's controller keeps
     /// a broker's session until it expires, even after a controlled shutdown.
     fn explain_duplicate(&self, waited: Duration) -> String {
-        let (code, id) = (ErrorCode::DuplicateBrokerRegistration, self.cluster.node_id());
+        let code = ErrorCode::DuplicateBrokerRegistration;
+        let id = self.cluster.node_id();
         let session = Duration::from_millis(self.cluster.options.session_timeout_ms);
         let is_stranger = self.cluster.image().state.broker(id).is_some_and(|known| !self.succeeds(known));
         if is_stranger || waited > session * 3 {
@@ -314,7 +315,8 @@ impl Lifecycle {
         // Stop during shutdown: a normal heartbeat would make the controller assign leadership to this broker again.
         while self.readiness.stage() != Stage::Leaving {
             let changed = self.cluster.quorum.leader_changed();
-            let (announced, reported) = (self.announced_timeout(), self.cluster.images.end());
+            let announced = self.announced_timeout();
+            let reported = self.cluster.images.end();
             let heard = self.send_heartbeat(DesiredState::Serve).await;
             if heard.is_some() && self.lacks_directories() && self.register().await.is_err() {
                 tracing::debug!("the log directories are not registered yet");
@@ -370,7 +372,8 @@ impl Lifecycle {
     /// Keeps this controller registered, also as a standby: at its start, once the metadata version allows it, and
     /// after it was unregistered.
     async fn register_controller(&self) {
-        let (mut accepted_at, mut was_registered) = (None, false);
+        let mut accepted_at = None;
+        let mut was_registered = false;
         loop {
             let changed = self.cluster.quorum.image_changed();
             let (is_possible, incarnation) = {
@@ -401,7 +404,8 @@ impl Lifecycle {
                 self.cluster.wait_for(&changed, self.cluster.controller_timeout()).await;
                 continue;
             }
-            let (timeout, request) = (self.cluster.controller_timeout(), self.controller_registration());
+            let timeout = self.cluster.controller_timeout();
+            let request = self.controller_registration();
             match self.cluster.ask_controller(Purpose::Lifecycle, timeout, request).await {
                 Ok(answer) if answer.error_code == ErrorCode::None => {
                     accepted_at = Some(self.cluster.env.elapsed());

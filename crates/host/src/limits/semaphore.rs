@@ -72,7 +72,8 @@ mod tests {
 
     #[test]
     fn a_permit_passes_on_in_order_and_none_is_lost_when_a_task_is_dropped() {
-        let (semaphore, mut cx) = (Semaphore::new(1), Context::from_waker(Waker::noop()));
+        let semaphore = Semaphore::new(1);
+        let mut cx = Context::from_waker(Waker::noop());
         let [mut first, mut left, mut unaware, mut last] = [(); 4].map(|()| Box::pin(semaphore.acquire()));
         let held = first.as_mut().poll(&mut cx);
         assert!(held.is_ready());

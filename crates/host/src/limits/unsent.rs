@@ -84,7 +84,8 @@ impl Drop for FilePermit {
 impl FilePermit {
     /// Wraps a response's records, counting them until the last reference is dropped.
     pub fn hold(self, batches: LentBatches) -> FileRange {
-        let (position, len) = (batches.position, batches.len);
+        let position = batches.position;
+        let len = batches.len;
         self.0.count(len);
         FileRange { source: Arc::new(CountedFile { batches, permit: self }), position, len }
     }
@@ -202,7 +203,8 @@ mod tests {
     #[test]
     fn a_client_that_reads_nothing_gets_less_and_others_do_not() {
         let all = Unsent::default();
-        let (slow, other) = (all.connection(), all.connection());
+        let slow = all.connection();
+        let other = all.connection();
         let mut held = vec![slow.hold(vec![0; slow.room()])];
         assert_eq!((slow.room(), other.room()), (0, FIRST_BYTES_MAX));
         held.push(slow.hold(vec![0; 1000]));

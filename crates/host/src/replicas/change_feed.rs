@@ -62,11 +62,14 @@ pub(crate) fn start(replicas: &Arc<Replicas>) {
         let mut position: Option<Position> = None;
         loop {
             let changed = replicas.cluster.quorum.image_changed();
-            let (began, before, mut pause) = (replicas.cluster.env.elapsed(), position, LINGER);
+            let began = replicas.cluster.env.elapsed();
+            let before = position;
+            let mut pause = LINGER;
             let written = match led(&replicas, &replicas.cluster.image()) {
                 None => Ok(None),
                 Some(_) => {
-                    let (writer, from) = (Arc::clone(&replicas), position.take());
+                    let writer = Arc::clone(&replicas);
+                    let from = position.take();
                     replicas.cluster.run_maintenance(move || write(&writer, from)).await
                 }
             };

@@ -72,7 +72,8 @@ impl Reconcile {
     }
 
     pub(super) fn remove_later(&self, delay_ms: u64, at: usize, paths: Vec<PathBuf>) {
-        let (env, dirs) = (Arc::clone(&self.env), Arc::clone(&self.dirs));
+        let env = Arc::clone(&self.env);
+        let dirs = Arc::clone(&self.dirs);
         self.tasks.spawn(async move {
             env.sleep(Duration::from_millis(delay_ms)).await;
             for path in paths {

@@ -67,7 +67,8 @@ fn has_room(replicas: &Replicas, at: usize) -> bool {
     let dir = &replicas.dirs[at];
     // Flush the journal first, because replaying it after a crash would need space.
     dir.data.with_journal(Journal::flush);
-    let (disk, path) = (dir.log_dir.files().disk(), dir.data.path.join("room.tmp"));
+    let disk = dir.log_dir.files().disk();
+    let path = dir.data.path.join("room.tmp");
     let made = disk.open(&path, Mode::Truncate).and_then(|file| file.allocate(ROOM_BYTES));
     let removed = disk.remove_file(&path);
     if made.is_err() || removed.is_err() {

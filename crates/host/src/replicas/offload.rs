@@ -21,7 +21,8 @@ pub(crate) fn offload(
     now: Millis,
 ) -> Result<Option<Offload>, LogError> {
     let Some(remote) = &replicas.remote else { return Ok(None) };
-    let (topic_id, index) = (partition.topic_id, partition.name.partition);
+    let topic_id = partition.topic_id;
+    let index = partition.name.partition;
     let covered = |log: &Log| {
         let covered = remote.covered(topic_id, index, &Lineage::of(log), log.first_segment());
         #[cfg(debug_assertions)]

@@ -31,7 +31,8 @@ impl RecentlyFenced {
     /// Records the partition leaders that a new image fences. One with many partitions loses them in earlier images, so
     /// its time starts when it leads no more.
     pub fn follow(&self, published: &Published, now: Duration) {
-        let (before, after) = (&published.before.state, &published.image.state);
+        let before = &published.before.state;
+        let after = &published.image.state;
         for id in before.brokers().filter(|it| it.is_active() && before.leads(it.id)).map(|it| it.id) {
             let is_deposed = !after.leads(id) && after.load_of(id).replicas > 0;
             let has_vanished =
@@ -111,7 +112,8 @@ mod tests {
     fn a_leader_that_is_fenced_in_steps_is_listed_too() {
         let (mut builder, _) = registered();
         lead(&mut builder);
-        let (fenced, topic_id) = (RecentlyFenced::default(), TopicId(uuid::Uuid::from_u128(7)));
+        let fenced = RecentlyFenced::default();
+        let topic_id = TopicId(uuid::Uuid::from_u128(7));
         let record = PartitionChangeRecord { topic_id, leader: NodeId::NONE, ..Default::default() };
         fenced.follow(&apply(&mut builder, Change::new(record)), NOW);
         let record = BrokerRegistrationChangeRecord { broker_id: DEAD, fenced: 1, ..Default::default() };

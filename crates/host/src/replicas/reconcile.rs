@@ -101,7 +101,8 @@ impl Reconcile {
     /// Applies a new image. Before [`Reconcile::begin`] only the broker's configuration is applied, because an old
     /// image may include deleted topics and lack those whose logs are here.
     pub(crate) fn follow(&mut self, published: &Published) {
-        let (image, delta) = (&published.image, &published.delta);
+        let image = &published.image;
+        let delta = &published.delta;
         self.metrics.metadata_offset.set(image.end.0);
         let ours = [ConfigResource::broker(self.node), ConfigResource::all_brokers()];
         if ours.iter().any(|resource| delta.configs.contains(resource)) {
@@ -384,7 +385,8 @@ impl Reconcile {
             self.distrust_remote(topic.id);
         }
         let metrics = Arc::clone(&self.metrics);
-        let (data, log) = (Arc::clone(&dir.data), (log, high_watermark));
+        let data = Arc::clone(&dir.data);
+        let log = (log, high_watermark);
         let partition = Partition::new((name, topic.id), data, metrics, log, settings);
         self.partitions.insert(index, Arc::clone(&partition));
         self.unserved.remove((topic.id, index));

@@ -26,8 +26,10 @@ struct RemoteLog {
 
 /// Creates the readers of a node with tiered storage.
 pub(crate) fn readers(cluster: &Arc<Cluster>, remote: &Remote) -> Arc<Readers> {
-    let (bucket, metrics) = (remote.bucket.clone(), remote.metrics.reads.clone());
-    let (runtime, cluster) = ((Arc::clone(&cluster.env), Arc::clone(&cluster.tasks)), Arc::clone(cluster));
+    let bucket = remote.bucket.clone();
+    let metrics = remote.metrics.reads.clone();
+    let runtime = (Arc::clone(&cluster.env), Arc::clone(&cluster.tasks));
+    let cluster = Arc::clone(cluster);
     let limits = move || {
         let tier = &cluster.config.load().tier;
         Limits { memory_bytes: tier.read_memory_bytes, rate_max: tier.fetch_rate_max }
@@ -50,7 +52,8 @@ impl Replicas {
     ) -> Result<(&Arc<Readers>, Arc<dyn Source>), ErrorCode> {
         let (readers, remote) =
             self.readers.as_ref().zip(self.remote.clone()).ok_or(ErrorCode::KafkaStorageError)?;
-        let (partition, env) = (Arc::clone(partition), Arc::clone(&self.cluster.env));
+        let partition = Arc::clone(partition);
+        let env = Arc::clone(&self.cluster.env);
         Ok((readers, Arc::new(RemoteLog { partition, remote, env })))
     }
 

@@ -85,7 +85,8 @@ impl Replicas {
     fn measure_usage(&self) {
         let working = self.dirs.iter().filter(|dir| !dir.data.is_offline());
         let dirs = working.filter_map(|dir| {
-            let (space, path) = (dir.log_dir.space().ok()?, dir.data.path.display().to_string());
+            let space = dir.log_dir.space().ok()?;
+            let path = dir.data.path.display().to_string();
             Some(DirUsage { path, free_bytes: space.available_bytes, total_bytes: space.total_bytes })
         });
         *self.metrics.usage.dirs.lock() = dirs.collect();

@@ -78,7 +78,8 @@ impl Reconcile {
     /// Kafka node may have stored them without validation. Key stores are handled by the listeners, which keep the old
     /// ones until the new ones can be read.
     fn usable_config(&self, layers: &Layers<'_>) -> BrokerConfig {
-        let (mut config, before) = (BrokerConfig::resolve(layers), self.config.load_full());
+        let mut config = BrokerConfig::resolve(layers);
+        let before = self.config.load_full();
         if config.security == before.security && layers.broker.get("listeners").is_none() {
             return config;
         }

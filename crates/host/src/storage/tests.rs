@@ -141,7 +141,8 @@ fn a_directory_from_zookeeper_is_taken_and_keeps_its_version() {
     let mut machine = Machine::new();
     let complete = "#\n#Mon Nov 23 08:19:04 UTC 2026\nbroker.id=1\ndirectory.id=Vv_zW5mcIDemersL0p5PvQ\nversion=0\n\
                     cluster.id=ours\n";
-    let (a, b) = (Path::new("/a/meta.properties"), Path::new("/b/meta.properties"));
+    let a = Path::new("/a/meta.properties");
+    let b = Path::new("/b/meta.properties");
     for (path, text) in [(a, complete), (b, "version=0\nbroker.id=1\ncluster.id=ours\n")] {
         machine.disk.create_dir_all(path.parent().unwrap()).unwrap();
         replace_file(&*machine.disk, path, text.as_bytes()).unwrap();
@@ -191,7 +192,8 @@ fn formatting_by_hand_refuses_what_is_formatted_and_takes_the_voters_it_is_given
     let config = config(&[("controller.quorum.bootstrap.servers", "localhost:9093,other:9093")]);
     let text = "1@localhost:9093:cSWSmE8GQIaLosLJj17xIQ,2@other:9093:AAAAAAAAAAAAAAAAAAAAZQ";
     let voters = InitialVoters::parse(text, "CONTROLLER").unwrap();
-    let (levels, users) = (chronik_state::cluster::InitialLevels::default(), Vec::new());
+    let levels = chronik_state::cluster::InitialLevels::default();
+    let users = Vec::new();
     let format =
         Format { config: &config, cluster_id: Some("ours"), voters, levels, users, ignore_formatted: false };
     let mut next = 7u128;

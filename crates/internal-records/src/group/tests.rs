@@ -78,7 +78,8 @@ proptest! {
     #[test]
     fn no_bytes_panic(kind in 0i16..20, key: Vec<u8>, version in 0i16..6, value: Vec<u8>) {
         let prefixed = |first: i16, rest: Vec<u8>| Bytes::from([&first.to_be_bytes()[..], &rest].concat());
-        let (key, value) = (prefixed(kind, key), prefixed(version, value));
+let key = prefixed(kind, key);
+let value = prefixed(version, value);
         let _ = Change::decode(&key, Some(&value));
     }
 

@@ -82,7 +82,8 @@ fn murmur2(word: [u8; 4]) -> u32 {
 impl Record {
     /// Returns the record that takes `segment` to `state`.
     pub fn update(segment: &RemoteSegment, state: SegmentState, broker: NodeId, now: Millis) -> Record {
-        let (partition, custom) = (segment.partition.clone(), segment.custom.clone());
+        let partition = segment.partition.clone();
+        let custom = segment.custom.clone();
         Record::Update(Update { partition, id: segment.id, broker, event_time: now, custom, state })
     }
 

@@ -15,7 +15,8 @@ pub(super) fn check(report: &mut Report<'_>, prefix: &str) {
 }
 
 fn check_acceptor(report: &mut Report<'_>, prefix: &str) -> Result<()> {
-    let (sasl, krb5) = (&report.security.sasl, files::krb5_conf()?);
+    let sasl = &report.security.sasl;
+    let krb5 = files::krb5_conf()?;
     let entry = Krb5Entry::of(sasl, &krb5);
     let (principal, path) = match entry.as_ref().map_err(String::clone).and_then(Krb5Entry::of_service) {
         Ok(both) => both,
@@ -30,7 +31,8 @@ fn check_acceptor(report: &mut Report<'_>, prefix: &str) -> Result<()> {
             return Ok(());
         }
     };
-    let (keytab, rules) = (files::keytab(path)?, &sasl.kerberos.rules);
+    let keytab = files::keytab(path)?;
+    let rules = &sasl.kerberos.rules;
     NameRules::parse(rules, None).map_err(Error::msg)?;
     let acceptor =
         Acceptor::new(principal, &keytab, &krb5, rules).map_err(|reason| anyhow!("{path}: {reason}"))?;

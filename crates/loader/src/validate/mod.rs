@@ -65,10 +65,8 @@ pub fn validate(layers: &Layers<'_>, open: &[OpenListener]) -> Vec<Finding> {
         let severity = if is_stored { Severity::Risk } else { Severity::Error };
         findings.push(Finding { listener: None, concerns_sasl: false, severity, message: error.to_string() });
     }
-    let (security, of_file) = (
-        SecurityConfig::resolve(layers),
-        SecurityConfig::resolve(&Layers { file: layers.file, ..Layers::none() }),
-    );
+    let security = SecurityConfig::resolve(layers);
+    let of_file = SecurityConfig::resolve(&Layers { file: layers.file, ..Layers::none() });
     for (name, own) in security.listeners() {
         let mut endpoints = node.listeners.broker.iter().chain(&node.listeners.controller);
         let endpoint = endpoints.find(|endpoint| endpoint.listener == *name);
@@ -185,8 +183,8 @@ fn check_tls(
     for certificate in
         stores.own.iter().flat_map(|own| own.chain()).filter_map(|bytes| Certificate::read(bytes))
     {
-        let (name, days) =
-            (certificate.name(), (certificate.not_after.0 - clock::now().0).div_euclid(86_400_000));
+        let name = certificate.name();
+        let days = (certificate.not_after.0 - clock::now().0).div_euclid(86_400_000);
         if days < 0 {
             report.add(
                 Severity::Risk,

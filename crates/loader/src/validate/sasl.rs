@@ -11,7 +11,8 @@ use super::Report;
 /// Checks a listener's SASL settings. `listens` is whether the node serves the listener, as opposed to only connecting
 /// to it.
 pub(super) fn check(report: &mut Report<'_>, listens: bool) {
-    let (sasl, prefix) = (&report.security.sasl, format!("listener.name.{}.", report.name.to_lowercase()));
+    let sasl = &report.security.sasl;
+    let prefix = format!("listener.name.{}.", report.name.to_lowercase());
     for (mechanism, text) in &sasl.jaas {
         if let Err(error) = JaasEntry::parse(text.reveal()) {
             report.add(Severity::Error, format!("for {mechanism}: {error}"));

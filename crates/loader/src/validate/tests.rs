@@ -86,8 +86,8 @@ fn signed_tokens_need_an_audience_and_an_issuer() {
             ["sasl.enabled.mechanisms=OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url=https://idp/keys"];
         most_severe(&file(&[&bearer, more].concat()), &[])
     };
-    let (audience, issuer) =
-        ("sasl.oauthbearer.expected.audience=kafka", "sasl.oauthbearer.expected.issuer=idp");
+    let audience = "sasl.oauthbearer.expected.audience=kafka";
+    let issuer = "sasl.oauthbearer.expected.issuer=idp";
     assert_eq!(of(&[audience, issuer]), None);
     assert_finds(of(&[issuer]), Severity::Error, "sasl.oauthbearer.allow.unverified.audience=true");
     assert_finds(of(&[audience]), Severity::Error, "sasl.oauthbearer.allow.unverified.issuer=true");
@@ -122,7 +122,8 @@ fn kerberos_needs_the_key_of_its_principal_and_valid_rules() {
     assert_finds(of("kerberos/kafka.keytab", "rc4", &[]), Severity::Error, "no AES key");
     assert_finds(with(&["sasl.kerberos.principal.to.local.rules=RULE:x"]), Severity::Error, "Invalid rule");
 
-    let (nodes, service) = ("inter.broker.listener.name=LOGIN", "sasl.kerberos.service.name=kafka");
+    let nodes = "inter.broker.listener.name=LOGIN";
+    let service = "sasl.kerberos.service.name=kafka";
     assert_eq!(with(&[nodes, service]), None);
     assert_finds(with(&[nodes]), Severity::Risk, "sasl.kerberos.service.name is not set");
     let by_address = "advertised.listeners=NODES://localhost:1,LOGIN://10.0.0.1:2";
@@ -202,13 +203,14 @@ fn the_plain_user_of_the_nodes_cannot_be_removed() {
 #[test]
 fn a_certificate_is_reported_before_it_expires() {
     let of = |days: i64| {
-        let (key, mut params) = (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());
+        let key = rcgen::KeyPair::generate().unwrap();
+        let mut params = rcgen::CertificateParams::default();
         let end = std::time::Duration::from_millis((clock::now().0 + days * 86_400_000) as u64);
         params.not_after = rcgen::date_time_ymd(1970, 1, 1) + end;
         let pem = params.self_signed(&key).unwrap().pem();
         let key = format!("ssl.keystore.key={}", key.serialize_pem());
-        let (chain, trust) =
-            (format!("ssl.keystore.certificate.chain={pem}"), format!("ssl.truststore.certificates={pem}"));
+        let chain = format!("ssl.keystore.certificate.chain={pem}");
+        let trust = format!("ssl.truststore.certificates={pem}");
         most_severe(&file(&[&key, &chain, &trust]), &[])
     };
     assert_eq!(of(40), None);

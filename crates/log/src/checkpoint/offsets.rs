@@ -61,7 +61,8 @@ pub(crate) fn parse(text: &str) -> Result<PartitionMap<TopicPartition, Offset>, 
 }
 
 fn format<N: Borrow<TopicPartition>>(offsets: impl IntoIterator<Item = (N, Offset)>) -> String {
-    let (mut lines, mut count) = (String::new(), 0);
+    let mut lines = String::new();
+    let mut count = 0;
     for (name, offset) in offsets {
         let name = name.borrow();
         let _ = writeln!(lines, "{} {} {offset}", name.topic, name.partition);

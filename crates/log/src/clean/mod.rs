@@ -163,7 +163,9 @@ impl Cleaning {
 
     fn map_keys(&mut self, until: u64) -> Result<(), LogError> {
         let Phase::Mapping { at, position, transactions } = &mut self.phase else { return Ok(()) };
-        let (map, rules, first_dirty) = (&mut self.map, &mut self.rules, self.first_dirty);
+        let map = &mut self.map;
+        let rules = &mut self.rules;
+        let first_dirty = self.first_dirty;
         let mut is_full = false;
         while let Some(source) = self.sources.get(*at) {
             let scan = Scan { files: &self.files, source, position, io_bytes: &mut self.io_bytes, until };
@@ -250,7 +252,9 @@ impl Cleaning {
         while *at < group.end {
             let source = &self.sources[*at];
             let scan = Scan { files: &self.files, source, position, io_bytes: &mut self.io_bytes, until };
-            let (map, rules, upgrade) = (&self.map, &self.rules, &mut self.upgrade);
+            let map = &self.map;
+            let rules = &self.rules;
+            let upgrade = &mut self.upgrade;
             let pause = scan.run(|entry| {
                 upgrade.copy((entry, source.files.base()), (rules, map, transactions), out)?;
                 out.aborted(transactions.take_kept());

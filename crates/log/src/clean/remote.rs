@@ -52,7 +52,8 @@ impl RemoteCleaning {
 
     /// Takes the transaction `index` of the next remote segment. Returns whether a later one can matter.
     pub fn add_aborted(&mut self, input: &Input, index: &[u8]) -> Result<bool, LogError> {
-        let (aborted, upper) = (input.aborted(index)?, self.rules.upper);
+        let aborted = input.aborted(index)?;
+        let upper = self.rules.upper;
         self.aborted.extend(aborted.iter().filter(|txn| txn.first_offset < upper));
         Ok(aborted.last().is_none_or(|txn| txn.last_stable_offset < upper))
     }

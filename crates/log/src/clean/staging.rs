@@ -135,7 +135,8 @@ impl Staging {
         indexes.transaction = Some(aborted).filter(|aborted| !aborted.is_empty());
         let Output { segment, log, has_changed, .. } = self.output;
         let max_timestamp = segment.newest.map(|newest| newest.timestamp).filter(|newest| newest.0 >= 0);
-        let (size_bytes, scratch) = (segment.size, self.scratch);
+        let size_bytes = segment.size;
+        let scratch = self.scratch;
         Ok(Staged { log, position: 0, size_bytes, max_timestamp, has_changed, scratch })
     }
 

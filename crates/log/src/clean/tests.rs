@@ -46,7 +46,8 @@ fn put(log: &mut Log, now: i64, records: &[(&str, Option<&str>)]) {
 fn put_as(log: &mut Log, now: i64, records: &[(&str, Option<&str>)], builder: BatchBuilder) {
     let mut builder = builder;
     for (key, value) in records {
-        let (key, value) = (Some(key.as_bytes()), value.map(str::as_bytes));
+        let key = Some(key.as_bytes());
+        let value = value.map(str::as_bytes);
         builder.push(NewRecord { timestamp: Millis(now), key, value, headers: &[] });
     }
     log.append(&mut builder.build_validated(), LeaderEpoch(0), Origin::Client, Millis(now)).unwrap();
@@ -106,7 +107,9 @@ fn old_messages_stay_as_they_are_when_their_segment_has_no_room_to_grow() {
 
 /// Offset, key and value of all records, and the number of batches.
 fn content(log: &Log) -> (Vec<(i64, String, Option<String>)>, usize) {
-    let (mut records, mut batches, mut from) = (Vec::new(), 0, log.start_offset());
+    let mut records = Vec::new();
+    let mut batches = 0;
+    let mut from = log.start_offset();
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     loop {
         let bytes = log.read(from, 1 << 20, log.end_offset(), true).unwrap().load().unwrap();

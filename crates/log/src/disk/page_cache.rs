@@ -45,7 +45,8 @@ fn probe(file: BorrowedFd<'_>, at: u64) -> bool {
 /// forbids the call.
 #[expect(unsafe_code, reason = "a system call that no crate wraps")]
 fn count(file: BorrowedFd<'_>, at: u64, len: u64) -> Option<(u64, u64)> {
-    let (range, mut counts) = ([at, len], [0_u64; 5]);
+    let range = [at, len];
+    let mut counts = [0_u64; 5];
     // SAFETY: `cachestat` reads two and writes five 64-bit numbers, and both arrays live until it returns.
     let (done, page_bytes) = unsafe {
         let done = libc::syscall(SYS_CACHESTAT, file.as_raw_fd(), range.as_ptr(), counts.as_mut_ptr(), 0);

@@ -109,7 +109,8 @@ impl RealFileSystem {
         let kind = rustix::fs::fstatfs(&dir).ok()?.f_type as u64;
         let is_known = reports_errors && SYNCFS_FILE_SYSTEMS.contains(&kind);
         let needs_flush = kind == EXT4 && !has_ext4_journal(Path::new("/sys"), dir.metadata().ok()?.dev());
-        let (each, all) = (AtomicU64::new(100_000), AtomicU64::new(0));
+        let each = AtomicU64::new(100_000);
+        let all = AtomicU64::new(0);
         is_known.then_some(RealFileSystem { dir, needs_flush, each, all })
     }
 }
@@ -126,7 +127,8 @@ fn has_ext4_journal(sysfs: &Path, device: u64) -> bool {
 impl FileSystem for RealFileSystem {
     #[expect(clippy::disallowed_methods, reason = "it measures this machine's disk")]
     fn sync(&self, count: usize, each: &mut dyn FnMut()) -> io::Result<()> {
-        let (begun, count) = (Instant::now(), count as u64);
+        let begun = Instant::now();
+        let count = count as u64;
         let cost = || u64::try_from(begun.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let all = self.all.load(Ordering::Relaxed);
         if all <= self.each.load(Ordering::Relaxed).saturating_mul(count) {
@@ -274,7 +276,8 @@ impl Disk for RealDisk {
     }
 
     fn open(&self, path: &Path, mode: Mode) -> io::Result<Arc<dyn File>> {
-        let (mut options, creates) = (fs::OpenOptions::new(), matches!(mode, Mode::Create | Mode::Truncate));
+        let mut options = fs::OpenOptions::new();
+        let creates = matches!(mode, Mode::Create | Mode::Truncate);
         options
             .read(true)
             .write(mode != Mode::Read)
@@ -413,7 +416,8 @@ fn entries_of(dir: &Path, with_lengths: bool) -> io::Result<Vec<Entry>> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let dir = without_atime(|more| Ok(rustix::fs::open(dir, flags | more, rustix::fs::Mode::empty())?))?;
     let mut buffer = [MaybeUninit::uninit(); LISTING_BYTES];
-    let (mut listing, mut entries) = (RawDir::new(&dir, &mut buffer), Vec::new());
+    let mut listing = RawDir::new(&dir, &mut buffer);
+    let mut entries = Vec::new();
     while let Some(entry) = listing.next().transpose()? {
         let Some(name) = entry.file_name().to_str().ok().filter(|name| !matches!(*name, "." | "..")) else {
             continue;
@@ -466,7 +470,8 @@ mod tests {
     #[test]
     fn an_exchange_keeps_the_replaced_file() {
         let dir = tempfile::tempdir().unwrap();
-        let (spare, path) = (dir.path().join("spare"), dir.path().join("f"));
+        let spare = dir.path().join("spare");
+        let path = dir.path().join("f");
         for text in ["old", "new"] {
             fs::write(&spare, text).unwrap();
             RealDisk.exchange(&spare, &path).unwrap();

@@ -69,7 +69,8 @@ pub(crate) fn search_file<E: IndexEntry>(
     len: u64,
     is_before: impl Fn(&E) -> bool,
 ) -> io::Result<Option<E>> {
-    let (mut low, mut high) = (0, len / E::LEN as u64);
+    let mut low = 0;
+    let mut high = len / E::LEN as u64;
     let mut found = None;
     while low < high {
         let middle = low + (high - low) / 2;

@@ -19,7 +19,8 @@ impl IndexEntry for OffsetEntry {
     const LEN: usize = 8;
 
     fn decode(bytes: &[u8]) -> Self {
-        let (mut offset, mut position) = ([0; 4], [0; 4]);
+        let mut offset = [0; 4];
+        let mut position = [0; 4];
         offset.copy_from_slice(&bytes[..4]);
         position.copy_from_slice(&bytes[4..8]);
         OffsetEntry { offset: u32::from_be_bytes(offset), position: u32::from_be_bytes(position) }

@@ -21,7 +21,8 @@ impl IndexEntry for TimeEntry {
     const LEN: usize = 12;
 
     fn decode(bytes: &[u8]) -> Self {
-        let (mut timestamp, mut offset) = ([0; 8], [0; 4]);
+        let mut timestamp = [0; 8];
+        let mut offset = [0; 4];
         timestamp.copy_from_slice(&bytes[..8]);
         offset.copy_from_slice(&bytes[8..12]);
         TimeEntry { timestamp: i64::from_be_bytes(timestamp), offset: u32::from_be_bytes(offset) }

@@ -171,7 +171,8 @@ pub(super) fn repaired_frame_at(file: &Bytes, at: usize, generation: u64) -> Opt
     if (generation_at(file, at)? ^ generation).count_ones() > 1 {
         return None;
     }
-    let (crc, len) = (number_at(file, at)?, number_at(file, at + 12)?);
+    let crc = number_at(file, at)?;
+    let len = number_at(file, at + 12)?;
     let copy = |len: u32| file.get(at..at + FRAME_LEN + len as usize).map(<[u8]>::to_vec);
     let with_other_length = (0..u32::BITS).find_map(|bit| {
         let mut frame = copy(len ^ 1 << bit)?;

@@ -145,7 +145,8 @@ impl Covered {
         current: Option<&Generation>,
         previous: Option<&Generation>,
     ) -> Option<Covered> {
-        let (mut found, mut last) = (None, None);
+        let mut found = None;
+        let mut last = None;
         for (generation, is_current) in [(previous, false), (current, true)] {
             let Some(gathered) = generation.map(|generation| generation.gathered.lock()) else { continue };
             let Some((name, log)) = gathered.logs.get_key_value(log) else { continue };
@@ -338,7 +339,8 @@ impl Generation {
 
     fn take_block(&self) -> (Vec<u8>, usize) {
         let mut gathered = self.gathered.lock();
-        let (block, at) = (std::mem::take(&mut gathered.block), gathered.at);
+        let block = std::mem::take(&mut gathered.block);
+        let at = gathered.at;
         gathered.at += block.len().next_multiple_of(SECTOR);
         (block, at)
     }
@@ -377,7 +379,8 @@ impl SegmentSyncer {
     /// Flushes what the write buffers hold now. Many files are synced in several parts, after each of which `logs` let
     /// go of their buffers.
     fn flush_buffers(&self, logs: &UnsyncedLogs, pace: &dyn Fn() -> Pace) -> Result<Progress, SyncError> {
-        let (mut all, mut unsynced) = (VecDeque::from(self.buffers.all()), Vec::new());
+        let mut all = VecDeque::from(self.buffers.all());
+        let mut unsynced = Vec::new();
         while !all.is_empty() {
             let pace = pace();
             if pace.yields {
@@ -420,7 +423,8 @@ impl SegmentSyncer {
             let files = log.files.lock().clone();
             sync_log(&*self.disk, &files, log.is_new.then(|| self.path.join(&**name)))
         };
-        let (mut files, mut rest) = (Ok(()), logs);
+        let mut files = Ok(());
+        let mut rest = logs;
         let has_closed = self.buffers.take_closed_unsynced();
         if let Some(whole) = self.whole.as_ref().filter(|_| has_closed || logs.len() > ONE_BY_ONE_MAX) {
             let all = whole.sync(usize::MAX, &mut || files = logs.iter().try_for_each(sync));

@@ -174,7 +174,8 @@ impl Journal {
         random: u64,
     ) -> Arc<Journal> {
         let disk = Arc::clone(files.disk());
-        let (whole, whole_for_releases) = (disk.whole(dir), disk.whole(dir));
+        let whole = disk.whole(dir);
+        let whole_for_releases = disk.whole(dir);
         let buffers = WriteBuffers::new(files, whole.is_some(), bytes_max);
         buffers.set_space(disk.space(dir).ok());
         let syncer =
@@ -458,7 +459,9 @@ impl Journal {
         let Some(previous) = self.state.lock().previous.clone() else { return Ok(Progress::Done) };
         assert!(rotation.spare.is_none(), "the file that is emptied becomes the spare");
         let pace = || {
-            let (yields, buffers, state) = (yields(), self.buffers.count(), self.state.lock());
+            let yields = yields();
+            let buffers = self.buffers.count();
+            let state = self.state.lock();
             let is_needed = state.is_rotation_needed();
 
             Pace {

@@ -122,7 +122,8 @@ fn parse_first_version(
 
 /// Adds every whole entry in `bytes`, skipping what lies between them. Returns the position behind the last one.
 fn collect_entries(bytes: &Bytes, generation: u64, entries: &mut Vec<Entry>) -> usize {
-    let (mut at, mut end) = (0, 0);
+    let mut at = 0;
+    let mut end = 0;
     while at < bytes.len() {
         match Entry::at(bytes, at, generation) {
             Some((entry, next)) => {

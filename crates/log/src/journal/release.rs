@@ -71,7 +71,8 @@ impl Journal {
     fn sync_covered(&self, logs: &[Covered]) -> Result<(), SyncError> {
         self.refuse_if_failed()?;
         logs.iter().try_for_each(Covered::flush).map_err(SyncError::of_flush)?;
-        let (disk, dir) = (&**self.files.disk(), self.folder.parent().unwrap_or(&self.folder));
+        let disk = &**self.files.disk();
+        let dir = self.folder.parent().unwrap_or(&self.folder);
         let whole = self.whole_for_releases.as_deref().filter(|_| logs.len() > SINGLY_MAX);
         let synced = sync_all_in_parallel(disk, whole, logs, |log| log.sync(disk, dir), |error| error);
         synced.into_iter().collect::<io::Result<()>>()?;

@@ -300,8 +300,8 @@ fn rewrite(disk: &dyn Disk, dir: &Path, entries: &[Entry]) -> io::Result<Rewritt
         let path = dir.join(Kind::Log.name(first.segment));
         if first.is_first {
             disk.create_dir_all(dir)?;
-            let (metadata, text) =
-                (dir.join(partition_metadata::NAME), partition_metadata::format(first.topic_id));
+            let metadata = dir.join(partition_metadata::NAME);
+            let text = partition_metadata::format(first.topic_id);
             write_again(&*disk.open(&metadata, Mode::Create)?, &[text.as_bytes()], 0)?;
             rewritten.files.push(metadata);
             rewritten.new_dir = Some(dir.to_owned());
@@ -325,7 +325,8 @@ fn rewrite(disk: &dyn Disk, dir: &Path, entries: &[Entry]) -> io::Result<Rewritt
 fn write_again(file: &dyn File, parts: &[&[u8]], at: u64) -> io::Result<()> {
     match file.write_all_at(&mut parts.iter().map(|part| IoSlice::new(part)).collect::<Vec<_>>(), at) {
         Err(error) if is_full(&error) => {
-            let (wanted, mut found) = (parts.concat(), Vec::new());
+            let wanted = parts.concat();
+            let mut found = Vec::new();
             file.read_append(&mut found, at, wanted.len())?;
             if found == wanted { Ok(()) } else { Err(error) }
         }

@@ -46,7 +46,9 @@ impl Journal {
     pub(super) fn resumable<'a>(&self, logs: impl Iterator<Item = &'a Vec<Entry>>) -> Vec<Entry> {
         let rotation = self.rotation.lock();
         // The block has a frame, is padded to a sector, and is followed by the end marker.
-        let (mut count, mut bytes, mut file_len) = (0, 0, FIRST_BLOCK + 3 * SECTOR);
+        let mut count = 0;
+        let mut bytes = 0;
+        let mut file_len = FIRST_BLOCK + 3 * SECTOR;
         let fits = |entry: &Entry| {
             (count, bytes, file_len) = (count + 1, bytes + entry.batches.len(), file_len + entry.len_max());
             !rotation.is_closed && file_len <= rotation.len_max && self.buffers.has_room_for(count, bytes)
@@ -57,7 +59,8 @@ impl Journal {
     /// Replaces the files that a crash has left by one with `entries`, which are [resumable](Journal::resumable), and
     /// buffers those.
     pub(super) fn resume_with(&self, entries: Vec<Entry>, after: Succession) -> Result<(), LogError> {
-        let (disk, dir) = (&**self.files.disk(), self.folder.parent().unwrap_or(&self.folder));
+        let disk = &**self.files.disk();
+        let dir = self.folder.parent().unwrap_or(&self.folder);
         let rotation = &mut *self.rotation.lock();
         rotation.generation = rotation.generation.max(after.generation) + 1;
         let path = self.folder.join(FILES[after.index]);

@@ -91,7 +91,8 @@ fn three_records(disk: &MemoryDisk) -> (LogDir, Log) {
 }
 
 fn fail(disk: &MemoryDisk, operation: Operation, path: &str, kind: ErrorKind) {
-    let (operation, failure) = (Some(operation), Failure::Error(kind));
+    let operation = Some(operation);
+    let failure = Failure::Error(kind);
     disk.inject(Fault { operation, path: path.into(), after: 0, times: 1, failure });
 }
 

@@ -255,7 +255,8 @@ impl Log {
 }
 
 fn extent_of(batches: &[Fetched<'_>]) -> Extent {
-    let (first, last) = (batches.first(), batches.last());
+    let first = batches.first();
+    let last = batches.last();
     Extent {
         first: first.map_or(Offset::ZERO, |(header, _)| header.base_offset()),
         last: last.map_or(Offset::ZERO, |(header, _)| header.last_offset()),

@@ -123,7 +123,8 @@ impl Log {
         // An attempt that fails is not repeated until the log changes.
         self.checkpoint.summarized_end = self.end.0.try_into().ok()?;
         let stamps = stamps.filter(|stamps| stamps.segment.len == u64::from(segment.size))?;
-        let (newest, first_timestamp) = (segment.newest?, segment.first_timestamp?);
+        let newest = segment.newest?;
+        let first_timestamp = segment.first_timestamp?;
         let epochs = self.epochs.entries();
         let epochs = &epochs[..epochs.partition_point(|(_, start)| *start < self.end)];
         Summary::new((self.name()?, self.topic_id), stamps, self.end, |out| {
@@ -148,7 +149,8 @@ impl Log {
         segment.gauge.insert(Box::<MemoryIndex>::default()).set_since_entry(size);
         let from = &mut summary.state();
         segment.first_timestamp = Some(Millis(from.try_get_i64().ok()?));
-        let (timestamp, offset) = (Millis(from.try_get_i64().ok()?), Offset(from.try_get_i64().ok()?));
+        let timestamp = Millis(from.try_get_i64().ok()?);
+        let offset = Offset(from.try_get_i64().ok()?);
         segment.newest = Some(Newest { timestamp, offset });
         let epochs = (0..from.try_get_u32().ok()?)
             .map(|_| Some((LeaderEpoch(from.try_get_i32().ok()?), Offset(from.try_get_i64().ok()?))));

@@ -65,7 +65,8 @@ impl Log {
 
     /// Appends to the write buffer and returns it, or returns `None` if the bytes are to be written to the file.
     pub(super) fn buffer(&self, parts: &[IoSlice<'_>]) -> Option<Arc<BufferedFile>> {
-        let (buffers, active) = (self.buffers()?, self.segments.last()?);
+        let buffers = self.buffers()?;
+        let active = self.segments.last()?;
         if self.sync.writes_through && !self.lacks_folder() {
             return None;
         }

@@ -202,7 +202,8 @@ impl CheckpointJob {
 
     fn install_small(&self, suffix: &str) -> Result<(), Failure> {
         let install = |name| {
-            let (from, to) = (self.path(name, suffix), self.dir.join(name));
+            let from = self.path(name, suffix);
+            let to = self.dir.join(name);
             if suffix == SPARE { self.disk.exchange(&from, &to) } else { self.disk.rename(&from, &to) }
         };
         self.small_files().try_for_each(install).map_err(Failure::of)
@@ -259,7 +260,8 @@ impl Log {
     /// to rebuild producer state.
     fn snapshot_now_and_then(&mut self) -> Result<(), LogError> {
         let Some(segment) = self.segments.last() else { return Ok(()) };
-        let (base, size) = (segment.base(), segment.size);
+        let base = segment.base();
+        let size = segment.size;
         let last = self.checkpoint.files.snapshot.filter(|&(offset, _)| offset > base);
         let interval = self.producers.iter().count() * SNAPSHOT_INTERVAL_PER_PRODUCER;
         let interval = interval.clamp(*SNAPSHOT_INTERVAL.start(), *SNAPSHOT_INTERVAL.end()) as u32;

@@ -68,7 +68,8 @@ impl Log {
         // open again.
         let stable = self.last_stable_offset(high_watermark.min(self.sync.durable));
         let files = Arc::clone(&self.files);
-        let (min_lag, max_lag) = (self.options.min_compaction_lag_ms, self.options.max_compaction_lag_ms);
+        let min_lag = self.options.min_compaction_lag_ms;
+        let max_lag = self.options.max_compaction_lag_ms;
         // Removing a tombstone here would bring back the older values in the remote part.
         let active = if self.is_tiered() { 0 } else { self.segments.len().saturating_sub(1) };
         let bases: Vec<Offset> = self.segments.iter().map(Segment::base).collect();

@@ -22,7 +22,8 @@ impl Log {
     /// cheaper. Close the journal first, or the logs wait for it one by one.
     pub fn close_together(logs: Vec<Log>, whole: Option<&dyn FileSystem>) -> Vec<Result<Offset, LogError>> {
         let Some(disk) = logs.first().map(|log| log.files.disk().clone()) else { return Vec::new() };
-        let (disk, mut logs) = (&*disk, logs.into_iter().map(Ok).collect::<Vec<_>>());
+        let disk = &*disk;
+        let mut logs = logs.into_iter().map(Ok).collect::<Vec<_>>();
         phase(
             disk,
             &mut logs,

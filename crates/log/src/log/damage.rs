@@ -82,7 +82,8 @@ impl Log {
     ) -> Result<bool, LogError> {
         let files = self.files.clone();
         let segment = &self.segments[at];
-        let (path, position) = (segment.files.path(Kind::Log), segment.size);
+        let path = segment.files.path(Kind::Log);
+        let position = segment.size;
         let damaged = || LogError::Damaged {
             path: path.clone(),
             position: u64::from(position),
@@ -188,7 +189,8 @@ fn find_next_intact(log: &dyn File, position: u32, len: u32, end: Offset) -> std
         let wanted = (SEARCH_CHUNK + HEADER_LEN).min(len as usize - at);
         log.read_append(&mut chunk, at as u64, wanted)?;
         for skipped in 0..chunk.len().min(SEARCH_CHUNK) {
-            let (bytes, found) = (&chunk[skipped..], at + skipped);
+            let bytes = &chunk[skipped..];
+            let found = at + skipped;
             let is_likely = match Header::parse(bytes) {
                 Ok(header) => can_follow(header.base_offset()) && header.last_offset_delta() >= 0,
                 Err(_) => found >= old_from && Message::offset_at(bytes).is_some_and(can_follow),
@@ -199,7 +201,8 @@ fn find_next_intact(log: &dyn File, position: u32, len: u32, end: Offset) -> std
             match BatchScan::new(log, found as u32, len).next() {
                 Ok(Some((position, entry))) if entry.verify_crc().is_ok() => {
                     let header = entry.describe();
-                    let (base_offset, epoch) = (header.view().base_offset(), header.view().leader_epoch());
+                    let base_offset = header.view().base_offset();
+                    let epoch = header.view().leader_epoch();
                     return Ok(Some(Next { position, base_offset, epoch }));
                 }
                 Err(ScanError::Io(error)) => return Err(error),
@@ -458,7 +461,8 @@ mod tests {
         let mut checked = vec![0, 0, 0xff, 0xff, 0xff, 0xff];
         checked.extend((SEARCH_CHUNK as i32).to_be_bytes());
         checked.resize(checked.len() + SEARCH_CHUNK, 7);
-        let (length, crc) = (checked.len() as i32 + 4, crc_fast::crc32_iso_hdlc(&checked));
+        let length = checked.len() as i32 + 4;
+        let crc = crc_fast::crc32_iso_hdlc(&checked);
         let bytes =
             [&[0xff; 100][..], &5_i64.to_be_bytes(), &length.to_be_bytes(), &crc.to_be_bytes(), &checked]
                 .concat();

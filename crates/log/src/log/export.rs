@@ -235,8 +235,9 @@ impl SegmentExport {
 
     /// Returns a reader of the segment's bytes, which fails if the segment is truncated meanwhile.
     pub fn reader(&self) -> SegmentReader {
-        let (files, source, truncations) =
-            (Arc::clone(&self.files), Arc::clone(&self.source), self.truncations);
+        let files = Arc::clone(&self.files);
+        let source = Arc::clone(&self.source);
+        let truncations = self.truncations;
         SegmentReader::new(self.segment.size_bytes, move |into, position, len| {
             let read = source.log(&files)?.read_append(into, position, len);
             let is_stale = source.readers.truncations() != truncations;
@@ -254,7 +255,8 @@ impl SegmentExport {
         let mut built = Segment::new(&path.as_path().into(), start, 0, Millis(0));
         built.gauge = Some(Box::default());
         let log = self.source.log(&self.files)?;
-        let (mut scan, mut next) = (BatchScan::new(&*log, 0, size_bytes), start);
+        let mut scan = BatchScan::new(&*log, 0, size_bytes);
+        let mut next = start;
         while let Some((position, entry)) = scan.next().map_err(ScanError::into_io)? {
             entry.verify_crc().map_err(|error| ScanError::Bad { position, error }.into_io())?;
             let header = entry.describe().within(start);
@@ -312,7 +314,8 @@ impl std::fmt::Debug for SegmentReader {
 impl SnapshotRebuild {
     /// Replays the segments after the last intact snapshot, and returns the new one. Blocks.
     pub fn run(&self) -> io::Result<Bytes> {
-        let (mut producers, mut first) = (Producers::default(), 0);
+        let mut producers = Producers::default();
+        let mut first = 0;
         for (at, (segment, _)) in self.segments.iter().enumerate().rev() {
             let snapshot = read_snapshot(&self.files, segment, segment.base())?;
             let load = |bytes: Vec<u8>| Producers::from_snapshot(&bytes, self.now, self.expiration_ms);

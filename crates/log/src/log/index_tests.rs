@@ -19,7 +19,8 @@ fn open(disk: &MemoryDisk, recovery_point: Offset, clean: bool) -> (Log, Recover
 /// Appends aborted transactions of one record up to `end`. Each batch has its offset as its timestamp.
 fn abort_until(log: &mut Log, end: i64) {
     let marker = EndTxnMarker { commit: false, coordinator_epoch: 0 };
-    let (key, value) = (marker.control_type().key(), marker.value());
+    let key = marker.control_type().key();
+    let value = marker.value();
     for offset in log.end_offset().0..end {
         let builder = BatchBuilder::new(Compression::None)
             .producer(ProducerId(1), ProducerEpoch(0), -1)

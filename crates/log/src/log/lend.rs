@@ -67,14 +67,17 @@ impl ReadSlice {
 
 impl Plan {
     fn lend(&self, committed: Offset) -> Option<LentBatches> {
-        let (segment, readers) = (&self.segment, &self.segment.readers);
+        let segment = &self.segment;
+        let readers = &self.segment.readers;
         let file = segment.log(&self.files).ok()?;
         file.descriptor(0)?;
         let First { position, is_cold, .. } = self.find(segment, self.start, self.end).ok()??;
         if is_cold || readers.intact_to(position) == position {
             return None;
         }
-        let (mut first, mut len, mut next_offset) = (None, 0, self.from);
+        let mut first = None;
+        let mut len = 0;
+        let mut next_offset = self.from;
         for found in HeaderScan::new(&*file, position, self.end) {
             let (_, described) = found.ok()?;
             let header = described.view();
@@ -111,7 +114,8 @@ impl Log {
     /// of the last page in place and later appends fill it, so a client could get other records in a response that was
     /// already sent. The truncation must have been noted, so that no new loan begins.
     pub(super) fn detach_lent_bytes(&mut self, size: u32) -> Result<(), LogError> {
-        let (files, segment) = (self.files.clone(), self.active().files.clone());
+        let files = self.files.clone();
+        let segment = self.active().files.clone();
         let Some(loans) = segment.readers.loans_beyond(size) else { return Ok(()) };
         let path = segment.path(Kind::Log);
         let log = segment.log(&files).context("open", &path)?;

@@ -310,7 +310,9 @@ impl Log {
 
     /// Checks the order of the log's offsets. Called wherever one of them changes.
     fn assert_offsets(&self) {
-        let (start, durable, end) = (self.start, self.sync.durable, self.end);
+        let start = self.start;
+        let durable = self.sync.durable;
+        let end = self.end;
         assert!(start <= end, "the log start {start} is never above the end {end}");
         assert!(durable <= end, "only what was appended can be durable: {durable} is above the end {end}");
         let recovery_point = self.checkpoint.recovery_point;

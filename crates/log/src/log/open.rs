@@ -89,7 +89,8 @@ impl Log {
 
     /// Opens a log, and leaves the syncs of its recovery to the caller.
     pub(super) fn begin_open(files: &Arc<Files>, open: &Open, folder: &Folder) -> Result<Opening, LogError> {
-        let (mut log, mut recovery) = (Log::empty(files, open), Recovery::default());
+        let mut log = Log::empty(files, open);
+        let mut recovery = Recovery::default();
         let mut unfinished = Unfinished::default();
         if !matches!(folder, Folder::Resumed(_)) {
             // The journal may still have entries and a write buffer from an earlier open.
@@ -162,8 +163,9 @@ impl Log {
         if !self.segments.is_empty() || open.on_damage == OnDamage::Truncate {
             return Ok(());
         }
-        let (path, offset, reason) =
-            (self.dir.to_path_buf(), self.end, "the log's files are missing".to_owned());
+        let path = self.dir.to_path_buf();
+        let offset = self.end;
+        let reason = "the log's files are missing".to_owned();
         if open.on_damage != OnDamage::Bridge {
             let known_durable = open.known_durable;
             return Err(LogError::Damaged { path, position: 0, offset, known_durable, reason });
@@ -246,7 +248,8 @@ impl Log {
                 None => false,
             };
             if let Some(name) = entry.name.strip_suffix(CLEANED).filter(|name| is_finished(name)) {
-                let (from, to) = (self.dir.join(&entry.name), self.dir.join(format!("{name}{SWAP}")));
+                let from = self.dir.join(&entry.name);
+                let to = self.dir.join(format!("{name}{SWAP}"));
                 self.files.disk().rename(&from, &to).context("rename to", &to)?;
                 swaps.push((name.to_owned(), entry.len));
             } else if UNFINISHED.iter().any(|suffix| entry.name.ends_with(suffix)) {
@@ -342,7 +345,9 @@ impl Log {
         recovery: &mut Recovery,
         unfinished: &mut Unfinished,
     ) -> Result<(), LogError> {
-        let (clean, recovery_point, now) = (open.clean, open.recovery_point, open.now);
+        let clean = open.clean;
+        let recovery_point = open.recovery_point;
+        let now = open.now;
         if listing.logs.is_empty() {
             // A truncation may have been interrupted after deleting the segments. Their epochs and producer snapshots
             // must not be applied to the batches that replace them.

@@ -15,7 +15,8 @@ use crate::segment::{Kind, Segment};
 impl Log {
     /// Returns the place where segments of this log are staged. Does no I/O.
     pub fn staging_area(&self) -> StagingArea {
-        let (files, dir) = (Arc::clone(&self.files), Arc::clone(&self.dir));
+        let files = Arc::clone(&self.files);
+        let dir = Arc::clone(&self.dir);
         StagingArea { files, dir, options: Arc::clone(&self.options), generation: self.generation }
     }
 

@@ -178,7 +178,8 @@ impl Plan {
             return Ok((position < end).then_some(First { position, size: None, is_cold }));
         }
         let floor = if floor == 0 || is_floor(&*log, floor, end, self.from) { floor } else { 0 };
-        let (mut next, mut is_in_order) = (segment.base(), true);
+        let mut next = segment.base();
+        let mut is_in_order = true;
         for found in HeaderScan::new(&*log, floor, end) {
             let (position, header) = found.map_err(ScanError::into_io)?;
             let header = header.within(segment.base());
@@ -396,7 +397,8 @@ impl Log {
         let mut continues_cold = false;
         let (start, size_hint) = if let Some(recent) = recent {
             let upper = segment.files.relative(upper);
-            let (mut start, mut size) = (0, 0);
+            let mut start = 0;
+            let mut size = 0;
             for batch in recent.take_while(|batch| batch.first < upper) {
                 if size == 0 {
                     start = batch.position;

@@ -73,7 +73,8 @@ impl ReadAhead {
     /// Runs the job. Blocks, and needs no lock. It ends at the first error, which the read that gets there reports.
     pub fn run(self) {
         let Ok(log) = self.segment.log(&self.files) else { return };
-        let (readers, Range { start, end }) = (&self.segment.readers, self.positions);
+        let readers = &self.segment.readers;
+        let Range { start, end } = self.positions;
         readers.note_disk_read(start, self.size);
         let was_cached = log.is_cached(start.into(), (end - start) as usize);
         let mut scan = BatchScan::new(&*log, start, self.size).in_chunks_of(CHUNK);

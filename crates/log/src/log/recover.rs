@@ -289,7 +289,8 @@ impl Log {
         let path = segment.files.path(Kind::Log);
         let from = from.max(segment.floor(&self.files, durable).context("read the index of", &path)?);
         let log = segment.files.log(&self.files).context("open", &path)?;
-        let (mut position, end) = (u64::from(from), u64::from(segment.size));
+        let mut position = u64::from(from);
+        let end = u64::from(segment.size);
         let mut buffer = Vec::new();
         while position < end {
             buffer.clear();
@@ -428,7 +429,8 @@ fn headers_up_to(
     positions: Range<u32>,
     offsets: Range<Offset>,
 ) -> Option<Vec<(u32, OwnedHeader)>> {
-    let (mut headers, mut next) = (Vec::new(), offsets.start);
+    let mut headers = Vec::new();
+    let mut next = offsets.start;
     for found in HeaderScan::new(log, positions.start, positions.end) {
         let (position, header) = found.ok().filter(|(_, header)| header.view().base_offset() == next)?;
         if next >= offsets.end {
@@ -461,7 +463,8 @@ fn first_in(log: &dyn File, position: u32, end: u32) -> Option<(Offset, LeaderEp
 /// last batch may start a new epoch, but must not follow an offset gap: only compaction leaves gaps, and it never
 /// leaves one before the last batch.
 fn check_jump(header: Header<'_>, is_gap: bool, behind: Option<(Offset, LeaderEpoch)>) -> Result<(), String> {
-    let (offset, epoch) = (header.base_offset(), header.leader_epoch());
+    let offset = header.base_offset();
+    let epoch = header.leader_epoch();
     match behind {
         Some((next, _)) if is_gap && next < header.next_offset() => {
             Err(format!("a batch at offset {offset} before one at offset {next}"))

@@ -27,7 +27,8 @@ impl Log {
 
     /// Returns the headers of a producer's data batches shortly before `end`, newest first.
     fn batches_before(&self, producer: ProducerId, end: Offset) -> Result<Vec<OwnedHeader>, LogError> {
-        let (mut headers, mut left) = (Vec::new(), SEARCHED_BYTES);
+        let mut headers = Vec::new();
+        let mut left = SEARCHED_BYTES;
         for segment in self.segments.iter().rev().filter(|segment| segment.base() < end) {
             let path = segment.files.path(Kind::Log);
             let log = segment.files.log(&self.files).context("open", &path)?;

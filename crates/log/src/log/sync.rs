@@ -309,7 +309,8 @@ impl Log {
         let id = sync.pending.under_way.back().map_or(0, |last| last.id + 1);
         sync.pending.under_way.push_back(UnderWay { id, end: self.end, done: false });
         sync.holds_descriptors = false;
-        let (files, mut dirs) = (std::mem::take(&mut sync.pending.dirty), SmallVec::new());
+        let files = std::mem::take(&mut sync.pending.dirty);
+        let mut dirs = SmallVec::new();
         let dir_is_dirty = std::mem::take(&mut sync.dir_is_dirty);
         sync.dirs_are_deferred |= std::mem::take(&mut sync.dir_is_new);
         if entry.is_none() && std::mem::take(&mut sync.dirs_are_deferred) {
@@ -330,7 +331,8 @@ impl Log {
         {
             return None;
         }
-        let (journal, active) = (self.journal.as_ref()?, self.segments.last()?);
+        let journal = self.journal.as_ref()?;
+        let active = self.segments.last()?;
         assert!(batches.len() <= active.size as usize, "a journal entry never spans segments");
         let entry = Entry {
             log: self.buffered().map(|file| Arc::clone(file.log())).or_else(|| self.name().map(Arc::from))?,

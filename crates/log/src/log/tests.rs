@@ -173,7 +173,8 @@ fn syncs_may_end_in_any_order() {
     let second = log.begin_sync().unwrap();
     assert!(log.begin_sync().is_none());
     append(&mut log, 1, 5);
-    let (first, second) = (first.run(), second.run());
+    let first = first.run();
+    let second = second.run();
     assert_eq!(log.finish_sync(second).unwrap(), Offset(0), "the first is still in progress");
     assert_eq!(log.finish_sync(first).unwrap(), Offset(2));
     assert_eq!(log.sync().unwrap(), Offset(3));
@@ -610,7 +611,8 @@ fn with_aborted_transaction() -> (MemoryDisk, Log, Offset) {
     let (disk, mut log) = new();
     append(&mut log, 2, 5);
     let marker = chronik_records::batch::EndTxnMarker { commit: false, coordinator_epoch: 0 };
-    let (key, value) = (marker.control_type().key(), marker.value());
+    let key = marker.control_type().key();
+    let value = marker.value();
     let of = |sequence| {
         BatchBuilder::new(Compression::None)
             .producer(ProducerId(1), ProducerEpoch(0), sequence)

@@ -85,11 +85,13 @@ impl Log {
         covered: Offset,
     ) -> Result<Offload, LogError> {
         self.refuse_if_poisoned()?;
-        let (total, end) = (self.size_bytes(), self.segments.get(1).map_or(self.end, Segment::base));
+        let total = self.size_bytes();
+        let end = self.segments.get(1).map_or(self.end, Segment::base);
         let tiering = self.options.tiering.filter(|tiering| tiering.copies && end <= high_watermark);
         let first = self.segments.first_mut().filter(|first| first.base() < end);
         let Some((tiering, first)) = tiering.zip(first) else { return Ok(Offload::NotDue(None)) };
-        let (base, rest) = (first.base(), total - u64::from(first.size));
+        let base = first.base();
+        let rest = total - u64::from(first.size);
         if !u64::try_from(tiering.local_retention_bytes).is_ok_and(|bytes| rest >= bytes) {
             if tiering.local_retention_ms < 0 {
                 return Ok(Offload::NotDue(None));
@@ -211,7 +213,8 @@ impl Log {
         let former = self.active().base();
         if former != base {
             self.segments[0].release(&self.files)?;
-            let (from, to) = (self.dir.join(Kind::Log.name(former)), self.dir.join(Kind::Log.name(base)));
+            let from = self.dir.join(Kind::Log.name(former));
+            let to = self.dir.join(Kind::Log.name(base));
             let disk = self.files.disk();
             disk.rename(&from, &to).and_then(|()| disk.sync_dir(&self.dir)).context("rename to", &to)?;
             Kind::ALL.into_iter().try_for_each(|kind| self.remove_if_there(&kind.name(former)))?;

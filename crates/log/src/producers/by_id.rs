@@ -96,24 +96,26 @@ mod tests {
     use super::*;
 
     proptest! {
-        #[test]
-        fn it_behaves_as_a_sorted_map(calls in prop::collection::vec((0..4, 0..8i64, 0..3i16), 0..60)) {
-            let (mut all, mut model) = (ById::default(), BTreeMap::<ProducerId, Producer>::new());
-            for (kind, id, epoch) in calls {
-                let (id, epoch) = (ProducerId(id), ProducerEpoch(epoch));
-                prop_assert_eq!(all.get(id), model.get(&id));
-                prop_assert_eq!(all.get_mut(id), model.get_mut(&id));
-                if kind == 0 {
-                    all.retain(|producer| producer.epoch != epoch);
-                    model.retain(|_, producer| producer.epoch != epoch);
-                } else {
-                    let new = || Producer::new(epoch);
-                    prop_assert_eq!(all.get_or_insert_with(id, new), model.entry(id).or_insert_with(new));
+            #[test]
+            fn it_behaves_as_a_sorted_map(calls in prop::collection::vec((0..4, 0..8i64, 0..3i16), 0..60)) {
+    let mut all = ById::default();
+    let mut model = BTreeMap::<ProducerId, Producer>::new();
+                for (kind, id, epoch) in calls {
+    let id = ProducerId(id);
+    let epoch = ProducerEpoch(epoch);
+                    prop_assert_eq!(all.get(id), model.get(&id));
+                    prop_assert_eq!(all.get_mut(id), model.get_mut(&id));
+                    if kind == 0 {
+                        all.retain(|producer| producer.epoch != epoch);
+                        model.retain(|_, producer| producer.epoch != epoch);
+                    } else {
+                        let new = || Producer::new(epoch);
+                        prop_assert_eq!(all.get_or_insert_with(id, new), model.entry(id).or_insert_with(new));
+                    }
+                    prop_assert_eq!((all.len(), all.is_empty()), (model.len(), model.is_empty()));
+                    prop_assert!(all.iter().eq(model.iter().map(|(id, producer)| (*id, producer))));
                 }
-                prop_assert_eq!((all.len(), all.is_empty()), (model.len(), model.is_empty()));
-                prop_assert!(all.iter().eq(model.iter().map(|(id, producer)| (*id, producer))));
+                prop_assert_eq!(all, model.into_iter().rev().collect());
             }
-            prop_assert_eq!(all, model.into_iter().rev().collect());
         }
-    }
 }

@@ -83,7 +83,8 @@ impl Producer {
         if header.producer_epoch() != self.epoch || header.base_sequence() < 0 {
             return None;
         }
-        let (first, last) = (header.base_sequence(), header.last_sequence());
+        let first = header.base_sequence();
+        let last = header.last_sequence();
         let same = |batch: &&AppendedBatch| batch.first_sequence() == first && batch.last_sequence == last;
         self.batches.iter().find(same).map(|batch| Duplicate {
             first_offset: batch.first_offset(),

@@ -137,7 +137,8 @@ impl AbortedSearch {
 
 impl Block {
     fn read(&self, files: &Files, segment: &SegmentFiles) -> io::Result<Vec<AbortedTxn>> {
-        let (at, len) = (u64::from(self.at) * txn::ENTRY_LEN as u64, self.entries as usize * txn::ENTRY_LEN);
+        let at = u64::from(self.at) * txn::ENTRY_LEN as u64;
+        let len = self.entries as usize * txn::ENTRY_LEN;
         let mut bytes = Vec::new();
         match segment.txn_index(files) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}

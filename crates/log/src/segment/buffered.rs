@@ -424,11 +424,13 @@ impl BufferedFile {
             }
             (buffer.position, buffer.bytes.clone(), buffer.missing)
         };
-        let (files, is_held) = (&*self.files, !self.files.is_crowded());
+        let files = &*self.files;
+        let is_held = !self.files.is_crowded();
         let path = self.segment.path(Kind::Log);
         if let Some((topic_id, dir)) = missing.zip(path.parent()) {
             files.disk().create_dir_all(dir)?;
-            let (path, text) = (dir.join(partition_metadata::NAME), partition_metadata::format(topic_id));
+            let path = dir.join(partition_metadata::NAME);
+            let text = partition_metadata::format(topic_id);
             let file = if is_held {
                 files.open(&path, Mode::Truncate)
             } else {
@@ -477,7 +479,8 @@ impl BufferedFile {
         if buffer.is_closed || at + len as u64 <= position {
             return Ok((len, Vec::new()));
         }
-        let (before, from) = (position.saturating_sub(at) as usize, at.saturating_sub(position) as usize);
+        let before = position.saturating_sub(at) as usize;
+        let from = at.saturating_sub(position) as usize;
         let bytes = buffer.bytes.get(from..).unwrap_or_default();
         Ok((before, bytes[..bytes.len().min(len - before)].to_vec()))
     }

@@ -291,7 +291,8 @@ fn write<E: IndexEntry>(
     entries: &[E],
     (unloaded, written): (u32, u32),
 ) -> io::Result<()> {
-    let (unloaded, written) = (unloaded as usize, written as usize);
+    let unloaded = unloaded as usize;
+    let written = written as usize;
     let file = files.disk().open(&segment.path(kind), Mode::Create)?;
     let bytes = index::encode(&entries[written..]);
     file.write_all_at(&mut [IoSlice::new(&bytes)], ((unloaded + written) * E::LEN) as u64)?;

@@ -429,7 +429,8 @@ impl Segment {
     /// which the caller must re-index. The whole index must be in memory.
     pub(crate) fn restart_index(&mut self, size: u32) -> u32 {
         let base = self.base();
-        let (mut from, mut newest) = (0, None);
+        let mut from = 0;
+        let mut newest = None;
         if let Some(gauge) = &mut self.gauge {
             gauge.truncate(size);
             let last = gauge.entries.offsets.last().copied();

@@ -53,7 +53,8 @@ impl<'a> HeaderScan<'a> {
     }
 
     fn header(&mut self) -> Result<OwnedHeader, ScanError> {
-        let (position, available) = (self.position, (self.end - self.position) as usize);
+        let position = self.position;
+        let available = (self.end - self.position) as usize;
         let bad = |error| ScanError::Bad { position, error };
         let fitting = |needed| {
             if needed > available {
@@ -159,7 +160,8 @@ impl<'a> BatchScan<'a> {
             self.next().ok()??.1.verify_crc().ok()?;
             return Some(self.position);
         };
-        let (stored, mut digest) = (header.crc(), crc_digest());
+        let stored = header.crc();
+        let mut digest = crc_digest();
         let end = (header.size() <= available).then(|| self.position + header.size() as u32)?;
         self.position += ATTRIBUTES_AT as u32;
         while self.position < end {

@@ -141,7 +141,8 @@ fn markers_are_built_as_kafka_builds_them() {
             .producer(header.producer_id(), header.producer_epoch(), -1)
             .transactional()
             .control();
-        let (key, value) = (marker.control_type().key(), marker.value());
+        let key = marker.control_type().key();
+        let value = marker.value();
         let timestamp = record.timestamp;
         builder.push(NewRecord { timestamp, key: Some(&key), value: Some(&value), headers: &[] });
         assert_eq!(builder.build(), batch.as_bytes());
@@ -252,7 +253,8 @@ proptest! {
             out.extend_from_slice(&zstd::encode_all(&body[..], 0)?);
             Ok(())
         };
-        let (records, zstd) = (oracle_records(&samples, base_offset), (codec == Codec::Zstd).then_some(zstd));
+let records = oracle_records(&samples, base_offset);
+let zstd = (codec == Codec::Zstd).then_some(zstd);
         oracle::RecordBatchEncoder::encode_with_custom_compression(&mut bytes, &records, &options, zstd).unwrap();
         let batch = Batch::parse(&bytes).unwrap();
         batch.verify_crc().unwrap();

@@ -20,7 +20,8 @@ pub(crate) fn read_in_every_way(bytes: &Bytes) -> usize {
         let Ok(batch) = entry.to_batch(&mut upgraded, DECOMPRESSED_MAX) else { continue };
         read(batch);
         let described = entry.describe();
-        let (described, header) = (described.view(), batch.header());
+        let described = described.view();
+        let header = batch.header();
         assert_eq!(described.size(), entry.as_bytes().len());
         assert_eq!(
             (described.base_offset(), described.next_offset()),

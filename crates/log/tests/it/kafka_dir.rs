@@ -155,7 +155,8 @@ fn a_directory_that_kafka_closed_is_served_as_it_is() {
 fn compare(left: &Path, right: &Path, compared: &mut usize) {
     for entry in fs::read_dir(left).unwrap() {
         let entry = entry.unwrap();
-        let (left, right) = (entry.path(), right.join(entry.file_name()));
+        let left = entry.path();
+        let right = right.join(entry.file_name());
         if entry.file_type().unwrap().is_dir() {
             compare(&left, &right, compared);
         } else if entry.file_name() != ".kafka_cleanshutdown" {

@@ -120,7 +120,8 @@ struct Seen {
 }
 
 fn records(bytes: &[u8]) -> Vec<Seen> {
-    let (mut seen, mut upgraded) = (Vec::new(), Bytes::new());
+    let mut seen = Vec::new();
+    let mut upgraded = Bytes::new();
     for entry in Entries::new(bytes).map(Result::unwrap) {
         entry.verify_crc().unwrap();
         let batch = entry.to_batch(&mut upgraded, 1 << 20).unwrap();
@@ -245,7 +246,8 @@ fn they_are_served_as_they_are_after_any_kind_of_start() {
 #[test]
 fn a_follower_stores_the_same_bytes_and_no_epoch() {
     for name in PLAIN.into_iter().chain(OTHERS) {
-        let (bytes, folder) = (fixture(name), Folder::empty());
+        let bytes = fixture(name);
+        let folder = Folder::empty();
         let mut log = folder.open();
         while !tail(&bytes, log.end_offset().0).is_empty() {
             // A response may end in the middle of a message.

@@ -108,10 +108,8 @@ impl Node {
         for log in &self.logs {
             let end = log.end_offset();
             let epochs: Vec<_> = (0..end.0).map(|offset| log.epoch_at(Offset(offset))).collect();
-            let (producers, aborted) = (
-                log.producers().collect::<Vec<_>>(),
-                log.aborted_transactions(Offset(0), end).run().unwrap(),
-            );
+            let producers = log.producers().collect::<Vec<_>>();
+            let aborted = log.aborted_transactions(Offset(0), end).run().unwrap();
             writeln!(text, "{end} {epochs:?} {producers:?} {aborted:?}").unwrap();
         }
         text
@@ -129,7 +127,8 @@ fn fill(log: &mut Log, round: i32, value_bytes: usize) {
         log.append(&mut builder.build_validated(), LeaderEpoch(2 * round + epoch), origin, Millis(5))
             .unwrap();
     };
-    let (value, abort) = (vec![7; value_bytes], EndTxnMarker { commit: false, coordinator_epoch: 0 });
+    let value = vec![7; value_bytes];
+    let abort = EndTxnMarker { commit: false, coordinator_epoch: 0 };
     append(of(1, 2 * round), None, &value, 0);
     append(of(2, round).transactional(), None, &value, 0);
     append(of(2, -1).transactional().control(), Some(&abort.control_type().key()), &abort.value(), 1);

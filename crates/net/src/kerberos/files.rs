@@ -42,7 +42,8 @@ pub fn krb5_conf() -> Result<Krb5Conf> {
 fn include(path: &Path, depth: usize, text: &mut String) -> Result<()> {
     ensure!(depth <= DEPTH_MAX, "{} is included in a circle", path.display());
     let bytes = read(path).with_context(|| path.display().to_string())?;
-    let (own, mut section) = (String::from_utf8_lossy(&bytes), "");
+    let own = String::from_utf8_lossy(&bytes);
+    let mut section = "";
     for mut line in own.lines().map(str::trim) {
         let included = match line.split_once([' ', '\t']) {
             Some(("include", file)) => vec![file.trim().into()],

@@ -183,8 +183,8 @@ impl Fetcher {
             return Ok(held.ticket.clone());
         }
         let old = self.granting.as_ref().map(|held| held.ticket.clone());
-        let (network, client) =
-            (&mut Kdcs { krb5, preferred: &mut self.preferred_kdc }, client(entry, krb5)?);
+        let network = &mut Kdcs { krb5, preferred: &mut self.preferred_kdc };
+        let client = client(entry, krb5)?;
         let cached = entry.uses_cache.then(|| from_cache(network, entry, client.as_ref(), old));
         // As in Java, the cache comes before the keytab.
         let ticket = match (cached, client.filter(|_| entry.keytab.is_some() || entry.password.is_some())) {
@@ -219,7 +219,8 @@ fn client(entry: &Krb5Entry, krb5: &Krb5Conf) -> Result<Option<Name>> {
 }
 
 fn log_in(network: &mut Kdcs<'_>, entry: &Krb5Entry, client: &Name) -> Result<Ticket> {
-    let (keytab, krb5) = (entry.keytab.as_deref().map(files::keytab).transpose()?, network.krb5);
+    let keytab = entry.keytab.as_deref().map(files::keytab).transpose()?;
+    let krb5 = network.krb5;
     let password = entry.password.as_ref().map(|password| Proof::Password(password.reveal()));
     let proof = password.or(keytab.as_ref().map(Proof::Keytab)).expect("the caller has checked for keys");
     Ok(kdc::log_in(network, krb5, client, proof)?)
@@ -253,7 +254,8 @@ fn services(target: &str, entry: &Krb5Entry, krb5: &Krb5Conf, own_realm: &str) -
     if target.contains('@') {
         return Ok(vec![Name::parse(target, None).map_err(Error::msg)?]);
     }
-    let (service, host) = (entry.service.as_ref().context(NO_SERVICE)?, target.trim_end_matches('.'));
+    let service = entry.service.as_ref().context(NO_SERVICE)?;
+    let host = target.trim_end_matches('.');
     let qualified =
         (!host.contains('.')).then(|| domain(krb5)).flatten().map(|domain| format!("{host}.{domain}"));
     let name = |host: String| {

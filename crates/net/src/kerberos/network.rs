@@ -27,7 +27,9 @@ pub(super) struct Kdcs<'a> {
 
 impl kdc::Network for Kdcs<'_> {
     fn call(&mut self, realm: &str, request: &[u8]) -> Result<Vec<u8>, String> {
-        let (mut kdcs, mut failures, realm) = (self.krb5.kdcs(realm), Vec::new(), realm.escape_debug());
+        let mut kdcs = self.krb5.kdcs(realm);
+        let mut failures = Vec::new();
+        let realm = realm.escape_debug();
         if kdcs.is_empty() {
             return Err(format!(
                 "krb5.conf has no kdc for {realm} in [realms]; KDCs are not looked up in DNS"
@@ -69,10 +71,12 @@ fn call(kdc: &str, request: &[u8], timeout: Duration) -> io::Result<Vec<u8>> {
     for address in names::look_up(&host, port)? {
         stream = stream.or_else(|_| TcpStream::connect_timeout(&address, timeout));
     }
-    let (mut stream, deadline) = (stream?, Instant::now() + timeout);
+    let mut stream = stream?;
+    let deadline = Instant::now() + timeout;
     stream.set_write_timeout(Some(timeout))?;
     stream.write_all(&[&(request.len() as u32).to_be_bytes(), request].concat())?;
-    let (mut received, mut part) = (Vec::new(), [0; 4096]);
+    let mut received = Vec::new();
+    let mut part = [0; 4096];
     loop {
         if let Some((length, reply)) = received.split_first_chunk() {
             let length = u32::from_be_bytes(*length) as usize;

@@ -22,7 +22,8 @@ impl OwnTickets {
         if self.is_kept_fresh.swap(true, Ordering::Relaxed) {
             return Ok(());
         }
-        let (own, span) = (Arc::downgrade(self), tracing::Span::current());
+        let own = Arc::downgrade(self);
+        let span = tracing::Span::current();
         let thread = thread::Builder::new().name("chronik-tickets".to_owned());
         let started = thread.spawn(move || span.in_scope(|| run(&own, &settings)));
         self.is_kept_fresh.store(started.is_ok(), Ordering::Relaxed);

@@ -50,7 +50,8 @@ pub(crate) async fn ask(
     listener: &str,
 ) -> Result<RaftResponse, Failed> {
     let request = Arc::new(request);
-    let (sent, client_id) = (Arc::clone(&request), Arc::clone(channel.client_id()));
+    let sent = Arc::clone(&request);
+    let client_id = Arc::clone(channel.client_id());
     let answer = channel.call(timeout, move |peer, correlation_id| {
         let (key, versions) = api(&sent);
         let version = peer.choose(key, versions).ok_or(CallError::Unsupported { api: key })?;

@@ -136,7 +136,8 @@ pub(super) fn read(version: i16, frame: Bytes, listener: &str) -> Result<RaftRes
     let located = response.node_endpoints.into_iter();
     let located = located.filter_map(|node| Some((node.node_id, node.host, node.port.try_into().ok()?)));
     let leads = partition.current_leader;
-    let (diverging, snapshot) = (partition.diverging_epoch, partition.snapshot_id);
+    let diverging = partition.diverging_epoch;
+    let snapshot = partition.snapshot_id;
     // An absent diverging epoch or snapshot id has offset -1.
     let some = |offset: i64, epoch: i32| {
         (offset >= 0).then_some(OffsetAndEpoch { offset: Offset(offset), epoch: LeaderEpoch(epoch) })

@@ -423,7 +423,8 @@ fn hostile_bytes_are_errors() {
         (state >> 33) as usize % end.max(1)
     };
     let lines: Vec<_> = kafkas().collect();
-    let (mut refused, mut taken) = (0, 0);
+    let mut refused = 0;
+    let mut taken = 0;
     for _ in 0..20_000 {
         let (name, version, body) = &lines[below(lines.len())];
         let mut body = body.to_vec();

@@ -14,7 +14,8 @@ fn plan(seed: u64) -> Plan {
     let mut rng = Rng::new(seed ^ 0x5eed);
     let nodes = 1 + rng.below(7) as i32;
     let voters = 1 + rng.below(nodes as usize) as i32;
-    let (dynamic, auto_join) = (rng.below(4) > 0, rng.below(2) == 0);
+    let dynamic = rng.below(4) > 0;
+    let auto_join = rng.below(2) == 0;
     Plan { seed, nodes, voters, dynamic, auto_join, fault: None, record: false }
 }
 

@@ -244,7 +244,8 @@ impl World {
         self.tally.wipes += 1;
         let disk = 1 + u128::from(self.tally.wipes);
         let node = self.node(id);
-        let (key, lost) = (node.options.key(), std::mem::take(&mut node.disk));
+        let key = node.options.key();
+        let lost = std::mem::take(&mut node.disk);
         node.options.directory_id = directory(id, disk);
         self.lost.insert(key, lost);
     }
@@ -393,7 +394,8 @@ impl World {
             };
             self.checks.leader_commits(node.options.key(), epoch, mark, raft.voters(), disk_of);
         }
-        let (mut state, applied) = (node.state, node.applied);
+        let mut state = node.state;
+        let applied = node.applied;
         for batch in
             node.disk.log.iter().filter(|batch| batch.base_offset >= applied && batch.last_offset < mark)
         {
@@ -411,7 +413,8 @@ impl World {
         let node = &self.nodes[&id];
         let Some(raft) = &node.raft else { return };
         assert_eq!(raft.is_leader(), node.leads.is_some(), "BecameLeader and Resigned tell who leads");
-        let (epoch, end) = (raft.epoch(), raft.log_end());
+        let epoch = raft.epoch();
+        let end = raft.log_end();
         if raft.installing.is_none() {
             assert_eq!(end, node.disk.end(), "the mirror of the log");
         }
@@ -589,7 +592,8 @@ impl World {
         node.disk.reset(snapshot, content.version, content.voters.clone());
         node.state = content.state;
         node.applied = snapshot.offset;
-        let (kraft_version, voters) = (content.version, content.voters);
+        let kraft_version = content.version;
+        let voters = content.voters;
         self.event(id, Event::SnapshotInstalled { id: snapshot, kraft_version, voters });
     }
 

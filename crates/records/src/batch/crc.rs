@@ -74,7 +74,8 @@ const X_TO_THE_8TH_TIMES_2_TO_THE: [u32; 31] = {
 
 /// a * b modulo the polynomial.
 const fn multiply(a: u32, b: u32) -> u32 {
-    let (mut product, mut term) = (0, b);
+    let mut product = 0;
+    let mut term = b;
     let mut bit = 32;
     while bit > 0 {
         bit -= 1;
@@ -95,13 +96,14 @@ mod tests {
     }
 
     proptest::proptest! {
-        #[test]
-        fn a_prefix_is_replaced_without_its_body(old: [u8; 40], new: [u8; 40], body: Vec<u8>) {
-            let (whole, expected) = (crc32c(&[&old[..], &body].concat()), crc32c(&[&new[..], &body].concat()));
-            proptest::prop_assert_eq!(
-                replace_prefix(whole, crc32c(&old), crc32c(&new), body.len()),
-                expected
-            );
+            #[test]
+            fn a_prefix_is_replaced_without_its_body(old: [u8; 40], new: [u8; 40], body: Vec<u8>) {
+    let whole = crc32c(&[&old[..], &body].concat());
+    let expected = crc32c(&[&new[..], &body].concat());
+                proptest::prop_assert_eq!(
+                    replace_prefix(whole, crc32c(&old), crc32c(&new), body.len()),
+                    expected
+                );
+            }
         }
-    }
 }

@@ -488,7 +488,8 @@ impl<'a> Batch<'a> {
 
     /// Compares the stored CRC with that of the bytes. Error: `Crc`.
     pub fn verify_crc(self) -> Result<(), BatchError> {
-        let (stored, computed) = (self.header.crc(), crc32c(&self.bytes[ATTRIBUTES_AT..]));
+        let stored = self.header.crc();
+        let computed = crc32c(&self.bytes[ATTRIBUTES_AT..]);
         if stored == computed { Ok(()) } else { Err(BatchError::Crc { stored, computed }) }
     }
 }

@@ -93,7 +93,8 @@ impl<'a> Message<'a> {
 
     /// Compares the stored CRC with that of the bytes. Error: `Crc`.
     pub fn verify_crc(self) -> Result<(), BatchError> {
-        let (stored, computed) = (self.crc(), crc_fast::crc32_iso_hdlc(&self.bytes[MAGIC_AT..]));
+        let stored = self.crc();
+        let computed = crc_fast::crc32_iso_hdlc(&self.bytes[MAGIC_AT..]);
         if stored == computed { Ok(()) } else { Err(BatchError::Crc { stored, computed }) }
     }
 
@@ -150,7 +151,8 @@ impl<'a> Message<'a> {
         let malformed = |index, reason| BatchError::Record { index, reason };
         let Content { timestamp, value, .. } = self.content();
         let plain = decompress_wrapped(codec, self.magic(), value.unwrap_or_default(), bytes_max)?;
-        let (mut records, mut rest) = (Vec::<Record<'_>>::new(), &plain[..]);
+        let mut records = Vec::<Record<'_>>::new();
+        let mut rest = &plain[..];
         while !rest.is_empty() {
             let index = records.len();
             let inner = Message::parse(rest).map_err(|_| malformed(index, "it is no message"))?;

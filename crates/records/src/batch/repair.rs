@@ -26,7 +26,8 @@ pub fn repair(bytes: &mut [u8], place: &Place) -> Option<String> {
     let size = bytes.len();
     let mut header = HeaderMut::trusted(bytes.first_chunk_mut::<HEADER_LEN>()?);
     header.restore_unchecked_fields(place.base_offset, &place.epochs, size)?;
-    let (stored, computed) = (header.view().crc(), crc32c(&bytes[ATTRIBUTES_AT..]));
+    let stored = header.view().crc();
+    let computed = crc32c(&bytes[ATTRIBUTES_AT..]);
     if stored == computed {
         return Some("the header had another offset, length, epoch or format".to_owned());
     }

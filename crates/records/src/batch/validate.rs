@@ -173,7 +173,8 @@ fn check_size(size: usize, options: &ValidateOptions) -> Result<(), BatchError> 
 /// Applies the client checks of `LogValidator.validateBatch`, and checks the record count as far as possible without
 /// decoding.
 fn check_client_header(header: Header<'_>) -> Result<(), BatchError> {
-    let (count, last_offset_delta) = (header.record_count(), header.last_offset_delta());
+    let count = header.record_count();
+    let last_offset_delta = header.last_offset_delta();
     if count <= 0 {
         return Err(BatchError::Header("record count must be positive"));
     }
@@ -205,7 +206,8 @@ fn check_records(
     options: &ValidateOptions,
 ) -> Result<Millis, BatchError> {
     let mut faults = RecordErrors::default();
-    let (mut newest, mut longest) = (Millis::NONE, 0);
+    let mut newest = Millis::NONE;
+    let mut longest = 0;
     let is_log_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
     walk(header.record_count(), plain, |seen| {
         // Wrap on overflow, as Java does, so a bogus base timestamp does not panic.
@@ -433,7 +435,8 @@ mod tests {
             ProducerEpoch(2),
             -1,
         );
-        let (key, value) = (marker.control_type().key(), marker.value());
+        let key = marker.control_type().key();
+        let value = marker.value();
         builder.push(NewRecord {
             timestamp: Millis(NOW),
             key: Some(&key),
@@ -543,7 +546,8 @@ mod tests {
                 options.compression = TopicCompression::Fixed(Compression::of(to));
                 let bytes = batch(from, &[NOW, NOW + 5, NOW - 5]).build();
                 let stored = validate(bytes.clone(), &options).unwrap().to_bytes();
-                let (before, after) = (Batch::parse(&bytes).unwrap(), Batch::parse(&stored).unwrap());
+                let before = Batch::parse(&bytes).unwrap();
+                let after = Batch::parse(&stored).unwrap();
                 after.verify_crc().unwrap();
                 assert_eq!(after.header().codec(), Ok(to));
                 let plain = [before, after].map(|batch| decompress(batch, 1000).unwrap());

@@ -67,7 +67,9 @@ impl Verified {
 pub fn verify(bytes: Bytes) -> Result<Option<Verified>, BatchError> {
     const NOT_RISING: BatchError = BatchError::Header("offsets do not rise");
     let mut offsets: Option<(Offset, Offset)> = None;
-    let (mut max_timestamp, mut whole, mut described) = (Millis::NONE, 0, Vec::new());
+    let mut max_timestamp = Millis::NONE;
+    let mut whole = 0;
+    let mut described = Vec::new();
     for entry in Entries::new(&bytes) {
         let entry = match entry {
             Err(BatchError::Truncated { .. }) => break,
@@ -82,7 +84,8 @@ pub fn verify(bytes: Bytes) -> Result<Option<Verified>, BatchError> {
                 described[described.len() - 1].view()
             }
         };
-        let (first, last) = (header.base_offset(), header.last_offset());
+        let first = header.base_offset();
+        let last = header.last_offset();
         if last < first || offsets.is_some_and(|(_, last_before)| first <= last_before) {
             return Err(NOT_RISING);
         }

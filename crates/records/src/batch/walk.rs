@@ -34,7 +34,8 @@ pub(super) fn walk<R: BufRead + ?Sized>(
     while index < count {
         // Fast path: parse the records that are complete in the source's buffer directly from the slice.
         let mut rest = buffer(source).map_err(|reason| BatchError::Record { index, reason })?;
-        let (len, mut walked) = (rest.len(), 0);
+        let len = rest.len();
+        let mut walked = 0;
         while index < count
             && let Ok(seen) = Fields::record(&mut rest, index)
         {
@@ -172,31 +173,32 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn sees_what_the_decoder_reads_however_the_bytes_come(
-            records in prop::collection::vec((any::<i32>(), any::<Option<Vec<u8>>>(), any::<Option<Vec<u8>>>()), 1..20),
-            damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..3),
-            piece in 1usize..50,
-        ) {
-            let mut builder = BatchBuilder::new(Compression::None);
-            for (time, key, value) in &records {
-                let headers: &[(&[u8], Option<&[u8]>)] = &[(b"h", None), (b"", Some(b"v"))];
-                builder.push(NewRecord {
-                    timestamp: Millis((*time).into()), key: key.as_deref(), value: value.as_deref(), headers,
-                });
+            #[test]
+            fn sees_what_the_decoder_reads_however_the_bytes_come(
+                records in prop::collection::vec((any::<i32>(), any::<Option<Vec<u8>>>(), any::<Option<Vec<u8>>>()), 1..20),
+                damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..3),
+                piece in 1usize..50,
+            ) {
+                let mut builder = BatchBuilder::new(Compression::None);
+                for (time, key, value) in &records {
+                    let headers: &[(&[u8], Option<&[u8]>)] = &[(b"h", None), (b"", Some(b"v"))];
+                    builder.push(NewRecord {
+                        timestamp: Millis((*time).into()), key: key.as_deref(), value: value.as_deref(), headers,
+                    });
+                }
+                let mut bytes = builder.build().to_vec();
+                for (at, byte) in damage {
+                    let at = HEADER_LEN + at.index(bytes.len() - HEADER_LEN);
+                    bytes[at] = byte;
+                }
+                let batch = Batch::parse(&bytes).unwrap();
+    let header = batch.header();
+    let mut body = batch.body();
+                let expected = decoded(header, body);
+                let pieces = seen(header.record_count(), &mut BufReader::with_capacity(piece, body));
+                let whole = seen(header.record_count(), &mut body);
+                prop_assert_eq!(&whole, &pieces);
+                prop_assert_eq!(whole.ok(), expected.ok());
             }
-            let mut bytes = builder.build().to_vec();
-            for (at, byte) in damage {
-                let at = HEADER_LEN + at.index(bytes.len() - HEADER_LEN);
-                bytes[at] = byte;
-            }
-            let batch = Batch::parse(&bytes).unwrap();
-            let (header, mut body) = (batch.header(), batch.body());
-            let expected = decoded(header, body);
-            let pieces = seen(header.record_count(), &mut BufReader::with_capacity(piece, body));
-            let whole = seen(header.record_count(), &mut body);
-            prop_assert_eq!(&whole, &pieces);
-            prop_assert_eq!(whole.ok(), expected.ok());
         }
-    }
 }

@@ -52,7 +52,8 @@ pub fn may_read(state: &State, access: &dyn Access, version: &Version) -> bool {
 
 /// Like [`may_read`], but answers no once `goes_on` does.
 fn may_read_while(state: &State, access: &dyn Access, version: &Version, goes_on: impl Fn() -> bool) -> bool {
-    let (mut open, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut open = Vec::new();
+    let mut seen = BTreeSet::new();
     let mut next = Some(version);
     while let Some(version) = next.filter(|_| goes_on()) {
         if access.may(Right::Describe, Some(name::topic_of(&version.subject))) {

@@ -38,7 +38,8 @@ pub(super) fn upsert(call: &mut Call<'_>) -> Result<Response, Error> {
 }
 
 pub(super) fn several(call: &mut Call<'_>) -> Result<Response, Error> {
-    let (body, mut results) = (call.body()?, Vec::new());
+    let body = call.body()?;
+    let mut results = Vec::new();
     for part in associations::parts(&body)? {
         match change(call, part, None) {
             Err(error) if error.code == Code::Forbidden => return Err(error),
@@ -86,7 +87,8 @@ fn change(call: &mut Call<'_>, fields: Fields<'_>, operation: Option<&'static st
         return Err(invalid("associations", "is missing or empty"));
     }
     let changed = call.attempt(keeps, |call| {
-        let (mut changed, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut changed = Vec::new();
+        let mut seen = BTreeSet::new();
         for entry in entries {
             let kind = entry.text("associationType")?.unwrap_or_else(|| "value".to_owned());
             let own = entry.choice("opType", &["CREATE", "UPSERT", "DELETE"])?;

@@ -111,13 +111,14 @@ pub(super) fn of_several(call: &mut Call<'_>) -> Result<Response, Error> {
 
 fn of_part(call: &Call<'_>, fields: Fields<'_>) -> Result<Object, Error> {
     call.check_time()?;
-    let (topic, namespace) =
-        (fields.text("resourceName")?.unwrap_or_default(), fields.text("resourceNamespace")?);
+    let topic = fields.text("resourceName")?.unwrap_or_default();
+    let namespace = fields.text("resourceNamespace")?;
     let mut found: Vec<_> = match fields.text("resourceId")? {
         Some(id) => call.state.associations().filter(|found| found.resource_id == id).collect(),
         None => named(call, namespace.as_deref().unwrap_or(ANY_NAMESPACE), &topic).collect(),
     };
-    let (types, lifecycle) = (fields.set("associationTypes")?, fields.text("lifecycle")?);
+    let types = fields.set("associationTypes")?;
+    let lifecycle = fields.text("lifecycle")?;
     found.retain(|found| {
         (types.is_empty() || types.contains(&found.key.association_type))
             && lifecycle.as_deref().is_none_or(|wanted| wanted == found.lifecycle.name())

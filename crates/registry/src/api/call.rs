@@ -75,7 +75,8 @@ impl<'a> Call<'a> {
         keeps: bool,
         step: impl FnOnce(&mut Self) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let (state, records) = (self.state.clone(), self.records.len());
+        let state = self.state.clone();
+        let records = self.records.len();
         let result = step(self);
         if !keeps || result.is_err() {
             self.state = state;

@@ -44,9 +44,11 @@ fn message(found: &Incompatibility, roles: &str) -> String {
 
 /// Compares with one version. A stored schema that cannot be parsed fails, since nothing is known of it.
 fn compare(call: &Call<'_>, config: &Config, new: &Candidate, version: &Version, verdict: &mut Verdict) {
-    let (level, policy, number) =
-        (config.level.unwrap_or_default(), config.policy.unwrap_or_default(), version.number);
-    let (format, old_format) = (new.content.format, version.content.format);
+    let level = config.level.unwrap_or_default();
+    let policy = config.policy.unwrap_or_default();
+    let number = version.number;
+    let format = new.content.format;
+    let old_format = version.content.format;
     if format != old_format {
         return verdict
             .messages
@@ -147,7 +149,8 @@ pub(super) fn with_subject(call: &mut Call<'_>) -> Result<Response, Error> {
 }
 
 pub(super) fn with_version(call: &mut Call<'_>) -> Result<Response, Error> {
-    let (subject, number) = (call.subject(), call.version_number()?);
+    let subject = call.subject();
+    let number = call.version_number()?;
     call.require(Right::Describe, &subject)?;
     let version = call.state.version(&subject, number).filter(|version| !version.is_deleted);
     if version.is_none() && number != VersionNumber::LATEST {
@@ -157,7 +160,8 @@ pub(super) fn with_version(call: &mut Call<'_>) -> Result<Response, Error> {
 }
 
 fn test(call: &Call<'_>, subject: &str, versions: &[&Arc<Version>]) -> Result<Response, Error> {
-    let (config, is_verbose) = (call.config(subject), call.flag("verbose"));
+    let config = call.config(subject);
+    let is_verbose = call.flag("verbose");
     let checks = if config.validate_new_schemas == Some(false) { Checks::Stored } else { Checks::New };
     let candidate = Content::read(Fields::of("the body", &call.body()?)?).and_then(|content| {
         let candidate = call.candidate(subject, content, call.normalizes(subject), checks)?;

@@ -56,7 +56,9 @@ pub(super) fn delete_subject(
 }
 
 pub(super) fn version(call: &mut Call<'_>) -> Result<Response, Error> {
-    let (subject, number, is_permanent) = (call.subject(), call.version_number()?, call.flag("permanent"));
+    let subject = call.subject();
+    let number = call.version_number()?;
+    let is_permanent = call.flag("permanent");
     call.require(Right::Delete, &subject)?;
     let Some(version) = call.state.version(&subject, number).cloned() else {
         let exists = call.state.has_subject(&subject, true);

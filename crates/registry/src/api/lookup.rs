@@ -87,7 +87,8 @@ impl Candidate {
 
     /// Equal GUIDs prove nothing: they leave out the format, and MD5 collisions can be made.
     pub(super) fn has_text_of(&self, version: &Version) -> bool {
-        let (own, other) = (&self.content, &version.content);
+        let own = &self.content;
+        let other = &version.content;
         (own.format, &own.text, &own.references) == (other.format, &other.text, &other.references)
     }
 
@@ -124,7 +125,8 @@ impl Candidate {
 }
 
 pub(super) fn lookup(call: &mut Call<'_>) -> Result<Response, Error> {
-    let (subject, with_deleted) = (call.subject(), call.flag("deleted"));
+    let subject = call.subject();
+    let with_deleted = call.flag("deleted");
     call.require(Right::Describe, &subject)?;
     let content = Content::read(Fields::of("the body", &call.body()?)?)?;
     let normalizes = call.normalizes(&subject);

@@ -65,7 +65,8 @@ pub(super) fn submit(call: &mut Call<'_>, subject: &str, submission: Submission)
     let Submission { mut content, id, version, normalizes } = submission;
     name::check_subject(subject)?;
     content.rule_set.as_deref().map_or(Ok(()), RuleSet::check)?;
-    let (config, mode) = (call.config(subject), call.state.mode(subject));
+    let config = call.config(subject);
+    let mode = call.state.mode(subject);
     let latest = call.state.version(subject, VersionNumber::LATEST).cloned();
     let has_text = !content.text.trim().is_empty();
     if let Some(latest) = latest.as_ref().filter(|_| !has_text) {
@@ -178,7 +179,8 @@ fn write(
     requested: Option<SchemaId>,
     candidate: &Candidate,
 ) -> Result<Found, Error> {
-    let (context, guid) = (name::split(subject).0, candidate.content.guid());
+    let context = name::split(subject).0;
+    let guid = candidate.content.guid();
     let fits = |id: &SchemaId| {
         call.state
             .with_id(context, *id)

@@ -21,7 +21,8 @@ const LISTED_MAX: usize = 1000;
 ///
 /// The `subject` parameter picks the context. A plain one is also sought in the other contexts.
 fn with_id<'a>(call: &'a Call<'_>) -> Result<(&'a [Arc<Version>], String), Error> {
-    let (id, state) = (call.id()?, &*call.state);
+    let id = call.id()?;
+    let state = &*call.state;
     let subject =
         state.unaliased(name::canonical(&call.qualified(call.parameter("subject").unwrap_or_default())));
     let (context, plain) = name::split(&subject);
@@ -57,7 +58,8 @@ fn forbidden() -> Error {
 }
 
 fn version_with_id<'a>(call: &'a Call<'_>) -> Result<&'a Arc<Version>, Error> {
-    let ((versions, subject), id) = (with_id(call)?, call.id()?);
+    let (versions, subject) = with_id(call)?;
+    let id = call.id()?;
     let of_subject = call.state.versions(&subject).iter().rev().filter(|version| version.id == id);
     pick(call, of_subject).or_else(|| pick(call, versions.iter().rev())).ok_or_else(forbidden)
 }
@@ -115,7 +117,8 @@ pub(super) fn types(_: &mut Call<'_>) -> Result<Response, Error> {
 }
 
 pub(super) fn list(call: &mut Call<'_>) -> Result<Response, Error> {
-    let (state, prefix) = (&*call.state, call.qualified(call.parameter("subjectPrefix").unwrap_or_default()));
+    let state = &*call.state;
+    let prefix = call.qualified(call.parameter("subjectPrefix").unwrap_or_default());
     let mut aliases: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (alias, subject) in state.aliases().filter(|_| call.flag("aliases")) {
         aliases.entry(subject).or_default().extend(Some(alias).filter(|alias| call.may_describe(alias)));
@@ -132,7 +135,8 @@ pub(super) fn list(call: &mut Call<'_>) -> Result<Response, Error> {
         aliases.iter().filter(|(_, aliases)| aliases.iter().any(|alias| matches_prefix(alias, &prefix)));
     let subjects = state.subjects(&prefix).map(|(subject, _)| subject);
     let subjects: BTreeSet<&str> = subjects.chain(by_alias.map(|(subject, _)| &**subject)).collect();
-    let (with_deleted, latest_only) = (call.flag("deleted"), call.flag("latestOnly"));
+    let with_deleted = call.flag("deleted");
+    let latest_only = call.flag("latestOnly");
     let versions = subjects
         .into_iter()
         .filter(|subject| (!by_association || associated.contains_key(subject)) && call.may_describe(subject))

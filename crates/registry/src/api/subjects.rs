@@ -17,7 +17,8 @@ pub(super) fn list(call: &mut Call<'_>) -> Result<Response, Error> {
         (None, None) => name::ALL_CONTEXTS.to_owned(),
         (prefix, _) => call.qualified(prefix.unwrap_or_default()),
     };
-    let (with_deleted, only_deleted) = (call.flag("deleted"), call.flag("deletedOnly"));
+    let with_deleted = call.flag("deleted");
+    let only_deleted = call.flag("deletedOnly");
     let subjects = call.state.subjects(&prefix).filter(|(subject, versions)| {
         let is_deleted = versions.iter().all(|version| version.is_deleted);
         (if only_deleted { is_deleted } else { with_deleted || !is_deleted }) && call.may_describe(subject)
@@ -62,7 +63,8 @@ pub(super) fn candidates<'a>(call: &'a Call<'_>, subject: &'a str) -> impl Itera
 
 /// Returns the version that the path names.
 pub(super) fn find<'a>(call: &'a Call<'_>, with_deleted: bool) -> Result<&'a Arc<Version>, Error> {
-    let (subject, number) = (call.subject(), call.version_number()?);
+    let subject = call.subject();
+    let number = call.version_number()?;
     let visible = |subject: String| {
         call.state.version(&subject, number).filter(|found| with_deleted || !found.is_deleted)
     };
@@ -96,7 +98,8 @@ pub(super) fn referrers(call: &mut Call<'_>) -> Result<Response, Error> {
 }
 
 pub(super) fn by_metadata(call: &mut Call<'_>) -> Result<Response, Error> {
-    let (subject, with_deleted) = (call.subject(), call.flag("deleted"));
+    let subject = call.subject();
+    let with_deleted = call.flag("deleted");
     call.require(Right::Describe, &subject)?;
     if !call.state.has_subject(&subject, with_deleted) {
         return Err(Error::no_subject(&subject));

@@ -52,8 +52,8 @@ pub(super) fn apply_requested(
     fields: Fields<'_>,
     submission: &mut Submission,
 ) -> Result<(), Error> {
-    let (mut add, remove) =
-        (fields.objects("schemaTagsToAdd", read)?, fields.objects("schemaTagsToRemove", read)?);
+    let mut add = fields.objects("schemaTagsToAdd", read)?;
+    let remove = fields.objects("schemaTagsToRemove", read)?;
     let propagates = fields.flag("propagateSchemaTags")? == Some(true);
     if add.is_empty() && remove.is_empty() && !propagates {
         return Ok(());
@@ -61,7 +61,8 @@ pub(super) fn apply_requested(
     let latest = call.state.version(subject, VersionNumber::LATEST);
     let content = &mut submission.content;
     if let Some(latest) = latest.filter(|_| content.text.is_empty()) {
-        let (metadata, rule_set) = (content.metadata.take(), content.rule_set.take());
+        let metadata = content.metadata.take();
+        let rule_set = content.rule_set.take();
         *content = Content { metadata, rule_set, ..(*latest.content).clone() };
     }
     let schema = call.candidate(subject, content.clone(), false, Checks::Stored)?.schema;
@@ -88,7 +89,8 @@ pub(super) fn edit(call: &mut Call<'_>) -> Result<Response, Error> {
     if version.context() != name::split(&subject).0 {
         return Err(Error::no_subject(&subject));
     }
-    let (add, remove) = (fields.objects("tagsToAdd", read)?, fields.objects("tagsToRemove", read)?);
+    let add = fields.objects("tagsToAdd", read)?;
+    let remove = fields.objects("tagsToRemove", read)?;
     let content = Content {
         text: call.parse(version)?.with_tags(&add, &remove)?,
         metadata: fields.object("metadata", Metadata::read)?.map(Box::new),
@@ -104,7 +106,8 @@ pub(super) fn edit(call: &mut Call<'_>) -> Result<Response, Error> {
 
 /// Returns the rule set that an edit asks for; `None` to inherit the latest version's.
 fn rules(call: &Call<'_>, subject: &str, fields: Fields<'_>) -> Result<Option<RuleSet>, Error> {
-    let (merge, remove) = (fields.object("rulesToMerge", RuleSet::read)?, fields.set("rulesToRemove")?);
+    let merge = fields.object("rulesToMerge", RuleSet::read)?;
+    let remove = fields.set("rulesToRemove")?;
     let whole = fields.object("ruleSet", RuleSet::read)?;
     if merge.is_none() && remove.is_empty() {
         return Ok(whole);

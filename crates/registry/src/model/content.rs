@@ -90,7 +90,8 @@ impl Content {
     }
 
     pub(crate) fn read(fields: Fields<'_>) -> Result<Content, Error> {
-        let (text, format) = (fields.text("schema")?, fields.text("schemaType")?);
+        let text = fields.text("schema")?;
+        let format = fields.text("schemaType")?;
         let format = format.as_deref().unwrap_or("AVRO");
         Ok(Content {
             text: text.unwrap_or_default(),

@@ -208,7 +208,8 @@ impl State {
         let content = match self.with_id(context, id).first() {
             Some(known) if *known.content == content => Arc::clone(&known.content),
             Some(known) if known.content.text != content.text => {
-                let (owner, number) = (&known.subject, known.number);
+                let owner = &known.subject;
+                let number = known.number;
                 return Err(Code::NotPermitted.with(format!(
                     "Id {id} already belongs to another schema, version {number} of '{owner}'."
                 )));
@@ -238,7 +239,8 @@ impl State {
         if at.is_ok() {
             self.remove_version(&version.subject, version.number);
         }
-        let (version, Ok(at) | Err(at)) = (Arc::new(version), at);
+        let version = Arc::new(version);
+        let (Ok(at) | Err(at)) = at;
         // An `entry` of these maps would search them three times.
         match self.subjects.get_mut(&version.subject) {
             Some(versions) => versions.insert(at, Arc::clone(&version)),

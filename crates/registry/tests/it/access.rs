@@ -54,7 +54,8 @@ fn a_stranger_changes_nothing_and_learns_no_schema_or_subject() {
 
 #[test]
 fn a_reference_can_be_read_but_cannot_be_used_to_gain_access() {
-    let (mut registry, producer) = (Registry::default(), OnOrders(&[Right::Describe, Right::Write]));
+    let mut registry = Registry::default();
+    let producer = OnOrders(&[Right::Describe, Right::Write]);
     registry.register("salaries-value", SECRET);
     let read = |registry: &mut Registry| {
         registry.send(&producer, "GET", "/subjects/salaries-value/versions/1", "").status
@@ -69,7 +70,8 @@ fn a_reference_can_be_read_but_cannot_be_used_to_gain_access() {
 
 #[test]
 fn an_alias_gives_no_rights_on_its_target() {
-    let (mut registry, owner) = (Registry::default(), OnOrders(&[Right::Describe, Right::AlterConfigs]));
+    let mut registry = Registry::default();
+    let owner = OnOrders(&[Right::Describe, Right::AlterConfigs]);
     registry.register("salaries-value", SECRET);
     let alias = r#"{"alias":"salaries-value"}"#;
     assert_eq!(registry.send(&owner, "PUT", "/config/orders-value", alias).status, 403);

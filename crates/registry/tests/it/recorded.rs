@@ -100,7 +100,8 @@ fn without_generated(record: &Record) -> Record {
 
 /// Replays a transcript. Returns the number of its steps, and adds each difference to `report`.
 fn replay(mut registry: Registry, path: &Path, report: &mut String) -> usize {
-    let (transcript, name) = (Json::parse(&read(path)).unwrap(), path.file_name().unwrap().display());
+    let transcript = Json::parse(&read(path)).unwrap();
+    let name = path.file_name().unwrap().display();
     let steps = transcript.get("steps").and_then(Json::as_array).unwrap();
     for (number, step) in (1..).zip(steps) {
         let (status, answer) = send(&mut registry, step);
@@ -137,7 +138,8 @@ fn replay(mut registry: Registry, path: &Path, report: &mut String) -> usize {
 
 #[test]
 fn answers_and_records_are_confluents() {
-    let (mut report, mut steps) = (String::new(), 0);
+    let mut report = String::new();
+    let mut steps = 0;
     let files: BTreeSet<_> =
         testdata().join("transcripts").read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
     for path in files {

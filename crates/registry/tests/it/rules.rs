@@ -144,7 +144,8 @@ fn limits_count_a_schema_with_what_it_refers_to() {
     assert!(registry.ask("GET /schemas", "").starts_with('['));
     assert!(registry.ask("GET /schemas?format=resolved", "").contains("ask for fewer"));
 
-    let (state, mut parsed) = (&registry.state, Parsed::default());
+    let state = &registry.state;
+    let mut parsed = Parsed::default();
     let schema = Arc::new(state.parse(&state.versions("a")[0]).unwrap());
     for version in state.versions("a") {
         parsed.insert(state, version, Arc::clone(&schema));

@@ -214,11 +214,10 @@ impl State {
             && !self.rare.initial_copy.as_ref().is_some_and(|copy| copy.is_consistent(retention))
             && records.first_gap(fetched.from).is_some_and(|gap| gap < fetched.high_watermark);
         #[cfg(debug_assertions)]
-        let (starts_inside, has_missed) = (
-            starts_inside
-                && self.settings.planted != Some(chronik_runtime::PlantedFault::RefuseStraddlingBatch),
-            has_missed && self.settings.planted != Some(chronik_runtime::PlantedFault::KeepStaleRecords),
-        );
+        let starts_inside = starts_inside
+            && self.settings.planted != Some(chronik_runtime::PlantedFault::RefuseStraddlingBatch);
+        let has_missed =
+            has_missed && self.settings.planted != Some(chronik_runtime::PlantedFault::KeepStaleRecords);
         match (starts_inside, has_missed) {
             (true, _) => Err(CopyError::InsideBatch),
             (_, true) => Err(CopyError::Compacted),

@@ -48,7 +48,8 @@ impl State {
         let Some(log) = &self.log else { return Counted::default() };
         let conditions = match &self.role {
             Role::Leader(leading) => {
-                let (in_sync, replicas) = (leading.isr.len(), leading.replicas());
+                let in_sync = leading.isr.len();
+                let replicas = leading.replicas();
                 [true, true, in_sync < replicas, in_sync < self.settings.min_in_sync(replicas)]
             }
             _ => [true, false, false, false],

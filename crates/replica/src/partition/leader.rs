@@ -220,7 +220,8 @@ impl Partition {
             return Err(Refusal::Code(ErrorCode::KafkaStorageError));
         }
         let header = batch.header();
-        let (is_transactional, producer) = (header.is_transactional(), header.producer_id());
+        let is_transactional = header.is_transactional();
+        let producer = header.producer_id();
         let producer_epoch = header.producer_epoch();
         if is_transactional {
             let is_open = state.log.as_ref().is_some_and(|log| log.has_transaction(producer, producer_epoch));
@@ -286,7 +287,8 @@ impl Partition {
         let mut state = self.open_state()?;
         let state = &mut *state;
         let leading = state.leading(epoch)?;
-        let (in_sync, replicas) = (leading.isr.len(), leading.replicas());
+        let in_sync = leading.isr.len();
+        let replicas = leading.replicas();
         if in_sync < state.settings.min_in_sync(replicas) {
             return Err(ErrorCode::NotEnoughReplicas);
         }

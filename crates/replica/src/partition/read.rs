@@ -109,7 +109,8 @@ impl Partition {
             readable.read_again = readable.is_remote;
             return Ok(readable);
         }
-        let (mut max_bytes, mut at_least_one) = (reader.max_bytes, reader.at_least_one);
+        let mut max_bytes = reader.max_bytes;
+        let mut at_least_one = reader.at_least_one;
         if let ReaderKind::Follower(follower) = reader.who
             && reader.held_back
             && !state.is_in_sync(follower.id)

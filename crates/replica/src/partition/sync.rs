@@ -63,7 +63,8 @@ impl Partition {
     pub(super) fn await_durable(&self) -> Option<Arc<Wait>> {
         let mut state = self.state.lock();
         let log = state.log.as_ref()?;
-        let (end, durable) = (log.end_offset(), log.durable_offset());
+        let end = log.end_offset();
+        let durable = log.durable_offset();
         if durable >= end {
             return None;
         }
@@ -106,7 +107,8 @@ impl Partition {
             sync_in_rounds(&self.dir(), vec![(Arc::<Self>::clone(self), job)], urgency, env);
             return false;
         }
-        let (this, after) = (Arc::clone(self), Arc::clone(env));
+        let this = Arc::clone(self);
+        let after = Arc::clone(env);
         env.block(urgency, Box::new(move || this.run_syncs(job, urgency, &after)));
         false
     }

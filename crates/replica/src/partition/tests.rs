@@ -284,7 +284,8 @@ fn a_wrong_epoch_or_role_is_refused() {
     assert_eq!(fetch(&partition, 2, 4, 0, 0), Err(ErrorCode::FencedLeaderEpoch));
     assert_eq!(fetch(&partition, 2, 6, 0, 0), Err(ErrorCode::UnknownLeaderEpoch));
     assert_eq!(fetch(&partition, 9, 5, 0, 0), Err(ErrorCode::UnknownLeaderEpoch), "no replica of it");
-    let (watch, parked) = (Watch::new(None), Wait::new());
+    let watch = Watch::new(None);
+    let parked = Wait::new();
     partition.watch(&watch, 0);
     watch.park(&parked);
     let acked = append(&partition, &["a"], true).unwrap().committed.unwrap();
@@ -329,7 +330,8 @@ fn a_lagging_replica_leaves_the_isr_and_comes_back() {
     for at in [0, 20, 40] {
         fetch(&leader, 2, 0, 1, at).unwrap();
     }
-    let (now, again) = (Duration::from_secs(31), Duration::from_secs(32));
+    let now = Duration::from_secs(31);
+    let again = Duration::from_secs(32);
     let proposal = leader.propose(OWN, now, LAG_MAX).unwrap();
     assert_eq!(proposal.isr.iter().map(|(id, _)| id.0).collect::<Vec<_>>(), [1, 2]);
     assert_eq!(leader.propose(OWN, again, LAG_MAX), None, "one at a time");
@@ -373,7 +375,8 @@ fn a_replica_that_does_not_fetch_stays_out_of_sync() {
     fetch(&leader, 2, 0, 1, 0).unwrap();
     append(&leader, &["b"], false).unwrap();
     leader.sync(&at_once());
-    let (now, again) = (Duration::from_secs(31), Duration::from_secs(32));
+    let now = Duration::from_secs(31);
+    let again = Duration::from_secs(32);
     assert_eq!(leader.propose(OWN, now, LAG_MAX).unwrap().isr, [OWN]);
     leader.proposal_answered(LeaderEpoch(0), Ok((PartitionEpoch(1), nodes(&[1]))), now);
     assert_eq!(mark(&leader), 1, "too few are in sync");

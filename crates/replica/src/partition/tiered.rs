@@ -81,7 +81,8 @@ impl Partition {
         let state = &mut *state;
         let may = state.may_start_behind(epoch, end, remote);
         let Some(log) = state.log.as_mut().filter(|_| may) else { return Ok(false) };
-        let (dir, bounds) = (self.dir(), Bounds { start: remote.start, end: Offset::ZERO });
+        let dir = self.dir();
+        let bounds = Bounds { start: remote.start, end: Offset::ZERO };
         let lowered = dir.bounds.lower(self.topic_id, self.name.partition, bounds);
         let done = lowered.and_then(|()| log.start_behind(remote, now));
         if let Role::Leader(leading) = &mut state.role {

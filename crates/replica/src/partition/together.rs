@@ -133,7 +133,8 @@ pub(super) fn sync_in_rounds(dir: &Arc<DataDir>, logs: Vec<Unsynced>, urgency: U
 
 /// Runs rounds until nobody waits. A thread that has run its share queues the rest behind other work.
 fn start(dir: &Arc<DataDir>, round: Round, urgency: Urgency, env: &Arc<dyn Env>) {
-    let (dir, after) = (Arc::clone(dir), Arc::clone(env));
+    let dir = Arc::clone(dir);
+    let after = Arc::clone(env);
     let run = move || {
         let is_short = round == Round::Journal && urgency != Urgency::Inline;
         let in_a_row = if is_short { JOURNAL_ROUNDS_IN_A_ROW } else { 1 };

@@ -183,7 +183,9 @@ impl SharePartition {
     }
 
     fn plan(&self, demand: &Demand) -> Plan {
-        let (mut plan, mut cursor, window_end) = (Plan::default(), self.runs.start(), self.window_end());
+        let mut plan = Plan::default();
+        let mut cursor = self.runs.start();
+        let window_end = self.window_end();
         // Once a throttled record is taken: where its stretch ends, and how many records may be taken in all.
         let mut throttle: Option<(Offset, u64)> = None;
         while plan.records < demand.records_max
@@ -224,7 +226,8 @@ impl SharePartition {
                 }
                 Portion::Records { bytes, .. } if bytes > bytes_left && !may_exceed => break,
                 Portion::Records { end, count, bytes } => {
-                    let (delivery_count, timestamp) = (stretch.delivery_count, batch.timestamp);
+                    let delivery_count = stretch.delivery_count;
+                    let timestamp = batch.timestamp;
                     plan.takes.push(Take {
                         offsets: cursor..end,
                         delivery_count,
@@ -308,7 +311,8 @@ impl SharePartition {
 impl LogBatch {
     /// Returns what the batch has at the beginning of `range`: at most `records_max` records, all below `reach`.
     fn portion(&self, range: Range<Offset>, reach: Offset, records_max: u64) -> Portion {
-        let (base, end) = (self.offsets.start, range.end.min(self.offsets.end));
+        let base = self.offsets.start;
+        let end = range.end.min(self.offsets.end);
         if self.records == 0 {
             return Portion::Gap { end };
         }

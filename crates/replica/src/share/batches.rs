@@ -70,7 +70,9 @@ impl LogBatch {
         aborted: &[AbortedTxn],
         hold: impl Fn(Vec<u8>) -> Bytes,
     ) -> Vec<LogBatch> {
-        let (mut batches, mut gap_from, mut converted_bytes) = (Vec::new(), from, 0);
+        let mut batches = Vec::new();
+        let mut gap_from = from;
+        let mut converted_bytes = 0;
         for entry in Entries::new(read).map_while(Result::ok) {
             let converted = match entry {
                 Entry::Batch(_) => None,
@@ -171,8 +173,9 @@ impl Packed {
             Cow::Borrowed(body) => self.bytes.slice_ref(body),
             Cow::Owned(body) => hold(body),
         };
-        let (mut records, mut reader, mut next) =
-            (Vec::new(), Records::new(header, &body), header.base_offset());
+        let mut records = Vec::new();
+        let mut reader = Records::new(header, &body);
+        let mut next = header.base_offset();
         loop {
             let position = (body.len() - reader.bytes_left()) as u32;
             let Some(record) = reader.next() else { break };

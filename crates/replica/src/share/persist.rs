@@ -34,7 +34,8 @@ impl SharePartition {
         }
         let start_offset = self.first_unfinished();
         assert!(start_offset >= self.start(), "a write never lowers the start offset");
-        let (mut finished, mut batches) = (0, Vec::<StateBatch>::new());
+        let mut finished = 0;
+        let mut batches = Vec::<StateBatch>::new();
         for (range, run) in self.runs.within(start_offset..self.runs.end()) {
             finished += if run.is_finished() { len(&range) } else { 0 };
             assert_ne!(run.storage, Storage::Writing, "one write is in flight at a time");
@@ -48,7 +49,9 @@ impl SharePartition {
                 State::Archiving(_) => DeliveryState::Archiving,
                 State::Archived => DeliveryState::Archived,
             };
-            let (first, last, delivery_count) = (range.start, range.end.plus(-1), run.delivery_count);
+            let first = range.start;
+            let last = range.end.plus(-1);
+            let delivery_count = run.delivery_count;
             batches.push(StateBatch { first, last, state, delivery_count });
         }
         self.move_storage(Storage::Unwritten, Storage::Writing);

@@ -187,7 +187,8 @@ impl Runs {
 
     fn extend_to(&mut self, end: Offset) {
         if end > self.end {
-            let (state, storage) = (State::Available, Storage::Durable);
+            let state = State::Available;
+            let storage = Storage::Durable;
             let run = Run { end, state, storage, delivery_count: 0, cohort: 0, timestamp: Millis::NONE };
             self.totals.add(&run, end.0 - self.end.0);
             self.by_first.insert(std::mem::replace(&mut self.end, end), run);
@@ -223,7 +224,9 @@ impl Runs {
 
     #[cfg(test)]
     pub(super) fn assert_consistent(&self) {
-        let (mut next, mut totals, mut before) = (self.start, Totals::default(), None::<&Run>);
+        let mut next = self.start;
+        let mut totals = Totals::default();
+        let mut before = None::<&Run>;
         for (range, run) in self.iter() {
             assert!(range.start == next && !range.is_empty(), "the runs have no gaps");
             assert!(before.is_none_or(|before| !before.is_like(run)), "neighbours differ");

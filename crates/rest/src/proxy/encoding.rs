@@ -113,7 +113,8 @@ impl Wanted {
             self.id = Some(self.register(call, text).await?);
         }
         for is_current in [false, true] {
-            let (schemas, wanted) = (call.client.schemas(is_current).await?, self.clone());
+            let schemas = call.client.schemas(is_current).await?;
+            let wanted = self.clone();
             match call.client.run(move |_| schemas.pick(|state| wanted.find(state))).await? {
                 Some((version, schema)) if self.format.is_some_and(|format| format != schema.format()) => {
                     let format = format_name(schema.format());

@@ -84,7 +84,8 @@ fn unknown_members(call: &Call<'_>) -> UnknownMembers {
 fn partition(topic: &Topic, index: Option<i64>) -> Result<PartitionIndex, Reply> {
     let index = index.and_then(|index| index.try_into().ok()).map(PartitionIndex);
     index.filter(|index| topic.partition(*index).is_some()).ok_or_else(|| {
-        let (name, last) = (&topic.name, topic.partitions.len() - 1);
+        let name = &topic.name;
+        let last = topic.partitions.len() - 1;
         Reply::error(40402, format!("Partition not found: topic '{name}' has the partitions 0 to {last}."))
     })
 }

@@ -61,7 +61,8 @@ fn query(call: &Call<'_>) -> Result<Query, Reply> {
 
 pub(super) async fn records(call: &Call<'_>, name: &str, index: &str) -> Result<Reply, Reply> {
     let topic = super::topic(call, name, Operation::Read)?;
-    let (index, query) = (super::partition(&topic, index.parse().ok())?, query(call)?);
+    let index = super::partition(&topic, index.parse().ok())?;
+    let query = query(call)?;
     call.memory.resize(FETCH_BYTES_MAX)?;
     let fetched = call.client.read(&topic, index, query.from, FETCH_BYTES_MAX, query.is_committed).await;
     let fetched = fetched.map_err(|code| match code {
@@ -82,7 +83,9 @@ pub(super) async fn records(call: &Call<'_>, name: &str, index: &str) -> Result<
         None
     };
     let describe = move |meter: &Meter<'_>| {
-        let (mut records, mut count, mut next) = (String::new(), 0, None);
+        let mut records = String::new();
+        let mut count = 0;
+        let mut next = None;
         for batch in fetched.batches() {
             let read = batch.for_each_record(|record| {
                 let is_late = || count > 0 && (meter.is_over() || meter.spent() > DECODING_TIME_MAX);
@@ -107,7 +110,8 @@ pub(super) async fn records(call: &Call<'_>, name: &str, index: &str) -> Result<
                 format!("The record at offset {offset} has more than 16 MiB: {advice}."),
             ));
         }
-        let (next, end) = (next.unwrap_or(fetched.next), fetched.high_watermark);
+        let next = next.unwrap_or(fetched.next);
+        let end = fetched.high_watermark;
         let mut reply = Reply::json(&Json::Null);
         reply.body = format!(r#"{{"records":[{records}],"next_offset":{next},"high_watermark":{end}}}"#);
         Ok(reply)

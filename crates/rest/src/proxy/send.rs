@@ -87,11 +87,13 @@ impl Batches {
         // A topic that compresses makes random bytes a little longer.
         let bytes_max = BATCH_BYTES_MAX.min(client.batch_bytes_max(topic) / 16 * 15);
         let count = topic.partitions.len() as i32;
-        let (partitioner, keyless) = (Partitioner::new(count, None), rand::random_range(0..count));
+        let partitioner = Partitioner::new(count, None);
+        let keyless = rand::random_range(0..count);
         let mut builders = BTreeMap::<_, Vec<(Vec<usize>, BatchBuilder)>>::new();
         for (position, record) in records.iter().enumerate() {
             let Outgoing { partition, timestamp, key, value, headers } = record;
-            let (key, value) = (key.as_deref(), value.as_deref());
+            let key = key.as_deref();
+            let value = value.as_deref();
             let chosen = || PartitionIndex(key.map_or(keyless, |key| partitioner.partition(Some(key))));
             let batches = builders.entry(partition.unwrap_or_else(chosen)).or_default();
             let headers: Vec<_> =
@@ -125,7 +127,8 @@ impl Batches {
     /// Returns the outcome for each record, in the request's order.
     pub(super) async fn send(self, call: &Call<'_>, topic: &Topic) -> Vec<Sent> {
         let partitions = self.0.into_iter().map(async |(index, batches)| {
-            let (mut outcomes, mut last) = (Vec::new(), Ok(Offset::ZERO));
+            let mut outcomes = Vec::new();
+            let mut last = Ok(Offset::ZERO);
             for (positions, batch) in batches {
                 if matches!(
                     last,

@@ -38,7 +38,8 @@ pub(super) async fn describe(call: &Call<'_>, name: &str, is_whole: bool) -> Res
 fn partitions(topic: &Topic) -> Json {
     Json::array(topic.partitions.iter().map(|(index, partition)| {
         let replicas = partition.replicas.iter().map(|broker| {
-            let (leads, is_in_sync) = (*broker == partition.leader, partition.isr.contains(broker));
+            let leads = *broker == partition.leader;
+            let is_in_sync = partition.isr.contains(broker);
             Json::object([
                 ("broker", broker.0.into()),
                 ("leader", leads.into()),

@@ -129,7 +129,8 @@ fn records(
     });
     let records =
         records.ok_or_else(|| Reply::error(422, "'records' must be an array of 1 to 100000 objects."))?;
-    let (timestamp, mut cost) = (clock::now(), Cost::new(meter));
+    let timestamp = clock::now();
+    let mut cost = Cost::new(meter);
     let one = |(position, record): (usize, &Json)| {
         let record = Members::of_v2(record);
         record.check(&["key", "value", "partition"], encodings.unknown)?;
@@ -158,7 +159,8 @@ fn records(
 }
 
 fn offset(sent: Sent) -> Json {
-    let (place, error) = (sent.as_ref().ok(), sent.as_ref().err());
+    let place = sent.as_ref().ok();
+    let error = sent.as_ref().err();
     Json::object([
         ("partition", place.map(|(index, _)| index.0).into()),
         ("offset", place.map(|(_, offset)| offset.0).into()),

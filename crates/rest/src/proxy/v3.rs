@@ -84,7 +84,9 @@ pub(super) async fn produce(
     let client = call.client.clone();
     let memory = call.memory.clone();
     let encode = move |meter: &Meter<'_>| {
-        let (mut outgoing, mut prepared, mut cost) = (Vec::new(), Vec::new(), Cost::new(meter));
+        let mut outgoing = Vec::new();
+        let mut prepared = Vec::new();
+        let mut cost = Cost::new(meter);
         for record in &records {
             let one = prepare(&target, record, &schemas, unknown, &mut outgoing);
             cost.add(match &one {
@@ -205,7 +207,8 @@ fn prepare(
         ));
         Ok::<_, Reply>(bytes)
     };
-    let (key, value) = (encode(Part::Key)?, encode(Part::Value)?);
+    let key = encode(Part::Key)?;
+    let value = encode(Part::Value)?;
     outgoing.push(Outgoing {
         partition: given
             .integer("partition_id")?

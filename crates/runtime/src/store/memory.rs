@@ -166,7 +166,9 @@ impl MemoryStore {
         key: &str,
         apply: impl FnOnce(&mut State, String) -> Result<T, StoreError> + Send + 'static,
     ) -> Pending<'static, T> {
-        let (state, key, wait) = (Arc::clone(&self.0), key.to_owned(), Wait::new());
+        let state = Arc::clone(&self.0);
+        let key = key.to_owned();
+        let wait = Wait::new();
         Box::pin(async move {
             let effect = state.lock().begin(operation, &key, &wait);
             if effect == Some(Effect::Hold) {

@@ -61,7 +61,8 @@ pub(super) fn compare<'a>(
     root: Pair,
 ) -> Result<Causes<'a>, TooComplex> {
     let attempt = |tries_every_record, steps| {
-        let (causes, budget) = (Causes::new(), Budget::new(steps));
+        let causes = Causes::new();
+        let budget = Budget::new(steps);
         let mut comparison =
             Comparison { reader, writer, causes, budget, tries_every_record, ambiguities: 0 };
         comparison.is_compatible(root, 0)?;
@@ -122,7 +123,8 @@ impl<'a> Comparison<'a> {
     }
 
     fn causes_of(&mut self, pair: Pair, depth: usize) -> Result<Vec<Cause<'a>>, TooComplex> {
-        let (reader, writer) = (&self.reader[pair.reader], &self.writer[pair.writer]);
+        let reader = &self.reader[pair.reader];
+        let writer = &self.writer[pair.writer];
         self.spend(writer.label().len())?;
         let mut causes = Vec::new();
         if reader.kind.is_same_as(&writer.kind) && !reader.accepts_name_of(writer) {
@@ -173,7 +175,8 @@ impl<'a> Comparison<'a> {
             if branch.kind.promotes(&written.kind) {
                 return Ok(None);
             }
-            let (has_name, ambiguities) = (branch.accepts_name_of(written), self.ambiguities);
+            let has_name = branch.accepts_name_of(written);
+            let ambiguities = self.ambiguities;
             if branch.kind.is_same_as(&written.kind) && (has_name || self.tries_every_record) {
                 match self.inside(Step::ReaderBranch, Pair { reader, writer }, depth)? {
                     None => return Ok(None),

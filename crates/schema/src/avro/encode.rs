@@ -214,7 +214,8 @@ impl Encoder<'_> {
         depth: usize,
     ) -> Result<(), Fault> {
         let types = self.types;
-        let (mut fitting, mut faults) = (None, Vec::new());
+        let mut fitting = None;
+        let mut faults = Vec::new();
         for (index, &branch) in branches.iter().enumerate() {
             self.spend(0)?;
             if !has_json_type_of(types.kind(branch), value) {
@@ -224,7 +225,8 @@ impl Encoder<'_> {
                 (Ok(()), _) if self.in_default => return Ok(()),
                 (Ok(()), None) => fitting = Some(branch),
                 (Ok(()), Some(first)) => {
-                    let (first, second) = (clip(types[first].label()), clip(types[branch].label()));
+                    let first = clip(types[first].label());
+                    let second = clip(types[branch].label());
                     let problem =
                         format!("the value fits both {first} and {second}: write {{\"{first}\": ...}}");
                     return Err(Fault::new(problem));

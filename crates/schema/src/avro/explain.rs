@@ -53,10 +53,12 @@ impl<'a> Report<'a> {
     /// Visits each incompatible pair once outside the reader's unions, and once inside.
     fn walk(&mut self, causes: &Causes<'a>, root: Pair) {
         let causes_of = |pair: Pair| causes.get(&pair).into_iter().flatten();
-        let (mut seen, mut kinds) = (BTreeSet::new(), BTreeSet::new());
+        let mut seen = BTreeSet::new();
+        let mut kinds = BTreeSet::new();
         let mut stack = vec![(root, false, causes_of(root))];
         while let Some((pair, in_union, remaining)) = stack.last_mut() {
-            let (pair, in_union) = (*pair, *in_union);
+            let pair = *pair;
+            let in_union = *in_union;
             match remaining.next() {
                 None => {
                     stack.pop();
@@ -73,7 +75,8 @@ impl<'a> Report<'a> {
                     let kind = self.kind(cause, in_union);
                     if kinds.insert(kind) || self.found.len() < FINDINGS_MAX {
                         let (problem, remedy) = self.words(pair, cause);
-                        let (path, example) = (self.path(cause), self.example(pair.writer, cause));
+                        let path = self.path(cause);
+                        let example = self.example(pair.writer, cause);
                         self.found.push(Incompatibility { kind, path, problem, example, remedy });
                     }
                 }
@@ -113,8 +116,8 @@ impl<'a> Report<'a> {
 
     /// Returns the problem and the remedy.
     fn words(&self, pair: Pair, cause: Cause<'_>) -> (String, String) {
-        let (read, written) =
-            (self.reader.types.describe(pair.reader), self.writer.types.describe(pair.writer));
+        let read = self.reader.types.describe(pair.reader);
+        let written = self.writer.types.describe(pair.writer);
         let label = clip(self.writer.types[pair.writer].label());
         match cause {
             Cause::Type | Cause::Inside(..) => (

@@ -43,7 +43,8 @@ struct Search<'a> {
 
 impl Search<'_> {
     fn pair(&mut self, pair: Pair, depth: usize) {
-        let (new, old) = (&self.new[pair.reader], &self.old[pair.writer]);
+        let new = &self.new[pair.reader];
+        let old = &self.old[pair.writer];
         if depth == DEPTH_MAX || self.found.len() >= HAZARDS_MAX || !self.budget.spend(128) {
             return;
         }
@@ -76,7 +77,8 @@ impl Search<'_> {
                     old.symbols.iter().take_while(|symbol| self.budget.spend(32 + symbol.len()));
                 let removed = removed.find(|symbol| !new.symbols.contains(*symbol));
                 if let (Some(symbol), Some(default)) = (removed, &new.default) {
-                    let (symbol, default) = (clip(symbol), clip(default));
+                    let symbol = clip(symbol);
+                    let default = clip(default);
                     self.add((
                         "ENUM_SYMBOL_REPLACED",
                         format!("symbol {symbol} is gone, and is read as {default}"),
@@ -178,9 +180,11 @@ fn logical_change(new: &Type, old: &Type) -> Option<Finding> {
 
 fn decimal_change(new: &Type, old: &Type) -> Option<Finding> {
     let both = |name: &str| [old, new].map(|ty| ty.properties.get(name).and_then(Json::as_i64).unwrap_or(0));
-    let ([from, to], [digits, new_digits]) = (both("scale"), both("precision"));
+    let [from, to] = both("scale");
+    let [digits, new_digits] = both("precision");
     if from != to {
-        let (written, read) = (scaled(from), scaled(to));
+        let written = scaled(from);
+        let read = scaled(to);
         let problem = format!("the scale changes from {from} to {to}: {written} is read as {read}");
         return Some(("DECIMAL_SCALE_CHANGED", problem));
     }
@@ -202,7 +206,8 @@ fn scaled(scale: i64) -> String {
 }
 
 fn time_unit_change(from: &str, to: &str) -> Option<Finding> {
-    let ((family, old_unit), (new_family, new_unit)) = (from.rsplit_once('-')?, to.rsplit_once('-')?);
+    let (family, old_unit) = from.rsplit_once('-')?;
+    let (new_family, new_unit) = to.rsplit_once('-')?;
     let rank = |unit: &str| ["millis", "micros", "nanos"].iter().position(|known| *known == unit);
     let example = match (family, rank(old_unit)? < rank(new_unit)?) {
         _ if family != new_family => return None,

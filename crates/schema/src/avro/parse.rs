@@ -155,7 +155,8 @@ impl Parser {
         }
         let full = self.name(name, namespace)?;
         let key = if name.contains('.') { name } else { full.full() };
-        let (inside, bare) = (self.types.by_name.get(key), self.types.by_name.get(name));
+        let inside = self.types.by_name.get(key);
+        let bare = self.types.by_name.get(name);
         // Java knows a record only after its fields. Until then, only its own namespace finds it.
         let is_complete = |id: &&TypeId| !matches!(self.types.kind(**id), Kind::Null);
         let complete = inside.filter(is_complete).or(bare.filter(is_complete));
@@ -172,7 +173,8 @@ impl Parser {
     }
 
     fn union(&mut self, branches: &[Json], namespace: &str) -> Parsed<TypeId> {
-        let (mut ids, mut labels) = (Vec::new(), IndexSet::new());
+        let mut ids = Vec::new();
+        let mut labels = IndexSet::new();
         for branch in branches {
             if matches!(branch, Json::Array(_)) {
                 return invalid(

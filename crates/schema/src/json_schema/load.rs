@@ -218,7 +218,8 @@ impl<'a> Loader<'a> {
     fn number(&mut self) -> NumberKeywords {
         let has_flags = self.draft == Draft::Four;
         let mut flag = |keyword| has_flags && self.get(keyword, "a boolean", Json::as_bool) == Some(true);
-        let (excludes_minimum, excludes_maximum) = (flag("exclusiveMinimum"), flag("exclusiveMaximum"));
+        let excludes_minimum = flag("exclusiveMinimum");
+        let excludes_maximum = flag("exclusiveMaximum");
         let convert =
             |value: &Json| if let Json::Number(spelled) = value { Some(Limit::new(spelled)) } else { None };
         let mut limit = |keyword| self.get(keyword, "a number", convert);

@@ -76,7 +76,8 @@ impl<'a> Resolver<'a> {
     pub(super) fn new(document: &'a Json, dependencies: &'a [(String, Json)]) -> (Resolver<'a>, Place<'a>) {
         let mut resolver = Resolver::default();
         let root = resolver.add_document("", document, Draft::Seven);
-        let (base, draft) = (resolver.resources[root.resource].uri.clone(), resolver.draft(root));
+        let base = resolver.resources[root.resource].uri.clone();
+        let draft = resolver.draft(root);
         for (name, dependency) in dependencies {
             let resource = resolver.add_document(name, dependency, draft).resource;
             resolver.by_uri.entry(join(&base, name)).or_insert(resource);

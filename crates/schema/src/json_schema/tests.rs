@@ -179,7 +179,8 @@ fn explains_incompatibilities_with_examples() {
 
 #[test]
 fn the_lenient_policy_allows_optional_properties() {
-    let (one, two) = ("{'properties':{'a':{}}}", "{'properties':{'a':{},'b':{'type':'null'}}}");
+    let one = "{'properties':{'a':{}}}";
+    let two = "{'properties':{'a':{},'b':{'type':'null'}}}";
     assert_eq!(kinds(two, one, Policy::Strict), ["OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL"]);
     assert!(kinds(two, one, Policy::Lenient).is_empty());
 }
@@ -294,8 +295,8 @@ fn comparison_ends_at_its_limits() {
 
 #[test]
 fn the_payloads_of_a_batch_share_their_limit() {
-    let (costly, mut allowance) =
-        (schema(&chain(12, "{'allOf':[NEXT,NEXT]}", "true")), crate::Allowance::default());
+    let costly = schema(&chain(12, "{'allOf':[NEXT,NEXT]}", "true"));
+    let mut allowance = crate::Allowance::default();
     let passed = (0..1000).take_while(|_| costly.validate_within(&[], b"1", &mut allowance).is_ok()).count();
     assert!((1..1000).contains(&passed), "{passed}");
     assert_eq!(validate(&costly, "1"), "valid");

@@ -282,7 +282,9 @@ impl Validator<'_> {
     }
 
     fn count(&mut self, limits: Count, count: usize, unit: &str) -> Checked {
-        let (count, min, max) = (count as i64, limits.min.unwrap_or(0), limits.max.unwrap_or(i64::MAX));
+        let count = count as i64;
+        let min = limits.min.unwrap_or(0);
+        let max = limits.max.unwrap_or(i64::MAX);
         self.require(count >= min, format_args!("it has {count} {unit}, and must have at least {min}"))?;
         self.require(count <= max, format_args!("it has {count} {unit}, and may have at most {max}"))
     }

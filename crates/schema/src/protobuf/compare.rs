@@ -22,7 +22,8 @@ pub(super) fn incompatibilities(reader: &Schema, writer: &Schema) -> Vec<Incompa
         imported: IndexSet::new(),
         broken: IndexSet::new(),
     };
-    let (read, written) = (&reader.file.package, &writer.file.package);
+    let read = &reader.file.package;
+    let written = &writer.file.package;
     if read != written {
         comparison.findings.add("PACKAGE_CHANGED", || {
             let problem =
@@ -163,8 +164,8 @@ impl<'a> Comparison<'a> {
         let mut pending = vec![name];
         while let Some(next) = pending.pop() {
             is_broken |= self.broken.contains(next);
-            let (read, written) =
-                (self.reader.types.messages.get(next), self.writer.types.messages.get(next));
+            let read = self.reader.types.messages.get(next);
+            let written = self.writer.types.messages.get(next);
             if let (true, Some(&(read, _)), Some(&(written, _))) = (self.imported.insert(next), read, written)
             {
                 pending.extend(self.message(read, written).into_iter().map(|(_, imported)| imported));
@@ -179,7 +180,8 @@ impl<'a> Comparison<'a> {
     /// Compares the fields of a message. Returns those whose type is an imported message, with its name.
     fn message(&mut self, read: &'a Message, written: &'a Message) -> Vec<(Pair<'a>, &'a str)> {
         let message = self.reader.local(&read.full_name);
-        let (read_fields, written_fields) = (by_number(read), by_number(written));
+        let read_fields = by_number(read);
+        let written_fields = by_number(written);
         let mut imported = Vec::new();
         for (number, written) in &written_fields {
             match read_fields.get(number) {
@@ -231,7 +233,8 @@ impl<'a> Comparison<'a> {
             (Shape::Message(read), Shape::Message(written)) => {
                 let is_own =
                     |name: &TypeName| name.target.as_ref().is_none_or(|to| to.origin == Origin::Schema);
-                let (read_name, written_name) = (read.full_name(), written.full_name());
+                let read_name = read.full_name();
+                let written_name = written.full_name();
                 if is_own(read) && is_own(written) {
                     if self.reader.local(read_name) == self.writer.local(written_name) {
                         return None;
@@ -248,7 +251,9 @@ impl<'a> Comparison<'a> {
                 Some(label) => format!("{} {} {}", label.name(), field.kind, field.name),
                 None => format!("{} {}", field.kind, field.name),
             };
-            let (number, read, written) = (pair.read.number, declared(pair.read), declared(pair.written));
+            let number = pair.read.number;
+            let read = declared(pair.read);
+            let written = declared(pair.written);
             let problem =
                 format!("field {number} is '{read}' in the reader's schema, and '{written}' in the writer's");
             let example = match (&pair.written.kind, pair.written.label, &shapes.1) {

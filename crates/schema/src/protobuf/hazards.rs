@@ -38,7 +38,8 @@ impl Hazards {
     }
 
     fn message(&mut self, message: &Message, previous: &Message) {
-        let (fields, previous_fields) = (by_number(message), by_number(previous));
+        let fields = by_number(message);
+        let previous_fields = by_number(previous);
         let previous_numbers: IndexMap<&str, i32> =
             previous.all_fields().map(|field| (field.name.as_str(), field.number)).collect();
         let reserved = reserved_ranges(&previous.reserved);

@@ -166,7 +166,8 @@ fn enumeration(enumeration: &mut Enum) {
 
 /// Gives each range and each name a statement of its own, ranges first.
 fn reserved(statements: &mut Vec<Reserved>) {
-    let (mut ranges, mut names) = (Vec::new(), Vec::new());
+    let mut ranges = Vec::new();
+    let mut names = Vec::new();
     for reservation in take(statements).into_iter().flatten() {
         match reservation {
             Reservation::Numbers(range) => ranges.push((range.start, range.last())),

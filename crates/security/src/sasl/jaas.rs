@@ -67,7 +67,8 @@ impl JaasEntry {
     ) -> Result<BTreeMap<String, JaasEntry>, JaasFileError> {
         const FORM: &str =
             "expected a section of the form: Name { module.Class required name=\"value\" ... ; };";
-        let (mut tokens, mut sections) = (Tokens(text), BTreeMap::new());
+        let mut tokens = Tokens(text);
+        let mut sections = BTreeMap::new();
         let fail = |rest: &Tokens<'_>, what| JaasFileError {
             line: text[..text.len() - rest.0.len()].matches('\n').count() + 1,
             what,
@@ -221,7 +222,8 @@ impl Tokens<'_> {
     /// Parses the rest of a login module entry after its `class`, up to the semicolon. Returns the class name and the
     /// options.
     fn module(&mut self, class: Token) -> Option<(String, JaasEntry)> {
-        let (class, flag) = (class.text()?, self.next()?.text()?);
+        let class = class.text()?;
+        let flag = self.next()?.text()?;
         FLAGS.iter().find(|known| known.eq_ignore_ascii_case(&flag))?;
         let mut options = BTreeMap::new();
         loop {

@@ -113,7 +113,8 @@ fn read(bytes: &[u8]) -> Result<Certificate<'_>, Malformed> {
     }
     let issuer = body.value()?.whole;
     let mut validity = body.enter(SEQUENCE)?;
-    let (not_before, not_after) = (time(validity.value()?)?, time(validity.value()?)?);
+    let not_before = time(validity.value()?)?;
+    let not_after = time(validity.value()?)?;
     let subject = body.value()?.whole;
     // The subject becomes a principal, so one that cannot be read must not pass as the empty name.
     name::rfc2253(subject)?;

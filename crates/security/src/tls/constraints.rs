@@ -31,7 +31,8 @@ impl Certificate<'_> {
 /// Whether `host` matches a certificate's name pattern, ignoring case. The pattern's first label may have a wildcard
 /// for all or a part of itself: `*.example`, `kafka-*.example`.
 fn matches_host(pattern: &str, host: &str) -> bool {
-    let (pattern, host) = (pattern.to_ascii_lowercase(), host.to_ascii_lowercase());
+    let pattern = pattern.to_ascii_lowercase();
+    let host = host.to_ascii_lowercase();
     let (Some((wanted, domain)), Some((label, rest))) = (pattern.split_once('.'), host.split_once('.'))
     else {
         return pattern == host;
@@ -111,7 +112,8 @@ fn is_within(tag: u8, name: &[u8], base: &[u8]) -> Option<bool> {
         _ => {}
     }
     let text = |bytes| std::str::from_utf8(bytes).ok().map(str::to_ascii_lowercase);
-    let (name, base) = (text(name)?, text(base)?);
+    let name = text(name)?;
+    let base = text(base)?;
     let is_host = |host: &str| if base.starts_with('.') { host.ends_with(&base) } else { host == base };
     match tag {
         DNS_NAME => Some(base.is_empty() || is_host(&name) || name.ends_with(&format!(".{base}"))),

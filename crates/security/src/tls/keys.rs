@@ -21,7 +21,8 @@ impl Keys {
     /// Loads the keys of a store. Unusable entries, such as an old DSA key, are skipped; it is an error only if none is
     /// usable.
     pub(super) fn load(store: &Store, provider: &CryptoProvider) -> Result<Keys, TlsError> {
-        let (mut keys, mut failure) = (Vec::new(), None);
+        let mut keys = Vec::new();
+        let mut failure = None;
         for entry in &store.entries {
             match load(entry, provider) {
                 Ok(key) => keys.push(Arc::new(key)),

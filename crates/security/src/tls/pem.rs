@@ -11,7 +11,8 @@ use crate::der::Der;
 
 pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreError> {
     let text = String::from_utf8_lossy(bytes);
-    let (mut key, mut certificates) = (None, Vec::new());
+    let mut key = None;
+    let mut certificates = Vec::new();
     let mut rest = &*text;
     while let Some((label, body, after)) = section(rest) {
         rest = after;

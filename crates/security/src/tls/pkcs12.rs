@@ -149,7 +149,8 @@ fn attributes(mut bag: Der<'_>) -> Result<Attributes, Malformed> {
 impl Bags {
     fn into_store(self) -> Store {
         let Bags { keys, certificates } = self;
-        let (mut entries, is_only) = (Vec::new(), keys.len() == 1);
+        let mut entries = Vec::new();
+        let is_only = keys.len() == 1;
         for (key, of_key) in keys {
             let has_id = |other: &Attributes| of_key.key_id.is_some() && other.key_id == of_key.key_id;
             let has_alias = |other: &Attributes| of_key.alias.is_some() && other.alias == of_key.alias;

@@ -44,7 +44,8 @@ fn handshake(
     host: &str,
     shows: bool,
 ) -> Result<Option<String>, String> {
-    let (own, trust) = (read(STORES[0].1), read(TRUST[0].1));
+    let own = read(STORES[0].1);
+    let trust = read(TRUST[0].1);
     let server = for_server(server, Some(&own), Some(&trust)).map_err(|error| error.to_string())?;
     let client =
         for_client(client, Some(&own).filter(|_| shows), &trust).map_err(|error| error.to_string())?;
@@ -142,7 +143,8 @@ fn servers_are_known_by_their_hosts_and_clients_by_their_certificates() {
     let lenient = TlsConfig { verifies_hostname: false, ..plain.clone() };
     assert_eq!(handshake(&plain, &lenient, "other.example", false), Ok(None));
 
-    let (requested, required) = (config(ClientAuth::Requested), config(ClientAuth::Required));
+    let requested = config(ClientAuth::Requested);
+    let required = config(ClientAuth::Required);
     assert!(handshake(&required, &plain, "localhost", true).unwrap().unwrap().contains("CN=localhost"));
     assert_eq!(handshake(&requested, &plain, "localhost", false), Ok(None));
     assert!(handshake(&required, &plain, "localhost", false).is_err());
@@ -166,7 +168,8 @@ fn protocols_and_ciphers_are_those_that_were_named() {
 
 #[test]
 fn version_1_certificates_serve_and_connect() {
-    let (own, trust) = (read(fixture!("version-1.pem")), read(fixture!("old-cas.pem")));
+    let own = read(fixture!("version-1.pem"));
+    let trust = read(fixture!("old-cas.pem"));
     for protocol in ["TLSv1.2", "TLSv1.3"] {
         let config = TlsConfig { protocols: vec![protocol.into()], ..config(ClientAuth::Required) };
         let server = for_server(&config, Some(&own), Some(&trust)).unwrap();
@@ -177,7 +180,8 @@ fn version_1_certificates_serve_and_connect() {
 
 #[test]
 fn a_certificate_without_its_private_key_is_refused() {
-    let (own, trust) = (read(fixture!("version-1.pem")), read(fixture!("old-cas.pem")));
+    let own = read(fixture!("version-1.pem"));
+    let trust = read(fixture!("old-cas.pem"));
     let provider = aws_lc_rs::default_provider();
     let other = keys::load(&read(fixture!("several.p12")).entries[0], &provider);
     let other = other.or_else(|_| keys::load(&read(fixture!("several.p12")).entries[1], &provider)).unwrap();
@@ -202,7 +206,8 @@ fn of_several_keys_the_one_that_java_presents_is_presented() {
         assert_eq!(entry.chain.len(), 1 + usize::from(is_signed), "{}", entry.alias);
     }
     // A client presents a certificate of the CA that the server trusts.
-    let (server, trust) = (read(fixture!("version-1.pem")), read(fixture!("old-cas.pem")));
+    let server = read(fixture!("version-1.pem"));
+    let trust = read(fixture!("old-cas.pem"));
     let config = config(ClientAuth::Required);
     let server = for_server(&config, Some(&server), Some(&trust)).unwrap();
     let client = for_client(&config, Some(&store), &trust).unwrap();

@@ -199,7 +199,8 @@ impl<'a> Search<'a> {
         if !is_ca {
             return Err(Reason::NotCa(printable(issuer.subject)));
         }
-        let (leaf, cas) = (&self.path[0], self.path[1..].iter().filter(|ca| !ca.is_self_issued()));
+        let leaf = &self.path[0];
+        let cas = self.path[1..].iter().filter(|ca| !ca.is_self_issued());
         if !is_anchor {
             check_validity(issuer, self.now)?;
             if extensions.path_length.is_some_and(|max| cas.clone().count() > max as usize) {

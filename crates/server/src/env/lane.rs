@@ -157,7 +157,8 @@ impl Shared {
     }
 
     fn work(self: &Arc<Self>) {
-        let (mut queue, mut has_worked) = (self.queue.lock(), false);
+        let mut queue = self.queue.lock();
+        let mut has_worked = false;
         loop {
             if !self.has_next(&queue) {
                 if queue.is_closed {
@@ -223,7 +224,8 @@ mod tests {
         let gate = Arc::new(Mutex::new(()));
         let closed = gate.lock();
         let push = |name: &'static str| {
-            let (started, gate) = (started.clone(), Arc::clone(&gate));
+            let started = started.clone();
+            let gate = Arc::clone(&gate);
             let work = move || {
                 started.send(name).unwrap();
                 drop(gate.lock());
@@ -243,7 +245,8 @@ mod tests {
         let lane = lane(2, 2);
         let threads = || lane.shared.queue.lock().threads;
         assert_eq!(threads(), 1);
-        let (both_run, release) = (Arc::new(Barrier::new(3)), [(); 2].map(|()| Arc::new(Barrier::new(2))));
+        let both_run = Arc::new(Barrier::new(3));
+        let release = [(); 2].map(|()| Arc::new(Barrier::new(2)));
         for release in release.clone() {
             let both_run = Arc::clone(&both_run);
             lane.push(Box::new(move || {

@@ -157,7 +157,8 @@ impl Env for TokioEnv {
     }
 
     fn connect(&self, host: &str, port: u16, to: Destination) -> Connecting {
-        let (connector, host) = (Arc::clone(&self.connector), host.to_owned());
+        let connector = Arc::clone(&self.connector);
+        let host = host.to_owned();
         Box::pin(async move { connector.connect(&host, port, to).await })
     }
 
@@ -166,7 +167,8 @@ impl Env for TokioEnv {
     }
 
     fn read_url(&self, url: &str, jaas: Option<&str>) -> Reading {
-        let (url, jaas) = (url.to_owned(), jaas.map(JaasEntry::parse).transpose());
+        let url = url.to_owned();
+        let jaas = jaas.map(JaasEntry::parse).transpose();
         self.read(move || url::read(&url, &Query::get(&jaas?.unwrap_or_default())))
     }
 
@@ -175,10 +177,12 @@ impl Env for TokioEnv {
     }
 
     fn post(&self, post: &Post<'_>) -> Posting {
-        let (url, authorization) = (post.url.to_owned(), post.authorization.map(str::to_owned));
+        let url = post.url.to_owned();
+        let authorization = post.authorization.map(str::to_owned);
         let tls =
             BTreeMap::from_iter(post.truststore.map(|path| ("ssl.truststore.location", path.to_owned())));
-        let (content_type, content) = (post.content_type, post.body.clone());
+        let content_type = post.content_type;
+        let content = post.body.clone();
         let sent = self.runtime.spawn_blocking(move || {
             let body = Body { authorization: authorization.as_deref(), content_type, content };
             url::read(&url, &Query { post: Some(body), ..Query::get(&tls) })

@@ -50,13 +50,15 @@ impl Page {
     }
 
     pub(crate) async fn serve(self, node: Arc<Node>) {
-        let (page, turns) = (Arc::new(self), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
+        let page = Arc::new(self);
+        let turns = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         while let Ok(turn) = Arc::clone(&turns).acquire_owned().await {
             let Ok((stream, _)) = page.socket.accept().await else {
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             };
-            let (page, here) = (Arc::clone(&page), Arc::clone(&node));
+            let page = Arc::clone(&page);
+            let here = Arc::clone(&node);
             node.tasks().spawn(async move {
                 if let Ok(Err(error)) =
                     tokio::time::timeout(CONNECTION_TIME_MAX, page.answer(stream, here)).await

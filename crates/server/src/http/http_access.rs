@@ -13,7 +13,8 @@ use hyper::http::request::Parts;
 
 /// Returns whether the request may see the metrics that name topics and groups.
 pub(crate) fn may_see_names(node: &Node, request: &Parts, from: IpAddr) -> bool {
-    let (options, config) = (node.options(), node.config());
+    let options = node.options();
+    let config = node.config();
     let authenticates =
         |listener: &Endpoint| listener.protocol.has_sasl() || config.security.requires_certificate(listener);
     let is_restricted = options.authorizer.is_some() || options.listeners.broker.iter().any(authenticates);

@@ -12,7 +12,9 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// Renders the process metrics in OpenMetrics format.
 pub(crate) fn lines() -> String {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
-    let (stat, status, machine) = (read("/proc/self/stat"), read("/proc/self/status"), read("/proc/stat"));
+    let status = read("/proc/self/status");
+    let machine = read("/proc/stat");
+    let stat = read("/proc/self/stat");
     // Fields are numbered as in proc_pid_stat(5). Skip past the second one, a name in parentheses that may contain
     // anything.
     let field = |number: usize| stat.rsplit(") ").next()?.split(' ').nth(number - 3)?.parse::<f64>().ok();

@@ -34,7 +34,8 @@ pub(crate) struct InProcessListener {
 impl InProcessListener {
     /// Creates the listener. Must be called within the runtime that serves the node.
     pub(crate) fn new(node: Arc<Node>) -> InProcessListener {
-        let (silent_connections, spares) = (Arc::default(), Arc::default());
+        let silent_connections = Arc::default();
+        let spares = Arc::default();
         InProcessListener { node, runtime: Handle::current(), silent_connections, spares }
     }
 
@@ -56,7 +57,8 @@ impl InProcessListener {
             reached: None,
             identification: if listener.protocol.has_sasl() { Identification::Sasl } else { anonymous() },
         };
-        let (node, spares) = (Arc::clone(&self.node), Arc::clone(&self.spares));
+        let node = Arc::clone(&self.node);
+        let spares = Arc::clone(&self.spares);
         self.node.tasks().spawn(self.silent_connections.start(|eviction_entry| {
             let limits = ConnectionLimits { idle_max: Some(IDLE_MAX), spares, eviction_entry };
             async move { drop(serve(theirs, node, peer, limits).await) }

@@ -123,7 +123,8 @@ fn bind_for(
         }
     };
     endpoint.port = listener.local_addr()?.port();
-    let (endpoint, listener) = (endpoint.clone(), Mutex::new(Some(listener)));
+    let endpoint = endpoint.clone();
+    let listener = Mutex::new(Some(listener));
     Ok(BoundListener { configured, endpoint, kind, is_http: false, listener, guard, open: AtomicU32::new(0) })
 }
 
@@ -489,7 +490,8 @@ struct CountedConnection {
 
 impl CountedConnection {
     async fn serve(self, stream: TcpStream, eviction_entry: NewConnection) {
-        let (bound, address) = (&self.bound, self.address);
+        let bound = &self.bound;
+        let address = self.address;
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%address, %error, "the socket is already closed");
             return;

@@ -85,7 +85,8 @@ mod tests {
             }));
             ended
         };
-        let (_asks, silent) = (connect(true), connect(false));
+        let _asks = connect(true);
+        let silent = connect(false);
         assert!(!all.close_oldest(Instant::now()), "it has just come");
         let later = Instant::now() + GRACE_PERIOD;
         assert!(all.close_oldest(later));

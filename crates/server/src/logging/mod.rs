@@ -180,7 +180,8 @@ impl Lines {
     }
 
     fn remember(&self, text: &[u8]) {
-        let (mut recent, text) = (self.recent.lock(), &text[text.len().saturating_sub(RECENT_BYTES)..]);
+        let mut recent = self.recent.lock();
+        let text = &text[text.len().saturating_sub(RECENT_BYTES)..];
         if let Some(last) = (recent.len() + text.len()).checked_sub(RECENT_BYTES + 1) {
             // Forget whole lines.
             let end =
@@ -340,7 +341,8 @@ mod tests {
             lines.write_all(format!("{number}\n").as_bytes()).unwrap();
         }
         lines.flush(Duration::ZERO);
-        let (mut next, mut missing) = (0, 0);
+        let mut next = 0;
+        let mut missing = 0;
         let mut line = String::new();
         while next < count {
             line.clear();

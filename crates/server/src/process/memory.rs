@@ -53,7 +53,8 @@ pub(crate) fn configure() {
 /// has been quiet since this thread's last collection, releases all free memory. Call this before the thread sleeps. A
 /// node's timers wake a thread at least once a second.
 pub(crate) fn give_back_if_due() {
-    let (now, last) = (Instant::now(), COLLECTED.get());
+    let now = Instant::now();
+    let last = COLLECTED.get();
     if last.is_some_and(|(at, _)| now < at + INTERVAL) {
         return;
     }

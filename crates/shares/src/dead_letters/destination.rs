@@ -92,7 +92,8 @@ impl Destination {
         registry: Option<&Arc<dyn SchemaValidator>>,
         batch: Bytes,
     ) -> Result<(), Obstacle> {
-        let (cluster, bytes) = (&replicas.cluster, batch.len());
+        let cluster = &replicas.cluster;
+        let bytes = batch.len();
         let appended = if self.leader == cluster.node_id() {
             self.append_here(replicas, registry, batch).await
         } else {

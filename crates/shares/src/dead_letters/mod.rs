@@ -90,10 +90,12 @@ impl DeadLetters {
         finished: impl FnMut(Offset, Offset) + Send,
     ) -> Result<(), ErrorCode> {
         assert!(ranges.is_sorted_by(|one, next| one.last < next.first), "dead ranges are in order");
-        let (replicas, left) = (&*self.replicas, ranges.iter().copied().collect());
+        let replicas = &*self.replicas;
+        let left = ranges.iter().copied().collect();
         let registry = self.registry.as_ref();
         let mut writer = Writer { replicas, registry, key, source, epoch, left, finished, one_by_one: false };
-        let (cluster, metrics) = (&replicas.cluster, &*replicas.metrics.share_state);
+        let cluster = &replicas.cluster;
+        let metrics = &*replicas.metrics.share_state;
         let mut blocked = None;
         let mut backoff = BACKOFF;
         let mut was_slow = false;
@@ -108,7 +110,8 @@ impl DeadLetters {
                 writer.finish(last.next());
                 break;
             };
-            let (settings, began) = (writer.settings(), cluster.env.elapsed());
+            let settings = writer.settings();
+            let began = cluster.env.elapsed();
             let Err(obstacle) = writer.round(&group, &topic).await else {
                 blocked = None;
                 backoff.reset();
@@ -137,7 +140,8 @@ impl DeadLetters {
 impl<F: FnMut(Offset, Offset) + Send> Writer<'_, F> {
     /// Writes the letters of the next piece of the source.
     async fn round(&mut self, group: &ShareGroupConfig, topic: &Name) -> Result<(), Obstacle> {
-        let (replicas, env) = (self.replicas, &*self.replicas.cluster.env);
+        let replicas = self.replicas;
+        let env = &*self.replicas.cluster.env;
         let destination = Destination::find_or_create(&replicas.cluster, topic, self.key.partition).await?;
         let ranges = Vec::from(self.left.clone());
         let offsets = ranges[0].first..=ranges[ranges.len() - 1].last;

@@ -48,8 +48,8 @@ pub(super) async fn read(
     let unreadable = |why: &dyn ToString| Obstacle::Unreadable { offset: from, why: why.to_string() };
     let max_bytes =
         (last.0.abs_diff(from.0) as usize + 1).saturating_mul(BYTES_PER_OFFSET).min(READ_BYTES_MAX);
-    let (env, offsets) =
-        (&*replicas.cluster.env, source.offsets_in(epoch).map_err(|code| unreadable(&code))?);
+    let env = &*replicas.cluster.env;
+    let offsets = source.offsets_in(epoch).map_err(|code| unreadable(&code))?;
     if (offsets.log_start..offsets.local_start).contains(&from) {
         let (readers, remote) = replicas.remote_log(source).map_err(|code| unreadable(&code))?;
         let client = &Client::ShareGroup(group.clone());

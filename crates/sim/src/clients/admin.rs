@@ -122,7 +122,8 @@ impl Admin {
     async fn delete(&mut self, session: &mut Session, at: usize) -> Result<(), Lost> {
         let topic = &mut self.own[at];
         topic.deletion_asked = true;
-        let (id, name) = (topic.id, topic.name.clone());
+        let id = topic.id;
+        let name = topic.name.clone();
         self.topics.asks_deletion(id);
         let wanted = DeleteTopicState { name: None, topic_id: id };
         let request =
@@ -148,7 +149,9 @@ impl Admin {
         if topic.name.starts_with("shared") || topic.partitions > 8 {
             return Ok(());
         }
-        let (id, name, count) = (topic.id, topic.name.clone(), topic.partitions + more);
+        let id = topic.id;
+        let name = topic.name.clone();
+        let count = topic.partitions + more;
         topic.partitions = count;
         self.topics.asks_growth(id, count);
         let wanted = CreatePartitionsTopic { name: name.clone().into(), count, assignments: None };
@@ -175,7 +178,8 @@ impl Admin {
             return Ok(());
         }
         topic.unknown.insert(value.clone());
-        let (id, name) = (topic.id, topic.name.clone());
+        let id = topic.id;
+        let name = topic.name.clone();
         self.topics.asks_value(id, &value);
         let config =
             AlterableConfig { name: CONFIG.into(), config_operation: 0, value: Some(value.clone().into()) };

@@ -49,7 +49,8 @@ impl Clients {
             let records: Vec<(u8, bool)> = (0..BATCH_LEN).map(draw).collect();
             let mut batch = BatchBuilder::new(Compression::None);
             for (key, has_value) in &records {
-                let (key, value) = (Some(std::slice::from_ref(key)), has_value.then_some(&VALUE[..]));
+                let key = Some(std::slice::from_ref(key));
+                let value = has_value.then_some(&VALUE[..]);
                 batch.push(NewRecord { timestamp: Millis(1_700_000_000_000), key, value, headers: &[] });
             }
             let request = request_for(0, batch.build());

@@ -261,7 +261,8 @@ fn request(clients: &Clients, partition: Partition, producer: i64, first: u64, c
         // Each key is written a few times and then never again.
         let key = clients.style.map(|_| format!("{:040}", number / 8 + number % 4));
         let is_tombstone = clients.style.is_some_and(|style| style.has_tombstones) && number % 3 == 0;
-        let (key, value) = (key.as_ref().map(String::as_bytes), (!is_tombstone).then_some(value.as_bytes()));
+        let key = key.as_ref().map(String::as_bytes);
+        let value = (!is_tombstone).then_some(value.as_bytes());
         batch.push(NewRecord { timestamp, key, value, headers: &[] });
     }
     let mut request = request_for(partition, batch.build());

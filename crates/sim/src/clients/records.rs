@@ -53,7 +53,8 @@ impl Oracle {
         let acked = known.acked.entry(partition).or_default();
         let mut violations = Vec::new();
         for at in 0..count {
-            let (offset, id) = (offset + at as i64, RecordId { number: first.number + at, ..first });
+            let offset = offset + at as i64;
+            let id = RecordId { number: first.number + at, ..first };
             if let Some(other) = acked.insert(offset, id).filter(|other| *other != id) {
                 violations
                     .push(format!("{partition}@{offset} was acknowledged for {other:?} and for {id:?}"));

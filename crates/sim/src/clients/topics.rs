@@ -72,7 +72,8 @@ impl Topics {
 
     /// Records that a creation was acknowledged at time `at`.
     pub fn created(&self, at: Duration, id: TopicId, name: &str, partitions: i32) {
-        let (name, values) = (name.to_owned(), BTreeSet::from([None]));
+        let name = name.to_owned();
+        let values = BTreeSet::from([None]);
         let created = Created { name, partitions, at, grown_to: Vec::new(), grown: partitions, values };
         let mut known = self.lock();
         if let Some(other) = known.created.insert(id, created) {

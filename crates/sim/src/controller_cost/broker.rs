@@ -171,7 +171,8 @@ impl Broker {
     }
 
     async fn send_heartbeats(self: Arc<Broker>, route: Arc<Route>, life: Life) -> Result<()> {
-        let (mut session, registration) = (route.connect(self.id).await?, self.registration(&route.world));
+        let mut session = route.connect(self.id).await?;
+        let registration = self.registration(&route.world);
         let broker_epoch = loop {
             let response = route.call(&mut session, &registration).await?;
             if response.error_code != ErrorCode::DuplicateBrokerRegistration {

@@ -142,7 +142,9 @@ impl Run<'_> {
     fn phases(&mut self, size: Size) -> Result<()> {
         let ids = (1..=size.brokers).map(|number| NodeId(CONTROLLERS + number));
         let brokers: Vec<Arc<Broker>> = ids.map(|id| Broker::new(&self.route.world, id)).collect();
-        let (witness, failing, leaving) = (&brokers[0], &brokers[1], &brokers[2]);
+        let witness = &brokers[0];
+        let failing = &brokers[1];
+        let leaving = &brokers[2];
         self.phase("the brokers join", witness, |run| {
             for broker in &brokers {
                 run.start(broker);
@@ -155,7 +157,8 @@ impl Run<'_> {
             run.until(|state| size.topics == 0 || state.topic_named(&last).is_some())
         })?;
         self.phase("idle", witness, |run| {
-            let (world, end) = (run.route.world.clone(), run.route.world.now() + size.idle);
+            let world = run.route.world.clone();
+            let end = run.route.world.now() + size.idle;
             run.until(|_| world.now() >= end)
         })?;
         self.phase("a broker is killed", witness, |run| {
@@ -187,7 +190,8 @@ impl Run<'_> {
         witness: &Broker,
         work: impl FnOnce(&mut Self) -> Result<()>,
     ) -> Result<()> {
-        let (began, first) = (self.route.world.now(), self.controller.inspect().image.end);
+        let began = self.route.world.now();
+        let first = self.controller.inspect().image.end;
         work(self).context(phase)?;
         let end = self.controller.inspect().image.end;
         let running: Vec<Arc<Broker>> = self.running.values().map(|(broker, _)| Arc::clone(broker)).collect();

@@ -30,7 +30,8 @@ pub(super) fn create_topics(route: &Arc<Route>, count: usize) {
         replication_factor: 3,
         ..Default::default()
     };
-    let (topics, to): (Vec<_>, _) = ((0..count).map(topic).collect(), Arc::clone(route));
+    let topics: Vec<_> = (0..count).map(topic).collect();
+    let to = Arc::clone(route);
     route.spawn(CLIENTS, async move {
         let mut session = to.connect(OPERATOR).await?;
         for part in topics.chunks(TOPICS_AT_ONCE) {
@@ -63,7 +64,8 @@ pub(super) fn expand_isrs(route: &Arc<Route>, state: &ClusterState, follower: No
         by_leader.entry(partition.leader).or_default().push((topic.id, data));
     }
     for (broker_id, partitions) in by_leader {
-        let (broker_epoch, to) = (epoch_of(broker_id)?, Arc::clone(route));
+        let broker_epoch = epoch_of(broker_id)?;
+        let to = Arc::clone(route);
         route.spawn(CLIENTS, async move {
             let mut session = to.connect(broker_id).await?;
             for part in partitions.chunks(PARTITIONS_AT_ONCE) {

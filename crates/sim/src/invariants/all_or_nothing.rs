@@ -126,7 +126,8 @@ mod tests {
     #[test]
     fn a_read_past_an_open_transaction_is_found() {
         for (next, is_right) in [(5, true), (6, false)] {
-            let (mut ledger, id) = (Ledger::default(), Id { seat: 1, number: 1 });
+            let mut ledger = Ledger::default();
+            let id = Id { seat: 1, number: 1 };
             ledger.written(id, 0, 5);
             ledger.read_up_to(0, next);
             ledger.commit_requested(id);
@@ -136,8 +137,9 @@ mod tests {
 
     #[test]
     fn parts_doubles_and_ghosts_are_found() {
-        let (confirmed, asked, open) =
-            (Id { seat: 1, number: 1 }, Id { seat: 1, number: 2 }, Id { seat: 2, number: 1 });
+        let confirmed = Id { seat: 1, number: 1 };
+        let asked = Id { seat: 1, number: 2 };
+        let open = Id { seat: 2, number: 1 };
         let mut ledger = Ledger::default();
         for id in [confirmed, asked, open] {
             ledger.begin(id, 2);

@@ -69,7 +69,8 @@ fn rounds(cluster: &mut Cluster) -> Result<()> {
         cluster.tally.records = model.end() as u64;
         for id in cluster.plan.broker_ids() {
             let node = cluster.nodes[&id].node().context("the cluster is whole")?;
-            let (found, expected) = (table_of(&node)?, model.table());
+            let found = table_of(&node)?;
+            let expected = model.table();
             ensure!(found == expected, "n{id} has other keys: {found:?}, not {expected:?}");
         }
     }
@@ -94,7 +95,8 @@ fn table_of(node: &Node) -> Result<Table> {
         .into_iter()
         .find(|replica| *replica.name.topic == *TOPIC)
         .context("it has a replica")?;
-    let (mut table, mut at) = (Table::new(), replica.log_start);
+    let mut table = Table::new();
+    let mut at = replica.log_start;
     while at < replica.log_end {
         let bytes = node.replica_batches(replica.topic_id, replica.name.partition, at, 1 << 20)?;
         ensure!(!bytes.is_empty(), "nothing at offset {at} of {replica:?}");

@@ -81,7 +81,8 @@ impl Work {
             self.clients.run(&format!("c{admin}"), |here| here.administer(topics, brokers.min(3)));
         }
         for partition in 0..PARTITIONS {
-            let (written, read) = (self.records.clone(), self.records.clone());
+            let written = self.records.clone();
+            let read = self.records.clone();
             self.clients.run("c1", |here| async move {
                 here.create_topic(PARTITIONS, brokers.min(3)).await;
                 here.produce(written, partition).await;
@@ -90,7 +91,8 @@ impl Work {
         }
         if brokers > 1 {
             let nodes = cluster.nodes.values().filter(|node| node.plan.is_broker);
-            let (ids, moves) = (nodes.map(|node| node.id).collect(), Arc::clone(&self.moves));
+            let ids = nodes.map(|node| node.id).collect();
+            let moves = Arc::clone(&self.moves);
             self.clients.run("c3", |here| here.move_replicas(PARTITIONS, ids, moves));
         }
         if cluster.plan.is_dynamic {

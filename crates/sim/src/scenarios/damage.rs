@@ -59,7 +59,8 @@ fn rounds(cluster: &mut Cluster) -> Result<()> {
 
 /// Damages one of the node's files: removes or empties a last segment, zeroes a range, or flips a bit.
 fn damage(cluster: &mut Cluster, id: NodeId) {
-    let (world, disk) = (cluster.world.clone(), cluster.nodes[&id].disk.clone());
+    let world = cluster.world.clone();
+    let disk = cluster.nodes[&id].disk.clone();
     let mut files = Vec::new();
     list(&disk, Path::new("/data"), &mut files);
     let logs: Vec<PathBuf> = files.iter().filter(|path| is_log(path)).cloned().collect();
@@ -95,7 +96,8 @@ fn damage(cluster: &mut Cluster, id: NodeId) {
         if len == 0 {
             continue;
         }
-        let (byte, bit) = (world.below(len as u64) as usize, world.below(8) as u8);
+        let byte = world.below(len as u64) as usize;
+        let bit = world.below(8) as u8;
         disk.flip(&path, byte, bit);
         if is_log(&path) && disk.content(&path).is_ok_and(|content| seems_sound(&content)) {
             // Undo a flip that cannot be detected: no checksum covers it, and nothing contradicts it.

@@ -119,7 +119,8 @@ fn cut_follower(cluster: &mut Cluster) -> Result<()> {
 }
 
 fn slow_down_all(cluster: &mut Cluster) -> Result<()> {
-    let (before, all) = (cluster.partitions(), cluster.alive());
+    let before = cluster.partitions();
+    let all = cluster.alive();
     for id in &all {
         cluster.delay_disk(*id, SLOW_BY);
     }

@@ -109,7 +109,8 @@ impl Work {
             let statics = cluster.world.below(1 + INSTANCES.len() as u64) as usize;
             for at in 0..members {
                 seat += 1;
-                let (group, instance) = (group.clone(), INSTANCES[..statics].get(at).copied());
+                let group = group.clone();
+                let instance = INSTANCES[..statics].get(at).copied();
                 self.clients.run(&format!("c{}", 1 + seat % 3), |here| async move {
                     here.create_topic(PARTITIONS, copies).await;
                     here.run_member(group, seat, instance).await;

@@ -81,7 +81,8 @@ fn damage_journal(world: &World, disk: &MemoryDisk) -> Result<()> {
     for entry in disk.list(&folder)? {
         let path = folder.join(entry.name);
         let used = disk.content(&path)?.iter().rposition(|byte| *byte != 0).map_or(1, |last| last + 1);
-        let (file, at) = (disk.open(&path, Mode::Write)?, world.below(used as u64));
+        let file = disk.open(&path, Mode::Write)?;
+        let at = world.below(used as u64);
         match how {
             0 => disk.remove_file(&path)?,
             1 => file.set_len(at)?,
@@ -95,7 +96,8 @@ fn damage_journal(world: &World, disk: &MemoryDisk) -> Result<()> {
 
 /// The victim starts once with an empty mount point, which it formats, and then with its disk again.
 fn start_unmounted(cluster: &mut Cluster, victim: NodeId) -> Result<()> {
-    let (disk, data) = (cluster.nodes[&victim].disk.clone(), Path::new(DATA));
+    let disk = cluster.nodes[&victim].disk.clone();
+    let data = Path::new(DATA);
     cluster.run_for(Duration::from_millis(500))?;
     cluster.crash(victim, Death::Killed);
     journal::note(&format!("the disk of n{victim} is not mounted"));

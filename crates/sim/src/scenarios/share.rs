@@ -168,7 +168,9 @@ impl Work {
 
     /// Creates the topics last, so that no broker serves them with other settings.
     fn set_up(&mut self, cluster: &mut Cluster) -> Result<()> {
-        let (groups, obstacle, copies) = (self.groups.clone(), self.obstacle, self.replication_factor);
+        let groups = self.groups.clone();
+        let obstacle = self.obstacle;
+        let copies = self.replication_factor;
         let compacted = [("cleanup.policy", "compact,delete"), ("min.cleanable.dirty.ratio", "0.1")];
         let configs = if self.is_compacted { compacted.to_vec() } else { Vec::new() };
         self.producers.run("c1", |here| async move {
@@ -187,10 +189,13 @@ impl Work {
         for partition in 0..PARTITIONS {
             self.producers.run("c2", |here| here.produce_work(partition));
         }
-        let (oracle, is_newer) = (self.transactions.clone(), world.chance(50));
+        let oracle = self.transactions.clone();
+        let is_newer = world.chance(50);
         self.producers.run("c3", |here| here.transact(oracle, 0, PARTITIONS, is_newer));
         let moment = || world.sleep(CLIENTS, FAULT_PHASE.mul_f64(world.below(100) as f64 / 100.0));
-        let (groups, obstacle, copies) = (self.groups.clone(), self.obstacle, self.replication_factor);
+        let groups = self.groups.clone();
+        let obstacle = self.obstacle;
+        let copies = self.replication_factor;
         let alert = moment();
         self.producers.run("c2", |here| async move {
             alert.await;

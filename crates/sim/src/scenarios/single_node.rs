@@ -84,7 +84,8 @@ fn rest(cluster: &mut Cluster, clients: &mut Clients, oracle: &Oracle) -> Result
 
 /// Reads all partitions, checks them with the oracle, and then sets `read`.
 pub(super) fn judge(clients: &mut Clients, oracle: &Oracle, read: &Arc<AtomicBool>) {
-    let (oracle, read) = (oracle.clone(), Arc::clone(read));
+    let oracle = oracle.clone();
+    let read = Arc::clone(read);
     clients.run("c1", |here| async move {
         for partition in 0..PARTITIONS {
             let log = here.read_all(&oracle, partition).await;

@@ -81,7 +81,8 @@ fn start(cluster: &Cluster, clients: &mut Clients, transactions: &Transactions) 
         let oracle = transactions.clone();
         clients.run("c1", |here| here.copy(oracle, seat, copied, seat % 2 == 0));
     }
-    let (oracle, is_newer) = (transactions.clone(), cluster.world.chance(50));
+    let oracle = transactions.clone();
+    let is_newer = cluster.world.chance(50);
     clients.run("c3", |here| here.outlast_offsets(oracle, 6, is_newer));
     for partition in 0..PARTITIONS {
         let oracle = transactions.clone();

@@ -40,7 +40,8 @@ pub(super) fn run(
     let mut clients = clients.with_pauses(THINK_TIME);
     let records = Oracle::default();
     for partition in 0..PARTITIONS {
-        let (written, read) = (records.clone(), records.clone());
+        let written = records.clone();
+        let read = records.clone();
         clients.run("c1", |here| async move {
             here.create_topic_with(PARTITIONS, replication_factor, configs).await;
             here.produce(written, partition).await;

@@ -98,7 +98,9 @@ impl Machine for ClusterMachine {
         self.state.apply_all(changes);
         // Only the active controller's own decisions come this way, never records that were read from the log.
         if cfg!(debug_assertions) {
-            changes.iter().for_each(|change| self.assert_no_fenced_leader(change));
+            for change in changes {
+                self.assert_no_fenced_leader(change);
+            }
         }
     }
 

@@ -71,7 +71,8 @@ impl ClusterState {
     /// The most specific quota applies: user and client id, then user, then client id. At each level a named entity
     /// comes before the default one (`DefaultQuotaCallback.quotaLimit`).
     pub fn client_quota(&self, key: QuotaKey, user: &str, client_id: &str) -> Option<(f64, QuotaScope)> {
-        let (user, client_id) = (Some(Name::from(user)), Some(Name::from(client_id)));
+        let user = Some(Name::from(user));
+        let client_id = Some(Name::from(client_id));
         let by_precision = [
             (Some(&user), Some(&client_id)),
             (Some(&user), Some(&None)),

@@ -49,7 +49,8 @@ fn id(high: u128, low: i64) -> Uuid {
 fn register(words: &mut Words<'_>) -> Command {
     let broker = words.node();
     let incarnation = id(1, words.number());
-    let (previous_epoch, session_is_valid) = (words.epoch(), words.flag());
+    let previous_epoch = words.epoch();
+    let session_is_valid = words.flag();
     let feature = |feature: &str, min, max| FeatureRangeRecord {
         name: name(feature),
         min_supported_version: min,
@@ -71,8 +72,11 @@ fn register(words: &mut Words<'_>) -> Command {
 }
 
 fn heartbeat(words: &mut Words<'_>) -> Command {
-    let (broker, epoch) = (words.node(), words.epoch());
-    let (metadata_offset, want_fence, want_shut_down) = (Offset(words.number()), words.flag(), words.flag());
+    let broker = words.node();
+    let epoch = words.epoch();
+    let metadata_offset = Offset(words.number());
+    let want_fence = words.flag();
+    let want_shut_down = words.flag();
     let shutdown_is_known = words.flag();
     let failed = words.number();
     let offline_log_dirs = if failed == 0 { Vec::new() } else { vec![id(5, failed)] };
@@ -90,7 +94,9 @@ fn heartbeat(words: &mut Words<'_>) -> Command {
 }
 
 fn alter_partition(words: &mut Words<'_>, topic: TopicId) -> Command {
-    let (broker, broker_epoch, partition) = (words.node(), words.epoch(), words.index());
+    let broker = words.node();
+    let broker_epoch = words.epoch();
+    let partition = words.index();
     let leader_epoch = LeaderEpoch(words.number() as i32);
     let partition_epoch = PartitionEpoch(words.number() as i32);
     let recovering = words.flag();
@@ -104,7 +110,8 @@ fn alter_partition(words: &mut Words<'_>, topic: TopicId) -> Command {
 }
 
 fn reassign(words: &mut Words<'_>) -> Command {
-    let (index, allow_replication_factor_change) = (words.index(), words.flag());
+    let index = words.index();
+    let allow_replication_factor_change = words.flag();
     let wanted = match words.text() {
         "-" => None,
         nodes => Some(nodes.split(',').map(|node| NodeId(node.parse().unwrap())).collect()),
@@ -128,7 +135,8 @@ fn command(line: &str, topic: TopicId) -> Command {
         }
         "reassign" => reassign(words),
         "assign" => {
-            let (broker, broker_epoch) = (words.node(), words.epoch());
+            let broker = words.node();
+            let broker_epoch = words.epoch();
             let directories = vec![(id(5, words.number()), vec![(topic, vec![words.index()])])];
             AssignReplicasToDirs { broker, broker_epoch, directories }.into()
         }
@@ -194,12 +202,15 @@ fn is_fenced_again(state: &ClusterState, command: &Command) -> bool {
 #[test]
 fn decisions_match_kafkas_controller() {
     let new = || ClusterMachine::new(crate::support::options(), ClusterState::default());
-    let (mut machine, mut end, mut topic) = (new(), Offset(0), TopicId::ZERO);
+    let mut machine = new();
+    let mut end = Offset(0);
+    let mut topic = TopicId::ZERO;
     let mut decisions = 0;
     for (number, line) in include_str!("../fixtures/kafka-4.3.1-decisions.txt").lines().enumerate() {
         let mut parts = line.split('|');
-        let (request, answer, records) =
-            (parts.next().unwrap(), parts.next().unwrap(), parts.next().unwrap());
+        let request = parts.next().unwrap();
+        let answer = parts.next().unwrap();
+        let records = parts.next().unwrap();
         let kafkas = changes(records);
         if request == "new" {
             (machine, end) = (new(), Offset(0));

@@ -245,7 +245,8 @@ proptest! {
 #[test]
 fn changes_that_are_applied_together_have_the_effect_of_each_in_turn() {
     let mut cluster = Cluster::of(3);
-    let (state, end) = (cluster.state().clone(), cluster.leader.end());
+    let state = cluster.state().clone();
+    let end = cluster.leader.end();
     let [mut singly, mut together] = [(); 2].map(|()| ImageBuilder::new(state.clone(), end, LeaderEpoch(1)));
     let fence = Heartbeat { want_fence: true, ..heartbeat(2, cluster.epoch(2)) };
     let commands: [Command; 2] = [create(vec![topic("a", 150, 3), topic("b", 70, 1)]).into(), fence.into()];
@@ -265,7 +266,9 @@ fn changes_that_are_applied_together_have_the_effect_of_each_in_turn() {
 
 /// Whatever differs between two images is in the delta.
 fn check_delta(published: &chronik_state::image::Published) {
-    let (before, now, delta) = (&published.before.state, &published.image.state, &published.delta);
+    let before = &published.before.state;
+    let now = &published.image.state;
+    let delta = &published.delta;
     for topic in now.topics() {
         assert!(before.topic(topic.id).is_some() || delta.topics_created.contains(&topic.id));
         for (index, partition) in &topic.partitions {

@@ -90,7 +90,8 @@ fn unknown_fields_are_kept_as_they_are() {
 fn unknown_fields_are_read_in_any_order_and_written_in_theirs() {
     // REMOVE_ACCESS_CONTROL_ENTRY_RECORD with two fields of a later version: tag, length, byte.
     let with = |tags: [u8; 6]| Bytes::from([&[1, 19, 0][..], &[7; 16], &[2], &tags].concat());
-    let (ascending, descending) = (with([5, 1, b'a', 9, 1, b'b']), with([9, 1, b'b', 5, 1, b'a']));
+    let ascending = with([5, 1, b'a', 9, 1, b'b']);
+    let descending = with([9, 1, b'b', 5, 1, b'a']);
     let change = Change::decode(&descending).unwrap();
     assert_eq!(change, Change::decode(&ascending).unwrap());
     assert_eq!(change.encode(), ascending);

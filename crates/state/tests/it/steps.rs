@@ -24,7 +24,8 @@ fn cluster(version: MetadataVersion) -> Cluster {
 fn events() -> Vec<(Cluster, Command)> {
     let mut events = Vec::new();
     for version in [MetadataVersion::MIN, MetadataVersion::LATEST] {
-        let (one, two) = (cluster(version).epoch(1), cluster(version).epoch(2));
+        let one = cluster(version).epoch(1);
+        let two = cluster(version).epoch(2);
         let restart =
             RegisterBroker { incarnation: Uuid::from_u128(9), session_is_valid: false, ..registration(1) };
         let mut commands: Vec<Command> = vec![
@@ -141,7 +142,8 @@ fn a_broker_that_is_half_fenced_is_elected_only_by_its_own_heartbeat() {
 #[test]
 fn only_what_changes_nothing_is_answered_between_steps() {
     let mut cluster = cluster(MetadataVersion::LATEST).succeeded(STEP);
-    let (one, two) = (cluster.epoch(1), cluster.epoch(2));
+    let one = cluster.epoch(1);
+    let two = cluster.epoch(2);
     cluster.leader.submit(Millis(1), FenceBrokers::one(NodeId(1), one).into(), ());
     let end = cluster.leader.end();
     assert!(cluster.leader.submit_read(Millis(1), heartbeat(2, two).into(), ()));
@@ -167,7 +169,8 @@ fn the_history_finds_the_event_in_another_step() {
         let mut why = Why::of("t", PartitionIndex(index));
         for batch in &log {
             for (at, change) in (0..).zip(&batch.changes) {
-                let (offset, epoch) = (batch.base_offset.plus(at), batch.epoch);
+                let offset = batch.base_offset.plus(at);
+                let epoch = batch.epoch;
                 why.read(Place { offset, batch: batch.base_offset, epoch, timestamp: Millis(1) }, change);
             }
         }

@@ -72,7 +72,8 @@ pub(super) struct Chunks {
 impl Chunks {
     /// Checks a manifest's index. The stored sizes of uncompressed chunks follow from the rest, and are not read.
     pub(super) fn new(index: &ChunkIndex, is_compressed: bool, is_encrypted: bool) -> Result<Chunks, String> {
-        let (chunk_bytes, size_bytes) = (index.original_chunk_size.into(), index.original_file_size.into());
+        let chunk_bytes = index.original_chunk_size.into();
+        let size_bytes = index.original_file_size.into();
         if chunk_bytes == 0 || size_bytes > i32::MAX as u64 {
             return Err(format!("it describes {size_bytes} bytes in chunks of {chunk_bytes}"));
         }
@@ -133,7 +134,8 @@ impl Chunks {
                 out.extend_from_slice(chunk);
                 continue;
             };
-            let (start, size) = (out.len(), self.original(number + 1) - self.original(number));
+            let start = out.len();
+            let size = self.original(number + 1) - self.original(number);
             if !matches!(get_frame_content_size(chunk), Ok(Some(stated)) if stated == size) {
                 return Err(problem(&format!("is not a zstd frame of {size} bytes")));
             }
@@ -192,7 +194,8 @@ pub(super) fn encode(
     for chunk in original.chunks(chunk_bytes as usize) {
         let compressed =
             zstd.as_mut().map(|zstd| zstd.compress(chunk)).transpose().map_err(|e| e.to_string())?;
-        let (chunk, start) = (compressed.as_deref().unwrap_or(chunk), out.len());
+        let chunk = compressed.as_deref().unwrap_or(chunk);
+        let start = out.len();
         match cipher {
             Some(cipher) => cipher.seal(chunk, &mut out)?,
             None => out.extend_from_slice(chunk),

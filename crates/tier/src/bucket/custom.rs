@@ -13,7 +13,8 @@ const NAME: u32 = 2;
 
 /// Returns the configured fields. Those that exceed the limit are left out, from the last: no reader needs them.
 pub(super) fn encode(layout: &LayoutConfig, name: &str, stored_bytes: u64) -> Option<Bytes> {
-    let (mut size, mut zigzag) = (Vec::new(), stored_bytes << 1);
+    let mut size = Vec::new();
+    let mut zigzag = stored_bytes << 1;
     while zigzag >= 0x80 {
         size.push(zigzag as u8 | 0x80);
         zigzag >>= 7;
@@ -48,7 +49,8 @@ pub(super) fn encode(layout: &LayoutConfig, name: &str, stored_bytes: u64) -> Op
 
 /// Returns the prefix and the name that the metadata holds. Another plugin's metadata has neither.
 pub(super) fn decode(custom: &Bytes) -> (Option<Name>, Option<Name>) {
-    let (mut prefix, mut name) = (None, None);
+    let mut prefix = None;
+    let mut name = None;
     let read = Reader::new(custom.clone(), true).tags(|tag, reader| {
         match tag {
             PREFIX => prefix = Some(reader.string("prefix")?),

@@ -79,7 +79,8 @@ impl Keys {
 
     /// Draws the data key of a new segment.
     pub(super) fn draw(&self) -> Result<(Cipher, Envelope), String> {
-        let (key, aad) = (random::<32>()?, random::<32>()?);
+        let key = random::<32>()?;
+        let aad = random::<32>()?;
         let encrypted = oaep::encrypt(&self.public, &key).ok_or("the data key could not be encrypted")?;
         let data_key = format!("{}:{}", self.active, STANDARD.encode(encrypted));
         let cipher = Cipher::new(&key, aad.to_vec()).expect("the key has 32 bytes");

@@ -54,9 +54,11 @@ pub struct Described {
 impl Bucket {
     /// Lists everything under the prefix, or only the segments of the topics with one name.
     pub async fn list(&self, topic: Option<&str>) -> Result<Listing, Error> {
-        let (prefix, kind) = (&**self.prefix(), self.options.layout.kind);
+        let prefix = &**self.prefix();
+        let kind = self.options.layout.kind;
         let wanted = topic.map_or_else(|| prefix.to_owned(), |topic| format!("{prefix}{topic}-"));
-        let (mut segments, mut foreign) = (BTreeMap::<_, Vec<Object>>::new(), Vec::new());
+        let mut segments = BTreeMap::<_, Vec<Object>>::new();
+        let mut foreign = Vec::new();
         for object in self.requests.list(&wanted).await? {
             let Some(name) = object.key.strip_prefix(prefix) else { continue };
             match names::parse(kind, name) {
@@ -107,8 +109,8 @@ impl Bucket {
             let entry = Entry::parse(&bytes).expect("the cursor has parsed it");
             max_timestamp = max_timestamp.max(entry.describe().view().max_timestamp());
         }
-        let (start, end) =
-            (listed.start, batches.next_offset().max(Offset(listed.start.0.saturating_add(1))));
+        let start = listed.start;
+        let end = batches.next_offset().max(Offset(listed.start.0.saturating_add(1)));
         let malformed =
             || Error::damaged(&format!("{stem}{}", IndexKind::LeaderEpoch.suffix()), "it is malformed");
         let history = indexes.epochs().ok_or_else(malformed)?;

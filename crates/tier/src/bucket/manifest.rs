@@ -150,7 +150,8 @@ impl Manifest {
         let metadata = document.remote_log_segment_metadata;
         let crcs = metadata.get(CRCS).map(<[u32; 5]>::deserialize).transpose().map_err(|e| malformed(&e))?;
         let memory_bytes = 8 * bytes.len() + chunks.memory_bytes();
-        let (envelope, cipher) = (document.encryption, OnceLock::new());
+        let envelope = document.encryption;
+        let cipher = OnceLock::new();
         Ok(Manifest { chunks, places, crcs, envelope, cipher, metadata, memory_bytes })
     }
 

@@ -63,7 +63,8 @@ pub(super) fn of_segment<'a>(layout: &'a LayoutConfig, segment: &'a RemoteSegmen
     let name = |partition: &PartitionId| name(layout.kind, partition, segment.start, segment.id);
     match &segment.origin {
         Some(origin) => {
-            let (topic, index) = (origin.topic.clone(), segment.partition.index);
+            let topic = origin.topic.clone();
+            let index = segment.partition.index;
             (&origin.prefix, name(&PartitionId { topic, topic_id: origin.topic_id, index }))
         }
         None => (&layout.prefix, name(&segment.partition)),
@@ -98,8 +99,8 @@ pub(super) fn parse(kind: LayoutKind, key: &str) -> Option<(PartitionId, Offset,
     check_topic_name(topic).ok()?;
     let index = PartitionIndex(index.parse().ok().filter(|&index| index >= 0)?);
     let start = Offset(start.parse().ok().filter(|&start| start >= 0)?);
-    let (partition, id) =
-        (PartitionId { topic: topic.into(), topic_id: TopicId(topic_id), index }, SegmentId(id));
+    let partition = PartitionId { topic: topic.into(), topic_id: TopicId(topic_id), index };
+    let id = SegmentId(id);
     let is_canonical = suffixes(kind).contains(&suffix) && name(kind, &partition, start, id) == stem;
     is_canonical.then_some((partition, start, id))
 }

@@ -33,7 +33,8 @@ impl Bucket {
     /// Opens a segment. That takes one request for its manifest, unless it is cached or the layout has none.
     pub async fn open(&self, segment: &RemoteSegment) -> Result<OpenSegment, Error> {
         let (prefix, name) = names::of_segment(&self.options.layout, segment);
-        let (stem, size_bytes) = (format!("{prefix}{name}"), u64::from(segment.size_bytes));
+        let stem = format!("{prefix}{name}");
+        let size_bytes = u64::from(segment.size_bytes);
         let restored_end = segment.origin.as_ref().map(|_| segment.end);
         if self.options.layout.kind == LayoutKind::LocalTieredStorage {
             return Ok(OpenSegment { restored_end, ..self.open_files(&stem, size_bytes) });
@@ -86,7 +87,8 @@ impl Bucket {
 
     /// Compares a manifest with the catalog, whose size then bounds every allocation, and decrypts its data key.
     async fn prepare(&self, manifest: &Manifest, key: &str, segment: &RemoteSegment) -> Result<(), Error> {
-        let (stated, expected) = (manifest.chunks.size_bytes, u64::from(segment.size_bytes));
+        let stated = manifest.chunks.size_bytes;
+        let expected = u64::from(segment.size_bytes);
         if manifest.contradicts(segment.id) {
             return Err(Error::damaged(key, "it describes another segment"));
         }
@@ -97,7 +99,9 @@ impl Bucket {
             ));
         }
         if let (Some(envelope), None) = (&manifest.envelope, manifest.cipher.get()) {
-            let (envelope, keys, key) = (envelope.clone(), self.options.keys.clone(), key.to_owned());
+            let envelope = envelope.clone();
+            let keys = self.options.keys.clone();
+            let key = key.to_owned();
             let cipher =
                 self.workers.run(Urgency::ReadAhead, move || envelope.open(keys.as_deref(), &key)).await?;
             manifest.cipher.get_or_init(|| cipher);
@@ -203,7 +207,8 @@ impl OpenSegment {
     }
 
     async fn read_indexes(&self, kinds: &[IndexKind]) -> Result<Five, Error> {
-        let (stem, requests) = (self.stem(), &self.bucket.requests);
+        let stem = self.stem();
+        let requests = &self.bucket.requests;
         let mut indexes = Five::default();
         let Some(manifest) = self.manifest.clone() else {
             for &kind in kinds {

@@ -45,7 +45,8 @@ impl Requests {
         if range.is_empty() {
             return Ok(Bytes::new());
         }
-        let (start, expected) = (range.start, range.end - range.start);
+        let start = range.start;
+        let expected = range.end - range.start;
         let bytes = self.get(key, Some(range)).await?;
         if bytes.len() as u64 != expected {
             let reason = format!("it has {} bytes from position {start}, not {expected}", bytes.len());

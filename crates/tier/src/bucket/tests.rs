@@ -160,7 +160,8 @@ fn segments_of_any_size_are_streamed_in_throttled_pieces() {
         };
         let log: Bytes = (0..size).map(byte).collect();
         let segment = RemoteSegment { size_bytes: size as u32, ..segment() };
-        let (store, pieces) = (MemoryStore::new(), Arc::new(Mutex::new(Vec::new())));
+        let store = MemoryStore::new();
+        let pieces = Arc::new(Mutex::new(Vec::new()));
         let bucket = bucket(&store, &LayoutConfig { chunk_bytes: 70_000, ..layout(kind) });
         let mut content = Content::new(Cursor::new(log.clone()), SegmentIndexes::default());
         let seen = Arc::clone(&pieces);
@@ -263,7 +264,8 @@ fn a_listing_tells_segments_from_other_objects() {
 #[test]
 fn another_clusters_objects_are_read_and_never_deleted() {
     let store = recorded(0);
-    let (mut restored, ours) = (segment(), bucket(&store, &layout(0)).with_prefix("ours/"));
+    let mut restored = segment();
+    let ours = bucket(&store, &layout(0)).with_prefix("ours/");
     let PartitionId { topic, topic_id, .. } = segment().partition;
     restored.origin = Some(Origin { prefix: "pre/".into(), topic, topic_id, log_start: Offset(0) });
     (restored.partition.topic, restored.partition.topic_id) = ("copy".into(), TopicId::METADATA);

@@ -54,10 +54,13 @@ impl Bucket {
     pub async fn upload(&self, segment: &RemoteSegment, content: Content) -> Result<Uploaded, Error> {
         assert!(segment.origin.is_none(), "another cluster's objects are never written");
         let Content { log, indexes, extra, throttle } = content;
-        let (layout, stem, size_bytes) = (&self.options.layout, self.stem(segment), segment.size_bytes);
+        let layout = &self.options.layout;
+        let stem = self.stem(segment);
+        let size_bytes = segment.size_bytes;
         let failed = |reason: String| Error::Source(format!("cannot upload {stem}: {reason}"));
         // Other threads for blocking work serve requests that wait.
-        let (urgency, options) = (Urgency::Maintenance, Arc::clone(&self.options));
+        let urgency = Urgency::Maintenance;
+        let options = Arc::clone(&self.options);
         let mut encoder = self
             .workers
             .run(urgency, move || Encoder::new(&options, log, size_bytes))
@@ -158,7 +161,9 @@ impl Encoder {
     fn finish(self, indexes: Five) -> Result<(Bytes, Written), String> {
         assert_eq!(self.left_bytes, 0, "a manifest is written only after the whole log");
         let (cipher, envelope) = self.encryption.unzip();
-        let (mut joined, mut places, mut crcs) = (Vec::new(), [None; 5], [0; 5]);
+        let mut joined = Vec::new();
+        let mut places = [None; 5];
+        let mut crcs = [0; 5];
         for (at, index) in indexes.iter().enumerate() {
             let Some(index) = index else { continue };
             let start = joined.len();
@@ -173,7 +178,8 @@ impl Encoder {
             Some(sizes) => ChunkIndex::variable(self.chunk_bytes, self.size_bytes, sizes)?,
             None => ChunkIndex::fixed(self.chunk_bytes, self.size_bytes, cipher.is_some()),
         };
-        let (is_compressed, crcs) = (self.sizes.is_some(), cipher.is_none().then_some(crcs));
+        let is_compressed = self.sizes.is_some();
+        let crcs = cipher.is_none().then_some(crcs);
         Ok((joined.into(), Written { chunk_index, is_compressed, envelope, places, crcs }))
     }
 }

@@ -234,7 +234,8 @@ impl Segments {
             return false;
         }
         self.finishes += 1;
-        let (segment, finished) = (Arc::new(segment), finished.map(|time| (self.finishes, time)));
+        let segment = Arc::new(segment);
+        let finished = finished.map(|time| (self.finishes, time));
         if segment.state == SegmentState::CopyFinished {
             self.size_bytes += u64::from(segment.size_bytes);
             self.restored += usize::from(segment.origin.is_some());
@@ -286,7 +287,8 @@ impl Segments {
 
     fn remove(&mut self, id: SegmentId) -> Option<Entry> {
         let entry = self.entries.remove(&id)?;
-        let (segment, key) = (&entry.segment, (entry.segment.start, id));
+        let segment = &entry.segment;
+        let key = (entry.segment.start, id);
         self.unfinished.remove(&id);
         self.shadowed.remove(&key);
         if self.finished.remove(&key).is_some() {

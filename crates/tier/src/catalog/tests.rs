@@ -52,7 +52,8 @@ pub(crate) fn of(catalog: &Catalog) -> &Segments {
 
 #[test]
 fn late_repeats_change_nothing() {
-    let (mut catalog, segment) = (Catalog::default(), segment(1, 0..10, &[(0, 0)]));
+    let mut catalog = Catalog::default();
+    let segment = segment(1, 0..10, &[(0, 0)]);
     assert!(!step(&mut catalog, &segment, CopyFinished), "an unknown id");
     assert!(finish(&mut catalog, &segment));
     assert!(!step(&mut catalog, &segment, DeleteFinished), "1>3 is no step");
@@ -79,7 +80,8 @@ fn an_upload_is_either_finished_or_abandoned() {
 fn a_segment_of_another_lineage_is_read_as_far_as_it_agrees_and_covers_nothing() {
     let mut catalog = Catalog::default();
     finish(&mut catalog, &segment(1, 0..32, &[(0, 0), (2, 22)]));
-    let (same, other) = (lineage(0..40, &[(0, 0), (1, 22), (2, 22)]), lineage(0..40, &[(0, 0), (3, 15)]));
+    let same = lineage(0..40, &[(0, 0), (1, 22), (2, 22)]);
+    let other = lineage(0..40, &[(0, 0), (3, 15)]);
     let segments = of(&catalog);
     assert_eq!([&same, &other].map(|log| segments.find(log, Offset(3)).unwrap().end.0), [32, 15]);
     assert_eq!([&same, &other].map(|log| segments.covered(log, Offset(3)).0), [32, 3]);
@@ -92,7 +94,8 @@ fn an_unknown_epoch_agrees_with_every_epoch() {
     finish(&mut catalog, &segment(1, 0..10, &[(-1, 0), (4, 6)]));
     finish(&mut catalog, &segment(2, 10..20, &[(4, 10), (5, 12)]));
     for list in [&[(4, 6), (5, 12)][..], &[(2, 0), (4, 6), (5, 12)], &[(5, 15)], &[]] {
-        let (segments, log) = (of(&catalog), lineage(0..30, list));
+        let segments = of(&catalog);
+        let log = lineage(0..30, list);
         assert_eq!(segments.spans(&log, Offset(0)).map(|span| span.end.0).collect::<Vec<_>>(), [10, 20]);
         assert_eq!((segments.covered(&log, Offset(0)), segments.size_in(&log)), (Offset(20), 200));
         assert_eq!(segments.uploaded_end(&log), Some(Offset(20)));
@@ -129,7 +132,8 @@ proptest! {
         history in 0..3usize,
         start in 0..25i64,
     ) {
-        let (mut catalog, mut model) = (Catalog::default(), Vec::<RemoteSegment>::new());
+let mut catalog = Catalog::default();
+let mut model = Vec::<RemoteSegment>::new();
         for (id, (history, first, count, what)) in steps.into_iter().enumerate() {
             if what == 0 && !model.is_empty() {
                 step(&mut catalog, &model.remove(first as usize % model.len()), DeleteStarted);

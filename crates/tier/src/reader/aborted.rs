@@ -17,7 +17,9 @@ use crate::bucket::IndexKind;
 
 impl Task {
     pub(super) async fn search_aborted(&self) {
-        let (id, mut backoff, mut without) = (self.id, BACKOFF, Offset::NONE..Offset::NONE);
+        let id = self.id;
+        let mut backoff = BACKOFF;
+        let mut without = Offset::NONE..Offset::NONE;
         loop {
             let (segment, offsets) = self.until(|memory| unsearched(memory.readers.get(&id)?)).await;
             let found = self.collect(offsets.clone(), &mut without).await;
@@ -46,7 +48,9 @@ impl Task {
         offsets: Range<Offset>,
         without: &mut Range<Offset>,
     ) -> Result<Vec<AbortedTxn>, Failure> {
-        let (mut found, mut at, to) = (Vec::new(), offsets.start, offsets.end);
+        let mut found = Vec::new();
+        let mut at = offsets.start;
+        let to = offsets.end;
         loop {
             if without.contains(&at) {
                 at = without.end;
@@ -59,7 +63,8 @@ impl Task {
                 },
                 place => return Err(Failure::at(&place, at)),
             };
-            let (segment, markers) = (Arc::clone(&span.segment), at..span.end);
+            let segment = Arc::clone(&span.segment);
+            let markers = at..span.end;
             let mut entries = Vec::new();
             if !segment.has_no_aborted && segment.size_bytes > 0 {
                 let base = segment.start;
@@ -98,7 +103,8 @@ fn unsearched(reader: &Reader) -> Option<(SegmentId, Range<Offset>)> {
 fn fill(reader: &mut Reader, offsets: &Range<Offset>, found: &[AbortedTxn]) {
     reader.search_failure = None;
     for (at, piece) in reader.pieces.iter_mut().enumerate() {
-        let (old, end) = (piece.memory(), piece.end.min(offsets.end));
+        let old = piece.memory();
+        let end = piece.end.min(offsets.end);
         if piece.start >= offsets.start && piece.searched < end {
             let overlaps = |txn: &&AbortedTxn| txn.last_offset >= piece.start && txn.first_offset < end;
             (piece.aborted, piece.searched) = (found.iter().filter(overlaps).copied().collect(), end);

@@ -84,7 +84,8 @@ impl Task {
     }
 
     async fn download(&self) {
-        let (id, mut backoff) = (self.id, BACKOFF);
+        let id = self.id;
+        let mut backoff = BACKOFF;
         let mut splitter: Option<Splitter> = None;
         loop {
             let before = self.until(|memory| Some(memory.readers.get(&id)?.end)).await;
@@ -143,7 +144,8 @@ impl Task {
                     break;
                 }
                 Err(reason) => {
-                    let (key, position) = (open.as_ref().map_or("", OpenSegment::key), splitter.position);
+                    let key = open.as_ref().map_or("", OpenSegment::key);
+                    let position = splitter.position;
                     let reason = format!("the object {key} is damaged at position {position}: {reason}");
                     return Err((span, Failure::of_store(&reason)));
                 }
@@ -181,7 +183,8 @@ impl Task {
         };
         let cost = |bytes| (end_for(bytes) - first).max(COST_BYTES_MIN);
         let bytes = self.until(|memory| memory.reserve(self.id, cost)).await;
-        let (range, cost) = (at.position..end_for(bytes), cost(bytes));
+        let range = at.position..end_for(bytes);
+        let cost = cost(bytes);
         *offset = at.span.end;
         *cursor = (range.end < size).then(|| Cursor {
             span: at.span.clone(),
@@ -211,7 +214,8 @@ impl Task {
 
     /// Returns the position of a batch at or before the start of the span.
     async fn seek(&self, span: &Span) -> Result<u64, Failure> {
-        let (segment, offset) = (&span.segment, span.start);
+        let segment = &span.segment;
+        let offset = span.start;
         if offset <= segment.start || u64::from(segment.size_bytes) <= COST_BYTES_MIN {
             return Ok(0);
         }
@@ -238,7 +242,8 @@ impl Task {
     /// Turns a reservation into pieces and a partial batch. Returns whether there is memory to keep the latter.
     fn publish(&self, pieces: Vec<Piece>, cost: u64, partial: u64) -> bool {
         self.readers.with(|memory| {
-            let (now, has_pieces) = (memory.now, !pieces.is_empty());
+            let now = memory.now;
+            let has_pieces = !pieces.is_empty();
             let reserved = memory.change(self.id, |reader| {
                 (reader.usage.reserved, reader.usage.partial) = (reader.usage.reserved - cost, partial);
                 if pieces.iter().all(|piece| piece.batches.is_empty()) {

@@ -97,7 +97,8 @@ impl Readers {
     /// Forgets an index that cannot be decoded, so that it is loaded again.
     pub(super) fn damaged_index(self: &Arc<Self>, segment: &RemoteSegment, kind: IndexKind) -> Failure {
         self.with(|memory| memory.indexes.remove((segment.id, kind as u8)));
-        let (start, id) = (segment.start.0, segment.id);
+        let start = segment.start.0;
+        let id = segment.id;
         Failure::of_store(&format!("an index ({kind:?}) of the segment {start:020}-{id} is damaged"))
     }
 }

@@ -299,7 +299,8 @@ impl Memory {
     pub(super) fn reserve(&mut self, id: u64, cost: impl Fn(u64) -> u64) -> Option<u64> {
         let (range_bytes, window) = self.sizes(id)?;
         let reader = &self.readers[&id];
-        let (client, usage) = (reader.client.clone(), reader.usage);
+        let client = reader.client.clone();
+        let usage = reader.usage;
         match reader.grant {
             Grant::Queued { .. } => None,
             Grant::Granted { range_bytes } => {
@@ -318,7 +319,8 @@ impl Memory {
                 None
             }
             Grant::None => {
-                let (account, bytes) = (&self.accounts[&client], cost(range_bytes));
+                let account = &self.accounts[&client];
+                let bytes = cost(range_bytes);
                 let may = usage.held() + bytes <= window
                     && account.usage.held() + bytes <= self.allowance(account)
                     && account.queue.is_empty()
@@ -413,7 +415,8 @@ impl Memory {
     fn next_in_line(&self) -> Option<(Client, u64, (u64, u64))> {
         let allowed = self.queued.iter().filter_map(|client| {
             let account = &self.accounts[client];
-            let ((&ticket, &(id, bytes)), held) = (account.queue.first_key_value()?, account.usage.held());
+            let (&ticket, &(id, bytes)) = account.queue.first_key_value()?;
+            let held = account.usage.held();
             let may = held == 0 || account.is_starved || held + bytes <= self.allowance(account);
             may.then_some((held, ticket, client, (id, bytes)))
         });

@@ -211,7 +211,8 @@ impl Readers {
 
     /// Calls `change` under the lock, and then does what follows from it.
     fn with<T>(self: &Arc<Self>, change: impl FnOnce(&mut Memory) -> T) -> T {
-        let (limits, now) = ((self.limits)(), self.env.elapsed());
+        let limits = (self.limits)();
+        let now = self.env.elapsed();
         let mut memory = self.memory.lock();
         (memory.limits, memory.now) = (limits, now.max(memory.now));
         let result = change(&mut memory);

@@ -156,7 +156,9 @@ impl Splitter {
     }
 
     fn check(&self, entry: Entry<'_>, following: Option<Offset>) -> Result<(), String> {
-        let (segment, first, next) = (&self.span.segment, entry.stored_offset(), entry.next_offset());
+        let segment = &self.span.segment;
+        let first = entry.stored_offset();
+        let next = entry.next_offset();
         // A damaged batch before the wanted offset does not matter, so that a consumer can be moved past it.
         if next > self.span.start || following.is_none_or(|following| following > self.span.start) {
             entry.verify_crc().map_err(|error| format!("the batch at offset {first}: {error}"))?;
@@ -176,7 +178,8 @@ impl Splitter {
         if output.bytes.len() + bytes.len() > PIECE_BYTES_MAX {
             self.seal(output);
         }
-        let (at, segment) = (output.bytes.len(), &self.span.segment);
+        let at = output.bytes.len();
+        let segment = &self.span.segment;
         if at == 0 {
             let left = u64::from(segment.size_bytes).saturating_sub(self.position) as usize;
             output.bytes.reserve_exact(left.min(PIECE_BYTES_MAX).max(bytes.len()));

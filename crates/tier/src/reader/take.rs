@@ -66,7 +66,8 @@ impl Batches {
 
     /// Returns the bytes, which from now on count as the caller's memory.
     pub fn send(&mut self) -> Bytes {
-        let ((readers, id), mut parts) = (&self.reader, std::mem::take(&mut self.parts));
+        let (readers, id) = &self.reader;
+        let mut parts = std::mem::take(&mut self.parts);
         readers.metrics.bytes.inc_by(self.size_bytes as u64);
         readers.with(|memory| memory.pass(*id, self.end));
         if self.is_copied { parts.concat().into() } else { parts.pop().unwrap_or_default() }
@@ -171,7 +172,10 @@ impl Readers {
         if let Some(gap) = reader.pieces.get(first).filter(|piece| piece.batches.is_empty()) {
             return Step::Skip(gap.end);
         }
-        let (mut parts, mut aborted, mut size, mut end) = (Vec::new(), Vec::new(), 0, offset);
+        let mut parts = Vec::new();
+        let mut aborted = Vec::new();
+        let mut size = 0;
+        let mut end = offset;
         // What ends the response, unless it is the end of the pieces. `Pending` is the search for aborted transactions.
         let mut stop = None;
         for piece in reader.pieces.range(first..) {

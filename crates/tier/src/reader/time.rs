@@ -30,7 +30,9 @@ impl Search<'_> {
     /// Returns the first record in `spans`, which ascend, whose timestamp is at least `timestamp`.
     pub async fn at_or_after(&self, spans: &[Span], timestamp: Millis) -> Result<Option<Located>, ErrorCode> {
         for span in spans.iter().filter(|span| span.segment.max_timestamp >= timestamp) {
-            let (readers, segment, base) = (self.readers, &span.segment, span.segment.start);
+            let readers = self.readers;
+            let segment = &span.segment;
+            let base = span.segment.start;
             if segment.size_bytes == 0 {
                 continue;
             }
@@ -75,7 +77,8 @@ impl Search<'_> {
         to: Offset,
         timestamp: Option<Millis>,
     ) -> Result<Option<Located>, ErrorCode> {
-        let (readers, mut best) = (self.readers, None);
+        let readers = self.readers;
+        let mut best = None;
         while best.is_none() || timestamp.is_none() {
             let request = Request {
                 client: self.client,
@@ -115,7 +118,8 @@ fn search(
     mut best: Option<Located>,
 ) -> Result<Option<Located>, BatchError> {
     for entry in Entries::new(bytes) {
-        let (entry, mut buffer) = (entry?, Bytes::new());
+        let entry = entry?;
+        let mut buffer = Bytes::new();
         let least = timestamp.unwrap_or(Millis(best.map_or(0, |best| best.timestamp.0.saturating_add(1))));
         if matches!(entry, Entry::Batch(batch) if batch.header().max_timestamp() < least) {
             continue;

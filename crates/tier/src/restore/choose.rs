@@ -35,7 +35,8 @@ pub fn choose(segments: &[RemoteSegment], history: &[(LeaderEpoch, Offset)]) -> 
     let Some(tip) = ranked.first() else { return Chosen::default() };
     let lists = std::iter::once(history).chain(ranked.iter().map(|segment| &segment.epochs[..]));
     let epochs = epoch_ranges(lists, tip.end);
-    let (mut agreeing, mut has_conflicts) = (Vec::new(), false);
+    let mut agreeing = Vec::new();
+    let mut has_conflicts = false;
     for segment in &ranked {
         let end = agrees_until(segment, &epochs);
         has_conflicts |= end < segment.end;
@@ -55,7 +56,8 @@ fn epoch_ranges<'a>(
     end: Offset,
 ) -> BTreeMap<LeaderEpoch, Range<Offset>> {
     let mut ranges = BTreeMap::new();
-    let (mut lowest, mut first) = (LeaderEpoch(i32::MAX), end);
+    let mut lowest = LeaderEpoch(i32::MAX);
+    let mut first = end;
     for &(epoch, start) in lists.flat_map(|list| list.iter().rev()) {
         if epoch.0 >= 0 && epoch <= lowest && start < first {
             ranges.entry(epoch).or_insert(start..first).start = start;
@@ -94,7 +96,8 @@ pub(super) fn reduce(mut segments: Vec<RemoteSegment>) -> Vec<RemoteSegment> {
     // The ends of ranges that do not touch, by their starts.
     let mut covered: BTreeMap<Offset, Offset> = BTreeMap::new();
     segments.retain(|segment| {
-        let (mut start, mut end) = (segment.start, segment.end);
+        let mut start = segment.start;
+        let mut end = segment.end;
         if covered.range(..=start).next_back().is_some_and(|(_, to)| *to >= end) {
             return false;
         }

@@ -34,14 +34,16 @@ impl SavedObject {
     fn parse(name: &str) -> Option<SavedObject> {
         let (cluster, file) = name.strip_prefix(OWN_FOLDER)?.strip_prefix(FOLDER)?.rsplit_once('/')?;
         let (broker, sequence) = file.strip_suffix(SUFFIX)?.split_once('-')?;
-        let (broker, sequence) = (NodeId(broker.parse().ok()?), sequence.parse().ok()?);
+        let broker = NodeId(broker.parse().ok()?);
+        let sequence = sequence.parse().ok()?;
         Some(SavedObject { cluster: cluster.to_owned(), broker, sequence })
     }
 
     /// # Errors
     /// The store fails, or the object is missing or damaged.
     pub async fn read(&self, bucket: &Bucket) -> Result<Saved, Error> {
-        let (key, bytes) = (self.name(), bucket.get_object(&self.name()).await?);
+        let key = self.name();
+        let bytes = bucket.get_object(&self.name()).await?;
         let decode = move || Saved::decode(&bytes).map_err(|reason| Error::Damaged { key, reason });
         bucket.workers().run(chronik_runtime::env::Urgency::Maintenance, decode).await
     }
@@ -63,7 +65,8 @@ pub async fn list_saved(bucket: &Bucket, cluster: Option<&str>) -> Result<Vec<Sa
 /// The store fails, or an object is damaged: without it, deleted records could return.
 pub async fn load(bucket: &Bucket) -> Result<BTreeMap<String, Saved>, Error> {
     let mut clusters: BTreeMap<String, Saved> = BTreeMap::new();
-    let (mut merged, mut attempts) = (Vec::new(), 0);
+    let mut merged = Vec::new();
+    let mut attempts = 0;
     loop {
         let mut missing = None;
         for object in list_saved(bucket, None).await? {

@@ -170,7 +170,8 @@ pub fn restored_range<'a>(
     let restored: Vec<_> = finished.filter(|segment| segment.origin.is_some()).collect();
     let starts = restored.iter().filter_map(|segment| Some(segment.origin.as_ref()?.log_start));
     let start = starts.fold(start, Offset::max);
-    let (mut end, mut last) = (start, None);
+    let mut end = start;
+    let mut last = None;
     for segment in restored {
         if (segment.start..segment.end).contains(&end) {
             (end, last) = (segment.end, Some(segment));

@@ -136,7 +136,8 @@ impl SavedPartition {
         let mut saved = SavedPartition { start: start.0, ancestors: Vec::new() };
         for segment in segments.filter(|segment| segment.end > start) {
             let Some(origin) = &segment.origin else { continue };
-            let (prefix, topic) = (origin.prefix.to_string(), origin.topic.to_string());
+            let prefix = origin.prefix.to_string();
+            let topic = origin.topic.to_string();
             saved.add(Ancestor { prefix, topic, topic_id: Id(origin.topic_id), end: segment.end.0 });
         }
         saved

@@ -153,7 +153,8 @@ fn a_restore_can_be_interrupted_after_any_record() {
 
 #[test]
 fn a_follower_takes_replacements_and_starts_but_never_goes_back() {
-    let (first, second) = (segment(1, &[(0, 0)], 10), segment(2, &[(0, 10)], 20));
+    let first = segment(1, &[(0, 0)], 10);
+    let second = segment(2, &[(0, 10)], 20);
     let mut follower = Follower::default();
     let mut follow = |segments: &[RemoteSegment], start| {
         follower.follow(&restorable(segments, Some(start)), usize::MAX)?;
@@ -187,7 +188,8 @@ fn a_restored_cluster_is_restored_without_what_the_original_wrote_later() {
 
 /// A broker's state with topics 1 up to `topics`, and one start and one committed offset in topic 1.
 fn saved(version: i64, topics: u128, start: i64, (epoch, committed): (i32, i64)) -> Saved {
-    let (id, mut saved) = (|topic| Id(partition(topic).topic_id), Saved::default());
+    let id = |topic| Id(partition(topic).topic_id);
+    let mut saved = Saved::default();
     let all = (1..=topics).map(|topic| (id(topic), SavedTopic::default())).collect();
     saved.topics = Topics { version, all, ..Topics::default() };
     saved.merge_partition(id(1).0, PartitionIndex(0), SavedPartition { start, ancestors: Vec::new() });

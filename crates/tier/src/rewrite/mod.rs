@@ -33,7 +33,8 @@ pub fn spans(segments: &Segments, lineage: &Lineage) -> Vec<Span> {
 pub fn replaced(segments: &Segments, lineage: &Lineage, spans: &[Span]) -> Vec<(Arc<RemoteSegment>, Millis)> {
     let used: BTreeSet<_> = spans.iter().map(|span| span.segment.id).collect();
     let since = |old: &RemoteSegment| {
-        let (mut from, mut since) = (old.start.max(lineage.start), None);
+        let mut from = old.start.max(lineage.start);
+        let mut since = None;
         for span in &spans[spans.partition_point(|span| span.end <= from)..] {
             if from >= old.end || span.start > from {
                 break;
@@ -145,7 +146,8 @@ fn balanced(spans: &[Span], run: Range<usize>) -> Option<Range<usize>> {
 /// Cuts `spans` into the groups that compaction replaces with one segment each. It stops at a group that cannot end
 /// with a whole segment, and leaves out the rest.
 pub fn groups(spans: &[Span], bytes_max: u64) -> Vec<Range<usize>> {
-    let (mut groups, mut from) = (Vec::new(), 0);
+    let mut groups = Vec::new();
+    let mut from = 0;
     while from < spans.len() {
         let to = run_end(spans, from, bytes_max, |_| true);
         let beyond = (to..spans.len()).take_while(|&at| can_follow(spans, from, at));

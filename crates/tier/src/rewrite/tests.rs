@@ -103,12 +103,16 @@ proptest! {
     #[test]
     fn merging_leaves_few_segments_and_copies_little(sizes in prop::collection::vec(1..100_000u32, 1441)) {
         let limits = MergeLimits::new(128 << 20, None, None);
-        let (uploads, mut spans, mut copied) = (chain(&sizes), Vec::new(), 0);
+let uploads = chain(&sizes);
+let mut spans = Vec::new();
+let mut copied = 0;
         for upload in &uploads {
             spans.push(upload.clone());
             while let Merge::Now(run) = limits.plan(&spans, upload.segment.max_timestamp) {
-                let (inputs, last) = (&spans[run.clone()], &spans[run.end - 1]);
-                let (offsets, size) = (inputs[0].start.0..last.end.0, size_bytes(inputs));
+let inputs = &spans[run.clone()];
+let last = &spans[run.end - 1];
+let offsets = inputs[0].start.0..last.end.0;
+let size = size_bytes(inputs);
                 copied += size;
                 let merged = whole(segment(0, offsets, size as u32, last.segment.max_timestamp.0));
                 spans.splice(run, [merged]);

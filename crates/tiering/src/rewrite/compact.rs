@@ -30,7 +30,8 @@ impl Drop for Place<'_> {
 
 impl Tiering {
     fn begin_compaction(&self, most: u32) -> Option<Place<'_>> {
-        let (before, place) = (self.compactions.fetch_add(1, Ordering::AcqRel), Place(&self.compactions));
+        let before = self.compactions.fetch_add(1, Ordering::AcqRel);
+        let place = Place(&self.compactions);
         (before < most).then_some(place)
     }
 }
@@ -38,8 +39,8 @@ impl Tiering {
 impl Job {
     /// Makes a pass if enough is dirty. `spans` are the whole remote part, none of which has replaced other segments.
     pub(super) async fn compact(&mut self, lineage: &Lineage, spans: &[Span]) -> Result<(), Failure> {
-        let (settings, cleaner) =
-            (self.partition.settings(), self.tiering.cluster.config.load().cleaner.clone());
+        let settings = self.partition.settings();
+        let cleaner = self.tiering.cluster.config.load().cleaner.clone();
         let own = self
             .with_log(|log, high_watermark| {
                 Ok(log.local_start_offset().min(log.last_stable_offset(high_watermark)))
@@ -65,8 +66,8 @@ impl Job {
         };
         let bytes = cleaner.dedupe_buffer_bytes / u64::from(cleaner.threads.max(1));
         let map = OffsetMap::new(usize::try_from(bytes).unwrap_or(usize::MAX), cleaner.load_factor);
-        let (now, dirty) =
-            (tiering.cluster.clocks.now(tiering.env()), first_dirty..cleanable[cleanable.len() - 1].end);
+        let now = tiering.cluster.clocks.now(tiering.env());
+        let dirty = first_dirty..cleanable[cleanable.len() - 1].end;
         let delay_ms = i64::try_from(tiering.setting(|tier| tier.replace_delay_ms)).unwrap_or(i64::MAX);
         let (cleaning, local_start) = self
             .with_log(move |log, _| {
@@ -124,7 +125,8 @@ impl Job {
 
     /// Asks the other replicas for their local starts. Returns `None` if one does not answer.
     async fn lowest_local_start(&self) -> Option<Offset> {
-        let (cluster, mut lowest) = (&self.tiering.cluster, Offset(i64::MAX));
+        let cluster = &self.tiering.cluster;
+        let mut lowest = Offset(i64::MAX);
         let replicas =
             cluster.image().state.topic(self.id.topic_id)?.partition(self.id.index)?.replicas.clone();
         let lookup = Lookup { replica: DEBUGGING_REPLICA, ..Lookup::at(EARLIEST_LOCAL) };
@@ -147,7 +149,8 @@ impl Job {
     ) -> Result<(), Failure> {
         for span in spans.iter().filter(|span| !span.segment.has_no_aborted) {
             let source = self.open(span).await?;
-            let (index, input) = (source.aborted().await?, source.input);
+            let index = source.aborted().await?;
+            let input = source.input;
             if !cleaning.with(move |cleaning| cleaning.add_aborted(&input, &index)).await? {
                 break;
             }
@@ -173,14 +176,17 @@ impl Job {
         lineage: &Lineage,
         spans: &[Span],
     ) -> Result<(), Failure> {
-        let (clean_end, mut clean) = (cleaning.with(RemoteCleaning::begin_copying).await, BTreeSet::new());
+        let clean_end = cleaning.with(RemoteCleaning::begin_copying).await;
+        let mut clean = BTreeSet::new();
         for group in rewrite::groups(spans, group_bytes(&self.partition.settings().topic)) {
             let group = &spans[group];
             if group[0].start >= clean_end {
                 break;
             }
-            let (staging, size_bytes) = (self.begin_staging(group).await?, rewrite::size_bytes(group));
-            let (mut both, mut last) = (Blocking::join(cleaning, staging), None);
+            let staging = self.begin_staging(group).await?;
+            let size_bytes = rewrite::size_bytes(group);
+            let mut both = Blocking::join(cleaning, staging);
+            let mut last = None;
             both.with(move |(cleaning, _)| cleaning.begin_group(size_bytes)).await;
             for span in group {
                 let source = self.open(span).await?;
@@ -194,7 +200,8 @@ impl Job {
             let staging;
             (cleaning, staging) = both.split();
             let inputs: BTreeSet<SegmentId> = group.iter().map(|span| span.segment.id).collect();
-            let (partition, end) = (Arc::clone(&self.partition), group[group.len() - 1].end);
+            let partition = Arc::clone(&self.partition);
+            let end = group[group.len() - 1].end;
             let is_alone = |segments: &Segments, own: SegmentId| {
                 let mut earlier = segments.spans(lineage, lineage.start).take_while(|span| span.start < end);
                 let mut begun =

@@ -21,7 +21,8 @@ use super::{Failure, are_all_chronik};
 impl Job {
     /// Deletes the segments that were replaced long enough ago, and then merges or compacts.
     pub(super) async fn rewrite(&mut self) -> Result<(), Failure> {
-        let (settings, (lineage, _)) = (self.partition.settings(), self.lineage().await?);
+        let settings = self.partition.settings();
+        let (lineage, _) = self.lineage().await?;
         let (delay_ms, merge_bytes) = self.tiering.setting(|tier| (tier.replace_delay_ms, tier.merge_bytes));
         if merge_bytes == 0
             && !settings.topic.cleanup_compact
@@ -29,7 +30,9 @@ impl Job {
         {
             return Ok(());
         }
-        let (remote, id, of) = (Arc::clone(&self.tiering.remote), self.id.clone(), lineage.clone());
+        let remote = Arc::clone(&self.tiering.remote);
+        let id = self.id.clone();
+        let of = lineage.clone();
         let list = move || {
             remote.with(id.topic_id, id.index, |segments| {
                 let spans = rewrite::spans(segments, &of);
@@ -38,7 +41,8 @@ impl Job {
             })
         };
         let (spans, replaced) = self.tiering.cluster.run_maintenance(list).await.ok_or(Failure::Stale)?;
-        let (now, mut due) = (self.tiering.env().now(), Vec::new());
+        let now = self.tiering.env().now();
+        let mut due = Vec::new();
         for (segment, since) in &replaced {
             match Millis(since.0.saturating_add_unsigned(delay_ms)) {
                 deadline if deadline > now => self.wake_at(Some(deadline)),
@@ -96,8 +100,9 @@ impl Job {
         let mut indexes = last.indexes().await?;
         let finish = move |staging: Staging| staging.finish(&mut indexes).map(|staged| (staged, indexes));
         let (staged, indexes) = staging.finish(finish).await?;
-        let (size_bytes, max_timestamp, has_changed) =
-            (staged.size_bytes, staged.max_timestamp, staged.has_changed);
+        let size_bytes = staged.size_bytes;
+        let max_timestamp = staged.max_timestamp;
+        let has_changed = staged.has_changed;
         let staged = Blocking::new(&self.tiering.cluster.env, staged);
         if spans.len() == 1 && !has_changed {
             return Ok(None);
@@ -113,8 +118,8 @@ impl Job {
                 max_timestamp.unwrap_or_else(newest),
             )
         };
-        let (id, content) =
-            (segment.id, Content { extra: last.extra().cloned(), ..Content::new(staged, indexes) });
+        let id = segment.id;
+        let content = Content { extra: last.extra().cloned(), ..Content::new(staged, indexes) };
         self.upload(segment, content, |segments| is_wanted(segments, id)).await?;
         Ok(Some(id))
     }

@@ -94,8 +94,9 @@ impl Source {
         take: fn(&mut T, &mut Feed, &[u8]) -> Result<bool, LogError>,
     ) -> Result<(), Failure> {
         let step = RANGE_BYTES.next_multiple_of(self.open.alignment());
-        let (mut feed, mut position, mut bytes) =
-            (Feed::new(self.input.clone()), 0, self.open.read(0..step).await?);
+        let mut feed = Feed::new(self.input.clone());
+        let mut position = 0;
+        let mut bytes = self.open.read(0..step).await?;
         while !bytes.is_empty() {
             position += step;
             let taking =
@@ -110,7 +111,8 @@ impl Source {
 
 impl Job {
     pub(super) async fn open(&self, span: &Span) -> Result<Source, Failure> {
-        let (segment, open) = (&span.segment, self.tiering.remote.bucket.open(&span.segment).await?);
+        let segment = &span.segment;
+        let open = self.tiering.remote.bucket.open(&span.segment).await?;
         // A restored segment's objects may go on with another lineage.
         let end = if segment.origin.is_some() { Offset(i64::MAX) } else { segment.end };
         let input = Input {
@@ -125,9 +127,10 @@ impl Job {
 
     /// Begins the scratch files of the segment that holds `spans`.
     pub(super) async fn begin_staging(&self, spans: &[Span]) -> Result<Blocking<Staging>, Failure> {
-        let (area, env) =
-            (self.with_log(|log, _| Ok(log.staging_area())).await?, Arc::clone(&self.tiering.cluster.env));
-        let (offsets, size_bytes) = (spans[0].start..spans[spans.len() - 1].end, rewrite::size_bytes(spans));
+        let area = self.with_log(|log, _| Ok(log.staging_area())).await?;
+        let env = Arc::clone(&self.tiering.cluster.env);
+        let offsets = spans[0].start..spans[spans.len() - 1].end;
+        let size_bytes = rewrite::size_bytes(spans);
         let begin =
             move || Ok(Blocking::new(&env, area.begin(offsets, size_bytes, env.random() as u64, env.now())?));
         self.tiering.cluster.run_maintenance(begin).await
@@ -138,13 +141,15 @@ impl Job {
         &self,
         spans: &[Span],
     ) -> Result<(Blocking<Staging>, OpenSegment), Failure> {
-        let (mut staging, mut last) = (self.begin_staging(spans).await?, None);
+        let mut staging = self.begin_staging(spans).await?;
+        let mut last = None;
         for span in spans {
             let source = self.open(span).await?;
             source
                 .stream(&mut staging, |staging, feed, bytes| staging.copy(feed, bytes).map(|()| true))
                 .await?;
-            let (index, input) = (source.aborted().await?, source.input);
+            let index = source.aborted().await?;
+            let input = source.input;
             staging.with(move |staging| staging.copy_aborted(&input, &index)).await?;
             last = Some(source.open);
         }

@@ -70,7 +70,8 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
 impl Saver {
     /// Takes over the objects of this broker's earlier runs, and those of brokers that are no longer registered.
     async fn adopt(&mut self, tiering: &Tiering) -> Result<(), Error> {
-        let (image, own) = (tiering.cluster.image(), tiering.cluster.node_id());
+        let image = tiering.cluster.image();
+        let own = tiering.cluster.node_id();
         let count = image.state.brokers().len();
         if self.searched_with.is_none_or(|known| count < known) {
             for object in restore::list_saved(&tiering.remote.bucket, Some(&self.cluster)).await? {
@@ -99,7 +100,8 @@ impl Saver {
 
     /// Blocks.
     fn collect(&mut self, tiering: &Tiering, interval: Duration) {
-        let (image, env) = (tiering.cluster.image(), tiering.env());
+        let image = tiering.cluster.image();
+        let env = tiering.env();
         if image.end.0 > self.saved.topics.version {
             let topics = metadata::describe(&tiering.cluster, &image);
             self.saved.topics.version = topics.version;
@@ -110,7 +112,8 @@ impl Saver {
             if partition.dir().is_hanging() {
                 return Next::Again;
             }
-            let (topic_id, index) = (partition.topic_id, partition.name.partition);
+            let topic_id = partition.topic_id;
+            let index = partition.name.partition;
             let offsets = partition.offsets_in(LeaderEpoch::NONE).ok();
             let Some(offsets) = offsets.filter(|_| partition.settings().topic.remote_storage) else {
                 return Next::Idle;

@@ -72,7 +72,8 @@ impl Writer {
     /// Records the error that `field` is set but cannot be encoded in this version.
     #[cold]
     pub fn refuse(&mut self, field: &'static str) {
-        let (api, version) = (self.api, self.version);
+        let api = self.api;
+        let version = self.version;
         self.fault.get_or_insert(EncodeError::Field { api, version, field });
     }
 

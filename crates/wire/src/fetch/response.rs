@@ -161,7 +161,8 @@ impl FetchResponse {
 
 impl ResponseBody for FetchResponse {
     fn refused(_version: i16, error: ErrorCode) -> Self {
-        let (topics, node_endpoints) = (SmallVec::new(), Vec::new());
+        let topics = SmallVec::new();
+        let node_endpoints = Vec::new();
         FetchResponse { throttle_time_ms: 0, error, session_id: 0, topics, node_endpoints }
     }
 

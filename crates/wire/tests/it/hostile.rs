@@ -80,7 +80,9 @@ fn attempt(random: &mut Random, goldens: &[Golden]) -> bool {
     }
     mutate(random, &mut body);
     let api = APIS[random.below(APIS.len())];
-    let (mut key, mut version, mut flexible) = (golden.key, golden.version, golden.flexible);
+    let mut key = golden.key;
+    let mut version = golden.version;
+    let mut flexible = golden.flexible;
     if random.below(10) == 0 {
         version = api.min + random.below((api.max - api.min + 1) as usize) as i16;
         (key, flexible) = (api.key.key(), api.is_flexible(version));

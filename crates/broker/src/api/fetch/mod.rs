@@ -70,7 +70,9 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
         let topics = refused_topics(request, ErrorCode::TopicAuthorizationFailed);
         return FetchResponse { topics, ..response(ErrorCode::None, 0) }.into();
     }
-    let (replicas, client, version) = (context.replicas(), &context.client, context.header.version);
+    let replicas = context.replicas();
+    let client = &context.client;
+    let version = context.header.version;
     let mut limits = Limits {
         who: who(replicas, version, &request),
         requester: context.clone(),
@@ -98,7 +100,8 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
     }
     let delay = client.pace.lock().fetch_arrived(replicas.cluster.env.elapsed()).min(limits.max_wait);
     if !delay.is_zero() {
-        let (replicas, client) = (Arc::clone(replicas), Arc::clone(client));
+        let replicas = Arc::clone(replicas);
+        let client = Arc::clone(client);
         return Started::Parked(Box::pin(async move {
             replicas.cluster.env.sleep(delay).await;
             limits.max_wait -= delay;
@@ -119,7 +122,8 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
             return pass.answer(&limits, &context).into();
         }
     }
-    let (replicas, client) = (Arc::clone(replicas), Arc::clone(client));
+    let replicas = Arc::clone(replicas);
+    let client = Arc::clone(client);
     Started::Parked(Box::pin(wait_and_read(replicas, client, context, limits, first)))
 }
 
@@ -300,7 +304,8 @@ fn open_session(
     request: FetchRequest,
     who: &ReaderKind,
 ) -> Result<FetchContext, (ErrorCode, i32)> {
-    let (replicas, image) = (context.replicas(), context.image());
+    let replicas = context.replicas();
+    let image = context.image();
     let uses_topic_ids = request
         .topics
         .first()
@@ -348,7 +353,8 @@ fn open_session(
     // Brokers may add unknown partitions to a session: a follower can learn of a new partition before its leader does.
     let is_broker =
         request.replica_id != replicas.cluster.node_id() && image.state.broker(request.replica_id).is_some();
-    let (now, random) = (replicas.cluster.env.elapsed(), replicas.cluster.env.random());
+    let now = replicas.cluster.env.elapsed();
+    let random = replicas.cluster.env.random();
     replicas
         .sessions
         .open(session, &|key| is_broker || is_readable(key), now, random)

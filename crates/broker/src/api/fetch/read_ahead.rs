@@ -29,7 +29,8 @@ pub(super) fn read_ahead(found: &[Found], replicas: &Replicas, client: &Client) 
     if let Some(running) = last.as_ref().filter(|last| last.ended.outcome().is_none()) {
         return Some(Arc::clone(&running.ended));
     }
-    let (ended, pauses) = (Wait::new(), last.take().map(|last| last.pauses).unwrap_or_default());
+    let ended = Wait::new();
+    let pauses = last.take().map(|last| last.pauses).unwrap_or_default();
     let progress = last.insert(ReadAheadProgress { ended: Arc::clone(&ended), pauses }).clone();
     drop(last);
     Job { cluster: Arc::clone(&replicas.cluster), reads, progress }.schedule();

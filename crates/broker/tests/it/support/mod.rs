@@ -120,7 +120,8 @@ impl TestEnv {
 
     /// Runs a future that waits for nothing but spawned tasks, such as stopping a node.
     pub fn finish(&self, future: impl Future<Output = ()>) {
-        let (mut future, mut cx) = (pin!(future), Context::from_waker(Waker::noop()));
+        let mut future = pin!(future);
+        let mut cx = Context::from_waker(Waker::noop());
         if future.as_mut().poll(&mut cx).is_pending() {
             self.run_spawned();
             assert!(future.poll(&mut cx).is_ready(), "it waits for something else");
@@ -149,7 +150,8 @@ impl Env for TestEnv {
     }
 
     fn sleep(&self, duration: Duration) -> Task {
-        let (turn, began) = (Arc::clone(&self.turn), self.turn.load(Ordering::Relaxed));
+        let turn = Arc::clone(&self.turn);
+        let began = self.turn.load(Ordering::Relaxed);
         let is_over = move || duration.is_zero() || turn.load(Ordering::Relaxed) > began;
         Box::pin(std::future::poll_fn(move |_| if is_over() { Poll::Ready(()) } else { Poll::Pending }))
     }

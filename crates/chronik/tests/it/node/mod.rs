@@ -57,7 +57,9 @@ impl Node {
         }
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
         let log = lines(BufReader::new(child.stdout.take().unwrap()));
-        let (address, pages, listeners) = (String::new(), String::new(), Vec::new());
+        let address = String::new();
+        let pages = String::new();
+        let listeners = Vec::new();
         let mut node = Node { child, address, listeners, pages, log: Mutex::new(log) };
         let mut seen = Vec::new();
         loop {

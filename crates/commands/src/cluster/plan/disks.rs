@@ -80,7 +80,8 @@ fn best_move(disks: &[Disk]) -> Option<DiskMove> {
     order.sort_by(|a, b| disks[*a].share_with(0).total_cmp(&disks[*b].share_with(0)));
     let mut pairs = (0..order.len()).rev().flat_map(|high| (0..high).map(move |low| (high, low)));
     pairs.find_map(|(high, low)| {
-        let (from, to) = (order[high], order[low]);
+        let from = order[high];
+        let to = order[low];
         let (bytes, name) = best_replica(&disks[from], &disks[to])?.clone();
         Some(DiskMove { name, bytes, from, to })
     })

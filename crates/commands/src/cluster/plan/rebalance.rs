@@ -67,7 +67,8 @@ impl<'a> Round<'a> {
     fn new(brokers: &'a Brokers, partitions: &'a mut [Placed]) -> Round<'a> {
         let (ids, load): (Vec<i32>, Vec<usize>) = brokers.load(partitions).into_iter().unzip();
         let mut held = vec![BTreeMap::<usize, BTreeSet<usize>>::new(); ids.len()];
-        let (mut topics, mut topic_of) = (BTreeMap::new(), Vec::new());
+        let mut topics = BTreeMap::new();
+        let mut topic_of = Vec::new();
         for (found, partition) in partitions.iter().enumerate() {
             let unused = topics.len();
             let topic = *topics.entry(partition.name.topic.as_str()).or_insert(unused);
@@ -82,7 +83,8 @@ impl<'a> Round<'a> {
 
     /// Returns the number of moves.
     fn run(mut self) -> usize {
-        let (mut emptiest_first, mut moves): (Vec<usize>, usize) = ((0..self.ids.len()).collect(), 0);
+        let mut emptiest_first: Vec<usize> = (0..self.ids.len()).collect();
+        let mut moves: usize = 0;
         loop {
             emptiest_first.sort_by_key(|broker| (self.load[*broker], *broker));
             let Some((from, to)) = self.widest_gap(&emptiest_first) else { return moves };
@@ -100,7 +102,8 @@ impl<'a> Round<'a> {
 
     /// Returns the giver and the taker whose replica counts differ most, and by at least two, among those with offers.
     fn widest_gap(&self, emptiest_first: &[usize]) -> Option<(usize, usize)> {
-        let (mut best, mut gap) = (None, 2);
+        let mut best = None;
+        let mut gap = 2;
         for &from in emptiest_first.iter().rev() {
             let mut takers = emptiest_first.iter().take_while(|to| self.load[**to] + gap <= self.load[from]);
             if let Some(&to) =
@@ -154,7 +157,8 @@ impl<'a> Round<'a> {
 type Handovers = BTreeMap<i32, BTreeMap<i32, BTreeSet<usize>>>;
 
 fn even_leaders(brokers: &Brokers, partitions: &mut [Placed]) {
-    let (mut leads, mut handovers) = (brokers.preferred(partitions), Handovers::new());
+    let mut leads = brokers.preferred(partitions);
+    let mut handovers = Handovers::new();
     let index = |handovers: &mut Handovers, found: usize, replicas: &[i32], is_present: bool| {
         for next in replicas.iter().skip(1).filter(|next| brokers.is_live(**next)) {
             let possible = handovers.entry(replicas[0]).or_default().entry(*next).or_default();
@@ -187,12 +191,14 @@ fn path(leads: &BTreeMap<i32, usize>, handovers: &Handovers) -> Option<Vec<(usiz
     let mut fullest: Vec<i32> = leads.keys().copied().collect();
     fullest.sort_by_key(|id| Reverse(leads[id]));
     // What a fuller broker has reached in vain is of no use to the next one either.
-    let (mut seen, mut came) = (BTreeSet::new(), BTreeMap::new());
+    let mut seen = BTreeSet::new();
+    let mut came = BTreeMap::new();
     for from in fullest {
         let mut reached: Vec<i32> = seen.insert(from).then_some(from).into_iter().collect();
         while let Some(&emptiest) = reached.iter().min_by_key(|id| leads[*id]) {
             if leads[&emptiest] + 2 <= leads[&from] {
-                let (mut way, mut here) = (Vec::new(), emptiest);
+                let mut way = Vec::new();
+                let mut here = emptiest;
                 while let Some(&(found, before)) = came.get(&here) {
                     way.push((found, here));
                     here = before;

@@ -187,7 +187,8 @@ proptest! {
             prop_assert!(range(&brokers.load(&settled)) <= 1);
             let load = brokers.load(&partitions);
             let total: usize = load.values().sum();
-            let (fewest, over) = (total / load.len(), total % load.len());
+let fewest = total / load.len();
+let over = total % load.len();
             let mut counts: Vec<usize> = load.into_values().collect();
             counts.sort_unstable_by_key(|count| std::cmp::Reverse(*count));
             let needed: usize = counts

@@ -54,7 +54,8 @@ fn assign_pool(
     }
     let sharing = members.len().div_ceil(partitions.len());
     let seats = sharing * partitions.len();
-    let (share, mut extras) = (seats / members.len(), seats % members.len());
+    let share = seats / members.len();
+    let mut extras = seats % members.len();
     let mut free: BTreeMap<Partition, usize> = partitions.iter().map(|one| (*one, sharing)).collect();
     // Members by their load in this pool, and then in all pools so far, which spreads the remainders of small topics.
     let mut order = BTreeSet::new();

@@ -67,7 +67,8 @@ fn free(spec: &Spec, owned: &BTreeMap<Name, Owned>) -> Owned {
 fn give_up_surplus(spec: &Spec, owned: &mut BTreeMap<Name, Owned>, free: &mut Owned) {
     let members = spec.members.len().max(1);
     let total = free.len() + owned.values().map(Owned::len).sum::<usize>();
-    let (share, mut rest) = (total / members, total % members);
+    let share = total / members;
+    let mut rest = total % members;
     for mine in owned.values_mut() {
         let quota = if mine.len() > share && rest > 0 {
             rest -= 1;

@@ -32,7 +32,8 @@ impl<T> GroupShard<T> {
                 self.reply(token, GroupReply::JoinGroup(join_error(error, id)));
             }
             Ok(stepped) => {
-                let (id, timeout_ms) = (stepped.id.clone(), request.rebalance_timeout_ms);
+                let id = stepped.id.clone();
+                let timeout_ms = request.rebalance_timeout_ms;
                 let answer = JoinGroupResponse {
                     generation_id: stepped.after.epoch,
                     protocol_type: Some(CONSUMER.into()),
@@ -115,7 +116,8 @@ impl<T> GroupShard<T> {
     }
 
     fn check_sync(&self, request: &SyncGroupRequest) -> Result<ConsumerMember, ErrorCode> {
-        let (id, instance) = (&request.member_id, request.group_instance_id.as_ref());
+        let id = &request.member_id;
+        let instance = request.group_instance_id.as_ref();
         let (group, member) = self.classic_member(&request.group_id, id, instance)?;
         if request.generation_id != member.epoch {
             return Err(ErrorCode::IllegalGeneration);
@@ -137,7 +139,8 @@ impl<T> GroupShard<T> {
         at: &EventContext<'_>,
         request: &HeartbeatRequest,
     ) -> Result<(), ErrorCode> {
-        let (name, id) = (&request.group_id, &request.member_id);
+        let name = &request.group_id;
+        let id = &request.member_id;
         let (group, member) = self.classic_member(name, id, request.group_instance_id.as_ref())?;
         if request.generation_id != member.epoch {
             return Err(ErrorCode::IllegalGeneration);

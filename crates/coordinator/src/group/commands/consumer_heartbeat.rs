@@ -131,7 +131,8 @@ impl<T> GroupShard<T> {
             }
             owned
         });
-        let (instance, owned) = (request.instance_id.as_ref(), owned.as_ref());
+        let instance = request.instance_id.as_ref();
+        let owned = owned.as_ref();
         let before = draft.find_member(&Sender { id: &id, instance, epoch: request.member_epoch, owned })?;
         let metadata = updated_metadata(&before.metadata, request);
         self.step(at, draft, Step { id, before, metadata, owned, visible: request.visible.as_ref() })

@@ -41,7 +41,7 @@ impl<T> GroupShard<T> {
             return Vec::new();
         };
         let existing = known.topics().into_iter().filter_map(|id| at.view.topic_by_id(id));
-        let topics = existing.map(|topic| (topic.clone(), Vec::from_iter(known.initialized(topic.id))));
+        let topics = existing.map(|topic| (topic.clone(), known.initialized(topic.id).collect::<Vec<_>>()));
         topics.filter(|(_, partitions)| !partitions.is_empty()).collect()
     }
 }

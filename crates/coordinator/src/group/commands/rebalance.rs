@@ -141,7 +141,8 @@ impl<T> GroupShard<T> {
                 member.assignment = Bytes::new();
             }
             let Some(token) = member.syncing.take() else { continue };
-            let (assignment, timeout_ms) = (member.assignment.clone(), member.session_timeout_ms);
+            let assignment = member.assignment.clone();
+            let timeout_ms = member.session_timeout_ms;
             let answer = match outcome {
                 Ok(()) => group.synced(assignment),
                 Err(error) => sync_error(error),

@@ -53,7 +53,8 @@ impl<T> GroupShard<T> {
         request: &ShareHeartbeat,
         token: T,
     ) {
-        let (name, id) = (&request.group_id, &request.member_id);
+        let name = &request.group_id;
+        let id = &request.member_id;
         if let Err(refused) = check(request) {
             return self.reply(token, GroupReply::ShareHeartbeat(Err(refused)));
         }
@@ -91,7 +92,8 @@ impl<T> GroupShard<T> {
         request: &ShareHeartbeat,
         sender: &Sender<'_, TopicId>,
     ) -> Result<Decision, GroupError> {
-        let (name, joins) = (&request.group_id, sender.epoch == JOIN_EPOCH);
+        let name = &request.group_id;
+        let joins = sender.epoch == JOIN_EPOCH;
         if !joins && matches!(self.existing(name), Existing::Missing) {
             let message = format!("There is no share group {name}.");
             return Err(GroupError::with_message(ErrorCode::GroupIdNotFound, message));
@@ -146,7 +148,8 @@ impl<T> GroupShard<T> {
 
     /// Records the subscribed partitions that have no state as initializing, and returns them.
     fn begin_initializing(&self, at: &EventContext<'_>, draft: &mut Draft<'_, Share>) -> Vec<JobPartition> {
-        let (name, topics) = (draft.name.clone(), Share::topics(draft.group()));
+        let name = draft.name.clone();
+        let topics = Share::topics(draft.group());
         let mut missing = Vec::new();
         draft.edit_partitions(at.view, |known| {
             for topic in topics.iter().filter_map(|topic| at.view.topic(topic)) {
@@ -182,7 +185,8 @@ impl<T> GroupShard<T> {
         };
         self.take_step(at, name, &stepped);
         let group = self.group::<Share>(name).expect("it has a member");
-        let (state_epoch, is_assigning) = (group.epoch, group.epoch > group.target_epoch);
+        let state_epoch = group.epoch;
+        let is_assigning = group.epoch > group.target_epoch;
         if missing.is_some() {
             let absent: BTreeSet<Name> =
                 Share::topics(group).into_iter().filter(|topic| at.view.topic(topic).is_none()).collect();

@@ -54,7 +54,8 @@ impl<T> GroupShard<T> {
     ) {
         let planned = self.draft_empty(&request.group_id, false).and_then(|draft| {
             let known = draft.group().own.partitions.topics();
-            let (mut topics, mut responses) = (BTreeMap::new(), Vec::new());
+            let mut topics = BTreeMap::new();
+            let mut responses = Vec::new();
             for topic_name in request.topics.iter().map(|topic| topic.topic_name.clone()) {
                 let topic = at.view.topic(&topic_name);
                 let topic_id = topic.as_ref().map_or(TopicId::ZERO, |topic| topic.id);
@@ -143,7 +144,8 @@ impl<T> GroupShard<T> {
         request: &AlterShareGroupOffsetsRequest,
     ) -> Result<Plan, GroupError> {
         let mut draft = self.draft_empty(&request.group_id, true)?;
-        let (mut starts, mut responses) = (BTreeMap::new(), Vec::new());
+        let mut starts = BTreeMap::new();
+        let mut responses = Vec::new();
         for asked in &request.topics {
             let topic = at.view.topic(&asked.topic_name);
             let partitions = asked.partitions.iter().map(|one| {
@@ -158,7 +160,8 @@ impl<T> GroupShard<T> {
                             (ErrorCode::None, None)
                         }
                     };
-                let (partition_index, error_message) = (one.partition_index, message.map(Name::from));
+                let partition_index = one.partition_index;
+                let error_message = message.map(Name::from);
                 AlterShareGroupOffsetsResponsePartition { partition_index, error_code, error_message }
             });
             let partitions = partitions.collect();

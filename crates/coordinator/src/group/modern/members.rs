@@ -46,7 +46,8 @@ impl<P: Policy> Draft<'_, P> {
             let message = format!("Member {former} still uses the instance id {instance}. Stop it first.");
             return Err(GroupError::with_message(ErrorCode::UnreleasedInstanceId, message));
         }
-        let (former, member) = (former.clone(), member.clone());
+        let former = former.clone();
+        let member = member.clone();
         Ok(self.replace_static(&former, id, member))
     }
 

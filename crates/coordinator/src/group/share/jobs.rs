@@ -98,7 +98,9 @@ struct Recheck {
 
 impl<T> ShareJobs<T> {
     pub(in crate::group) fn new() -> Self {
-        let (running, recheck, held) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let running = BTreeMap::new();
+        let recheck = BTreeMap::new();
+        let held = BTreeMap::new();
         ShareJobs { last_id: 0, waiting: Vec::new(), running, recheck, held, awaited: BTreeMap::new() }
     }
 
@@ -170,7 +172,8 @@ impl<T> GroupShard<T> {
             );
         }
         self.shares.last_id += 1;
-        let (id, until) = (self.shares.last_id, self.ledger().end());
+        let id = self.shares.last_id;
+        let until = self.ledger().end();
         let before = self.shares.running.insert(group.clone(), (id, requester));
         assert!(before.is_none(), "a group runs one job at a time");
         self.shares.checked(group);

@@ -45,7 +45,8 @@ impl<T> GroupShard<T> {
         ])?;
         let draft = self.draft::<Streams>(&request.group_id, false)?;
         draft.known_member(&request.member_id, None)?;
-        let (pushed, own) = (request.topology_epoch, &draft.group().own);
+        let pushed = request.topology_epoch;
+        let own = &draft.group().own;
         let Some(topology) = own.topology.as_ref().filter(|topology| topology.value.epoch == pushed) else {
             let current = own.topology_epoch();
             return invalid(format!(

@@ -90,7 +90,8 @@ impl<T> GroupShard<T> {
     ) -> Result<StreamsHeartbeatReply, GroupError> {
         self.leave_member::<Streams>(at, &request.group_id, &sender(request, None))?;
         live.group_changed(&self.state().streams[&request.group_id]);
-        let (member_id, member_epoch) = (request.member_id.clone(), request.member_epoch);
+        let member_id = request.member_id.clone();
+        let member_epoch = request.member_epoch;
         let response = StreamsGroupHeartbeatResponse { member_id, member_epoch, ..Default::default() };
         Ok(StreamsHeartbeatReply { response, missing_topics: Vec::new() })
     }
@@ -315,7 +316,8 @@ fn response(
 
 fn statuses(beat: &Beat<'_>, group: &StreamsGroup, member: &StreamsMember, live: &Live) -> Vec<Status> {
     let mut all = Vec::new();
-    let (own, current) = (member.metadata.topology_epoch, group.own.topology_epoch());
+    let own = member.metadata.topology_epoch;
+    let current = group.own.topology_epoch();
     if own < current {
         let detail = format!("This member runs topology epoch {own}, but the group is at {current}.");
         all.push(StreamsStatus::StaleTopology.with(detail));

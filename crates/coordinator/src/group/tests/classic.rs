@@ -46,7 +46,8 @@ fn two() -> (World, Name, Name) {
     let (two, second) = enter(&mut world, 2);
     assert!(world.waits(first) && world.waits(second));
     world.pass(6000);
-    let (first, second) = (joined(world.answer(first)), joined(world.answer(second)));
+    let first = joined(world.answer(first));
+    let second = joined(world.answer(second));
     assert_eq!((first.generation_id, second.generation_id), (1, 1));
     assert_eq!((&first.leader, first.members.len(), second.members.len()), (&one, 2, 0));
     assert_eq!(first.protocol_name.as_deref(), Some("range"));

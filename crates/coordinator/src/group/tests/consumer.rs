@@ -192,7 +192,8 @@ fn an_epoch_that_is_not_its_own_is_fenced() {
 #[test]
 fn a_silent_member_is_out_after_its_session() {
     let mut world = world();
-    let (mut one, mut two) = (Consumer::new("one", &["a"]), Consumer::new("two", &["a"]));
+    let mut one = Consumer::new("one", &["a"]);
+    let mut two = Consumer::new("two", &["a"]);
     converge(&mut world, std::slice::from_mut(&mut one));
     converge(&mut world, std::slice::from_mut(&mut two));
     for _ in 0..10 {
@@ -265,7 +266,8 @@ fn come_back(
 /// The epochs and assignors are those of Kafka 4.4.0.
 #[test]
 fn the_epoch_rises_when_a_returning_member_changes_the_groups_assignor() {
-    let (range, uniform) = (Some("range"), Some("uniform"));
+    let range = Some("range");
+    let uniform = Some("uniform");
     let alone = [
         ("i", None, 2, "uniform"),
         ("i", uniform, 2, "uniform"),
@@ -281,7 +283,8 @@ fn the_epoch_rises_when_a_returning_member_changes_the_groups_assignor() {
         ("i", uniform, 4, "uniform"),
     ];
     for steps in [&alone[..], &pair[..]] {
-        let (mut world, mut members) = (world(), Vec::new());
+        let mut world = world();
+        let mut members = Vec::new();
         for &(instance, wish, epoch, assignor) in steps {
             assert_eq!(come_back(&mut world, &mut members, instance, wish), (epoch, assignor.to_owned()));
         }
@@ -349,7 +352,8 @@ fn a_target_that_is_behind_the_subscription_gives_no_topic_back() {
 #[test]
 fn a_member_gets_back_at_once_what_it_has_just_given_up() {
     let mut world = world();
-    let (mut one, mut two) = (Consumer::new("one", &["a"]), Consumer::new("two", &["a"]));
+    let mut one = Consumer::new("one", &["a"]);
+    let mut two = Consumer::new("two", &["a"]);
     one.beat(&mut world).unwrap();
     world.pass(1000);
     two.beat(&mut world).unwrap();

@@ -92,7 +92,8 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(options: GroupConfig) -> World {
-        let (options, cluster) = (Arc::new(options), Cluster::default());
+        let options = Arc::new(options);
+        let cluster = Cluster::default();
         let at = EventContext { now: Millis(1_000_000), clock: Millis(0), view: &cluster };
         let log = Log { epoch: LeaderEpoch(1), end: Offset(0), committed: Offset(0) };
         let shard = GroupShard::new(Arc::clone(&options), Machine::default(), log, &at);
@@ -215,7 +216,8 @@ pub(super) fn join(group: &str, member: &str, asked: u128) -> JoinGroup {
 }
 
 pub(super) fn from_member<R>(body: R, version: i16, fresh: u128) -> FromMember<R> {
-    let (client_id, client_host) = ("client".into(), "/127.0.0.1".into());
+    let client_id = "client".into();
+    let client_host = "/127.0.0.1".into();
     let visible = Some(Visible::by(|topic| topic != "secret"));
     FromMember { body, version, client_id, client_host, fresh: Uuid::from_u128(fresh), visible }
 }

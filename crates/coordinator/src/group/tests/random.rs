@@ -218,7 +218,8 @@ impl Classics {
             }
             GroupReply::JoinGroup(_) => *member = Member::default(),
             GroupReply::SyncGroup(synced) if synced.error_code.is_none() => {
-                let (generation, part) = (member.generation, synced.assignment);
+                let generation = member.generation;
+                let part = synced.assignment;
                 member.assignment = Some((generation, part.clone()));
                 let owner = self.parts.entry((generation, part)).or_insert_with(|| member.id.clone());
                 assert_eq!(*owner, member.id, "a part of generation {generation} has two owners");

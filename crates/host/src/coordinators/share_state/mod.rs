@@ -52,7 +52,8 @@ impl Coordinators {
         key: SharePartitionKey,
         call: C,
     ) -> impl Future<Output = Result<C::Reply, ErrorCode>> + Send + use<C> {
-        let (this, request) = (Arc::clone(self), StateRequest { key, call: call.into() });
+        let this = Arc::clone(self);
+        let request = StateRequest { key, call: call.into() };
         let deadline = self.cluster.env.elapsed() + RETRY_MAX;
         let first = self.attempt(writes, request.clone());
         async move {
@@ -111,7 +112,8 @@ impl Coordinators {
         writes: Option<&Writes>,
         request: StateRequest,
     ) -> impl Future<Output = Outcome> + Send + use<> {
-        let (image, key) = (self.cluster.image(), request.key.to_string());
+        let image = self.cluster.image();
+        let key = request.key.to_string();
         let shard = CoordinatorTopic::SHARE_STATE.partition(&image.state, &key);
         let shard = shard.map(|shard| shard.partition).unwrap_or_default();
         let leader = remote::coordinator_of(&image.state, shard);
@@ -168,7 +170,8 @@ impl Coordinators {
 
 /// Moves the log start offset of a shard's partition. Followers adopt it, and retention deletes the segments below.
 async fn prune(coordinators: Arc<Coordinators>, shard: Arc<Shard<ShareStates>>, start: Offset) {
-    let (env, partition) = (&coordinators.cluster.env, Arc::clone(shard.partition()));
+    let env = &coordinators.cluster.env;
+    let partition = Arc::clone(shard.partition());
     if !partition.offsets_in(shard.epoch()).is_ok_and(|offsets| offsets.log_start < start) {
         return;
     }

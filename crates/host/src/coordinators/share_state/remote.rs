@@ -149,7 +149,8 @@ async fn send_round(coordinators: &Coordinators, to: NodeId, calls: &[Queued]) {
 /// Sorts calls into requests. A request has one group and one kind of call, and names a share partition once, because
 /// its response tells results apart by nothing else.
 fn into_requests(calls: &[Queued]) -> Vec<Vec<&Queued>> {
-    let (mut seen, mut requests) = (BTreeMap::<_, usize>::new(), BTreeMap::<_, Vec<_>>::new());
+    let mut seen = BTreeMap::<_, usize>::new();
+    let mut requests = BTreeMap::<_, Vec<_>>::new();
     for call in calls {
         let key = &call.request.key;
         let turn = *seen.entry(key).and_modify(|turn| *turn += 1).or_default();
@@ -184,7 +185,8 @@ mod tests {
 
     #[test]
     fn a_request_has_one_group_one_kind_of_call_and_no_partition_twice() {
-        let (delete, summarize) = (Call::from(Delete), Call::from(Summarize));
+        let delete = Call::from(Delete);
+        let summarize = Call::from(Summarize);
         let calls = [
             ("a", 0, &delete),
             ("b", 1, &delete),

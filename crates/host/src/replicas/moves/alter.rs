@@ -28,7 +28,8 @@ pub async fn alter(replicas: &Arc<Replicas>, wanted: Wanted) -> BTreeMap<TopicPa
     loop {
         let loaded = replicas.cluster.images.next();
         let may_wait = env.elapsed() < began + ASSIGNMENT_WAIT;
-        let (here, wanted) = (Arc::clone(replicas), Arc::clone(&wanted));
+        let here = Arc::clone(replicas);
+        let wanted = Arc::clone(&wanted);
         let work = move || {
             let image = here.cluster.image();
             let is_early = |(name, to): (&TopicPartition, &usize)| {
@@ -92,7 +93,8 @@ fn prepare(
     name: &TopicPartition,
     to: usize,
 ) -> Result<Option<Arc<Partition>>, ErrorCode> {
-    let (moves, dir) = (&replicas.moves, &replicas.dirs[to].data);
+    let moves = &replicas.moves;
+    let dir = &replicas.dirs[to].data;
     if !DirName::fits(name, DirKind::Future) {
         return Err(ErrorCode::InvalidTopicException);
     }

@@ -87,7 +87,8 @@ impl Reconcile {
     pub(crate) fn resume_move(&mut self, partition: &Arc<Partition>) {
         let key = (partition.topic_id, partition.name.partition);
         for found in self.futures.0.remove(&key).unwrap_or_default() {
-            let (to, dirs) = (found.log.dir, Arc::clone(&self.dirs));
+            let to = found.log.dir;
+            let dirs = Arc::clone(&self.dirs);
             if to >= self.load.len() || partition.is_in(&dirs[to].data) || self.moves.get(key).is_some() {
                 self.discard_future(found);
                 continue;

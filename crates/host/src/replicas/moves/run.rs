@@ -67,7 +67,8 @@ async fn run(replicas: &Arc<Replicas>, one: &Arc<Move>) {
                     partition = %one.partition.name, %from, %to, reason,
                     "the move is given up, and the log stays where it is: remove the cause, and ask for the move again"
                 );
-                let (here, one) = (Arc::clone(replicas), Arc::clone(one));
+                let here = Arc::clone(replicas);
+                let one = Arc::clone(one);
                 let discard = move || {
                     // Discard first, so that a new move finds no second future folder.
                     let folder = one.discard(Uuid::from_u128(here.cluster.env.random()));
@@ -96,18 +97,21 @@ async fn copy(replicas: &Arc<Replicas>, one: &Arc<Move>) -> (Next, u64) {
         env.sleep(wait.min(PAUSE)).await;
     }
     let bytes_max = step_bytes(replicas.cluster.config.load().log_dirs.move_rate_max);
-    let (checkpoints, one) = (Arc::clone(&replicas.checkpoints), Arc::clone(one));
+    let checkpoints = Arc::clone(&replicas.checkpoints);
+    let one = Arc::clone(one);
     replicas.cluster.run_maintenance(move || one.step(&checkpoints, bytes_max)).await
 }
 
 /// Pauses the partition, and switches it to the copy.
 async fn switch(replicas: &Arc<Replicas>, one: &Arc<Move>) -> (Next, u64) {
-    let (here, marked) = (Arc::clone(replicas), Arc::clone(one));
+    let here = Arc::clone(replicas);
+    let marked = Arc::clone(one);
     blocking::run(&*replicas.cluster.env, move || mark(&here, &marked)).await;
     if let Some(running) = one.partition.hold_syncs() {
         running.over().await;
     }
-    let (here, one) = (Arc::clone(replicas), Arc::clone(one));
+    let here = Arc::clone(replicas);
+    let one = Arc::clone(one);
     let work = move || {
         let env = &here.cluster.env;
         let (next, bytes) = one.switch(Uuid::from_u128(env.random()), || one.partition.release_syncs(env));
@@ -159,7 +163,8 @@ impl Reconcile {
 
     /// Discards a move on another thread, because that waits for its running step.
     fn discard_later(&self, one: Arc<Move>) {
-        let (dirs, unique) = (Arc::clone(&self.dirs), Uuid::from_u128(self.env.random()));
+        let dirs = Arc::clone(&self.dirs);
+        let unique = Uuid::from_u128(self.env.random());
         let discard = move || {
             if let Some(folder) = one.discard(unique) {
                 crate::replicas::deletion::remove(&dirs[one.to], &folder);

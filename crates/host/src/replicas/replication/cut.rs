@@ -58,7 +58,8 @@ impl Fetcher {
     /// Queues the truncation for a diverging epoch in the leader's response.
     pub(super) fn truncation_offset(&mut self, key: Key, end: EpochEnd) {
         let Some(one) = self.followed.get(&key) else { return };
-        let (partition, epoch) = (Arc::clone(&one.partition), one.epoch);
+        let partition = Arc::clone(&one.partition);
+        let epoch = one.epoch;
         if let Some(to) = partition.truncation_offset(epoch, end) {
             let reason = "the leader's log differs from here on";
             self.cut(key, PendingTruncation { epoch, leader: self.leader(), to, reason });
@@ -76,7 +77,9 @@ impl Fetcher {
         if self.truncations.running.is_some() {
             return;
         }
-        let (mut keys, mut logs, mut named) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut keys = Vec::new();
+        let mut logs = Vec::new();
+        let mut named = BTreeSet::new();
         while logs.len() < TOGETHER_MAX
             && let Some((key, truncation)) = self.truncations.waiting.pop_front()
         {
@@ -90,7 +93,8 @@ impl Fetcher {
         if logs.is_empty() {
             return;
         }
-        let (replicas, here) = (Arc::clone(&self.replicas), Arc::clone(&self.replicas));
+        let replicas = Arc::clone(&self.replicas);
+        let here = Arc::clone(&self.replicas);
         let truncate = move || truncate_together(&here.checkpoints, &logs, here.cluster.env.now());
         self.truncations.running = Some(Box::pin(async move {
             let results = blocking::run(&*replicas.cluster.env, truncate).await;
@@ -124,7 +128,8 @@ impl Fetcher {
     /// (`AbstractFetcherThread.fetchOffsetAndTruncate`).
     pub(super) async fn handle_out_of_range(&mut self, key: Key) {
         let Some(one) = self.followed.get(&key) else { return };
-        let (partition, epoch) = (Arc::clone(&one.partition), one.epoch);
+        let partition = Arc::clone(&one.partition);
+        let epoch = one.epoch;
         let Some(position) = partition.position(epoch) else { return };
         let latest = match self.ask_offset(self.channel().ok(), &partition, epoch, LATEST).await {
             Ok(latest) => latest,
@@ -152,8 +157,9 @@ impl Fetcher {
     /// Empties the partition's log, which continues at `start` (see [`Partition::start_over`]).
     pub(super) async fn start_over(&mut self, key: Key, start: Offset, first_batches: Option<Verified>) {
         let Some(one) = self.followed.get(&key) else { return };
-        let (replicas, partition, epoch) =
-            (Arc::clone(&self.replicas), Arc::clone(&one.partition), one.epoch);
+        let replicas = Arc::clone(&self.replicas);
+        let partition = Arc::clone(&one.partition);
+        let epoch = one.epoch;
         let work = move || {
             let base = first_batches.as_ref().map_or(start, Verified::first_offset);
             let start_over = || {

@@ -173,8 +173,8 @@ mod tests {
 
     #[test]
     fn all_are_said_when_nothing_waits_and_nothing_is_under_way() {
-        let (placements, key) =
-            (DirectoryReports::default(), (TopicId(Uuid::from_u128(1)), PartitionIndex(0)));
+        let placements = DirectoryReports::default();
+        let key = (TopicId(Uuid::from_u128(1)), PartitionIndex(0));
         let take = || placements.take().now_or_never();
         assert!(placements.is_settled() && take().is_none());
         placements.push(key, Uuid::from_u128(201));
@@ -191,8 +191,10 @@ mod tests {
 
     #[test]
     fn replicas_are_named_by_directory_and_topic() {
-        let (one, two) = (TopicId(Uuid::from_u128(1)), TopicId(Uuid::from_u128(2)));
-        let (here, there) = (Uuid::from_u128(201), Uuid::from_u128(202));
+        let one = TopicId(Uuid::from_u128(1));
+        let two = TopicId(Uuid::from_u128(2));
+        let here = Uuid::from_u128(201);
+        let there = Uuid::from_u128(202);
         let placed = [
             ((two, PartitionIndex(0)), here),
             ((one, PartitionIndex(1)), there),

@@ -152,7 +152,8 @@ impl Fetcher {
 
     /// Applies the commands in the inbox. Returns whether a partition was added.
     async fn take_changes(&mut self) -> bool {
-        let (mut has_added, mut unsynced) = (false, Vec::new());
+        let mut has_added = false;
+        let mut unsynced = Vec::new();
         for (key, change) in self.inbox.take() {
             self.due.swap_remove(&key);
             self.session.forget(key);
@@ -276,7 +277,8 @@ impl Fetcher {
     ///
     /// Errors: the leader has no known inter-broker endpoint.
     pub(super) fn channel(&self) -> Result<Arc<Channel>, CallError> {
-        let (cluster, leader) = (&self.replicas.cluster, self.inbox.leader);
+        let cluster = &self.replicas.cluster;
+        let leader = self.inbox.leader;
         cluster.channel_to(leader, Purpose::Replication(self.inbox.number)).ok_or_else(|| {
             let listener = &cluster.options.listeners.inter_broker;
             let reason = format!("broker {leader} has no listener {listener}");

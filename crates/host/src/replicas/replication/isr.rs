@@ -69,7 +69,9 @@ impl Checks {
 pub(super) async fn run(replicas: Arc<Replicas>) {
     loop {
         let waiting = replicas.replication.isr.take().await;
-        let (now, lag_max, own) = (replicas.cluster.env.elapsed(), lag_max(&replicas), own(&replicas));
+        let now = replicas.cluster.env.elapsed();
+        let lag_max = lag_max(&replicas);
+        let own = own(&replicas);
         let mut proposed: ByKey<(Arc<Partition>, Proposal)> = ByKey::default();
         for (key, partition) in waiting {
             if let Some(proposal) = partition.propose(own, now, lag_max) {

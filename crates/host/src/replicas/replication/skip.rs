@@ -186,7 +186,8 @@ impl Job {
         local_start: BoxFuture<'static, Result<Offset, ErrorCode>>,
     ) -> Result<Option<RemotePart>, String> {
         let local_start = local_start.await.map_err(|code| format!("asking the leader fails with {code}"))?;
-        let (start, floor) = (self.skip.leader_start, self.skip.end.max(self.skip.leader_start));
+        let start = self.skip.leader_start;
+        let floor = self.skip.end.max(self.skip.leader_start);
         let mut candidates: Vec<Arc<RemoteSegment>> = loop {
             let changed = self.remote.changed();
             let reaches = |segment: &&Arc<RemoteSegment>| segment.end > floor && segment.end >= local_start;
@@ -257,7 +258,8 @@ impl Job {
     async fn is_leaders(&self, segment: &RemoteSegment) -> Result<bool, String> {
         let last = segment.epochs.iter().rfind(|(_, first)| *first < segment.end);
         let Some(&(leader_epoch, _)) = last.filter(|(epoch, _)| epoch.0 >= 0) else { return Ok(true) };
-        let (cluster, name) = (&self.replicas.cluster, &self.partition.name);
+        let cluster = &self.replicas.cluster;
+        let name = &self.partition.name;
         let wanted = OffsetForLeaderPartition {
             partition: name.partition,
             current_leader_epoch: self.epoch,
@@ -283,8 +285,9 @@ impl Job {
         let read = async { self.remote.bucket.open(segment).await?.indexes().await };
         let indexes = read.await.map_err(|error| error.to_string())?;
         let damaged = || format!("the leader epochs of the remote segment {} are damaged", segment.id);
-        let (start, end, epochs) =
-            (self.skip.leader_start, segment.end, indexes.epochs().ok_or_else(damaged)?);
+        let start = self.skip.leader_start;
+        let end = segment.end;
+        let epochs = indexes.epochs().ok_or_else(damaged)?;
         if !(Lineage { epochs: epochs.clone(), start, end }).is_valid(segment) {
             return Err(damaged());
         }
@@ -292,9 +295,12 @@ impl Job {
     }
 
     async fn start_behind(&self, remote: RemotePart) -> Result<(), String> {
-        let (partition, epoch, end, env) =
-            (Arc::clone(&self.partition), self.epoch, self.skip.end, &self.replicas.cluster.env);
-        let (to, now) = (remote.end, env.now());
+        let partition = Arc::clone(&self.partition);
+        let epoch = self.epoch;
+        let end = self.skip.end;
+        let env = &self.replicas.cluster.env;
+        let to = remote.end;
+        let now = env.now();
         match blocking::run(&**env, move || partition.start_behind(epoch, end, &remote, now)).await {
             Ok(true) => {
                 tracing::debug!(

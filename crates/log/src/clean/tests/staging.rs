@@ -18,7 +18,8 @@ fn filled(disk: &MemoryDisk) -> (Log, Vec<Object>) {
     put_as(&mut log, 2, &[("c", Some("aborted"))], builder);
     seal(&mut log, 2);
     let marker = EndTxnMarker { commit: false, coordinator_epoch: 0 };
-    let (key, value) = (marker.control_type().key(), marker.value());
+    let key = marker.control_type().key();
+    let value = marker.value();
     let mut builder =
         BatchBuilder::new(Compression::None).producer(producer.0, producer.1, -1).transactional().control();
     builder.push(NewRecord { timestamp: Millis(3), key: Some(&key), value: Some(&value), headers: &[] });
@@ -46,7 +47,8 @@ fn reopen(disk: &MemoryDisk) -> Log {
 }
 
 fn input((offsets, bytes, _): &Object) -> Input {
-    let (bounds, wanted) = (offsets.clone(), offsets.clone());
+    let bounds = offsets.clone();
+    let wanted = offsets.clone();
     Input { key: "object".into(), bounds, wanted, size_bytes: bytes.len() as u64, epochs: Vec::new() }
 }
 
@@ -62,7 +64,8 @@ fn stage(log: &Log, objects: &[Object]) -> Result<Staging, LogError> {
 }
 
 fn finish(staging: Staging) -> (Vec<u8>, SegmentIndexes) {
-    let (mut bytes, mut indexes) = (Vec::new(), SegmentIndexes::default());
+    let mut bytes = Vec::new();
+    let mut indexes = SegmentIndexes::default();
     staging.finish(&mut indexes).unwrap().read_to_end(&mut bytes).unwrap();
     (bytes, indexes)
 }
@@ -113,7 +116,8 @@ fn a_recall_survives_a_power_failure_at_every_step() {
     for steps in 0.. {
         let disk = MemoryDisk::new(steps);
         let (log, objects) = filled(&disk);
-        let (whole, size) = (state(&log), log.size_bytes());
+        let whole = state(&log);
+        let size = log.size_bytes();
         for kind in Kind::ALL {
             for object in &objects {
                 let _ = disk.remove_file(&Path::new(DIR).join(kind.name(object.0.start)));

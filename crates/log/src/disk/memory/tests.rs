@@ -10,7 +10,9 @@ fn write(disk: &MemoryDisk, path: &str, at: u64, bytes: &[u8]) -> Arc<dyn File> 
 
 #[test]
 fn what_was_synced_survives_and_nothing_else_is_certain() {
-    let (mut kept, mut lost, mut torn) = (0, 0, 0);
+    let mut kept = 0;
+    let mut lost = 0;
+    let mut torn = 0;
     for seed in 0..200 {
         let disk = MemoryDisk::new(seed);
         disk.create_dir_all(Path::new("/a")).unwrap();

@@ -180,7 +180,8 @@ impl FutureLog {
     /// Copies at most `bytes_max` more bytes of batches, and the other files of the segments that this completes.
     pub fn copy(&mut self, plan: &CopyPlan, bytes_max: u64) -> Result<Copied, MoveError> {
         self.align(plan)?;
-        let (mut bytes, mut touched) = (0, 0);
+        let mut bytes = 0;
+        let mut touched = 0;
         for (at, planned) in plan.segments.iter().enumerate() {
             let copied = self.segments.get(at);
             let is_whole = copied.is_some_and(|copied| copied.len == planned.size);
@@ -219,7 +220,8 @@ impl FutureLog {
             let others = entries.into_iter().filter(|entry| !entry.is_dir && self.is_other_file(&entry.name));
             others.map(|entry| (entry.name, entry.len)).collect::<BTreeMap<_, _>>()
         });
-        let (mut bytes, mut has_changed) = (0, false);
+        let mut bytes = 0;
+        let mut has_changed = false;
         for (name, len) in theirs {
             if ours.remove(&name) != Some(len) || self.differs(&plan.dir, &name)? {
                 bytes += self.copy_file(&plan.dir, &name)?;
@@ -249,7 +251,8 @@ impl FutureLog {
         if Kind::parse(name).is_none() && name != EPOCHS && name != txn_checksums::NAME {
             return Ok(false);
         }
-        let (from, to) = (dir.join(name), self.folder.join(name));
+        let from = dir.join(name);
+        let to = self.folder.join(name);
         let theirs = unless_missing(read_file(&*self.disk, &from))
             .context("read", &from)
             .map_err(MoveError::Source)?;
@@ -265,7 +268,8 @@ impl FutureLog {
     /// Keeps as much of a copied segment as is still equal to the log's, after a restart or a truncation. Two logs that
     /// have a batch with the same offset and leader epoch are equal before it, so little has to be compared.
     fn resume(&mut self, at: usize, plan: &CopyPlan) -> Result<(), MoveError> {
-        let (planned, len) = (&plan.segments[at], self.segments[at].len);
+        let planned = &plan.segments[at];
+        let len = self.segments[at].len;
         let is_followed = self.segments[at].source.is_none() && at + 1 < self.segments.len();
         if is_followed && len == planned.size && self.common_position(plan, planned, len)?.is_some() {
             self.segments[at] = CopiedSegment::of(planned, len);
@@ -292,14 +296,15 @@ impl FutureLog {
         end: u32,
     ) -> Result<Option<u32>, MoveError> {
         let Some(last) = end.checked_sub(HEADER_LEN as u32) else { return Ok(None) };
-        let (from, to) =
-            (planned.files.path(Kind::Log), self.folder.join(Kind::Log.name(planned.files.base())));
+        let from = planned.files.path(Kind::Log);
+        let to = self.folder.join(Kind::Log.name(planned.files.base()));
         let source = planned.files.log(&plan.files).context("open", &from).map_err(MoveError::Source)?;
         let Ok(position) = planned.indexed_batch(&plan.files, &*source, last) else { return Ok(None) };
         let copy = self.disk.open(&to, Mode::Read).context("open", &to)?;
         for at in (u64::from(position)..end.into()).step_by(BUFFER_BYTES as usize) {
-            let (len, mut theirs, mut ours) =
-                ((u64::from(end) - at).min(BUFFER_BYTES) as usize, Vec::new(), Vec::new());
+            let len = (u64::from(end) - at).min(BUFFER_BYTES) as usize;
+            let mut theirs = Vec::new();
+            let mut ours = Vec::new();
             source.read_append(&mut theirs, at, len).context("read", &from).map_err(MoveError::Source)?;
             if copy.read_append(&mut ours, at, len).context("read", &to)? < len || ours != theirs {
                 return Ok(None);
@@ -312,8 +317,8 @@ impl FutureLog {
     /// segment is truncated meanwhile.
     fn append(&mut self, at: usize, plan: &CopyPlan, bytes_max: u64) -> Result<u64, MoveError> {
         let planned = &plan.segments[at];
-        let (from, to) =
-            (planned.files.path(Kind::Log), self.folder.join(Kind::Log.name(planned.files.base())));
+        let from = planned.files.path(Kind::Log);
+        let to = self.folder.join(Kind::Log.name(planned.files.base()));
         let is_new = at == self.segments.len();
         let target =
             self.disk.open(&to, if is_new { Mode::Truncate } else { Mode::Write }).context("open", &to)?;
@@ -324,7 +329,8 @@ impl FutureLog {
         let source = planned.files.log(&plan.files).context("open", &from).map_err(MoveError::Source)?;
         let start = u64::from(self.segments[at].len);
         let end = u64::from(planned.size).min(start + bytes_max);
-        let (mut position, mut buffer) = (start, Vec::new());
+        let mut position = start;
+        let mut buffer = Vec::new();
         while position < end {
             buffer.clear();
             let wanted = (end - position).min(BUFFER_BYTES) as usize;
@@ -350,7 +356,8 @@ impl FutureLog {
     /// Replaces a file of the copy with the log's, atomically, or removes it if the log has none. Returns its length.
     /// The caller syncs the folder.
     fn copy_file(&self, dir: &Path, name: &str) -> Result<u64, MoveError> {
-        let (from, to) = (dir.join(name), self.folder.join(name));
+        let from = dir.join(name);
+        let to = self.folder.join(name);
         let source = unless_missing(self.disk.open(&from, Mode::Read)).context("open", &from);
         let Some(source) = source.map_err(MoveError::Source)? else {
             self.remove(name)?;
@@ -358,7 +365,8 @@ impl FutureLog {
         };
         let temporary = self.folder.join(format!("copying{DELETED}"));
         let target = self.disk.open(&temporary, Mode::Truncate).context("create", &temporary)?;
-        let (mut position, mut buffer) = (0, Vec::new());
+        let mut position = 0;
+        let mut buffer = Vec::new();
         loop {
             buffer.clear();
             let read =

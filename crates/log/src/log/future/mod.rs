@@ -145,7 +145,8 @@ impl FutureLog {
         }
         let names = self.remove_all_but_segments()?;
         for name in names.iter().rev().filter(|name| !name.ends_with(DELETED)) {
-            let (from, to) = (self.folder.join(name), self.folder.join(format!("{name}{DELETED}")));
+            let from = self.folder.join(name);
+            let to = self.folder.join(format!("{name}{DELETED}"));
             self.disk.rename(&from, &to).context("rename", &from)?;
         }
         self.sync_folder()

@@ -49,7 +49,8 @@ impl Rig {
     /// Appends batches that differ only in their offsets and epochs, so that a stale copy is hard to tell.
     fn append(&mut self, count: u8, bytes: usize) {
         for _ in 0..count {
-            let (mut builder, value) = (BatchBuilder::new(Compression::None), vec![7; bytes]);
+            let mut builder = BatchBuilder::new(Compression::None);
+            let value = vec![7; bytes];
             builder.push(NewRecord { timestamp: NOW, key: Some(b"k"), value: Some(&value), headers: &[] });
             self.log
                 .append(&mut builder.build_validated(), LeaderEpoch(self.epoch), Origin::Client, NOW)
@@ -104,9 +105,12 @@ impl Rig {
             }
         }
         self.append(1, 30);
-        let (start, end) = (self.log.start_offset(), self.log.end_offset());
-        let (read, planned) = (self.log.read(start, 1000, end, true), self.log.read(start, 1000, end, true));
-        let (read, expected) = (read.unwrap().load().unwrap(), self.content(Path::new("/a/t-0")));
+        let start = self.log.start_offset();
+        let end = self.log.end_offset();
+        let read = self.log.read(start, 1000, end, true);
+        let planned = self.log.read(start, 1000, end, true);
+        let read = read.unwrap().load().unwrap();
+        let expected = self.content(Path::new("/a/t-0"));
         let former =
             self.log.switch_to(&mut self.future, (&self.dirs[0], &self.dirs[1]), Uuid::nil()).unwrap();
         self.dirs[0].remove(&former.unwrap()).unwrap();
@@ -126,7 +130,8 @@ proptest! {
         let options = LogOptions { segment_bytes: 700, index_interval_bytes: 250, compact, ..LogOptions::default() };
         let mut rig = Rig::new(options);
         for (step, amount) in steps {
-            let (start, end) = (rig.log.start_offset(), rig.log.end_offset());
+let start = rig.log.start_offset();
+let end = rig.log.end_offset();
             match step {
                 0 | 1 => rig.append(amount, 30),
                 2 | 3 => drop(rig.future.copy(&rig.log.plan_copy(), u64::from(amount) * 150).unwrap()),

@@ -62,7 +62,8 @@ fn bytes_from_the_disk_are_lent_only_once_they_are_verified() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = open_on(RealDisk::shared(), dir.path(), false);
     append(&mut log, 100, 100, 1);
-    let (path, end) = (log.file_of(Offset(0)), log.end_offset());
+    let path = log.file_of(Offset(0));
+    let end = log.end_offset();
     log.segments[0].files.readers.note_disk_read(0, log.segments[0].size);
     assert!(plan(&log, 0, 100_000).lend(end).is_none());
     log.close().unwrap();

@@ -47,7 +47,8 @@ fn written(seed: u64) -> (MemoryDisk, Log) {
     disk.sync_dir(Path::new("/")).unwrap();
     let mut log = reopen(&disk, 0, false);
     let marker = EndTxnMarker { commit: false, coordinator_epoch: 0 };
-    let (key, value) = (marker.control_type().key(), marker.value());
+    let key = marker.control_type().key();
+    let value = marker.value();
     for offset in 0..12 {
         if offset % 3 == 0 {
             log.roll(Millis(5)).unwrap();
@@ -95,7 +96,8 @@ fn an_export_equals_the_files_and_outlives_them() {
     let (disk, mut log) = written(1);
     assert!(log.export(Offset(0), Offset(4)).unwrap().is_none(), "the transaction is not decided");
     assert!(log.export(Offset(9), Offset(12)).unwrap().is_none(), "the segment is active");
-    let (first, second) = (export(&mut log, 0), export(&mut log, 4));
+    let first = export(&mut log, 0);
+    let second = export(&mut log, 4);
     assert_eq!((first.has_no_aborted(), first.aborted_later().unwrap()), (true, vec![ProducerId(1)]));
     assert_eq!((second.has_no_aborted(), second.aborted_later().unwrap()), (false, vec![]));
     assert_eq!(second.epochs, [(LeaderEpoch(2), Offset(3))]);
@@ -108,7 +110,8 @@ fn an_export_equals_the_files_and_outlives_them() {
         transaction: Some(file(Kind::TxnIndex, 3)),
     };
     assert_eq!(second.indexes().unwrap(), expected);
-    let (expected, mut read) = (file(Kind::Log, 3), Vec::new());
+    let expected = file(Kind::Log, 3);
+    let mut read = Vec::new();
     offload(&mut log, 6).unwrap();
     second.reader().read_to_end(&mut read).unwrap();
     assert_eq!(read, expected);
@@ -279,7 +282,8 @@ fn starting_behind_the_remote_part_is_all_or_nothing() {
 
 #[test]
 fn starting_behind_can_be_repeated_and_survives_a_full_disk() {
-    let (disk, remote) = (MemoryDisk::new(1), remote_part());
+    let disk = MemoryDisk::new(1);
+    let remote = remote_part();
     let mut log = reopen(&disk, 0, false);
     log.start_behind(&RemotePart { start: Offset(2), end: Offset(3), ..remote.clone() }, LATER).unwrap();
     let failure = Failure::Error(std::io::ErrorKind::StorageFull);

@@ -243,7 +243,8 @@ impl World {
         let mut all = Vec::new();
         for (n, (key, has_value)) in records.into_iter().enumerate() {
             let offset = end.0 + n as i64;
-            let (key, timestamp) = (format!("key-{key}").into_bytes(), Millis(self.clock + n as i64));
+            let key = format!("key-{key}").into_bytes();
+            let timestamp = Millis(self.clock + n as i64);
             let value = has_value.then(|| format!("value at {offset} {}", "x".repeat(30)).into_bytes());
             let headers: [(&[u8], Option<&[u8]>); 2] = [(b"h", Some(b"1")), (b"h", None)];
             builder.push(NewRecord {
@@ -266,10 +267,13 @@ impl World {
         let marker = EndTxnMarker { commit, coordinator_epoch: 0 };
         let none = BatchBuilder::new(Compression::None);
         let mut end = none.producer(ProducerId(id), ProducerEpoch(0), -1).transactional().control();
-        let (key, value) = (marker.control_type().key(), marker.value());
+        let key = marker.control_type().key();
+        let value = marker.value();
         let timestamp = Millis(self.clock);
         end.push(NewRecord { timestamp, key: Some(&key), value: Some(&value), headers: &[] });
-        let (key, value, producer) = (key.to_vec(), Some(value.to_vec()), Some((id, -1)));
+        let key = key.to_vec();
+        let value = Some(value.to_vec());
+        let producer = Some((id, -1));
         let batch = self.log().end_offset().0;
         let written = Written { key, value, timestamp, producer, marker: Some(commit), batch };
         self.append(end, Origin::Coordinator, vec![written]);
@@ -354,7 +358,8 @@ impl World {
     }
 
     fn retention(&mut self) {
-        let (durable, now) = (self.log().durable_offset(), Millis(self.clock));
+        let durable = self.log().durable_offset();
+        let now = Millis(self.clock);
         if let Ok(Some(job)) = self.log().apply_retention(now, durable) {
             drop(job.run());
         }
@@ -362,7 +367,8 @@ impl World {
     }
 
     fn offset_at(&mut self, percent: u8) -> Offset {
-        let (start, end) = (self.log().start_offset(), self.log().end_offset());
+        let start = self.log().start_offset();
+        let end = self.log().end_offset();
         start.plus((end.0 - start.0) * i64::from(percent) / 100)
     }
 
@@ -395,7 +401,8 @@ impl World {
     }
 
     fn close_and_open(&mut self) {
-        let (start, cleaned) = (self.log().start_offset(), self.log().cleaned_to());
+        let start = self.log().start_offset();
+        let cleaned = self.log().cleaned_to();
         let Some(log) = self.log.take() else { return };
         if let Ok(end) = log.close() {
             let dir = self.dir.as_ref().expect("it is open");
@@ -441,7 +448,8 @@ impl World {
 
     /// All batches from the start to the end, read one after the other.
     fn scan(&mut self) -> Vec<Vec<u8>> {
-        let (start, end) = (self.log().start_offset(), self.log().end_offset());
+        let start = self.log().start_offset();
+        let end = self.log().end_offset();
         let mut batches: Vec<Vec<u8>> = Vec::new();
         let mut from = start;
         while from < end {
@@ -502,7 +510,8 @@ impl World {
 
     /// Checks that a read at any offset returns the batch that holds it, or the next one.
     fn check_reads(&mut self, batches: &[Vec<u8>]) {
-        let (start, end) = (self.log().start_offset(), self.log().end_offset());
+        let start = self.log().start_offset();
+        let end = self.log().end_offset();
         let mut from = start;
         while from < end {
             let expected = batches.iter().find(|batch| header(batch).last_offset() >= from);
@@ -514,7 +523,8 @@ impl World {
     }
 
     fn check_values(&mut self, batches: &[Vec<u8>]) {
-        let (start, end) = (self.log().start_offset(), self.log().end_offset());
+        let start = self.log().start_offset();
+        let end = self.log().end_offset();
         let stable = self.log().last_stable_offset(end);
         let aborted = self.log().aborted_transactions(start, stable).run().unwrap();
         let found = last_values(&read_committed(batches, &aborted, stable));

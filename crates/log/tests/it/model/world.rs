@@ -286,7 +286,8 @@ impl World {
         }
         let marker = EndTxnMarker { commit, coordinator_epoch: 0 };
         let mut end = builder(Some((TRANSACTIONAL, -1))).transactional().control();
-        let (key, value) = (marker.control_type().key(), marker.value());
+        let key = marker.control_type().key();
+        let value = marker.value();
         let timestamp = Millis(self.clock);
         end.push(NewRecord { timestamp, key: Some(&key), value: Some(&value), headers: &[] });
         self.append_batch(end.build_validated(), Origin::Coordinator);
@@ -357,7 +358,8 @@ impl World {
     }
 
     fn offset_at(&mut self, percent: u8) -> Offset {
-        let (start, end) = (self.log().start_offset(), self.end());
+        let start = self.log().start_offset();
+        let end = self.end();
         start.plus((end.0 - start.0) * i64::from(percent) / 100)
     }
 
@@ -445,7 +447,8 @@ impl World {
         if self.disk.is_off() {
             return;
         }
-        let (start, end) = (self.log().start_offset(), self.end());
+        let start = self.log().start_offset();
+        let end = self.end();
         assert!(end >= self.durable, "{end} was found, {} was durable", self.durable);
         assert!(
             start <= self.start.max(self.start_written),
@@ -474,7 +477,8 @@ impl World {
 
     /// All batches from the start to the end, read one after the other.
     fn scan(&mut self) -> Vec<Vec<u8>> {
-        let (start, end) = (self.log().start_offset(), self.end());
+        let start = self.log().start_offset();
+        let end = self.end();
         let mut batches: Vec<Vec<u8>> = Vec::new();
         let mut from = start;
         while from < end {
@@ -514,11 +518,13 @@ impl World {
     }
 
     fn check_reads(&mut self, batches: &[Vec<u8>]) {
-        let (start, end) = (self.log().start_offset(), self.end());
+        let start = self.log().start_offset();
+        let end = self.end();
         assert!(self.log().read(end, 100, end, true).expect("the end").is_empty());
         assert!(self.log().read(end.next(), 100, end, true).is_err());
         for batch in batches {
-            let (base, last) = (header(batch).base_offset().max(start), header(batch).last_offset());
+            let base = header(batch).base_offset().max(start);
+            let last = header(batch).last_offset();
             for from in [base, last] {
                 let slice = self.log().read(from, 1, end, true).expect("within the log");
                 assert_eq!(slice.load().expect("it can be read"), batch[..]);
@@ -536,7 +542,8 @@ impl World {
         let records: Vec<(Offset, Millis)> = batches
             .iter()
             .flat_map(|batch| {
-                let (header, body) = (header(batch), &batch[chronik_records::batch::HEADER_LEN..]);
+                let header = header(batch);
+                let body = &batch[chronik_records::batch::HEADER_LEN..];
                 chronik_records::batch::Records::new(header, body)
                     .map(|record| record.expect("a good record"))
             })
@@ -567,11 +574,13 @@ impl World {
     }
 
     fn check_transactions(&mut self, batches: &[Vec<u8>]) {
-        let (start, end) = (self.log().start_offset(), self.end());
+        let start = self.log().start_offset();
+        let end = self.end();
         let mut open = None;
         let mut aborted = Vec::new();
         for batch in batches.iter().filter(|batch| header(batch).producer_id().0 == TRANSACTIONAL) {
-            let (header, body) = (header(batch), &batch[chronik_records::batch::HEADER_LEN..]);
+            let header = header(batch);
+            let body = &batch[chronik_records::batch::HEADER_LEN..];
             if !header.is_control() {
                 open.get_or_insert(header.base_offset());
                 continue;
@@ -612,7 +621,8 @@ fn builder(producer: Option<(i64, i32)>) -> BatchBuilder {
 
 /// The batch as its producer sends it again.
 fn revalidated(batch: &[u8]) -> Validated {
-    let (header, body) = (header(batch), &batch[chronik_records::batch::HEADER_LEN..]);
+    let header = header(batch);
+    let body = &batch[chronik_records::batch::HEADER_LEN..];
     let mut builder = BatchBuilder::like(header, Compression::of(Codec::None));
     for record in chronik_records::batch::Records::new(header, body) {
         builder.push_kept(&record.expect("a good record"));

@@ -41,7 +41,8 @@ pub(super) fn decompress_format_0(mut body: &[u8], bytes_max: usize) -> Result<V
 }
 
 fn decode_blocks(flags: Flags, mut rest: &[u8], bytes_max: usize) -> Result<Vec<u8>, Fault> {
-    let (mut plain, mut len) = (Vec::new(), 0);
+    let mut plain = Vec::new();
+    let mut len = 0;
     while let Some(more) = decode_block(flags, &mut rest, bytes_max - len, &mut plain, len)? {
         len += more;
     }
@@ -202,7 +203,8 @@ fn decode_block(
 /// Whether the block obeys LZ4's end-of-block rules, as the C decoder checks them when it has room for a full block.
 /// That decoder copies several bytes at a time and relies on these rules.
 fn has_valid_ending(block: &[u8], len_max: usize) -> bool {
-    let (mut at, mut len) = (0, 0);
+    let mut at = 0;
+    let mut len = 0;
     loop {
         let Some(&token) = block.get(at) else { return false };
         at += 1;

@@ -34,7 +34,8 @@ fn commits(leader: &Arc<Partition>) -> bool {
 
 #[test]
 fn whatever_lets_a_follower_join_notifies_its_session() {
-    let (leader, watch) = (fresh(), Watch::new(Some(NodeId(3))));
+    let leader = fresh();
+    let watch = Watch::new(Some(NodeId(3)));
     lead_without(&leader, 0, 0, &[1, 2], &[3]);
     leader.watch(&watch, 0);
     let is_notified = || !watch.take().is_empty();

@@ -9,7 +9,8 @@ use crate::schedule::{Next, Work};
 const UPKEEP: [Work; 4] = [Work::Retention, Work::Producers, Work::Compaction, Work::Metrics];
 
 fn registered() -> (Partitions, Arc<Partition>) {
-    let (partitions, partition) = (Partitions::default(), fresh());
+    let partitions = Partitions::default();
+    let partition = fresh();
     partitions.insert(partition.name.partition, Arc::clone(&partition));
     (partitions, partition)
 }
@@ -56,7 +57,8 @@ fn only_a_log_that_is_not_synced_needs_the_rounds_of_every_second() {
 
 #[test]
 fn an_open_transaction_is_marked_whether_it_began_before_the_registration_or_after() {
-    let (partitions, partition) = (Partitions::default(), fresh());
+    let partitions = Partitions::default();
+    let partition = fresh();
     let begin = |id: i64| {
         let batch = records(&["a"]).producer(ProducerId(id), ProducerEpoch(0), 0).transactional();
         let options = ValidateOptions::new(Origin::Client, Millis(1_000));

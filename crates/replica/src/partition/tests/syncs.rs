@@ -51,7 +51,8 @@ fn durable(partition: &Partition) -> i64 {
 
 #[test]
 fn records_with_acks_1_are_synced_while_others_wait_for_followers() {
-    let (leader, env) = (fresh(), Arc::new(Later::default()));
+    let leader = fresh();
+    let env = Arc::new(Later::default());
     let later: Arc<dyn Env> = Arc::<Later>::clone(&env);
     lead(&leader, 1, 1, &[1, 2]);
     let waits = append(&leader, &["a"], true).unwrap().committed.unwrap();
@@ -70,7 +71,8 @@ fn a_request_that_waits_for_the_end_syncs_it() {
         // On a small disk the append creates the files, so that the first sync is like any other.
         let disk = MemoryDisk::new(1);
         disk.set_capacity(1 << 30);
-        let (leader, env) = (partition(&disk, settings(1, 1)), Arc::new(Later::default()));
+        let leader = partition(&disk, settings(1, 1));
+        let env = Arc::new(Later::default());
         let later: Arc<dyn Env> = Arc::<Later>::clone(&env);
         lead(&leader, 1, 1, &[1, 2]);
         let first = append(&leader, &["a"], true).unwrap().committed.unwrap();
@@ -124,7 +126,9 @@ fn a_sync_that_finds_no_room_for_a_new_log_is_repeated() {
 }
 
 fn disk_fault(operation: Operation, path: &str, kind: std::io::ErrorKind) -> Fault {
-    let (operation, path, failure) = (Some(operation), path.to_owned(), Failure::Error(kind));
+    let operation = Some(operation);
+    let path = path.to_owned();
+    let failure = Failure::Error(kind);
     Fault { operation, path, after: 0, times: 1, failure }
 }
 
@@ -230,7 +234,8 @@ fn a_leader_on_a_full_disk_does_not_reset_a_consumer_of_its_successor() {
 
 #[test]
 fn a_partition_that_is_written_all_the_time_gives_its_thread_up() {
-    let (leader, env) = (fresh(), Arc::new(Later::default()));
+    let leader = fresh();
+    let env = Arc::new(Later::default());
     let later: Arc<dyn Env> = Arc::<Later>::clone(&env);
     lead(&leader, 1, 1, &[1]);
     append(&leader, &["a"], false).unwrap();
@@ -255,7 +260,8 @@ fn a_failed_sync_of_the_journal_acknowledges_nothing() {
 
 #[test]
 fn a_new_follower_does_not_wait_for_the_files_of_new_leaders() {
-    let (disk, env) = (MemoryDisk::new(1), Arc::new(Later::default()));
+    let disk = MemoryDisk::new(1);
+    let env = Arc::new(Later::default());
     let later: Arc<dyn Env> = Arc::<Later>::clone(&env);
     let (leaders, waits) = six(&disk);
     let dir = Arc::clone(&leaders[0].dir());

@@ -53,7 +53,8 @@ fn batches_that_the_leader_does_not_have_are_truncated_and_kept() {
     let end = EpochEnd { epoch: LeaderEpoch(1), end_offset: Offset(1) };
     let to = partition.truncation_offset(LeaderEpoch(3), end).unwrap();
     assert_eq!(to, Offset(1));
-    let (epoch, leader) = (LeaderEpoch(3), chronik_types::NodeId(2));
+    let epoch = LeaderEpoch(3);
+    let leader = chronik_types::NodeId(2);
     let pending = PendingTruncation { epoch, leader, to, reason: "a test" };
     assert!(matches!(partition.prepare_truncation(&pending, Millis(5)), Ok(Saved::Written(_))));
     partition.cut(&pending, true, Millis(5)).unwrap().unwrap().run().unwrap();
@@ -86,7 +87,8 @@ fn without_room_to_keep_them_batches_are_truncated_anyway() {
         partition.copy(LeaderEpoch(1), &copied(1, 1, &["b", "c"], 1), Millis(0)).unwrap();
         partition.make_durable(&at_once(), true);
         assert!(follow(&partition, 3));
-        let (epoch, leader) = (LeaderEpoch(3), chronik_types::NodeId(2));
+        let epoch = LeaderEpoch(3);
+        let leader = chronik_types::NodeId(2);
         let pending = PendingTruncation { epoch, leader, to: Offset(1), reason: "a test" };
         disk.set_capacity(disk.used_bytes() + room);
         assert!(
@@ -145,12 +147,14 @@ fn a_truncation_of_an_earlier_epoch_leaves_a_later_one_alone() {
     let prepare = |epoch| {
         assert!(follow(&partition, epoch));
         assert!(!partition.state.lock().is_truncating);
-        let (epoch, leader) = (LeaderEpoch(epoch), chronik_types::NodeId(2));
+        let epoch = LeaderEpoch(epoch);
+        let leader = chronik_types::NodeId(2);
         let pending = PendingTruncation { epoch, leader, to: Offset(0), reason: "a test" };
         partition.prepare_truncation(&pending, Millis(5)).unwrap();
         pending
     };
-    let (stale, _) = (prepare(2), prepare(3));
+    let stale = prepare(2);
+    let _ = prepare(3);
     assert!(partition.cut(&stale, true, Millis(5)).unwrap().is_none());
     partition.cancel_truncation(stale.epoch);
     assert!(partition.state.lock().is_truncating);

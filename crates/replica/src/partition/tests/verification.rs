@@ -6,7 +6,9 @@ use super::*;
 
 #[test]
 fn a_new_leader_epoch_makes_the_producer_retry_and_an_ended_transaction_does_not() {
-    let (partition, id, epoch) = (fresh(), ProducerId(7), ProducerEpoch(0));
+    let partition = fresh();
+    let id = ProducerId(7);
+    let epoch = ProducerEpoch(0);
     let append_after = |meanwhile: &dyn Fn()| {
         let verification = partition.begin_verification(id, epoch, 0).unwrap();
         meanwhile();

@@ -90,7 +90,8 @@ impl World {
                 sparse.build()
             }
             Piece::Aborted(count) => {
-                let (producer_id, last_offset) = (ProducerId(1), base.plus(count));
+                let producer_id = ProducerId(1);
+                let last_offset = base.plus(count);
                 let transactional = || plain().producer(producer_id, ProducerEpoch(0), 0).transactional();
                 self.log.push(fill(transactional(), base, count));
                 let last_stable_offset = last_offset.plus(1);
@@ -167,7 +168,8 @@ impl World {
 }
 
 fn demand(member: &str, records_max: u64, is_record_limit: bool) -> Demand {
-    let (member, bytes_max) = (member.into(), 1 << 20);
+    let member = member.into();
+    let bytes_max = 1 << 20;
     Demand { member, records_max, is_record_limit, batch_size: 500, bytes_max, at_least_one: true }
 }
 

@@ -130,7 +130,8 @@ impl Model {
                 for dead in self.world.machine.dead_letters() {
                     self.world.machine.archive(&dead, dead.first, dead.last);
                     for (_, record) in self.records.range_mut(dead.first.0..=dead.last.0) {
-                        let (state, count) = (State::Archiving(dead.cause), dead.delivery_count);
+                        let state = State::Archiving(dead.cause);
+                        let count = dead.delivery_count;
                         assert_eq!(*record, Record { state, count, storage: Storage::Durable });
                         record.decide(State::Archived);
                     }
@@ -153,7 +154,8 @@ impl Model {
         let delivery = self.world.acquire(demand);
         let sent = offsets_in(&delivery.batches);
         assert!(sent.is_sorted_by(|a, b| a < b), "no record is sent twice");
-        let (mut count, until) = (0, self.world.now + LOCK);
+        let mut count = 0;
+        let until = self.world.now + LOCK;
         for range in &delivery.ranges {
             for (offset, record) in self.records.range_mut(range.offsets.start.0..range.offsets.end.0) {
                 assert_eq!((&record.state, record.storage), (&State::Available, Storage::Durable));
@@ -228,7 +230,8 @@ impl Model {
             .stored
             .range(self.stored_start..)
             .map(|(at, (count, state))| stored(*at, *at, *state, *count));
-        let (batches, machine) = (batches.collect::<Vec<_>>(), &self.world.machine);
+        let batches = batches.collect::<Vec<_>>();
+        let machine = &self.world.machine;
         assert!(machine.could_have_stored(Offset(self.stored_start), &batches, machine.durable_progress()));
         self.world.load(self.stored_start, &batches);
         self.writing = None;

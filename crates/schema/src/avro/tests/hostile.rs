@@ -39,7 +39,8 @@ fn deep_schemas() {
 
 #[test]
 fn a_long_namespace_of_many_names() {
-    let (namespace, aliases) = ("n".repeat(500_000), list(50_000, |at| format!("'A{at}'")));
+    let namespace = "n".repeat(500_000);
+    let aliases = list(50_000, |at| format!("'A{at}'"));
     refuses(
         try_parse(&format!("{{'type':'fixed','name':'{namespace}.F','size':1,'aliases':[{aliases}]}}")),
         "8 MiB",
@@ -77,7 +78,8 @@ fn quadratic_comparisons() {
         let branch = |at| record(&format!("n{at}.R"), &format!("{{'name':'f','type':'{ty}'}}"));
         parse(&format!("[{}]", list(12_000, branch)))
     };
-    let (ints, strings) = (union("int"), union("string"));
+    let ints = union("int");
+    let strings = union("string");
     assert_eq!(kinds(&ints, &strings), ["SCHEMA_TOO_COMPLEX"]);
     assert_eq!(ints.hazards(&strings), []);
 }
@@ -86,7 +88,8 @@ fn quadratic_comparisons() {
 fn wide_records() {
     let wide =
         |ty: &str| parse(&record("R", &list(30_000, |at| format!("{{'name':'f{at}','type':'{ty}'}}"))));
-    let (longs, floats) = (wide("long"), wide("float"));
+    let longs = wide("long");
+    let floats = wide("float");
     assert_eq!(kinds(&longs, &floats).len(), 1);
     assert_eq!(floats.hazards(&longs).len(), 50);
     assert_eq!(longs.normalized().unwrap(), longs.text());

@@ -18,7 +18,9 @@ fn order() -> Schema {
 
 #[test]
 fn encodes_what_a_person_writes_and_decodes_as_java_does() {
-    let (schema, mut payload, mut again) = (order(), Vec::new(), Vec::new());
+    let schema = order();
+    let mut payload = Vec::new();
+    let mut again = Vec::new();
     schema
         .encode(
             &json("{'id':'ÿ','lines':[{'ok':true,'note':'hi'},{'ok':false}]}"),

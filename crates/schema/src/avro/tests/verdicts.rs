@@ -88,7 +88,8 @@ fn finds_compatible_changes_that_change_values() {
         ("'int'".into(), "'double'".into()),
     ];
     let found = changes.iter().flat_map(|(old, new)| {
-        let (old, new) = (parse(&holding(old)), parse(&holding(new)));
+        let old = parse(&holding(old));
+        let new = parse(&holding(new));
         assert_eq!(new.incompatibilities(&old, Policy::Strict), []);
         new.hazards(&old)
     });

@@ -55,7 +55,8 @@ impl Comparison<'_> {
             self.report("COMBINED_TYPE_CHANGED", problem, "keep the keyword, or use anyOf");
             return Ok(());
         }
-        let (read_count, written_count) = (read.len(), written.len());
+        let read_count = read.len();
+        let written_count = written.len();
         if read_count > written_count && reads == Combinator::All {
             let problem = format_args!(
                 "the reader's schema has {read_count} constraints, the writer's {written_count}"
@@ -95,7 +96,8 @@ impl Comparison<'_> {
     ///
     /// The search for augmenting paths starts at a branch's own position, so unchanged lists take linear time.
     fn unmatched(&mut self, read: &[Part], written: &[Part]) -> Result<Option<usize>, Exhausted> {
-        let (few, many) = (read.len().min(written.len()), read.len().max(written.len()));
+        let few = read.len().min(written.len());
+        let many = read.len().max(written.len());
         let mut owners: Vec<Option<usize>> = vec![None; many];
         let mut partners: Vec<Option<usize>> = vec![None; few];
         for start in 0..few {

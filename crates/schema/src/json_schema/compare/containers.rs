@@ -175,7 +175,8 @@ impl<'a> Comparison<'a> {
 
     fn rest(&mut self, rest: &Rest, step: Step<'a>, new: Option<NodeId>, old: Option<NodeId>) -> Compared {
         let [keyword, closed, narrowed] = *rest;
-        let (new, old) = (new.unwrap_or(ANYTHING), old.unwrap_or(ANYTHING));
+        let new = new.unwrap_or(ANYTHING);
+        let old = old.unwrap_or(ANYTHING);
         self.at(step, (new, old), |this| {
             let (kind, value) = match (new, old) {
                 (ANYTHING, _) | (_, NOTHING) => return Ok(()),
@@ -217,7 +218,8 @@ impl<'a> Comparison<'a> {
             [read, written].map(|array| array.additional.or(array.unevaluated).unwrap_or(ANYTHING));
         for index in 0..length {
             self.budget.spend(VISIT)?;
-            let (new, old) = (new.get(index).copied(), old.get(index).copied());
+            let new = new.get(index).copied();
+            let old = old.get(index).copied();
             self.at(Step::Item(index), (new.unwrap_or(new_rest), old.unwrap_or(old_rest)), |this| {
                 match (new, old) {
                     (Some(new), Some(old)) => this.nodes(new, old).map(drop),

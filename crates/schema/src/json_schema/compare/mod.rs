@@ -175,7 +175,8 @@ impl<'a> Comparison<'a> {
         if self.depth == DEPTH_MAX {
             return Err(Exhausted);
         }
-        let (failures, outer) = (self.failures, std::mem::replace(&mut self.here, (read.node, written.node)));
+        let failures = self.failures;
+        let outer = std::mem::replace(&mut self.here, (read.node, written.node));
         self.depth += 1;
         self.shapes(read, written)?;
         self.depth -= 1;
@@ -191,7 +192,8 @@ impl<'a> Comparison<'a> {
     }
 
     fn shapes(&mut self, read_part: Part, written_part: Part) -> Compared {
-        let (read, written) = (read_part.shape(self.reader), written_part.shape(self.writer));
+        let read = read_part.shape(self.reader);
+        let written = written_part.shape(self.writer);
         for shape in [&read, &written] {
             self.budget.spend(if let Shape::Combined(_, parts) = shape { parts.len() } else { 0 })?;
         }

@@ -112,7 +112,8 @@ impl Comparison<'_> {
 
     #[inline(never)]
     pub(super) fn values(&mut self, read: &Values, written: &Values) -> Compared {
-        let (read, written) = (read.keys(Numbers::BySpelling), written.keys(Numbers::BySpelling));
+        let read = read.keys(Numbers::BySpelling);
+        let written = written.keys(Numbers::BySpelling);
         let Some(lost) = self.first_missing(written, read)? else { return Ok(()) };
         let kind = if self.first_missing(read, written)?.is_none() {
             "ENUM_ARRAY_NARROWED"

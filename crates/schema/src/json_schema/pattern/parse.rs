@@ -169,7 +169,8 @@ impl<'a> Parser<'a> {
                 *step = Step::Run { class: Box::new(Class { ranges, ..Class::default() }), min, max };
             }
             body => {
-                let (slot, length) = (self.two_slots(), body.len() + 1);
+                let slot = self.two_slots();
+                let length = body.len() + 1;
                 program.splice(
                     start..start,
                     [Step::Enter(slot), Step::Loop { slot, min, max, is_lazy, length }],

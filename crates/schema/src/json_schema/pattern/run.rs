@@ -158,7 +158,9 @@ impl Matcher<'_> {
         (step, at): State,
     ) -> Result<Option<usize>, Exhausted> {
         let cost = 2 + (class.ranges.len() / 8).min(4) + 2 * class.tables.len();
-        let (mut count, mut floor, mut end) = (0, at, at);
+        let mut count = 0;
+        let mut floor = at;
+        let mut end = at;
         for next in self.text[at..].chars().take(max) {
             self.budget.spend(cost)?;
             if !class.contains(next) {

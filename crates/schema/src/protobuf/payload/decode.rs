@@ -151,7 +151,8 @@ impl Decoder<'_> {
         depth: usize,
     ) -> Result<Option<Json>, Fault> {
         let Some(well_known) = message.well_known else { return Ok(None) };
-        let (first, second) = (values(message, found, 1), values(message, found, 2));
+        let first = values(message, found, 1);
+        let second = values(message, found, 2);
         let time = (last(first).bits() as i64, last(second).bits() as i32);
         Ok(match well_known {
             WellKnown::Timestamp => time::print_timestamp(time).map(Json::String),

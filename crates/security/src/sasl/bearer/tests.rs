@@ -93,7 +93,8 @@ fn a_signature_counts_only_by_a_key_that_is_made_for_it() {
     let mut public = Der(rsa.public_key().as_ref()).enter(SEQUENCE).unwrap();
     // Keep the leading sign byte, as some providers do.
     let mut number = || public.content(INTEGER).unwrap();
-    let (modulus, exponent) = (number(), number());
+    let modulus = number();
+    let exponent = number();
     let set = json!({ "keys": [
         { "kty": "EC", "crv": "P-256", "kid": "ec", "use": "sig", "x": text(&[&[0], &point[1..33]].concat()), "y": text(&point[33..]) },
         { "kty": "EC", "crv": "P-521", "kid": "p521", "x": text(x), "y": text(y) },
@@ -165,7 +166,8 @@ fn a_missing_setting_turns_no_check_off() {
         let token = format!("{signed}.{}", URL_SAFE_NO_PAD.encode(key.sign(signed.as_bytes())));
         check(&token, Some(&keys), &config, NOW).map(drop)
     };
-    let (header, mut claims) = (json!({ "alg": "EdDSA" }), claims());
+    let header = json!({ "alg": "EdDSA" });
+    let mut claims = claims();
     let no_audience = BearerConfig { audiences: Vec::new(), ..config() };
     assert_eq!(of(&header, &claims, no_audience.clone()), Err(InvalidToken::Audience));
     assert_eq!(of(&header, &claims, BearerConfig { allows_any_audience: true, ..no_audience }), Ok(()));

@@ -67,7 +67,8 @@ pub fn check(
 ) -> Result<Identity, InvalidToken> {
     let (signed, signature) = token.rsplit_once('.').ok_or(InvalidToken::Malformed)?;
     let (header, claims) = signed.split_once('.').ok_or(InvalidToken::Malformed)?;
-    let (header, claims) = (json(header)?, json(claims)?);
+    let header = json(header)?;
+    let claims = json(claims)?;
     let algorithm = header["alg"].as_str().ok_or(InvalidToken::Malformed)?;
     let has_valid_signature = match keys {
         None => algorithm == "none" && signature.is_empty() && accepts_unsigned(config),

@@ -108,7 +108,8 @@ impl Acceptor {
         rules: &[Arc<str>],
     ) -> Result<Acceptor, String> {
         let service = Name::parse(principal, krb5.default_realm())?;
-        let (keys, rules) = (keytab.keys(&service, krb5)?, NameRules::parse(rules, krb5.default_realm())?);
+        let keys = keytab.keys(&service, krb5)?;
+        let rules = NameRules::parse(rules, krb5.default_realm())?;
         Ok(Acceptor { service, keys, rules, permitted: krb5.permitted(), skew_ms: krb5.clock_skew_ms() })
     }
 
@@ -125,13 +126,15 @@ impl Acceptor {
     /// Checks the first token of a login, and remembers it in `replays`.
     pub fn accept(&self, token: &[u8], now: Millis, replays: &ReplayCache) -> Result<Accepted, Refusal> {
         let request = self.request(token)?;
-        let (etype, version) = (request.ticket.etype, request.ticket.version.unwrap_or(0));
+        let etype = request.ticket.etype;
+        let version = request.ticket.version.unwrap_or(0);
         let plain = self.open_ticket(&request).ok_or(Refusal::WrongKey { etype, version })?;
         let grant = Grant::of_ticket(&plain)?;
         let session_key = self.key(grant.key)?;
         let plain =
             session_key.decrypt(usage::AUTHENTICATOR, request.authenticator.cipher).ok_or(Refusal::Forged)?;
-        let (authenticator, client) = (Authenticator::decode(&plain)?, grant.peer);
+        let authenticator = Authenticator::decode(&plain)?;
+        let client = grant.peer;
         let offset_ms = now.0.abs_diff(authenticator.at.second.0);
         if authenticator.client != client {
             return Err(Refusal::Forged);

@@ -94,7 +94,8 @@ impl<'a> Fields<'a> {
 
     /// Reads a realm, and the `PrincipalName` in the field after it.
     pub(super) fn name(&self, realm: u8) -> Result<Name, Malformed> {
-        let (components, realm) = (Fields::of(self.raw(realm + 1)?)?.raw(1)?, self.string(realm)?);
+        let components = Fields::of(self.raw(realm + 1)?)?.raw(1)?;
+        let realm = self.string(realm)?;
         if components.len().max(realm.len()) > NAME_BYTES_MAX {
             return Err(Malformed);
         }

@@ -137,8 +137,10 @@ impl Key {
     /// Returns `None` unless `sealed` was made with this key and this usage.
     pub(super) fn decrypt(&self, usage: u32, sealed: &[u8]) -> Option<Vec<u8>> {
         let length = sealed.len().checked_sub(self.etype.tag_bytes()).filter(|length| *length >= BLOCK)?;
-        let ((cipher, tag), key) = (sealed.split_at(length), self.key_for(usage, ENCRYPTION));
-        let (mut plain, padded) = (cipher.to_vec(), length.next_multiple_of(BLOCK));
+        let (cipher, tag) = sealed.split_at(length);
+        let key = self.key_for(usage, ENCRYPTION);
+        let mut plain = cipher.to_vec();
+        let padded = length.next_multiple_of(BLOCK);
         if padded > length {
             // The last full block decrypts to the bytes that were cut off the block after it.
             let mut block = cipher[padded - 2 * BLOCK..padded - BLOCK].to_vec();
@@ -204,7 +206,9 @@ pub(super) fn draw_number(random: u128, purpose: &str) -> u32 {
 /// The n-fold of RFC 3961 to 128 bits: repeats `input`, rotated by 13 more bits each time, and adds up the blocks in
 /// ones' complement.
 fn fold(input: &[u8]) -> [u8; BLOCK] {
-    let (bits, mut sum, mut at) = (input.len() * 8, 0_u128, 0);
+    let bits = input.len() * 8;
+    let mut sum = 0_u128;
+    let mut at = 0;
     loop {
         let block = (at..at + 128).fold(0_u128, |block, at| {
             let from = (at % bits + bits - 13 * (at / bits) % bits) % bits;

@@ -51,8 +51,8 @@ impl Server {
                 let accepted = none.insert(Box::new(accounts.ticket(message)?));
                 if let Some((at, session_key)) = &accepted.mutual {
                     // With a fresh key, the last message of a recorded login is of no use.
-                    let (key, sequence) =
-                        (accepted.context.key.subkey(self.random), draw_number(self.random, "sequence"));
+                    let key = accepted.context.key.subkey(self.random);
+                    let sequence = draw_number(self.random, "sequence");
                     let reply = ApReply::encode(*at, &key, sequence, session_key, self.random);
                     accepted.context =
                         Context { key, is_acceptor: true, has_acceptor_subkey: true, sequence };
@@ -73,7 +73,8 @@ fn finish(accepted: &Accepted, message: &[u8]) -> Result<Step, Refusal> {
     if layers & NO_LAYER == 0 {
         return Err(Refusal::Layer);
     }
-    let (id, client) = (String::from_utf8_lossy(id), &accepted.client);
+    let id = String::from_utf8_lossy(id);
+    let client = &accepted.client;
     let short = client.components.join("/");
     let is_own = ["", &accepted.user, &short, &format!("{short}@{}", client.realm)].contains(&&*id);
     // kafka-python sends the name of the service.
@@ -101,8 +102,10 @@ enum Expects {
 impl Client {
     /// Starts a login, and returns its first message too.
     pub(crate) fn new(ticket: &Ticket, now: Millis, random: u128) -> (Client, Vec<u8>) {
-        let (key, sequence) = (ticket.key.subkey(random), draw_number(random, "sequence"));
-        let (at, checksum) = (Moment::of(now, sequence), gss::mutual_checksum());
+        let key = ticket.key.subkey(random);
+        let sequence = draw_number(random, "sequence");
+        let at = Moment::of(now, sequence);
+        let checksum = gss::mutual_checksum();
         let authenticator = Authenticator {
             client: ticket.client.clone(),
             checksum: (gss::CHECKSUM_TYPE, &checksum),

@@ -45,7 +45,9 @@ impl Keytab {
             let name = entry.name(2)?;
             // The name type and a timestamp.
             entry.take(8)?;
-            let (short_version, etype, key) = (entry.number(1)?, entry.number(2)?, entry.counted(2)?);
+            let short_version = entry.number(1)?;
+            let etype = entry.number(2)?;
+            let key = entry.counted(2)?;
             let version = entry.number(4).ok().filter(|version| *version != 0).unwrap_or(short_version);
             entries.push((name, Key::new(etype.into(), key).map(|key| KeytabKey { version, key })));
         }
@@ -89,17 +91,23 @@ pub fn read_ticket_cache(bytes: &[u8]) -> Result<Option<Ticket>, FileError> {
         file.counted(2)?;
     }
     let typed_name = |file: &mut Input<'_>| file.take(4).map(drop).and_then(|()| file.name(4));
-    let (owner, mut newest) = (typed_name(&mut file)?, None::<Ticket>);
+    let owner = typed_name(&mut file)?;
+    let mut newest = None::<Ticket>;
     let wanted = Name::ticket_granting(&owner.realm, &owner.realm);
     while !file.0.is_empty() {
-        let (client, service, etype) = (typed_name(&mut file)?, typed_name(&mut file)?, file.number(2)?);
+        let client = typed_name(&mut file)?;
+        let service = typed_name(&mut file)?;
+        let etype = file.number(2)?;
         if *version == 3 {
             // The type a second time.
             file.take(2)?;
         }
         let key = Key::new(etype.into(), file.counted(4)?);
         let mut time = || file.number(4).map(|seconds| Millis(i64::from(seconds) * 1000));
-        let (authenticated, starts, ends, renewable_until) = (time()?, time()?, time()?, time()?);
+        let authenticated = time()?;
+        let starts = time()?;
+        let ends = time()?;
+        let renewable_until = time()?;
         // Whether it is a user-to-user ticket, and the flags; then the addresses, and the authorization data.
         file.take(5)?;
         for _ in 0..2 {
@@ -108,7 +116,8 @@ pub fn read_ticket_cache(bytes: &[u8]) -> Result<Option<Ticket>, FileError> {
                 file.counted(4)?;
             }
         }
-        let (encoded, _second_ticket) = (file.counted(4)?.to_vec(), file.counted(4)?);
+        let encoded = file.counted(4)?.to_vec();
+        let _second_ticket = file.counted(4)?;
         if let Some(key) = key
             && (&client, &service) == (&owner, &wanted)
             && newest.as_ref().is_none_or(|known| known.ends <= ends)

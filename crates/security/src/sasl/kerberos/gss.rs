@@ -83,7 +83,9 @@ impl Context {
     /// The sequence number is not checked: there is only one token to order, and Go's clients always send 0.
     pub(super) fn open(&self, token: &[u8]) -> Option<Vec<u8>> {
         let (header, body) = token.split_first_chunk::<HEADER_BYTES>()?;
-        let (mut header, mut body, flags) = (*header, body.to_vec(), header[2]);
+        let mut body = body.to_vec();
+        let flags = header[2];
+        let mut header = *header;
         if header[..2] != WRAP || header[3] != 0xff || (flags & SENT_BY_ACCEPTOR != 0) == self.is_acceptor {
             return None;
         }

@@ -152,8 +152,8 @@ pub fn log_in(
         }
         Proof::Password(password) => Keys::Derived { password, client },
     };
-    let (service, nonce) =
-        (Name::ticket_granting(&client.realm, &client.realm), draw_number(network.random(), "nonce"));
+    let service = Name::ticket_granting(&client.realm, &client.realm);
+    let nonce = draw_number(network.random(), "nonce");
     let till = Millis(network.now().0 + LIFETIME_MS);
     let body = body(0, Some(client), &service, (till, nonce), &etypes);
     let first = network.call(&client.realm, &request(AS_REQUEST, &[], &body)).map_err(Error::Unusable)?;
@@ -192,7 +192,8 @@ pub fn service_ticket(
     granting: &Ticket,
     service: &Name,
 ) -> Result<Ticket, Error> {
-    let (mut held, mut service) = (granting.clone(), service.clone());
+    let mut held = granting.clone();
+    let mut service = service.clone();
     for _ in 0..REALMS_MAX {
         let realm = held.service.granted_realm().ok_or(Error::Malformed)?;
         let is_there = realm == service.realm;
@@ -221,7 +222,8 @@ fn ask(
     wanted: &Name,
     options: u32,
 ) -> Result<Ticket, Error> {
-    let (random, key) = (network.random(), &held.key);
+    let random = network.random();
+    let key = &held.key;
     let nonce = draw_number(random, "nonce");
     let till =
         if options & RENEW == 0 { Millis(network.now().0 + LIFETIME_MS) } else { held.renewable_until };
@@ -265,8 +267,8 @@ impl Keys<'_> {
             }
             Keys::Derived { password, client } => (password, client),
         };
-        let (mut salt, mut iterations) =
-            ([client.realm.clone(), client.components.concat()].concat().into_bytes(), None);
+        let mut salt = [client.realm.clone(), client.components.concat()].concat().into_bytes();
+        let mut iterations = None;
         if let Some(info) = etype_info(hints)?.into_iter().find(|info| info.integer(0) == Ok(etype as i64)) {
             salt = info.optional(1, Fields::string)?.map_or(salt, <[u8]>::to_vec);
             iterations = info.optional(2, Fields::octets)?;

@@ -13,7 +13,8 @@ impl Krb5Conf {
     /// Parses the text of a file whose `include` lines have been replaced by what they name.
     pub fn parse(text: &str) -> Krb5Conf {
         const DEPTH_MAX: usize = 3;
-        let (mut relations, mut path) = (Vec::new(), Vec::<String>::new());
+        let mut relations = Vec::new();
+        let mut path = Vec::<String>::new();
         let mut lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])).peekable();
         while let Some(line) = lines.next() {
             if let Some((section, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {

@@ -62,7 +62,8 @@ impl<'a> ApRequest<'a> {
 
     /// Encodes a request from an encoded ticket and an encrypted authenticator.
     pub(super) fn encode(options: u32, ticket: &[u8], authenticator: Vec<u8>) -> Vec<u8> {
-        let (version, kind) = (asn1::integer(VERSION), asn1::integer(AP_REQUEST));
+        let version = asn1::integer(VERSION);
+        let kind = asn1::integer(AP_REQUEST);
         let options = asn1::flags(options);
         asn1::message(
             AP_REQUEST,

@@ -18,7 +18,9 @@ impl Name {
     /// # Errors
     /// The name has no realm, and there is no default.
     pub fn parse(text: &str, default_realm: Option<&str>) -> Result<Name, String> {
-        let (mut components, mut part, mut letters) = (Vec::new(), String::new(), text.chars());
+        let mut components = Vec::new();
+        let mut part = String::new();
+        let mut letters = text.chars();
         let mut realm = default_realm;
         while let Some(letter) = letters.next() {
             match letter {

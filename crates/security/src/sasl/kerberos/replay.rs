@@ -50,7 +50,8 @@ impl ReplayCache {
         authenticator: &[u8],
         oldest: Millis,
     ) -> Result<(), Refusal> {
-        let (key, owner) = ((at, hash(authenticator)), hash(client.to_string().as_bytes()));
+        let key = (at, hash(authenticator));
+        let owner = hash(client.to_string().as_bytes());
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         if seen.clients.contains_key(&key) {
             return Err(Refusal::Replay(client.clone()));

@@ -79,12 +79,14 @@ impl Rule {
         let (head, mut rest) =
             text.strip_prefix("RULE:[").and_then(|rest| rest.split_once(']')).ok_or(FORM)?;
         let (components, format) = head.split_once(':').ok_or(FORM)?;
-        let (mut filter, mut substitution) = (None, None);
+        let mut filter = None;
+        let mut substitution = None;
         if let Some((pattern, after)) = rest.strip_prefix('(').and_then(|rest| rest.split_once(')')) {
             (filter, rest) = (Some(Pattern::new(pattern)?), after);
         }
         if let Some((from, after)) = rest.strip_prefix("s/").and_then(|rest| rest.split_once('/')) {
-            let ((to, after), from) = (after.split_once('/').ok_or(FORM)?, Pattern::new(from)?);
+            let (to, after) = after.split_once('/').ok_or(FORM)?;
+            let from = Pattern::new(from)?;
             let to = from.replacement(to, false)?;
             rest = after.strip_prefix('g').unwrap_or(after);
             substitution = Some((from, to, if after.starts_with('g') { usize::MAX } else { 1 }));

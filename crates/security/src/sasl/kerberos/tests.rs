@@ -37,7 +37,8 @@ struct Service {
 
 impl Service {
     fn new(settings: &str, now: Millis) -> Service {
-        let (keytab, rules) = (Keytab::parse(KEYTAB).unwrap(), ["DEFAULT".into()]);
+        let keytab = Keytab::parse(KEYTAB).unwrap();
+        let rules = ["DEFAULT".into()];
         let acceptor = Acceptor::new("kafka/localhost", &keytab, &krb5(settings), &rules).unwrap();
         Service { acceptor, replays: ReplayCache::default(), now: Cell::new(now) }
     }
@@ -89,8 +90,8 @@ fn recorded(login: &str) -> (Millis, Vec<Vec<u8>>, Vec<u8>) {
     let line = LOGINS.lines().find(|line| line.split('\t').next() == Some(login)).unwrap();
     let parts: Vec<&str> = line.split('\t').collect();
     let answer = parts.get(3).map(|text| unhex(text)).unwrap_or_default();
-    let (at, mut messages) =
-        (Millis(parts[1].parse().unwrap()), parts[2].split(',').map(unhex).collect::<Vec<_>>());
+    let at = Millis(parts[1].parse().unwrap());
+    let mut messages = parts[2].split(',').map(unhex).collect::<Vec<_>>();
     if let Ok(Accepted { context, mutual: Some(_), .. }) = Service::new("", at).ticket(&messages[0]) {
         messages[2] = last_token(&context.key, &context.open(&messages[2]).unwrap());
     }
@@ -113,8 +114,11 @@ fn issue(client: &str, flags: u32, hours: (i64, i64)) -> Ticket {
 }
 
 fn issue_through(realms: &str, client: &str, flags: u32, (starts, ends): (i64, i64)) -> Ticket {
-    let (client, service, key) = (name(client), name("kafka/localhost"), Key::new(19, &[3; 16]).unwrap());
-    let (starts, ends) = (Millis(NOW.0 + starts * HOUR), Millis(NOW.0 + ends * HOUR));
+    let client = name(client);
+    let service = name("kafka/localhost");
+    let key = Key::new(19, &[3; 16]).unwrap();
+    let starts = Millis(NOW.0 + starts * HOUR);
+    let ends = Millis(NOW.0 + ends * HOUR);
     let part = [
         (0, asn1::flags(flags)),
         (1, asn1::typed(19, key.bytes())),
@@ -202,7 +206,8 @@ fn no_byte_of_a_login_can_be_changed_to_any_effect() {
 
 #[test]
 fn flags_times_and_the_owner_of_a_ticket_are_checked() {
-    let (service, alice) = (Service::new("", NOW), name("alice"));
+    let service = Service::new("", NOW);
+    let alice = name("alice");
     assert_eq!(service.refusal(&issue("alice", 0, (0, 0))), None);
     assert_eq!(service.refusal(&issue("alice", 0, (-2, -1))), Some(Refusal::Expired(alice.clone())));
     assert_eq!(service.refusal(&issue("alice", 0, (1, 2))), Some(Refusal::NotYetValid(alice.clone())));
@@ -227,7 +232,8 @@ fn the_kdc_must_have_checked_the_realms_on_the_way() {
 fn a_mutual_login_cannot_be_replayed_after_a_restart() {
     let (at, messages, _) = recorded("mit-18");
     assert_eq!(Service::new("", at).log_in(&messages).as_deref(), Ok("User:alice"));
-    let (restarted, mut server) = (Service::new("", at), sasl::Server::new(Mechanism::Gssapi, 2));
+    let restarted = Service::new("", at);
+    let mut server = sasl::Server::new(Mechanism::Gssapi, 2);
     let outcome = messages.iter().try_for_each(|message| server.step(message, &restarted).map(drop));
     assert!(outcome.unwrap_err().0.contains("not proved"));
 }
@@ -249,10 +255,12 @@ fn the_authorization_id_cannot_name_somebody_else() {
 
 #[test]
 fn the_client_believes_only_the_answer_to_its_own_login() {
-    let (service, ticket) = (Service::new("", NOW), issue("alice", 0, (0, 1)));
-    let (mut client, mut server) =
-        (sasl::Client::with_ticket(&ticket, NOW, 1), sasl::Server::new(Mechanism::Gssapi, 2));
-    let (mut message, mut answers) = (client.first().to_vec(), Vec::new());
+    let service = Service::new("", NOW);
+    let ticket = issue("alice", 0, (0, 1));
+    let mut client = sasl::Client::with_ticket(&ticket, NOW, 1);
+    let mut server = sasl::Server::new(Mechanism::Gssapi, 2);
+    let mut message = client.first().to_vec();
+    let mut answers = Vec::new();
     while let Step::Answer(answer) = server.step(&message, &service).unwrap() {
         message = client.step(&answer).unwrap().unwrap();
         answers.push(answer);
@@ -289,8 +297,10 @@ struct Kdc {
 
 impl kdc::Network for Kdc {
     fn call(&mut self, _: &str, request: &[u8]) -> Result<Vec<u8>, String> {
-        let (kind, (client, service)) = (request[0] & 0x1f, self.names.remove(0));
-        let (client, service) = (name(client), name(service));
+        let kind = request[0] & 0x1f;
+        let (client, service) = self.names.remove(0);
+        let client = name(client);
+        let service = name(service);
         let body = asn1::Fields::of_message(request, kind).unwrap().raw(4).unwrap();
         let nonce = asn1::Fields::of(body).unwrap().integer(7).unwrap() + self.offset;
         let part = [
@@ -320,8 +330,11 @@ impl kdc::Network for Kdc {
 
 #[test]
 fn a_kdc_must_know_the_key_and_repeat_the_nonce_and_the_names() {
-    let (own, granting) = ("kafka/localhost", "krbtgt/EXAMPLE.TEST");
-    let (keytab, client, krb5) = (Keytab::parse(KEYTAB).unwrap(), name(own), krb5(""));
+    let own = "kafka/localhost";
+    let granting = "krbtgt/EXAMPLE.TEST";
+    let keytab = Keytab::parse(KEYTAB).unwrap();
+    let client = name(own);
+    let krb5 = krb5("");
     let log_in = |key: &Key, offset, names| {
         let mut kdc = Kdc { key: key.clone(), offset, names: vec![names] };
         kdc::log_in(&mut kdc, &krb5, &client, kdc::Proof::Keytab(&keytab)).map(|got| got.ends)

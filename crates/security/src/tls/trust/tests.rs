@@ -58,7 +58,8 @@ fn issue(name: &str, issuer: Option<&Holder>, extensions: &[Vec<u8>]) -> Holder 
 }
 
 fn issue_for(period: [&str; 2], name: &str, issuer: Option<&Holder>, extensions: &[Vec<u8>]) -> Holder {
-    let (subject, key) = (common_name(name, 0x0c), Ed25519KeyPair::generate().unwrap());
+    let subject = common_name(name, 0x0c);
+    let key = Ed25519KeyPair::generate().unwrap();
     let algorithm = sequence(&[encode(OID, &[0x2b, 0x65, 0x70])]);
     let mut fields = vec![
         encode(INTEGER, &[1]),
@@ -112,7 +113,8 @@ fn a_trusted_certificate_that_is_no_ca_issues_nothing() {
 
 #[test]
 fn a_chain_must_end_in_the_trust_store() {
-    let (root, namesake) = (issue("root", None, &[ca()]), issue("root", None, &[ca()]));
+    let namesake = issue("root", None, &[ca()]);
+    let root = issue("root", None, &[ca()]);
     let middle = issue("middle", Some(&root), &[ca()]);
     let leaf = issue("leaf", Some(&middle), &[not_ca()]);
     assert_eq!(verify(&[&namesake, &root], &[&leaf, &root, &namesake, &middle]), Ok(()));

@@ -29,7 +29,8 @@ fn range(first: i64, last: i64, cause: Cause) -> DeadRange {
 fn batch(builder: BatchBuilder, records: &[(i64, &str)]) -> Vec<u8> {
     let mut builder = builder.base_offset(Offset(records[0].0));
     for &(offset, value) in records {
-        let (key, value) = (value.starts_with('k').then_some(&b"key"[..]), Some(value.as_bytes()));
+        let key = value.starts_with('k').then_some(&b"key"[..]);
+        let value = Some(value.as_bytes());
         let headers = RecordHeaders::default();
         builder.push_kept(&Record { offset: Offset(offset), timestamp: Millis(1), key, value, headers });
     }
@@ -115,7 +116,8 @@ fn markers_hidden_records_and_compacted_offsets_get_no_letter() {
     let ranges = [range(0, 100, Cause::Exhausted)];
     let all = make(&form(), &piece(&log, 101), &ranges);
     assert_eq!(summary(&all), ["0=aborted", "2=committed", "50=first", "100=last"]);
-    let (first_offset, last_offset) = (Offset(0), Offset(1));
+    let first_offset = Offset(0);
+    let last_offset = Offset(1);
     let aborted = vec![AbortedTxn {
         producer_id: PRODUCER.id,
         first_offset,

@@ -34,7 +34,8 @@ impl Member {
 
     async fn run_session(&mut self, clients: &Clients, session: &mut Session) -> Result<(), Interruption> {
         let owned = self.join(session).await?;
-        let (generation, owner) = (self.generation, self.owner());
+        let generation = self.generation;
+        let owner = self.owner();
         self.group.judge(|known| known.owners.owns(generation, &owner, &owned));
         self.owned = owned.iter().map(|partition| (*partition, 0)).collect();
         self.record_assignment();

@@ -321,7 +321,8 @@ impl Member {
         let has = (self.generation, self.owned.keys().copied().collect::<BTreeSet<i32>>());
         let mut known = self.group.lock();
         if known.seats.get(&self.seat) != Some(&has) {
-            let (group, owner) = (&*self.group.name, self.owner());
+            let group = &*self.group.name;
+            let owner = self.owner();
             crate::journal::note(&format!("group {group}: {owner} has {:?} in {}", has.1, has.0));
             known.seats.insert(self.seat, has);
         }

@@ -46,7 +46,8 @@ impl Member {
         let mut next = BTreeMap::new();
         for found in answer.topics.iter().flat_map(|topic| &topic.partitions) {
             self.check("OffsetFetch", found.error_code)?;
-            let (partition, offset) = (found.partition_index.0, found.committed_offset.0);
+            let partition = found.partition_index.0;
+            let offset = found.committed_offset.0;
             let least = least.get(&partition).copied().unwrap_or(-1);
             self.group.judge(|known| known.commits.fetched(partition, least, offset));
             next.insert(partition, offset + 1);
@@ -88,7 +89,8 @@ impl Member {
                     return Err(Interruption::StartOver);
                 }
             }
-            let (partition, term) = (answer.partition_index, self.term());
+            let partition = answer.partition_index;
+            let term = self.term();
             let Some(offset) = self.owned.get_mut(&partition.0) else { continue };
             let taken = *offset;
             *offset += 1;

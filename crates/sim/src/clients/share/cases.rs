@@ -46,7 +46,8 @@ impl Cases {
     }
 
     fn count_record(&mut self, history: &History, trail: &Trail) {
-        let (deliveries, rules) = (&trail.deliveries, history.rules);
+        let deliveries = &trail.deliveries;
+        let rules = history.rules;
         let epochs: BTreeSet<i32> = deliveries.iter().map(|delivery| delivery.exchange.epochs.0).collect();
         let has_expired = |pair: &[Delivery]| {
             let again = pair[1].exchange.received;

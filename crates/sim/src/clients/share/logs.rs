@@ -56,7 +56,8 @@ impl Clients {
 
     /// Reads a partition from its start, until it has no open transaction and nothing more.
     pub async fn read_log(&self, topic: &Name, partition: i32, is_compacted: bool) -> Log {
-        let (mut all, mut start) = (BTreeMap::new(), 0);
+        let mut all = BTreeMap::new();
+        let mut start = 0;
         let mut leader = self.open_leader_of(topic, partition).await;
         let mut at = Offset::ZERO;
         loop {

@@ -71,7 +71,8 @@ impl Member {
 
     /// Consumes until the member crashes or leaves, or the clients stop.
     async fn run(mut self, nodes: &BTreeMap<NodeId, NodeHandle>) {
-        let (clients, group) = (self.identity.clients.clone(), self.identity.group.clone());
+        let clients = self.identity.clients.clone();
+        let group = self.identity.group.clone();
         let world = &clients.world;
         while !clients.is_stopping() {
             if world.now() >= self.heartbeat_due && self.heartbeat(self.epoch).await.is_err() {

@@ -42,7 +42,8 @@ struct Known {
 impl ShareGroup {
     /// A group without members.
     pub fn new(name: &'static str, rules: Rules) -> ShareGroup {
-        let (history, cases) = (History::new(rules), Cases::default());
+        let history = History::new(rules);
+        let cases = Cases::default();
         let known = Known { history, cases, is_calm: false, violations: Vec::new() };
         ShareGroup { name: name.into(), rules, known: Arc::new(Mutex::new(known)) }
     }

@@ -85,7 +85,9 @@ impl ShareSession {
         broker: NodeHandle,
         topic_id: TopicId,
     ) -> ShareSession {
-        let (member, partitions, held) = (member.clone(), BTreeSet::new(), BTreeMap::new());
+        let member = member.clone();
+        let partitions = BTreeSet::new();
+        let held = BTreeMap::new();
         ShareSession { member, connection, broker, topic_id, number: 0, epoch: OPENS, partitions, held }
     }
 
@@ -117,7 +119,8 @@ impl ShareSession {
     /// Chooses the acknowledgements of the next request.
     fn decide(&mut self) -> Pending {
         let world = &self.member.clients.world;
-        let (sent, mut verdicts) = (world.now(), BTreeMap::new());
+        let sent = world.now();
+        let mut verdicts = BTreeMap::new();
         let mut known = self.member.group.lock();
         let is_calm = known.is_calm;
         // Some clients give whole acquired ranges one type, gaps included.
@@ -224,7 +227,8 @@ impl ShareSession {
 
     /// Builds an incremental fetch, and updates the session's partitions as the broker will.
     fn fetch_request(&mut self, pending: &Pending, wanted: &BTreeSet<i32>) -> ShareFetchRequest {
-        let (world, topic_id) = (&self.member.clients.world, self.topic_id);
+        let world = &self.member.clients.world;
+        let topic_id = self.topic_id;
         let mut named = pending.batches();
         for partition in wanted.difference(&self.partitions) {
             named.entry(*partition).or_default();
@@ -307,7 +311,8 @@ impl ShareSession {
     fn settle(&mut self, pending: &Pending, outcome: impl Fn(i32) -> Option<ErrorCode>) {
         let group = self.member.group.clone();
         for (partition, batches) in pending.batches() {
-            let (code, exchange) = (outcome(partition), self.exchange_of(pending, partition));
+            let code = outcome(partition);
+            let exchange = self.exchange_of(pending, partition);
             group.note(&format!("session {} acknowledges {partition}: {batches:?}: {code:?}", self.number));
             // INVALID_REQUEST: a new leader has not handed out these offsets yet.
             let is_refused = matches!(code, Some(ErrorCode::InvalidRecordState | ErrorCode::InvalidRequest));
@@ -340,7 +345,8 @@ impl ShareSession {
 
     /// Records what a partition's answer delivers. Returns the number of records.
     fn take(&mut self, pending: &Pending, answer: &PartitionData) -> usize {
-        let (group, partition) = (&self.member.group, answer.partition_index.0);
+        let group = &self.member.group;
+        let partition = answer.partition_index.0;
         if answer.error_code != ErrorCode::None {
             let what = format!("session {} fetches {partition}: {}", self.number, answer.error_code);
             if RETRIED.contains(&answer.error_code) {
@@ -354,9 +360,12 @@ impl ShareSession {
             group.violated(&format!("session {} gets a damaged batch of {partition}: {error}", self.number));
             BTreeMap::new()
         });
-        let (mut records, mut next) = (0, 0);
+        let mut records = 0;
+        let mut next = 0;
         for range in &answer.acquired_records {
-            let (first, last, count) = (range.first_offset.0, range.last_offset.0, range.delivery_count);
+            let first = range.first_offset.0;
+            let last = range.last_offset.0;
+            let count = range.delivery_count;
             group.note(&format!(
                 "session {} acquires {partition}@{first}..={last}, count {count}",
                 self.number

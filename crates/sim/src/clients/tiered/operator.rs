@@ -24,7 +24,8 @@ impl Clients {
             let mut replicas = history.replicas();
             replicas.retain(|replica| replica.view.name.topic == self.topic);
             let Some(replica) = self.world.pick(&replicas) else { continue };
-            let (view, partition_index) = (&replica.view, replica.view.name.partition);
+            let view = &replica.view;
+            let partition_index = replica.view.name.partition;
             let half = (view.high_watermark.0 - view.log_start.0).max(0) / 2;
             let offset = Offset(view.log_start.0 + self.world.below(half as u64 + 1) as i64);
             journal::note(&format!("the records of {} below {offset} are to be deleted", view.name));

@@ -24,9 +24,11 @@ impl Clients {
             self.pause_briefly().await;
             let Some(replica) = world.pick(&history.replicas()) else { continue };
             let Ok(mut session) = self.open_replica(&replica).await else { continue };
-            let (start, end) = (replica.view.log_start.0, replica.view.high_watermark.0);
+            let start = replica.view.log_start.0;
+            let end = replica.view.high_watermark.0;
             let skipped = if world.chance(50) { 0 } else { world.below((end - start).max(1) as u64) };
-            let (mut at, reads_committed) = (Offset(start + skipped as i64), world.chance(60));
+            let mut at = Offset(start + skipped as i64);
+            let reads_committed = world.chance(60);
             for _ in 0..=world.below(8) {
                 let Some(replica) = history.replica(replica.key(), replica.node) else { break };
                 if replica.view.leads && world.chance(30) {
@@ -52,7 +54,8 @@ impl Clients {
     /// Reads the committed records of a replica from its start to its high watermark, once the cluster has settled.
     pub async fn read_whole(self, history: History, replica: Replica) {
         self.does("read a whole replica");
-        let (mut at, mut delivered) = (replica.view.log_start, Vec::new());
+        let mut at = replica.view.log_start;
+        let mut delivered = Vec::new();
         let mut session = None;
         loop {
             let Some(now) = history.replica(replica.key(), replica.node) else { return };

@@ -41,7 +41,8 @@ impl Clients {
 
     /// Compares a copy with its original, once the cluster has settled.
     pub async fn judge_copy(self, oracle: Transactions, (from, to): (Partition, Partition)) {
-        let (original, copy) = (self.read_to_end(&oracle, from).await, self.read_to_end(&oracle, to).await);
+        let original = self.read_to_end(&oracle, from).await;
+        let copy = self.read_to_end(&oracle, to).await;
         oracle.judge(|_| copied_once::check(&original, &copy));
     }
 }

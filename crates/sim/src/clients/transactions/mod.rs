@@ -62,7 +62,8 @@ impl Transactions {
 impl Clients {
     /// Runs one transaction after the other until stopped.
     pub async fn transact(self, oracle: Transactions, seat: u64, partitions: i32, is_newer: bool) {
-        let (mut number, mut zombie) = (0, None::<Producer>);
+        let mut number = 0;
+        let mut zombie = None::<Producer>;
         while let Some(mut producer) = Producer::start(&self, &oracle, seat, is_newer).await {
             if let Some(zombie) = zombie.take() {
                 zombie.continue_fenced(Id { seat, number }, partitions).await;

@@ -59,7 +59,8 @@ impl Clients {
 
     /// Reads all committed records of a partition, waiting until it has no open transaction.
     pub(super) async fn read_to_end(&self, oracle: &Transactions, partition: Partition) -> Vec<Record> {
-        let (mut records, mut at) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut at = 0;
         loop {
             self.does("wait for the last transactions to end");
             let mut session = self.open_leader(partition).await;
@@ -114,11 +115,14 @@ pub(super) async fn read(
 }
 
 fn committed(bytes: &[u8], aborted: &[(i64, i64)], at: i64) -> (Vec<Record>, i64) {
-    let (mut found, mut next, mut aborting) = (Vec::new(), at, BTreeSet::new());
+    let mut found = Vec::new();
+    let mut next = at;
+    let mut aborting = BTreeSet::new();
     let mut aborted = aborted.iter().peekable();
     for batch in BatchIter::new(bytes) {
         let Ok(batch) = batch else { break };
-        let (header, producer) = (batch.header(), batch.header().producer_id().0);
+        let header = batch.header();
+        let producer = batch.header().producer_id().0;
         while let Some((_, producer)) = aborted.next_if(|(first, _)| *first <= header.last_offset().0) {
             aborting.insert(*producer);
         }

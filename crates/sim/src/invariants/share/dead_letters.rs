@@ -62,7 +62,8 @@ pub(super) fn check(history: &History, logs: &[Log], letters: &[DeadLetter]) -> 
 
 /// Returns why this dead letter must not exist.
 fn objection(history: &History, logs: &[Log], letter: &DeadLetter) -> Option<&'static str> {
-    let (position, trail) = (letter.position, history.trail(letter.position));
+    let position = letter.position;
+    let trail = history.trail(letter.position);
     let Some(log) = logs.get(position.0 as usize).filter(|log| log.reaches(position.1)) else {
         return Some("there is no such offset");
     };

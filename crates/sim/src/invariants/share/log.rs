@@ -52,7 +52,8 @@ impl Log {
     /// A log that has these entries, and the log start offset `start`.
     pub fn new(start: i64, entries: BTreeMap<i64, Entry>, is_compacted: bool) -> Log {
         let mut log = Log { start, entries, ..Log::default() };
-        let (mut latest, mut last_of_key) = (0, BTreeMap::new());
+        let mut latest = 0;
+        let mut last_of_key = BTreeMap::new();
         for (&offset, entry) in &log.entries {
             let Entry::Record(content) = entry else { continue };
             latest = latest.max(content.timestamp.0 - EPOCH_MS);
@@ -123,7 +124,8 @@ pub fn entries(bytes: &[u8]) -> Result<BTreeMap<i64, Entry>, BatchError> {
     let mut found = BTreeMap::new();
     for batch in BatchIter::new(bytes).map_while(Result::ok) {
         batch.verify_crc()?;
-        let (header, body) = (batch.header(), decompress(batch, 1 << 20)?);
+        let header = batch.header();
+        let body = decompress(batch, 1 << 20)?;
         let producer = header.producer_id().0;
         for record in Records::new(header, &body) {
             let record = record?;

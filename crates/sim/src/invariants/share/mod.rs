@@ -140,7 +140,8 @@ static UNSEEN: Trail = Trail { deliveries: Vec::new(), acknowledgements: Vec::ne
 impl History {
     /// An empty history.
     pub fn new(rules: Rules) -> History {
-        let (trails, assigned) = (BTreeMap::new(), BTreeMap::new());
+        let trails = BTreeMap::new();
+        let assigned = BTreeMap::new();
         History { rules, trails, lost: Vec::new(), sessions: Vec::new(), began: Duration::ZERO, assigned }
     }
 
@@ -230,7 +231,8 @@ impl Trail {
 
 impl std::fmt::Display for Exchange {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (sent, received) = (self.sent.as_secs_f64(), self.received.as_secs_f64());
+        let sent = self.sent.as_secs_f64();
+        let received = self.received.as_secs_f64();
         write!(f, "in session {} at {sent:.4}-{received:.4}, epoch {}", self.session, self.epochs.0)
     }
 }

@@ -9,7 +9,8 @@ const INVARIANT: &str = "same bytes";
 
 pub(super) fn check(history: &History, logs: &[Log]) -> Result<(), Violation> {
     for (&position, trail) in &history.trails {
-        let (log, offset) = (&logs[position.0 as usize], position.1);
+        let log = &logs[position.0 as usize];
+        let offset = position.1;
         let wrong = |what: &str| Err(history.violation(INVARIANT, position, what));
         if !log.reaches(offset) {
             return wrong("is beyond the end of the log");

@@ -55,13 +55,15 @@ impl Script {
     fn answer(mut self, at: u64, verdict: Verdict) -> Script {
         let delivery = self.trail().deliveries.last_mut().unwrap();
         delivery.given_up = Some(Duration::from_secs(at));
-        let (count, confirmed) = (delivery.count, Some(exchange(at, delivery.exchange.epochs.0)));
+        let count = delivery.count;
+        let confirmed = Some(exchange(at, delivery.exchange.epochs.0));
         self.trail().acknowledgements.push(Acknowledgement { verdict, count, confirmed });
         self
     }
 
     fn lose_fetch(mut self, at: u64) -> Script {
-        let (sent, connection) = (Duration::from_secs(at), Lifetime::default());
+        let sent = Duration::from_secs(at);
+        let connection = Lifetime::default();
         connection.close(sent);
         self.history.lost.push(LostFetch { partitions: vec![0], sent, connection });
         self

@@ -27,7 +27,9 @@ pub(super) struct Log {
 
 impl Log {
     pub(super) fn new(view: &ReplicaView, cleanup: Cleanup) -> Log {
-        let (name, batches, entries) = (view.name.clone(), BTreeMap::new(), BTreeMap::new());
+        let name = view.name.clone();
+        let batches = BTreeMap::new();
+        let entries = BTreeMap::new();
         Log {
             name,
             cleanup,

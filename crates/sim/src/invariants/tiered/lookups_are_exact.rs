@@ -23,9 +23,10 @@ impl History {
         {
             return;
         }
-        let (offset, high_watermark) = (answer.offset, replica.view.high_watermark);
-        let (is_found, largest) =
-            (offset >= Offset::ZERO, |to| log.max_timestamp(log.floor, to).map(|max| max.0));
+        let offset = answer.offset;
+        let high_watermark = replica.view.high_watermark;
+        let is_found = offset >= Offset::ZERO;
+        let largest = |to| log.max_timestamp(log.floor, to).map(|max| max.0);
         let time = log.max_timestamp(offset, Offset(offset.0 + 1)).map(|time| time.0);
         let is_right = match (wanted, is_found) {
             _ if answer.error_code != ErrorCode::None => false,

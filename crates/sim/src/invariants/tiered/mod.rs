@@ -228,7 +228,8 @@ impl History {
             known.note_image(image);
         }
         known.check_store()?;
-        let (mut changed, mut present) = (BTreeSet::new(), Vec::new());
+        let mut changed = BTreeSet::new();
+        let mut present = Vec::new();
         for view in node.replicas() {
             let key = (view.topic_id, view.name.partition);
             if *view.name.topic == *METADATA_TOPIC {
@@ -302,7 +303,10 @@ impl Known {
         changed: &mut BTreeSet<Key>,
     ) -> Result<(), Violation> {
         for (before, segment) in self.catalog.follow(node, view) {
-            let (id, state, start, end) = (segment.id, segment.state, segment.start, segment.end);
+            let id = segment.id;
+            let state = segment.state;
+            let start = segment.start;
+            let end = segment.end;
             journal::note(&format!(
                 "{} [{start}, {end}) {id} is {state:?} by n{}",
                 segment.partition, segment.broker

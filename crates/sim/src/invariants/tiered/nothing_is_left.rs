@@ -23,7 +23,8 @@ impl History {
         let known = self.lock();
         let left = |what: String| Err(Violation::new("nothing is left", what));
         for segment in known.catalog.segments.values() {
-            let (partition, id) = (&segment.partition, segment.id);
+            let partition = &segment.partition;
+            let id = segment.id;
             let key = (partition.topic_id, partition.index);
             let mut replicas = known.replicas.values().filter(|replica| replica.key() == key);
             let why = match segment.state {

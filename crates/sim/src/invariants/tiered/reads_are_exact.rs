@@ -53,7 +53,8 @@ impl History {
                 records.map(|(at, it)| (&it.key, it.value.as_ref().map(|_| at))).collect();
             last.into_values().flatten().collect::<BTreeSet<i64>>()
         };
-        let (found, expected) = (keys(&|offset| delivered.binary_search(&offset).is_ok()), keys(&|_| true));
+        let found = keys(&|offset| delivered.binary_search(&offset).is_ok());
+        let expected = keys(&|_| true);
         if let Some(offset) = found.symmetric_difference(&expected).next() {
             let what = format!("{replica}: the key at offset {offset} has another value");
             known.violated(Violation::new(INVARIANT, what));
@@ -98,7 +99,9 @@ fn check(
     }
     let mut aborted: Vec<_> = answer.aborted_transactions.iter().flatten().collect();
     aborted.sort_by_key(|transaction| transaction.first_offset);
-    let (mut aborted, mut aborting, mut hidden) = (aborted.into_iter().peekable(), BTreeSet::new(), 0);
+    let mut aborted = aborted.into_iter().peekable();
+    let mut aborting = BTreeSet::new();
+    let mut hidden = 0;
     for (&offset, entry) in &found {
         if log.entries.get(&offset) != Some(entry) {
             return Err(format!("offset {offset} has {entry:?}"));

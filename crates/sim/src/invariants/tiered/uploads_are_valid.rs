@@ -15,7 +15,8 @@ pub(super) fn check(known: &Known, segment: &RemoteSegment) -> Result<(), Violat
     if known.is_gone(segment.partition.topic_id) {
         return Ok(());
     }
-    let (id, mut keys) = (segment.id.to_string(), known.store.objects.keys());
+    let id = segment.id.to_string();
+    let mut keys = known.store.objects.keys();
     keys.retain(|key| key.contains(&id));
     if !SUFFIXES.iter().any(|all| all.iter().all(|suffix| keys.iter().any(|key| key.ends_with(suffix)))) {
         return wrong(format!("it has only the objects {keys:?}"));
@@ -25,7 +26,8 @@ pub(super) fn check(known: &Known, segment: &RemoteSegment) -> Result<(), Violat
         return wrong(format!("only {} is committed", log.end));
     }
     for header in log.headers(segment.start.max(log.floor), segment.end) {
-        let (offset, epoch) = (header.last_offset(), header.leader_epoch());
+        let offset = header.last_offset();
+        let epoch = header.leader_epoch();
         if segment
             .epochs
             .iter()

@@ -30,7 +30,8 @@ const ROUNDS: Duration = Duration::from_mins(1);
 /// A step does not finish.
 pub fn run(world: &World, count: u64) -> Result<(String, Vec<String>)> {
     let mut rig = Rig::new(world, count)?;
-    let (mut report, mut violations) = (Vec::new(), Vec::new());
+    let mut report = Vec::new();
+    let mut violations = Vec::new();
     let mut check = |step: &str, cost: Cost, most: Cost| {
         report.push(format!("{step}: {cost:?}"));
         let excesses = cost.above(&most);

@@ -39,7 +39,8 @@ impl Client {
         (version, request): (i16, R),
         is_done: fn(&R::Response) -> bool,
     ) {
-        let (from, to) = ("client".into(), Address { host: host(to), port: BROKER_PORT });
+        let from = "client".into();
+        let to = Address { host: host(to), port: BROKER_PORT };
         loop {
             if let Ok(mut session) = Session::open(&self.world, &self.network, &from, &to).await
                 && session.call(version, &request).await.is_ok_and(|response| is_done(&response))

@@ -133,7 +133,8 @@ impl Rig {
         let node = &self.cluster.nodes[&id];
         let now = node.disk.counts();
         let before = self.disks.insert(id, now).unwrap_or_default();
-        let (opens, creates) = (now.opens - before.opens, now.creates - before.creates);
+        let opens = now.opens - before.opens;
+        let creates = now.creates - before.creates;
         self.cost.syncs += now.syncs - before.syncs;
         self.cost.opens += opens;
         self.cost.creates += creates;
@@ -149,7 +150,8 @@ impl Rig {
         let Some(node) = self.cluster.nodes.values().find(|node| node.life == Some(step.life)) else {
             return Ok(());
         };
-        let (id, has_left) = (node.id, node.has_left());
+        let id = node.id;
+        let has_left = node.has_left();
         // A node starts and stops on its main thread.
         let is_serving = node.has_joined() && node.node().is_some_and(|node| !node.is_leaving());
         self.note(id, step.is_task && is_serving);

@@ -44,7 +44,8 @@ impl Run {
     /// Injects faults for `duration`, and then repairs them all.
     pub(super) fn inject_faults(&mut self, duration: Duration) -> Result<()> {
         let world = self.cluster.world.clone();
-        let (end, pause_max) = (world.now() + duration, [1500 * MS, 4000 * MS][world.below(2) as usize]);
+        let end = world.now() + duration;
+        let pause_max = [1500 * MS, 4000 * MS][world.below(2) as usize];
         while world.now() < end {
             self.cluster.run_for(world.duration(100 * MS, pause_max))?;
             match world.below(100) {
@@ -65,7 +66,8 @@ impl Run {
     /// Crashes a broker soon after it has begun an upload.
     fn crash_an_uploader(&mut self) -> Result<()> {
         let world = self.cluster.world.clone();
-        let (until, before) = (world.now() + 1000 * MS, self.history.latest_upload());
+        let until = world.now() + 1000 * MS;
+        let before = self.history.latest_upload();
         while world.now() < until && self.history.latest_upload() == before {
             self.cluster.step()?;
         }

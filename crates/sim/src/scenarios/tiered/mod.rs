@@ -57,7 +57,9 @@ struct Run {
 /// An invariant is violated, or the cluster does not settle.
 pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
     let mut cluster = Cluster::new(world, setup::plan(world, planted))?;
-    let (store, topics, mut skews_ms) = (SimStore::new(world), setup::topics(world.seed()), BTreeMap::new());
+    let store = SimStore::new(world);
+    let topics = setup::topics(world.seed());
+    let mut skews_ms = BTreeMap::new();
     for node in cluster.nodes.values_mut().filter(|node| node.plan.is_broker) {
         node.machine.store = Some(store.clone());
         // The usual differences between clocks exceed the length of a run, and so any retention time.
@@ -125,7 +127,8 @@ impl Run {
                 });
             }
             for seat in seats.by_ref().take(topic.seats as usize) {
-                let (oracle, is_newer) = (transactions.clone(), self.cluster.world.chance(50));
+                let oracle = transactions.clone();
+                let is_newer = self.cluster.world.chance(50);
                 self.clients.run("c1", |here| {
                     of_topic(here).with_pauses(TRANSACTION_THINK_TIME).transact(
                         oracle,
@@ -157,7 +160,8 @@ impl Run {
                 _ => {}
             }
         }
-        let (partitions, brokers) = (self.topics[0].partitions, self.cluster.plan.broker_ids());
+        let partitions = self.topics[0].partitions;
+        let brokers = self.cluster.plan.broker_ids();
         let moves = Arc::clone(&self.moves);
         self.clients.run("c3", |here| here.move_replicas(partitions, brokers, moves));
     }
@@ -170,7 +174,8 @@ impl Run {
 
     fn come_to_rest(&mut self) -> Result<()> {
         self.cluster.expect_within(SETTLE_MAX, "whole", is_fully_replicated)?;
-        let (history, until) = (&self.history, self.cluster.world.now() + REST_MAX);
+        let history = &self.history;
+        let until = self.cluster.world.now() + REST_MAX;
         self.cluster.run_until(until, |cluster| history.check_at_rest(&cluster.nodes).is_ok())?;
         Ok(history.check_at_rest(&self.cluster.nodes)?)
     }

@@ -84,7 +84,8 @@ impl Topic {
 /// draws, so that a search for a planted fault can begin at a seed that has the right ones.
 pub(super) fn topics(seed: u64) -> [Topic; 3] {
     let count = OTHERS.len() as u64;
-    let (first, distance) = (seed % count, 1 + seed / count % 2);
+    let first = seed % count;
+    let distance = 1 + seed / count % 2;
     [ORDERS, OTHERS[first as usize], OTHERS[((first + distance) % count) as usize]]
 }
 

@@ -64,7 +64,8 @@ pub(super) fn decide(
     let mut changes: Vec<Change> = Vec::new();
     let mut states: Vec<PartitionState> = Vec::new();
     for proposal in &command.partitions {
-        let (topic, partition) = (proposal.topic, proposal.partition);
+        let topic = proposal.topic;
+        let partition = proposal.partition;
         let result = if named.insert((topic, partition)) {
             alter(context, &topic_rules, command.broker, proposal).map(|(change, partition)| {
                 changes.extend(change);

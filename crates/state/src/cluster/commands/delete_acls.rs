@@ -27,7 +27,8 @@ pub(super) fn decide(context: &Context<'_>, command: DeleteAcls) -> Decision<Cha
     let mut gone = BTreeSet::new();
     let known: Vec<_> =
         context.state.acls().filter_map(|record| Some((record.id, Acl::from_record(record)?))).collect();
-    let (mut compared, mut listed) = (0, 0);
+    let mut compared = 0;
+    let mut listed = 0;
     let mut delete = |filter: AclFilter| {
         if compared > COMPARISONS_MAX || listed > LISTED_BYTES_MAX {
             let message =

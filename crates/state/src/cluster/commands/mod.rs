@@ -214,6 +214,9 @@ fn too_old(what: &str, needed: &str) -> CommandError {
     CommandError::new(ErrorCode::UnsupportedVersion, message)
 }
 
+/// The result for each key of a request.
+type Answers<K, R> = Vec<(K, Result<R, CommandError>)>;
+
 /// Decides the entries of a request one by one, and refuses those whose key it names twice. `decide_one` adds an
 /// entry's records to those of the entries before it.
 fn each_once<E, K: Ord + Clone, R>(
@@ -221,7 +224,7 @@ fn each_once<E, K: Ord + Clone, R>(
     key_of: fn(&E) -> K,
     validate_only: bool,
     mut decide_one: impl FnMut(&E, &mut Vec<Change>) -> Result<R, CommandError>,
-) -> Decision<Change, Vec<(K, Result<R, CommandError>)>> {
+) -> Decision<Change, Answers<K, R>> {
     let repeated = repeated(entries.iter().map(key_of));
     let mut answered = BTreeSet::new();
     let mut changes = Vec::new();

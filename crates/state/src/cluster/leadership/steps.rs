@@ -71,7 +71,8 @@ pub(crate) fn first_step(context: &Context<'_>, event: Event) -> Step {
 
 /// Decides the step that follows the applied ones.
 pub(crate) fn next_step(context: &Context<'_>, rest: &Rest) -> Step {
-    let (event, mut changes) = (&rest.event, Vec::new());
+    let event = &rest.event;
+    let mut changes = Vec::new();
     for pass in Pass::ALL.into_iter().filter(|pass| *pass >= rest.pass) {
         let first = if pass == rest.pass { rest.next } else { FIRST_KEY };
         let partitions = concerned(context, event, first).filter(|it| Pass::of(context, event, it) == pass);

@@ -154,7 +154,8 @@ impl ClusterState {
     /// Applies a [run](Change::is_continued_by) of partition records.
     fn apply_run(&mut self, run: &[Change]) {
         let (id, _) = run[0].partition_key().expect("a run consists of partition records");
-        let (topic, mut update) = (topic_mut(&mut self.topics, id), IndexUpdate::default());
+        let topic = topic_mut(&mut self.topics, id);
+        let mut update = IndexUpdate::default();
         for change in run {
             match &change.record {
                 Record::Partition(record) => {

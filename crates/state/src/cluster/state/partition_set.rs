@@ -131,36 +131,37 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn the_set_behaves_as_a_sorted_set(moves in prop::collection::vec((0..12, keys()), 0..200), first in keys()) {
-            let (mut set, mut model) = (PartitionSet::default(), BTreeSet::new());
-            for (kind, key) in moves {
-                match kind {
-                    0 => {
-                        set.remove_topic(key.0);
-                        model.retain(|(topic, _)| *topic != key.0);
+            #[test]
+            fn the_set_behaves_as_a_sorted_set(moves in prop::collection::vec((0..12, keys()), 0..200), first in keys()) {
+    let mut set = PartitionSet::default();
+    let mut model = BTreeSet::new();
+                for (kind, key) in moves {
+                    match kind {
+                        0 => {
+                            set.remove_topic(key.0);
+                            model.retain(|(topic, _)| *topic != key.0);
+                        }
+                        1 => {
+                            let key = model.range(key..).next().copied().unwrap_or(key);
+                            let (word, bit) = word_and_bit(key);
+                            set.update(word, 0, bit);
+                            model.remove(&key);
+                        }
+                        2 => set.insert_all(&set.clone()),
+                        3 => {
+                            let keys = (60..70).map(|index| (key.0, PartitionIndex(index)));
+                            set.extend(keys.clone());
+                            model.extend(keys);
+                        }
+                        _ => {
+                            set.insert(key);
+                            model.insert(key);
+                        }
                     }
-                    1 => {
-                        let key = model.range(key..).next().copied().unwrap_or(key);
-                        let (word, bit) = word_and_bit(key);
-                        set.update(word, 0, bit);
-                        model.remove(&key);
-                    }
-                    2 => set.insert_all(&set.clone()),
-                    3 => {
-                        let keys = (60..70).map(|index| (key.0, PartitionIndex(index)));
-                        set.extend(keys.clone());
-                        model.extend(keys);
-                    }
-                    _ => {
-                        set.insert(key);
-                        model.insert(key);
-                    }
+                    prop_assert_eq!((set.len(), set.contains(&key)), (model.len(), model.contains(&key)));
                 }
-                prop_assert_eq!((set.len(), set.contains(&key)), (model.len(), model.contains(&key)));
+                prop_assert!(set.iter().eq(model.iter().copied()));
+                prop_assert!(set.from(first).eq(model.range(first..).copied()));
             }
-            prop_assert!(set.iter().eq(model.iter().copied()));
-            prop_assert!(set.from(first).eq(model.range(first..).copied()));
         }
-    }
 }

@@ -176,24 +176,27 @@ mod tests {
     use crate::records::PartitionRecord;
 
     fn led_by(leader: i32) -> Partition {
-        let (leader, replicas) = (NodeId(leader), vec![NodeId(1)]);
+        let leader = NodeId(leader);
+        let replicas = vec![NodeId(1)];
         Partition::from_record(&PartitionRecord { leader, replicas, ..Default::default() })
     }
 
     proptest! {
-        #[test]
-        fn partitions_behave_as_a_sorted_map(indexes in prop::collection::vec(-70..200, 0..150), from in -80..210) {
-            let (mut partitions, mut model) = (Partitions::default(), BTreeMap::new());
-            for (leader, index) in (0..).zip(indexes.into_iter().map(PartitionIndex)) {
-                let (older, older_model) = (partitions.clone(), model.get(&index).cloned());
-                prop_assert_eq!(partitions.insert(index, led_by(leader)).0, model.insert(index, led_by(leader)));
-                prop_assert_eq!(older.get(index), older_model.as_ref());
+            #[test]
+            fn partitions_behave_as_a_sorted_map(indexes in prop::collection::vec(-70..200, 0..150), from in -80..210) {
+    let mut partitions = Partitions::default();
+    let mut model = BTreeMap::new();
+                for (leader, index) in (0..).zip(indexes.into_iter().map(PartitionIndex)) {
+    let older = partitions.clone();
+    let older_model = model.get(&index).cloned();
+                    prop_assert_eq!(partitions.insert(index, led_by(leader)).0, model.insert(index, led_by(leader)));
+                    prop_assert_eq!(older.get(index), older_model.as_ref());
+                }
+                prop_assert_eq!(partitions.len(), model.len());
+                prop_assert!(partitions.iter().eq(&model));
+                prop_assert!(partitions.range(PartitionIndex(from)..).eq(model.range(PartitionIndex(from)..)));
             }
-            prop_assert_eq!(partitions.len(), model.len());
-            prop_assert!(partitions.iter().eq(&model));
-            prop_assert!(partitions.range(PartitionIndex(from)..).eq(model.range(PartitionIndex(from)..)));
         }
-    }
 
     #[test]
     fn a_partition_takes_few_bytes() {

@@ -29,7 +29,8 @@ impl ClusterState {
     /// If a metadata transaction is open: it may still be aborted, so it cannot be in a snapshot.
     pub fn snapshot(&self) -> impl Iterator<Item = Change> {
         assert!(!self.in_transaction(), "a snapshot is taken inside a metadata transaction");
-        let (mut before, mut after) = (Vec::new(), Vec::new());
+        let mut before = Vec::new();
+        let mut after = Vec::new();
         self.snapshot_features(&mut before);
         self.snapshot_nodes(&mut before);
         self.snapshot_quotas(&mut after);

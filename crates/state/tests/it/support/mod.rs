@@ -59,7 +59,8 @@ impl Cluster {
 
     /// Returns the cluster under a new controller that has all decided changes, and these options.
     pub fn with_options(&self, options: ClusterOptions) -> Cluster {
-        let (state, end) = (self.state().clone(), self.leader.end());
+        let state = self.state().clone();
+        let end = self.leader.end();
         let machine = ClusterMachine::new(options, state.clone());
         Cluster {
             leader: Leader::new(machine, LeaderEpoch(1), end, end),

@@ -51,7 +51,9 @@ async fn consume_all(world: &World, log: &Log, partitions: Range<i32>, pause: Du
     let copy = |index| Log { index, segments: log.segments.lock().clone().into(), ..Log::default() };
     let mut left: Vec<_> = partitions.map(|index| (source(&Arc::new(copy(index))), 0)).collect();
     while !left.is_empty() {
-        let (wait, mut size, mut served) = (Wait::new(), 0, Vec::new());
+        let wait = Wait::new();
+        let mut size = 0;
+        let mut served = Vec::new();
         left.retain_mut(|(source, offset)| {
             let max_bytes = (8 * MIB).saturating_sub(size).min(MIB);
             let request = Request { max_bytes, at_least_one: size == 0, ..request(CLIENT, *offset) };
@@ -85,7 +87,8 @@ fn consumers_at_one_place_share_few_parallel_downloads_and_leave_nothing() {
     let consume = |client| world.consume(&log, (client, 0), Duration::from_millis(1));
     let (one, other) = world.run(join(consume(1), consume(2)));
     assert!(one == Ok((0..4000).collect()) && one == other);
-    let (counts, seconds) = (world.store.counts(), world.clock.elapsed().as_secs_f64());
+    let counts = world.store.counts();
+    let seconds = world.clock.elapsed().as_secs_f64();
     assert!(counts.read_bytes < 257_000_000 && counts.gets <= 15 * 256 / 100, "{counts:?}");
     assert!(256.0 / seconds > 2.0 * 80.0, "{seconds}");
     world.wait(32);
@@ -138,7 +141,8 @@ fn chunks_are_downloaded_once_and_clients_that_stop_reading_give_way() {
     let copy =
         |index| Arc::new(Log { index, segments: log.segments.lock().clone().into(), ..Log::default() });
     let stop = |client: i32| {
-        let (world, log) = (&world, source(&copy(client)));
+        let world = &world;
+        let log = source(&copy(client));
         async move { drop(world.readers.read(&log, request(&Client::Connection(client as u64), 0)).await) }
     };
     world.run(join_all((1..4).map(stop)));
@@ -147,7 +151,8 @@ fn chunks_are_downloaded_once_and_clients_that_stop_reading_give_way() {
     assert!(world.clock.elapsed().as_secs() < 10 && world.store.take_gets().len() <= 3);
     // A client's own paused partitions do not hold it up either.
     let world = World::new();
-    let (log, began) = (self::log(&world, 1, 20, 100_000), world.clock.elapsed());
+    let log = self::log(&world, 1, 20, 100_000);
+    let began = world.clock.elapsed();
     for index in 0..20 {
         let paused = Arc::new(Log { index, segments: log.segments.lock().clone().into(), ..Log::default() });
         assert!(matches!(
@@ -169,7 +174,8 @@ fn downloads_keep_to_the_quota() {
 #[test]
 fn limits_of_a_request_hold() {
     let world = World::new();
-    let (log, size) = (source(&log(&world, 1, 30, 100_000)), batch(0, 100_000).len());
+    let log = source(&log(&world, 1, 30, 100_000));
+    let size = batch(0, 100_000).len();
     let read = |request| match world.run(world.readers.read(&log, request)) {
         Taken::Batches(batches) => Ok((batches.end.0, batches.size_bytes / size, batches.will_grow)),
         taken => Err(matches!(taken, Taken::TooLarge)),
@@ -211,7 +217,8 @@ fn gaps_old_messages_and_useless_indexes_are_read_through() {
 
 #[test]
 fn ranges_may_end_anywhere() {
-    let (world, log) = (World::new(), Log::default());
+    let world = World::new();
+    let log = Log::default();
     let batches = [batch(0, 1), batch(1, 90), batch(4, 0), batch(6, 30), batch(7, 0)];
     world.add(&log, 0..9, &batches);
     for len in 1..200 {
@@ -228,10 +235,12 @@ fn ranges_may_end_anywhere() {
 
 #[test]
 fn no_damaged_byte_is_served_or_hides_a_record() {
-    let (world, log) = (World::new(), Log::default());
+    let world = World::new();
+    let log = Log::default();
     let batches = batches(0..4, 3);
     world.add(&log, 0..4, &batches);
-    let (sound, size) = (batches.concat(), batches[0].len());
+    let sound = batches.concat();
+    let size = batches[0].len();
     for (at, bit) in (0..sound.len()).flat_map(|at| [(at, 1), (at, 128)]) {
         let mut damaged = sound.clone();
         damaged[at] ^= bit;
@@ -248,7 +257,8 @@ fn no_damaged_byte_is_served_or_hides_a_record() {
 
 #[test]
 fn failures_are_reported_and_heal() {
-    let (world, log) = (World::new(), Arc::new(Log::default()));
+    let world = World::new();
+    let log = Arc::new(Log::default());
     let key = world.add(&log, 0..3, &batches(0..3, 50_000));
     let fails = |from| {
         let before = world.metrics.failures.get();
@@ -282,7 +292,8 @@ fn failures_are_reported_and_heal() {
 
 #[test]
 fn a_segment_is_replaced_while_it_is_read() {
-    let (world, log) = (World::new(), Arc::new(Log::default()));
+    let world = World::new();
+    let log = Arc::new(Log::default());
     let old = world.add(&log, 0..30, &batches(0..30, 100_000));
     world.store.hold(Operation::Get, &old);
     let mut reading = std::pin::pin!(world.consume(&log, (0, 0), Duration::ZERO));
@@ -298,7 +309,8 @@ fn a_segment_is_replaced_while_it_is_read() {
 
 #[test]
 fn a_restored_segment_has_this_clusters_epoch_and_its_own_end() {
-    let (world, log) = (World::new(), Log::default());
+    let world = World::new();
+    let log = Log::default();
     let foreign =
         |offset| record(BatchBuilder::new(Compression::None).leader_epoch(LeaderEpoch(9)), offset, 0, 1);
     let batches = [0, 1, 2].map(foreign);
@@ -314,15 +326,18 @@ fn a_restored_segment_has_this_clusters_epoch_and_its_own_end() {
 
 #[test]
 fn aborted_transactions_are_found_in_later_segments() {
-    let (world, log) = (World::new(), Arc::new(Log::default()));
+    let world = World::new();
+    let log = Arc::new(Log::default());
     let txn = |producer, first, last, stable| AbortedTxn {
         producer_id: ProducerId(producer),
         first_offset: Offset(first),
         last_offset: Offset(last),
         last_stable_offset: Offset(stable),
     };
-    let (own, later, unrelated, local) =
-        (txn(1, 0, 2, 1), txn(2, 1, 25, 3), txn(3, 21, 26, 3), txn(4, 3, 40, 41));
+    let own = txn(1, 0, 2, 1);
+    let later = txn(2, 1, 25, 3);
+    let unrelated = txn(3, 21, 26, 3);
+    let local = txn(4, 3, 40, 41);
     for (start, aborted) in [(0, vec![own]), (10, vec![]), (20, vec![later, unrelated])] {
         let builder = || BatchBuilder::new(Compression::None).producer(ProducerId(1), ProducerEpoch(0), 0);
         let batches: Vec<_> =
@@ -357,7 +372,8 @@ fn aborted_transactions_are_found_in_later_segments() {
 
 #[test]
 fn searches_by_time_keep_to_the_spans() {
-    let (world, log) = (World::new(), Arc::new(Log::default()));
+    let world = World::new();
+    let log = Arc::new(Log::default());
     for (start, times) in [(0, [10, 90, 20, 70]), (4, [30, 40, 70, 60]), (8, [50, 80, 75, 65])] {
         let build = |(at, time)| record(BatchBuilder::new(Compression::None), at, time, 40_000);
         world.add(&log, start..start + 4, &(start..).zip(times).map(build).collect::<Vec<_>>());

@@ -47,7 +47,8 @@ impl Env for Clock {
     }
     fn sleep(&self, duration: Duration) -> Task {
         let due = (self.elapsed() + duration).as_micros() as u64;
-        let (now, timers) = (Arc::clone(&self.now), Arc::clone(&self.timers));
+        let now = Arc::clone(&self.now);
+        let timers = Arc::clone(&self.timers);
         Box::pin(std::future::poll_fn(move |cx| {
             if now.load(Ordering::Relaxed) >= due {
                 return Poll::Ready(());
@@ -83,7 +84,8 @@ impl Store for Slow {
     }
     fn get(&self, key: &str, range: Option<Range<u64>>) -> Pending<'static, Bytes> {
         let transfer = Duration::from_micros(range.as_ref().map_or(0, |range| range.end - range.start) / 80);
-        let (time, bytes) = (self.clock.sleep(self.first_byte + transfer), self.store.get(key, range));
+        let time = self.clock.sleep(self.first_byte + transfer);
+        let bytes = self.store.get(key, range);
         Box::pin(time.then(|()| bytes))
     }
     fn delete(&self, key: &str) -> Pending<'static, ()> {
@@ -150,14 +152,15 @@ pub(super) fn batch(offset: i64, value_bytes: usize) -> Bytes {
 }
 
 pub(super) fn record(builder: BatchBuilder, offset: i64, timestamp: i64, value_bytes: usize) -> Bytes {
-    let (mut builder, value) =
-        (builder.base_offset(Offset(offset)).leader_epoch(LeaderEpoch(0)), vec![7; value_bytes]);
+    let mut builder = builder.base_offset(Offset(offset)).leader_epoch(LeaderEpoch(0));
+    let value = vec![7; value_bytes];
     builder.push(NewRecord { timestamp: Millis(timestamp), value: Some(&value), ..NewRecord::default() });
     builder.build()
 }
 
 pub(super) fn request(client: &Client, offset: i64) -> Request<'_> {
-    let (offset, upper) = (Offset(offset), Offset(i64::MAX));
+    let offset = Offset(offset);
+    let upper = Offset(i64::MAX);
     Request { client, offset, upper, min_bytes: 1, max_bytes: MIB, at_least_one: true, read_committed: false }
 }
 
@@ -167,10 +170,14 @@ pub(super) fn source(log: &Arc<Log>) -> Arc<dyn Source> {
 
 /// Returns an offset index and a time index with an entry for every batch but the first.
 pub(super) fn indexes(base: i64, batches: &[Bytes]) -> SegmentIndexes {
-    let (mut offsets, mut times, mut position, mut max) = (Vec::new(), Vec::new(), 0, Millis::NONE);
+    let mut offsets = Vec::new();
+    let mut times = Vec::new();
+    let mut position = 0;
+    let mut max = Millis::NONE;
     for entry in batches.iter().flat_map(|batch| Entries::new(batch)) {
         let header = entry.unwrap().describe();
-        let (header, relative) = (header.view(), (header.view().last_offset().0 - base) as u32);
+        let relative = (header.view().last_offset().0 - base) as u32;
+        let header = header.view();
         if position > 0 {
             offsets.extend([relative, position].map(u32::to_be_bytes).concat());
         }
@@ -193,8 +200,9 @@ impl World {
     }
 
     pub(super) fn with(limits: Limits, first_byte: Duration, options: Options) -> World {
-        let (clock, store, metrics) =
-            (Arc::new(Clock::default()), MemoryStore::new(), ReadMetrics::default());
+        let clock = Arc::new(Clock::default());
+        let store = MemoryStore::new();
+        let metrics = ReadMetrics::default();
         let slow = Slow { store: store.clone(), clock: Arc::clone(&clock), first_byte };
         let bucket = Bucket::new(Arc::new(slow), options, Workers::Inline);
         let env: Arc<dyn Env> = Arc::<Clock>::clone(&clock);
@@ -265,8 +273,10 @@ impl World {
                 self.0.store(1, Ordering::Relaxed);
             }
         }
-        let (flag, mut test) = (Arc::new(Flag(AtomicU64::new(0))), std::pin::pin!(test));
-        let (waker, mut tasks) = (Waker::from(Arc::clone(&flag)), self.tasks.lock());
+        let flag = Arc::new(Flag(AtomicU64::new(0)));
+        let mut test = std::pin::pin!(test);
+        let waker = Waker::from(Arc::clone(&flag));
+        let mut tasks = self.tasks.lock();
         let cx = &mut Context::from_waker(&waker);
         loop {
             if let Poll::Ready(result) = test.as_mut().poll(cx) {

@@ -38,7 +38,8 @@ impl<'a> Golden<'a> {
             let version = version.parse().unwrap();
             let (bytes, written) = hex.split_once(' ').unwrap_or((hex, hex));
             let (key, first_flexible) = key_and_flexible(message);
-            let (bytes, written) = (unhex(bytes), unhex(written));
+            let bytes = unhex(bytes);
+            let written = unhex(written);
             all.push(Golden { message, key, version, flexible: version >= first_flexible, bytes, written });
         }
         all

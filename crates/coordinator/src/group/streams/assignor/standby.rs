@@ -83,7 +83,8 @@ impl Processes {
     fn new(bins: Vec<Bin>, tags: &[&[Option<Name>]], replicas: usize) -> Processes {
         let mut numbers: BTreeMap<&Name, usize> = BTreeMap::new();
         let mut known = BTreeMap::new();
-        let (mut zones, mut zone_of) = (Vec::new(), Vec::new());
+        let mut zones = Vec::new();
+        let mut zone_of = Vec::new();
         for (process, values) in tags.iter().enumerate() {
             let zone = *known.entry(*values).or_insert_with(|| {
                 let tags = values.iter().take(u64::BITS as usize).map(|value| {
@@ -102,7 +103,8 @@ impl Processes {
 
     /// Changes the number of tasks of a process.
     fn count(&mut self, process: usize, change: isize) {
-        let (bin, zone) = (&mut self.bins[process], &mut self.zones[self.zone_of[process]]);
+        let bin = &mut self.bins[process];
+        let zone = &mut self.zones[self.zone_of[process]];
         zone.by_cost.remove(&(bin.cost(), process));
         bin.load = bin.load.checked_add_signed(change).expect("only a counted task is taken away");
         zone.by_cost.insert((bin.cost(), process));

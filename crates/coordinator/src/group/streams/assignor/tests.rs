@@ -84,7 +84,8 @@ proptest! {
         standbys in 0usize..4,
         claims in prop::collection::vec((any::<prop::sample::Index>(), any::<prop::sample::Index>(), 0usize..3), 0..60),
     ) {
-        let (mut tasks, members) = (tasks(&subtopologies), threads(&numbered(&processes)));
+let mut tasks = tasks(&subtopologies);
+let members = threads(&numbered(&processes));
         for (task, member, tie) in claims {
             let tie = [Tie::Active, Tie::Standby, Tie::State][tie];
             let task = task.index(tasks.len());
@@ -139,7 +140,8 @@ fn a_standby_takes_over_and_the_most_advanced_state_wins() {
 
 #[test]
 fn few_tasks_are_spread_over_processes_and_not_only_over_threads() {
-    let (tasks, members) = (tasks(&[(4, true)]), threads(&numbered(&[(4, None); 2])));
+    let tasks = tasks(&[(4, true)]);
+    let members = threads(&numbered(&[(4, None); 2]));
     let alone = assign(&tasks, &members[..4], 0);
     let assigned = assign(&after(&tasks, &alone), &members, 0);
     assert_eq!(assigned[4..].iter().map(|own| own.active.len()).sum::<usize>(), 2);
@@ -162,6 +164,7 @@ fn the_first_tag_matters_more_than_the_second() {
 #[test]
 fn a_large_group_with_a_zone_for_each_process_is_assigned() {
     let processes: Vec<Process> = (0..250).map(|zone| (2, Some(zone))).collect();
-    let (tasks, members) = (tasks(&[(2500, true)]), threads(&numbered(&processes)));
+    let tasks = tasks(&[(2500, true)]);
+    let members = threads(&numbered(&processes));
     check(&tasks, &members, 2, &assign(&tasks, &members, 2));
 }

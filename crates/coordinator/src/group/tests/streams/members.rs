@@ -232,7 +232,8 @@ fn malformed_heartbeats_are_refused() {
         ..GroupConfig::default()
     });
     world.cluster = super::world(1).cluster;
-    let (mut member, new) = (Thread::new("a"), Thread::new("b"));
+    let mut member = Thread::new("a");
+    let new = Thread::new("b");
     member.beat(&mut world).unwrap();
     let tasks = |id: &str, at| {
         Some(vec![TaskIds { subtopology_id: id.into(), partitions: vec![PartitionIndex(at)] }])
@@ -306,7 +307,8 @@ fn an_older_epoch_may_commit_only_for_tasks_that_were_active_since() {
         commit_to(&mut world, "words", "b", first, None),
         commit_to(&mut world, "words", "", -1, None),
     ];
-    let (fine, stale) = (ErrorCode::None, ErrorCode::StaleMemberEpoch);
+    let fine = ErrorCode::None;
+    let stale = ErrorCode::StaleMemberEpoch;
     assert_eq!(codes, [fine, fine, stale, ErrorCode::IllegalGeneration, stale, ErrorCode::UnknownMemberId]);
 }
 

@@ -166,7 +166,8 @@ impl Thread {
                 return format!("{}: {} {}\n", self.id, error.code, error.message.unwrap_or_default());
             }
         };
-        let (active, standby) = (shown(&self.active), shown(&self.standby));
+        let active = shown(&self.active);
+        let standby = shown(&self.standby);
         let mut line = format!("{}: epoch {}, active [{active}], standby [{standby}]\n", self.id, self.epoch);
         for status in reply.response.status.unwrap() {
             writeln!(line, "  status {}: {}", status.status_code, status.status_detail).unwrap();

@@ -69,7 +69,8 @@ fn act(world: &mut World, threads: &mut [Thread], step: &Step) {
 /// Checks what the threads that are still members believe they run.
 fn check(world: &World, threads: &[Thread]) {
     let Some(group) = world.shard.state().streams.get("app") else { return };
-    let (mut active, mut replicas) = (BTreeSet::new(), BTreeSet::new());
+    let mut active = BTreeSet::new();
+    let mut replicas = BTreeSet::new();
     for thread in threads.iter().filter(|thread| group.members.contains_key(&*thread.id)) {
         assert!(each(&thread.active).all(|task| active.insert(task)), "active twice: {threads:#?}");
         let mut all = each(&thread.active).chain(each(&thread.standby));
@@ -105,7 +106,8 @@ proptest! {
         }
         converge(&mut world, &mut threads);
         let count = |of: fn(&Thread) -> &Tasks| threads.iter().map(|thread| each(of(thread)).count()).collect::<Vec<_>>();
-        let (active, standby) = (count(|thread| &thread.active), count(|thread| &thread.standby));
+let active = count(|thread| &thread.active);
+let standby = count(|thread| &thread.standby);
         prop_assert_eq!((active.iter().sum::<usize>(), standby.iter().sum::<usize>()), (10, 5));
         prop_assert!(active.iter().all(|count| (1..=2).contains(count)), "{:?}", active);
     }

@@ -195,7 +195,8 @@ fn push(world: &mut World, member: &str, topology_epoch: i32, node_type: i8, nod
 #[test]
 fn a_description_is_asked_for_once_and_outlives_the_coordinator() {
     let mut world = world(1);
-    let (mut a, mut b) = (Thread::new("a"), Thread::new("b"));
+    let mut a = Thread::new("a");
+    let mut b = Thread::new("b");
     let is_asked = |thread: &mut Thread, world: &mut World| {
         thread.beat(world).unwrap().response.topology_description_required
     };
