@@ -249,7 +249,7 @@ impl<'a> Restore<'a> {
             match outcome {
                 Outcome::Failed(why) => self.warnings.add(&**why),
                 Outcome::Exists => {
-                    self.warnings.add(format!("{name} is not followed: another topic has this name"))
+                    self.warnings.add(format!("{name} is not followed: another topic has this name"));
                 }
                 _ => return true,
             }

@@ -173,7 +173,7 @@ impl Oracle {
                 }
                 Err(error) if error.code().is_retriable() => {}
                 Err(error) => {
-                    self.lock().violations.push(format!("an append to {index} failed with {error}"))
+                    self.lock().violations.push(format!("an append to {index} failed with {error}"));
                 }
             }
             world.sleep(life, world.duration(Duration::from_millis(1), Duration::from_millis(150))).await;
@@ -211,10 +211,10 @@ impl Observed {
                 parsed.expect("the log holds what was sent");
             }
             Event::Reset { start, .. } if index.0 == 0 && next < *start && *start == self.log_start => {
-                next = *start
+                next = *start;
             }
             Event::Reset { start, .. } => {
-                self.violations.push(format!("{index}: reset from {next} to {start}"))
+                self.violations.push(format!("{index}: reset from {next} to {start}"));
             }
         }
         self.positions.insert((life, index), next);
