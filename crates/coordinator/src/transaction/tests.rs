@@ -348,6 +348,7 @@ fn a_producer_whose_epochs_are_used_up_gets_another_id() {
     let next = world.end(producer, true, true).unwrap();
     assert_eq!(next, Producer { id: ProducerId(9), epoch: ProducerEpoch(0) });
     assert_eq!(world.add(next, 0, true), ErrorCode::ConcurrentTransactions);
+    assert_eq!(world.add(raised(producer), 1, true), ErrorCode::ConcurrentTransactions, "the fencing epoch");
     assert_eq!(world.write_markers().producer, raised(producer));
     assert_eq!(world.end(producer, true, true), Ok(next), "the answer was lost");
     assert_eq!(world.add(next, 0, true), ErrorCode::None);
