@@ -94,7 +94,7 @@ impl Check<'_> {
             SubjectStrategy::RecordName => (Subjects::Any, "any subject"),
         };
         let version =
-            self.state.version_of_record((self.topic, part), identifier, subjects).ok_or_else(|| {
+            self.state.version_of_record(self.topic, part, identifier, subjects).ok_or_else(|| {
                 Problem::UnknownSchema(format!(
                     "names schema {identifier}, which is not registered in {place}"
                 ))
@@ -125,7 +125,7 @@ impl Check<'_> {
         let unnamed = || {
             Problem::Invalid("names no schema: write it with a serializer that uses the registry".to_owned())
         };
-        let framed = Framed::of(part, (record.key, record.value), headers).ok_or_else(unnamed)?;
+        let framed = Framed::of(part, record.key, record.value, headers).ok_or_else(unnamed)?;
         let at = self.schema(part, framed.identifier, wanted)?;
         let Some(schema) = &self.known[at].2 else { return Ok(()) };
         let checked = framed.read_with(schema, |schema, message, payload| {

@@ -134,7 +134,8 @@ impl<'a> Framed<'a> {
     /// Finds the identifier of a record's key or value: in its header, or else at its start.
     pub fn of(
         part: Part,
-        (key, value): (Option<&'a [u8]>, Option<&'a [u8]>),
+        key: Option<&'a [u8]>,
+        value: Option<&'a [u8]>,
         headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     ) -> Option<Framed<'a>> {
         let header = headers.filter(|(name, _)| *name == part.header().as_bytes()).last();

@@ -31,7 +31,8 @@ impl State {
     /// tried first.
     pub fn version_of_record(
         &self,
-        (topic, part): (&str, Part),
+        topic: &str,
+        part: Part,
         identifier: Identifier,
         subjects: Subjects,
     ) -> Option<&Arc<Version>> {
@@ -51,7 +52,7 @@ impl State {
             return subjects.find_map(|subject| self.versions(&subject).iter().rfind(is_named));
         }
         let has_prefix = |version: &&Arc<Version>| {
-            name::split(&version.subject).1.strip_prefix(topic).is_some_and(|rest| rest.starts_with('-'))
+            name::plain(&version.subject).strip_prefix(topic).is_some_and(|rest| rest.starts_with('-'))
         };
         self.contexts().find_map(|context| {
             let id = match identifier {
@@ -64,9 +65,10 @@ impl State {
 
     /// Returns the version with which to decode a record of `topic`, preferring the topic's own subjects.
     pub fn version_to_decode(&self, place: (&str, Part), identifier: Identifier) -> Option<&Arc<Version>> {
+        let (topic, part) = place;
         [Subjects::OfTopic, Subjects::WithTopicPrefix, Subjects::Any]
             .into_iter()
-            .find_map(|subjects| self.version_of_record(place, identifier, subjects))
+            .find_map(|subjects| self.version_of_record(topic, part, identifier, subjects))
     }
 }
 

@@ -12,11 +12,7 @@ const FETCH_BYTES_MAX: i32 = 4 << 20;
 
 /// Returns the key or the value of a record, if it seems to name a schema.
 pub fn framed<'a>(record: &Record<'a>, part: Part) -> Option<Framed<'a>> {
-    Framed::of(
-        part,
-        (record.key, record.value),
-        record.headers.iter().map(|header| (header.key, header.value)),
-    )
+    Framed::of(part, record.key, record.value, record.headers.iter().map(|header| (header.key, header.value)))
 }
 
 /// Calls `each` with the partition and each committed record of a topic, or with the `last` records of each partition.

@@ -48,7 +48,7 @@ impl<'a> Check<'a> {
 
     fn compare(&mut self, part: Part, record: &Parts, before: &Json) -> Result<()> {
         let headers = record.headers.iter().map(|(key, value)| (key.as_slice(), value.as_deref()));
-        let Some(framed) = Framed::of(part, (record.key.as_deref(), record.value.as_deref()), headers) else {
+        let Some(framed) = Framed::of(part, record.key.as_deref(), record.value.as_deref(), headers) else {
             return Ok(());
         };
         let Arguments { location, connect, topic, .. } = self.arguments;

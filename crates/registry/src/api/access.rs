@@ -80,7 +80,7 @@ impl Call<'_> {
 
     /// Requires a right on a subject or a context.
     pub(super) fn require(&self, right: Right, scope: &str) -> Result<(), Error> {
-        let topic = (!name::split(scope).1.is_empty()).then(|| name::topic_of(scope));
+        let topic = (!name::plain(scope).is_empty()).then(|| name::topic_of(scope));
         // Every client may learn the defaults that apply to its subjects.
         if topic.is_none() && right == Right::Describe {
             return Ok(());

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use uuid::Builder;
 
-use super::associations::{self, TOPIC};
+use super::associations::{self, TOPIC, invalid};
 use super::call::Call;
 use super::register::{self, Submission};
 use super::{Response, Right, delete};
@@ -21,10 +21,6 @@ struct Resource {
     name: String,
     namespace: String,
     id: String,
-}
-
-pub(super) fn invalid(member: &str, problem: &str) -> Error {
-    Code::InvalidAssociation.with(format!("Invalid association: '{member}' {problem}."))
 }
 
 pub(super) fn create(call: &mut Call<'_>) -> Result<Response, Error> {
@@ -105,7 +101,8 @@ fn change(call: &mut Call<'_>, fields: Fields<'_>, operation: Option<&'static st
             if operation != "DELETE" {
                 changed.extend(put(
                     call,
-                    (&resource, &kind),
+                    &resource,
+                    &kind,
                     entry,
                     existing.as_deref(),
                     operation == "UPSERT",
@@ -122,7 +119,8 @@ fn change(call: &mut Call<'_>, fields: Fields<'_>, operation: Option<&'static st
 /// Returns the association that an entry asks for. What the entry leaves out comes from `changed`.
 fn wanted(
     call: &Call<'_>,
-    (resource, kind): (&Resource, &str),
+    resource: &Resource,
+    kind: &str,
     entry: Fields<'_>,
     changed: Option<&Association>,
     is_upsert: bool,
@@ -189,12 +187,13 @@ fn wanted(
 /// Creates or changes an association. Returns its entry for the response, unless it stays as it is.
 fn put(
     call: &mut Call<'_>,
-    target: (&Resource, &str),
+    resource: &Resource,
+    kind: &str,
     entry: Fields<'_>,
     existing: Option<&Association>,
     may_change: bool,
 ) -> Result<Option<Object>, Error> {
-    let new = wanted(call, target, entry, existing.filter(|_| may_change), may_change)?;
+    let new = wanted(call, resource, kind, entry, existing.filter(|_| may_change), may_change)?;
     let subject = &new.key.subject;
     call.require(Right::AlterConfigs, subject)?;
     let is_unchanged = existing.is_some_and(|old| {
@@ -203,7 +202,7 @@ fn put(
     if let Some(old) = existing.filter(|_| !is_unchanged) {
         call.require_on(Right::AlterConfigs, Some(&old.key.resource_name), "An association")?;
         if !may_change {
-            let message = format!("The resource '{}' already has a {} association.", target.0.name, target.1);
+            let message = format!("The resource '{}' already has a {kind} association.", resource.name);
             return Err(Code::ResourceHasAssociation.with(message));
         }
     }

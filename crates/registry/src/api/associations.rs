@@ -10,13 +10,17 @@ use chronik_schema::Json;
 use super::call::Call;
 use super::view::Shape;
 use super::{Response, Right};
-use crate::error::Error;
+use crate::error::{Code, Error};
 use crate::model::fields::{Fields, Object};
 use crate::model::{Association, VersionNumber};
 
 pub(super) const TOPIC: &str = "topic";
 /// In a request, the namespace that matches all.
 const ANY_NAMESPACE: &str = "-";
+
+pub(super) fn invalid(member: &str, problem: &str) -> Error {
+    Code::InvalidAssociation.with(format!("Invalid association: '{member}' {problem}."))
+}
 
 fn is_visible(call: &Call<'_>, association: &Association) -> bool {
     call.caller.access.may(Right::Describe, Some(&association.key.resource_name))
@@ -100,7 +104,7 @@ pub(super) fn parts(body: &Json) -> Result<Vec<Fields<'_>>, Error> {
     const PARTS_MAX: usize = 100;
     let parts = Fields::of("the body", body)?.objects("requests", Ok)?;
     if parts.len() > PARTS_MAX {
-        return Err(super::associate::invalid("requests", "may have at most 100 entries"));
+        return Err(invalid("requests", "may have at most 100 entries"));
     }
     Ok(parts)
 }

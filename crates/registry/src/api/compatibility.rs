@@ -13,10 +13,10 @@ use chronik_schema::{Checks, Incompatibility, Json};
 
 use super::call::Call;
 use super::lookup::Candidate;
-use super::{Response, Right, register};
+use super::{Response, Right};
 use crate::error::{Code, Error};
 use crate::model::fields::{Fields, Object};
-use crate::model::{Config, Content, Level, Metadata, VersionNumber};
+use crate::model::{Config, Content, Level, Metadata, VersionNumber, name};
 use crate::state::Version;
 
 /// The most warnings that are kept of the comparisons with all versions.
@@ -165,7 +165,7 @@ fn test(call: &Call<'_>, subject: &str, versions: &[&Arc<Version>]) -> Result<Re
     let checks = if config.validate_new_schemas == Some(false) { Checks::Stored } else { Checks::New };
     let candidate = Content::read(Fields::of("the body", &call.body()?)?).and_then(|content| {
         let candidate = call.candidate(subject, content, call.normalizes(subject), checks)?;
-        register::check_references(call, subject, &candidate.content).map(|()| candidate)
+        check_references(call, subject, &candidate.content).map(|()| candidate)
     });
     let verdict = match candidate {
         Ok(candidate) => judge(call, &config, &candidate, versions),
@@ -180,4 +180,18 @@ fn test(call: &Call<'_>, subject: &str, versions: &[&Arc<Version>]) -> Result<Re
         .with("messages", is_verbose.then(|| Json::array(verdict.messages)))
         .with_all("warnings", verdict.warnings.into_iter().filter(|_| call.flag("warnings")));
     Ok(Response::ok(body))
+}
+
+/// Refuses a new reference to a soft-deleted version.
+pub(super) fn check_references(call: &Call<'_>, subject: &str, content: &Content) -> Result<(), Error> {
+    for reference in &content.references {
+        let target = call.state.referenced(name::split(subject).0, reference)?;
+        if target.is_deleted {
+            return Err(Code::InvalidSchema.with(format!(
+                "The reference '{}' names version {} of subject '{}', which is deleted.",
+                reference.name, target.number, target.subject
+            )));
+        }
+    }
+    Ok(())
 }

@@ -12,6 +12,7 @@ mod delete;
 mod forward;
 mod lookup;
 mod register;
+mod request;
 mod route;
 mod schemas;
 mod settings;
@@ -32,7 +33,8 @@ use call::Call;
 
 pub use access::{Access, Everything, Right, may_read};
 pub use forward::Forwarded;
-pub use route::{CONTENT_TYPE, Request, negotiate, routes};
+pub use request::Request;
+pub use route::{CONTENT_TYPE, negotiate, routes};
 
 /// The largest accepted body. A record holds a schema of up to 1 MiB, which escaping can make longer.
 pub const BODY_BYTES_MAX: usize = 4 << 20;

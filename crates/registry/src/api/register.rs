@@ -10,12 +10,15 @@ use chronik_schema::Checks;
 
 use super::call::{Call, describe};
 use super::lookup::{Candidate, Found};
-use super::{Response, Right, compatibility, tags};
+use super::{Response, Right, compatibility, subjects, tags};
 use crate::error::{Code, Error};
 use crate::model::fields::Fields;
 use crate::model::{Config, Content, Metadata, Mode, RuleSet, SchemaId, VersionNumber, name};
 use crate::record::Record;
 use crate::state::Version;
+
+/// The most tagged entities that are carried over one by one, when some of them no longer exist.
+const TRIED_MAX: usize = 200;
 
 /// What a request asks to be registered.
 pub(super) struct Submission {
@@ -48,13 +51,87 @@ pub(super) fn register(call: &mut Call<'_>) -> Result<Response, Error> {
     let body = call.body()?;
     let fields = Fields::of("the body", &body)?;
     let mut submission = Submission::read(call, &subject, fields)?;
-    tags::apply_requested(call, &subject, fields, &mut submission)?;
+    apply_tags(call, &subject, fields, &mut submission)?;
     let found = submit(call, &subject, submission)?;
     respond(call, &found)
 }
 
+/// Applies the tags that a registration asks to add, remove or carry over from the latest version.
+fn apply_tags(
+    call: &Call<'_>,
+    subject: &str,
+    fields: Fields<'_>,
+    submission: &mut Submission,
+) -> Result<(), Error> {
+    let mut add = fields.objects("schemaTagsToAdd", tags::read)?;
+    let remove = fields.objects("schemaTagsToRemove", tags::read)?;
+    let propagates = fields.flag("propagateSchemaTags")? == Some(true);
+    if add.is_empty() && remove.is_empty() && !propagates {
+        return Ok(());
+    }
+    let latest = call.state.version(subject, VersionNumber::LATEST);
+    let content = &mut submission.content;
+    if let Some(latest) = latest.filter(|_| content.text.is_empty()) {
+        let metadata = content.metadata.take();
+        let rule_set = content.rule_set.take();
+        *content = Content { metadata, rule_set, ..(*latest.content).clone() };
+    }
+    let schema = call.candidate(subject, content.clone(), false, Checks::Stored)?.schema;
+    if let Some(latest) = latest.filter(|_| propagates) {
+        let mut carried = call.parse(latest)?.tags();
+        if carried.len() <= TRIED_MAX {
+            carried.retain(|tagged| {
+                call.check_time().is_ok() && schema.with_tags(std::slice::from_ref(tagged), &[]).is_ok()
+            });
+        }
+        add.splice(..0, carried);
+    }
+    content.text = schema.with_tags(&add, &remove)?;
+    submission.version = submission.version.or(Some(VersionNumber::LATEST));
+    Ok(())
+}
+
+/// Registers a version again, with other tags, metadata or rules.
+pub(super) fn edit_tags(call: &mut Call<'_>) -> Result<Response, Error> {
+    let subject = call.subject();
+    call.require(Right::Write, &subject)?;
+    let body = call.body()?;
+    let fields = Fields::of("the body", &body)?;
+    let version = subjects::find(call, false)?;
+    if version.context() != name::split(&subject).0 {
+        return Err(Error::no_subject(&subject));
+    }
+    let add = fields.objects("tagsToAdd", tags::read)?;
+    let remove = fields.objects("tagsToRemove", tags::read)?;
+    let content = Content {
+        text: call.parse(version)?.with_tags(&add, &remove)?,
+        metadata: fields.object("metadata", Metadata::read)?.map(Box::new),
+        rule_set: rules(call, &subject, fields)?.map(Box::new),
+        ..(*version.content).clone()
+    };
+    let number =
+        fields.int("newVersion")?.filter(|number| *number > 0).map_or(VersionNumber::LATEST, VersionNumber);
+    let submission = Submission { content, id: None, version: Some(number), normalizes: false };
+    let found = submit(call, &subject, submission)?;
+    respond(call, &found)
+}
+
+/// Returns the rule set that an edit asks for; `None` to inherit the latest version's.
+fn rules(call: &Call<'_>, subject: &str, fields: Fields<'_>) -> Result<Option<RuleSet>, Error> {
+    let merge = fields.object("rulesToMerge", RuleSet::read)?;
+    let remove = fields.set("rulesToRemove")?;
+    let whole = fields.object("ruleSet", RuleSet::read)?;
+    if merge.is_none() && remove.is_empty() {
+        return Ok(whole);
+    }
+    let latest = || call.state.version(subject, VersionNumber::LATEST)?.content.rule_set.as_deref().cloned();
+    let mut rules = whole.or_else(latest).unwrap_or_default().merged(merge.unwrap_or_default());
+    rules.remove(&remove);
+    Ok(Some(rules))
+}
+
 /// Answers a registration. Only a caller that asks for them gets warnings, as a member of their own.
-pub(super) fn respond(call: &Call<'_>, found: &Found) -> Result<Response, Error> {
+fn respond(call: &Call<'_>, found: &Found) -> Result<Response, Error> {
     let warnings = call.warnings.iter().filter(|_| call.flag("warnings")).cloned();
     let shown = call.view_found(found, false)?.with("schemaTags", tags::find(call, &found.version)?);
     Ok(Response::ok(shown.with_all("warnings", warnings)))
@@ -124,7 +201,7 @@ pub(super) fn submit(call: &mut Call<'_>, subject: &str, submission: Submission)
             let metadata = candidate.content.metadata.get_or_insert_default();
             metadata.properties.insert(Metadata::VERSION.to_owned(), number.to_string());
         }
-        check_references(call, subject, &candidate.content)?;
+        compatibility::check_references(call, subject, &candidate.content)?;
         compatibility::require(call, subject, &candidate)?;
     }
     write(call, subject, number, id, &candidate)
@@ -156,20 +233,6 @@ fn inherit(content: &mut Content, config: &Config, latest: Option<&Version>) -> 
         [config.default_rule_set.clone(), rule_set.map(|own| *own), config.override_rule_set.clone()];
     content.rule_set = layers.into_iter().flatten().reduce(RuleSet::merged).map(Box::new);
     content.property(Metadata::VERSION).is_some()
-}
-
-/// Refuses a new reference to a soft-deleted version.
-pub(super) fn check_references(call: &Call<'_>, subject: &str, content: &Content) -> Result<(), Error> {
-    for reference in &content.references {
-        let target = call.state.referenced(name::split(subject).0, reference)?;
-        if target.is_deleted {
-            return Err(Code::InvalidSchema.with(format!(
-                "The reference '{}' names version {} of subject '{}', which is deleted.",
-                reference.name, target.number, target.subject
-            )));
-        }
-    }
-    Ok(())
 }
 
 fn write(

@@ -1,11 +1,11 @@
-//! The table of paths, and a request that has been matched against it.
+//! The table of paths, and how a request is matched against it.
 
 use percent_encoding::percent_decode_str;
 
 use super::call::Call;
+use super::request::Request;
 use super::{
     Response, associate, associations, compatibility, delete, lookup, register, schemas, settings, subjects,
-    tags,
 };
 use crate::error::{Code, Error};
 use crate::model::name;
@@ -33,7 +33,7 @@ const ROUTES: &[(&str, &str, &str, Handler)] = &[
     ("DELETE", "/subjects/{subject}/versions/{version}", "Delete a version", delete::version),
     ("GET", "/subjects/{subject}/versions/{version}/schema", "Get the text of a version", subjects::text),
     ("GET", "/subjects/{subject}/versions/{version}/referencedby", "List the ids that refer to a version", subjects::referrers),
-    ("POST", "/subjects/{subject}/versions/{version}/tags", "Register a version with other tags", tags::edit),
+    ("POST", "/subjects/{subject}/versions/{version}/tags", "Register a version with other tags", register::edit_tags),
     ("POST", "/compatibility/subjects/{subject}/versions", "Test a schema as a registration would", compatibility::with_subject),
     ("POST", "/compatibility/subjects/{subject}/versions/{version}", "Test a schema against a version", compatibility::with_version),
     ("GET", "/config", "Get the config of the default context", settings::config),
@@ -101,20 +101,6 @@ pub fn negotiate<'a>(
         })
 }
 
-/// A request for one of the API's operations.
-#[derive(Clone, Debug)]
-pub struct Request {
-    route: usize,
-    /// The path and the query, as they were sent.
-    target: String,
-    /// The context that a leading `/contexts/NAME` selects.
-    pub(super) context: Option<String>,
-    /// The decoded values of the path's placeholders.
-    pub(super) arguments: Vec<String>,
-    pub(super) query: Vec<(String, String)>,
-    body: Vec<u8>,
-}
-
 impl Request {
     /// Matches a request. `target` is its path with the query.
     ///
@@ -130,17 +116,20 @@ impl Request {
             }
             all => (None, all),
         };
-        let mut matching = ROUTES.iter().enumerate().filter(|(_, route)| matches(route.1, rest)).peekable();
+        let mut matching =
+            ROUTES.iter().enumerate().filter(|(_, (_, pattern, ..))| matches(pattern, rest)).peekable();
         if matching.peek().is_none() {
             return Err(Code::NoSuchPath.with("No such path. /openapi.json lists the paths."));
         }
         let wanted = if method == "HEAD" { "GET" } else { method };
-        let (route, (_, pattern, ..)) = matching
-            .find(|(_, route)| route.0 == wanted)
+        let (route, &(method, pattern, ..)) = matching
+            .find(|(_, (method, ..))| *method == wanted)
             .ok_or_else(|| Code::MethodNotAllowed.with(format!("This path does not take {method}.")))?;
         let arguments = segments(pattern).zip(rest).filter(|(pattern, _)| pattern.starts_with('{'));
         Ok(Request {
             route,
+            method,
+            pattern,
             target: target.to_owned(),
             context,
             arguments: arguments.map(|(_, value)| decode(value)).collect(),
@@ -149,43 +138,9 @@ impl Request {
         })
     }
 
-    pub fn method(&self) -> &'static str {
-        ROUTES[self.route].0
-    }
-
-    /// Returns the path with its placeholders, such as `/subjects/{subject}`.
-    pub fn pattern(&self) -> &'static str {
-        ROUTES[self.route].1
-    }
-
-    pub fn target(&self) -> &str {
-        &self.target
-    }
-
-    pub fn body(&self) -> &[u8] {
-        &self.body
-    }
-
-    /// Returns whether even a success must come from an up-to-date state.
-    pub fn needs_current_state(&self) -> bool {
-        self.pattern().starts_with("/compatibility") || self.pattern().ends_with(":batchMutate")
-    }
-
-    /// Returns whether the request usually takes a few lookups, and parses no schema.
-    pub(super) fn may_be_quick(&self) -> bool {
-        const QUICK: [&str; 5] = [
-            "/schemas/ids/{id}",
-            "/schemas/guids/{guid}",
-            "/subjects/{subject}/versions/{version}",
-            "/associations/resources/{namespace}/{topic}",
-            "/",
-        ];
-        let parses = self.query.iter().any(|(name, _)| name == "format" || name == "findTags");
-        self.method() == "GET" && QUICK.contains(&self.pattern()) && !parses
-    }
-
     pub(super) fn handler(&self) -> Handler {
-        ROUTES[self.route].3
+        let (.., handler) = ROUTES[self.route];
+        handler
     }
 }
 

@@ -27,6 +27,11 @@ pub fn split(subject: &str) -> (&str, &str) {
     }
 }
 
+/// Returns a subject's name without its context.
+pub(crate) fn plain(subject: &str) -> &str {
+    split(subject).1
+}
+
 /// Returns the subject with this plain name in `context`.
 pub fn join(context: &str, name: &str) -> String {
     if context == DEFAULT_CONTEXT { name.to_owned() } else { format!(":{context}:{name}") }
@@ -56,13 +61,13 @@ pub(crate) fn context(written: &str) -> String {
 
 /// Returns the topic whose ACLs apply to a subject: its plain name without `-key` or `-value`.
 pub fn topic_of(subject: &str) -> &str {
-    let name = split(subject).1;
+    let name = plain(subject);
     name.strip_suffix("-value").or_else(|| name.strip_suffix("-key")).unwrap_or(name)
 }
 
 /// Checks a subject or context that is to get a config or a mode.
 pub(crate) fn check_scope(scope: &str) -> Result<(), Error> {
-    let name = split(scope).1;
+    let name = plain(scope);
     let problem = if scope.len() > NAME_BYTES_MAX {
         "is longer than 4096 bytes"
     } else if scope.chars().any(char::is_control) {
@@ -82,7 +87,7 @@ pub(crate) fn check_scope(scope: &str) -> Result<(), Error> {
 
 /// Checks a subject that is to get a version.
 pub(crate) fn check_subject(subject: &str) -> Result<(), Error> {
-    if split(subject).1.is_empty() {
+    if plain(subject).is_empty() {
         return Err(Code::InvalidSubject.with(format!("'{subject}' names a context, not a subject.")));
     }
     check_scope(subject)

@@ -131,7 +131,7 @@ impl State {
                     self.remove_version(&version.subject, version.number);
                 }
             }
-            Key::Config(scope) if name::split(&scope).1 == name::HIGHEST_ID => {
+            Key::Config(scope) if name::plain(&scope) == name::HIGHEST_ID => {
                 let ids = self.ids.entry(name::split(&scope).0.to_owned()).or_default();
                 ids.kept = SchemaId(value.required_int(HIGHEST_ID)?);
                 ids.highest = ids.highest.max(ids.kept);
@@ -167,7 +167,7 @@ impl State {
     fn remove(&mut self, key: &Key) {
         match key {
             Key::Schema(subject, number) => self.remove_version(subject, *number),
-            Key::Config(scope) if name::split(scope).1 == name::HIGHEST_ID => {
+            Key::Config(scope) if name::plain(scope) == name::HIGHEST_ID => {
                 self.ids.entry(name::split(scope).0.to_owned()).or_default().kept = SchemaId::default();
             }
             Key::Config(scope) if scope == name::KEPT_LEVEL => self.kept_level = None,

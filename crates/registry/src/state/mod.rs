@@ -135,7 +135,7 @@ impl State {
 
     /// Returns the versions of a subject, or of all subjects if `scope` is a context.
     pub(crate) fn versions_in(&self, scope: &str) -> Vec<Arc<Version>> {
-        if !name::split(scope).1.is_empty() && scope != name::ALL_CONTEXTS {
+        if !name::plain(scope).is_empty() && scope != name::ALL_CONTEXTS {
             return self.versions(scope).to_vec();
         }
         self.subjects(scope).flat_map(|(_, versions)| versions).cloned().collect()
@@ -271,7 +271,7 @@ pub(crate) fn matches_prefix(subject: &str, prefix: &str) -> bool {
     match prefix.strip_prefix(name::ALL_CONTEXTS) {
         Some(prefix) => plain.starts_with(prefix),
         None if name::is_qualified(prefix) && !prefix.starts_with(":.:") => subject.starts_with(prefix),
-        None => context == DEFAULT_CONTEXT && plain.starts_with(name::split(prefix).1),
+        None => context == DEFAULT_CONTEXT && plain.starts_with(name::plain(prefix)),
     }
 }
 

@@ -61,7 +61,7 @@ impl History {
     pub fn restore(&self, lost: &History, now_ms: i64) -> Result<Vec<Logged>, Error> {
         lost.state.subjects.values().flatten().try_for_each(|version| self.check(version, &lost.state))?;
         let is_due = |(key, logged): &(&Key, &Logged)| match self.latest.get(key) {
-            _ if matches!(key, Key::Config(scope) if name::split(scope).1 == name::HIGHEST_ID) => false,
+            _ if matches!(key, Key::Config(scope) if name::plain(scope) == name::HIGHEST_ID) => false,
             Some(own) => own.timestamp_ms < logged.timestamp_ms && own.record.value != logged.record.value,
             None => logged.record.value.is_some(),
         };
