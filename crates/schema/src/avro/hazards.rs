@@ -79,22 +79,24 @@ impl Search<'_> {
                 if let (Some(symbol), Some(default)) = (removed, &new.default) {
                     let symbol = clip(symbol);
                     let default = clip(default);
-                    self.add((
+                    self.add(
                         "ENUM_SYMBOL_REPLACED",
                         format!("symbol {symbol} is gone, and is read as {default}"),
-                    ));
+                    );
                 }
             }
             (reader, writer) if reader.is_same_as(writer) || reader.promotes(writer) => {
-                if let Some(finding) = logical_change(new, old).or_else(|| lossy_promotion(reader, writer)) {
-                    self.add(finding);
+                if let Some((kind, problem)) =
+                    logical_change(new, old).or_else(|| lossy_promotion(reader, writer))
+                {
+                    self.add(kind, problem);
                 }
             }
             _ => {}
         }
     }
 
-    fn add(&mut self, (kind, problem): Finding) {
+    fn add(&mut self, kind: &'static str, problem: String) {
         if self.found.len() < HAZARDS_MAX {
             self.found.push(Hazard { kind, path: self.path.clone(), problem });
         }

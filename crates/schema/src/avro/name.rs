@@ -36,13 +36,6 @@ impl Name {
     pub(super) fn namespace(&self) -> &str {
         &self.full[..self.simple_at.saturating_sub(1)]
     }
-
-    /// Returns the name as Java writes it inside `namespace`: simple, unless that is the name of a kind of type.
-    pub(super) fn relative_to(&self, namespace: &str) -> &str {
-        let is_keyword = matches!(self.simple(), "record" | "enum" | "array" | "map" | "union" | "fixed")
-            || super::types::primitive(self.simple()).is_some();
-        if self.namespace() == namespace && !is_keyword { self.simple() } else { &self.full }
-    }
 }
 
 /// Checks a name without dots. `what` says what it names. Stored schemas may have letters beyond ASCII.

@@ -5,7 +5,8 @@
 
 use std::fmt::Write;
 
-use super::types::{Field, Kind, Named, Type, TypeId, Types};
+use super::name::Name;
+use super::types::{Field, Kind, Named, Type, TypeId, Types, primitive};
 use super::{defaults, number};
 use crate::json::{DEPTH_MAX, Members, Quoted};
 use crate::{InvalidSchema, Json};
@@ -169,7 +170,7 @@ impl Printer<'_> {
         let types = self.types;
         let ty = &types[id];
         match (&ty.kind, &ty.named) {
-            (_, Some(named)) if self.is_defined[id.0] => self.string(named.name.relative_to(namespace)),
+            (_, Some(named)) if self.is_defined[id.0] => self.string(relative(&named.name, namespace)),
             (_, Some(named)) => {
                 self.is_defined[id.0] = true;
                 self.object(|this| this.definition(ty, named, namespace));
@@ -213,7 +214,7 @@ impl Printer<'_> {
         self.properties(ty);
         if !named.aliases.is_empty() {
             let aliases = self.ordered(named.aliases.iter());
-            self.key("aliases").array(aliases, |this, (_, alias)| this.string(alias.relative_to(namespace)));
+            self.key("aliases").array(aliases, |this, (_, alias)| this.string(relative(alias, namespace)));
         }
     }
 
@@ -235,4 +236,11 @@ impl Printer<'_> {
         }
         self.members(&field.properties);
     }
+}
+
+/// Returns the name as Java writes it inside `namespace`: simple, unless that is the name of a kind of type.
+fn relative<'a>(name: &'a Name, namespace: &str) -> &'a str {
+    let is_keyword = matches!(name.simple(), "record" | "enum" | "array" | "map" | "union" | "fixed")
+        || primitive(name.simple()).is_some();
+    if name.namespace() == namespace && !is_keyword { name.simple() } else { name.full() }
 }

@@ -101,7 +101,10 @@ fn locate<'a>(mut schema: &'a mut Json, mut path: &str) -> Option<&'a mut Json> 
         let (_, keyword) = STEPS.into_iter().find(|(known, _)| *known == word)?;
         let Json::Object(members) = schema else { return None };
         (schema, path) = match members.get_mut(keyword)? {
-            Json::Array(items) => (items.get_mut(split(rest).0.parse::<usize>().ok()?)?, split(rest).1),
+            Json::Array(items) => {
+                let (index, rest) = split(rest);
+                (items.get_mut(index.parse::<usize>().ok()?)?, rest)
+            }
             items if keyword == "items" => (items, rest),
             Json::Object(named) => {
                 // A name may have dots of its own.

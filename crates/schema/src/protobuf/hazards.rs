@@ -28,10 +28,17 @@ pub(super) fn hazards(now: &Types<'_>, before: &Types<'_>) -> Vec<Hazard> {
     found.0
 }
 
+/// A field of a message, or a value of an enum.
+#[derive(Clone, Copy)]
+struct Path<'a> {
+    scope: &'a str,
+    name: &'a str,
+}
+
 struct Hazards(Vec<Hazard>);
 
 impl Hazards {
-    fn add(&mut self, kind: &'static str, (scope, name): (&str, &str), problem: std::fmt::Arguments<'_>) {
+    fn add(&mut self, kind: &'static str, Path { scope, name }: Path<'_>, problem: std::fmt::Arguments<'_>) {
         if self.0.len() < HAZARDS_MAX {
             self.0.push(Hazard { kind, path: format!("{scope}.{name}"), problem: problem.to_string() });
         }
@@ -44,13 +51,13 @@ impl Hazards {
             previous.all_fields().map(|field| (field.name.as_str(), field.number)).collect();
         let reserved = reserved_ranges(&previous.reserved);
         for (number, field) in &fields {
-            let path = (&*message.full_name, field.name.as_str());
-            if let Some(old) =
-                previous_numbers.get(path.1).filter(|old| *old != number && !is_kept(&fields, **old, path.1))
+            let path = Path { scope: &message.full_name, name: &field.name };
+            if let Some(old) = previous_numbers
+                .get(path.name)
+                .filter(|old| *old != number && !is_kept(&fields, **old, path.name))
             {
-                let fate =
+                let [what, name] =
                     fields.get(old).map_or(["unknown fields", ""], |other| ["the field ", &other.name]);
-                let [what, name] = fate;
                 let problem =
                     format_args!("its number was {old} and is {number}: old values are read as {what}{name}");
                 self.add("FIELD_RENUMBERED", path, problem);
@@ -68,7 +75,7 @@ impl Hazards {
         }
     }
 
-    fn field(&mut self, path: (&str, &str), field: &Field, previous: &Field) {
+    fn field(&mut self, path: Path<'_>, field: &Field, previous: &Field) {
         let is_many =
             |field: &Field| field.label == Some(Label::Repeated) || matches!(field.kind, Type::Map(..));
         if is_many(previous) && !is_many(field) {
@@ -79,7 +86,7 @@ impl Hazards {
         self.types(path, &field.kind, &previous.kind);
     }
 
-    fn types(&mut self, path: (&str, &str), now: &Type, before: &Type) {
+    fn types(&mut self, path: Path<'_>, now: &Type, before: &Type) {
         let scalar = |kind: &Type| match kind {
             Type::Scalar(scalar) => Some(*scalar),
             Type::Named(name) => name.is_enum().then_some(Scalar::Int32),
@@ -127,7 +134,7 @@ impl Hazards {
         for EnumValue { name, number, .. } in
             previous.values.iter().filter(|value| !unchanged.contains(&value.number))
         {
-            let path = (&*enumeration.full_name, name.as_str());
+            let path = Path { scope: &enumeration.full_name, name };
             match (numbers.get(name.as_str()), names.get(number)) {
                 (Some(now), other) => {
                     let other = other.unwrap_or(&"an unknown value");

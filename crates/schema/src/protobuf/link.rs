@@ -43,7 +43,7 @@ impl<'a> Linker<'a> {
     pub(super) fn declare(&mut self, file: &mut File, origin: Origin, checks: Checks) -> Linked {
         self.checks = checks;
         self.check_unique(file.services.iter().map(|service| &service.name))?;
-        self.declare_in(&file.package, origin, (&mut file.messages, &mut file.enums), &file.extends)
+        self.declare_in(&file.package, origin, &mut file.messages, &mut file.enums, &file.extends)
     }
 
     pub(super) fn resolve(&mut self, file: &mut File, checks: Checks) -> Linked {
@@ -99,15 +99,21 @@ impl<'a> Linker<'a> {
         &mut self,
         scope: &str,
         origin: Origin,
-        (messages, enums): (&mut [Message], &mut [Enum]),
+        messages: &mut [Message],
+        enums: &mut [Enum],
         extends: &[Extend],
     ) -> Linked {
         let names = messages.iter().map(|message| &message.name);
         self.check_unique(names.chain(enums.iter().map(|enumeration| &enumeration.name)))?;
         for message in messages {
             message.full_name = self.add(scope, &message.name, SymbolKind::Message, origin)?;
-            let types = (&mut message.messages[..], &mut message.enums[..]);
-            self.declare_in(&message.full_name, origin, types, &message.extends)?;
+            self.declare_in(
+                &message.full_name,
+                origin,
+                &mut message.messages,
+                &mut message.enums,
+                &message.extends,
+            )?;
         }
         for enumeration in enums {
             enumeration.full_name = self.add(scope, &enumeration.name, SymbolKind::Enum, origin)?;

@@ -6,22 +6,22 @@ use std::collections::VecDeque;
 
 use super::*;
 
-type Branches<'p> = (Combinator, &'p [Part]);
-
 impl Comparison<'_> {
     /// A schema may become one of several alternatives, and may drop all but one part of an `allOf`.
     #[inline(never)]
     pub(super) fn different_shapes(
         &mut self,
-        read: (Part, &Shape<'_>),
-        written: (Part, &Shape<'_>),
+        read_part: Part,
+        read: &Shape<'_>,
+        written_part: Part,
+        written: &Shape<'_>,
     ) -> Compared {
-        let pairs: Vec<_> = match (read.1, written.1) {
+        let pairs: Vec<_> = match (read, written) {
             (Shape::Combined(combinator, parts), _) if *combinator != Combinator::All || parts.len() == 1 => {
-                parts.iter().map(|part| (*part, written.0)).collect()
+                parts.iter().map(|part| (*part, written_part)).collect()
             }
             (_, Shape::Combined(combinator, parts)) if *combinator == Combinator::All || parts.len() == 1 => {
-                parts.iter().map(|part| (read.0, *part)).collect()
+                parts.iter().map(|part| (read_part, *part)).collect()
             }
             _ => Vec::new(),
         };
@@ -31,7 +31,7 @@ impl Comparison<'_> {
             }
         }
         let [read, written] =
-            [read.1, written.1].map(|shape| if self.is_trial { String::new() } else { shape.name() });
+            [read, written].map(|shape| if self.is_trial { String::new() } else { shape.name() });
         let problem = format_args!("the reader's schema has {read}, where the writer's has {written}");
         self.report("TYPE_CHANGED", problem, "keep the writer's form, if need be as a branch of a oneOf");
         Ok(())
@@ -39,8 +39,10 @@ impl Comparison<'_> {
 
     pub(super) fn combined(
         &mut self,
-        (reads, read): Branches<'_>,
-        (writes, written): Branches<'_>,
+        reads: Combinator,
+        read: &[Part],
+        writes: Combinator,
+        written: &[Part],
     ) -> Compared {
         let is_same_meaning = reads == writes
             || reads == Combinator::Any

@@ -14,9 +14,11 @@ const LENGTH_MAX: i64 = 100;
 const EXAMPLE_BYTES_MAX: usize = 1000;
 
 pub(super) fn find(
-    (reader, writer): (&Graph, &Graph),
+    reader: &Graph,
+    writer: &Graph,
     path: &[(NodeId, Step<'_>)],
-    (read, written): (NodeId, NodeId),
+    read: NodeId,
+    written: NodeId,
     kind: &str,
     budget: &mut Budget,
 ) -> Option<String> {

@@ -123,8 +123,16 @@ impl<'a> Comparison<'a> {
             return;
         }
         self.findings.add(kind, || {
-            let graphs = (self.reader, self.writer);
-            let example = example::find(graphs, &self.path, self.here, kind, &mut self.example_budget);
+            let (read, written) = self.here;
+            let example = example::find(
+                self.reader,
+                self.writer,
+                &self.path,
+                read,
+                written,
+                kind,
+                &mut self.example_budget,
+            );
             let path: String = self.path.iter().map(|(_, step)| step.to_string()).collect();
             let path = path.strip_prefix('.').unwrap_or(&path).to_owned();
             Incompatibility { kind, path, problem: problem.to_string(), example, remedy: remedy.to_owned() }
@@ -153,9 +161,11 @@ impl<'a> Comparison<'a> {
 
     /// Like `parts`, but reports nothing.
     fn try_parts(&mut self, read: Part, written: Part) -> Result<bool, Exhausted> {
-        let before = (std::mem::replace(&mut self.is_trial, true), self.failures);
+        let was_trial = std::mem::replace(&mut self.is_trial, true);
+        let failures = self.failures;
         let is_compatible = self.parts(read, written);
-        (self.is_trial, self.failures) = before;
+        self.is_trial = was_trial;
+        self.failures = failures;
         is_compatible
     }
 
@@ -199,9 +209,7 @@ impl<'a> Comparison<'a> {
         }
         match (&read, &written) {
             (Shape::Anything, _) | (_, Shape::Nothing) | (Shape::Condition, Shape::Condition) => Ok(()),
-            (Shape::Combined(a, read), Shape::Combined(b, written)) => {
-                self.combined((*a, read), (*b, written))
-            }
+            (Shape::Combined(a, read), Shape::Combined(b, written)) => self.combined(*a, read, *b, written),
             (Shape::Enum(read), Shape::Enum(written)) | (Shape::Const(read), Shape::Const(written)) => {
                 self.values(read, written)
             }
@@ -213,7 +221,7 @@ impl<'a> Comparison<'a> {
                 Type::Array => self.arrays(read, written),
                 Type::Object => self.objects(read, written),
             },
-            _ => self.different_shapes((read_part, &read), (written_part, &written)),
+            _ => self.different_shapes(read_part, &read, written_part, &written),
         }
     }
 }

@@ -18,8 +18,13 @@ pub(super) fn is_match(pattern: &Pattern, text: &str, budget: &mut Budget) -> Re
     Ok(false)
 }
 
-/// The index of the next step, and the position in the text.
-type State = (usize, usize);
+#[derive(Clone, Copy)]
+struct State {
+    /// The index of the next step.
+    step: usize,
+    /// The position in the text.
+    at: usize,
+}
 
 /// What to do when a path has failed.
 enum Undo {
@@ -53,14 +58,14 @@ impl Matcher<'_> {
         end: Option<usize>,
     ) -> Result<Option<usize>, Exhausted> {
         let base = self.stack.len();
-        let mut state = (0, start);
+        let mut state = State { step: 0, at: start };
         loop {
             self.budget.spend(4)?;
-            let next = if state.0 < program.len() {
+            let next = if state.step < program.len() {
                 self.step(program, state)?
-            } else if end.is_none_or(|end| end == state.1) {
+            } else if end.is_none_or(|end| end == state.at) {
                 self.stack.truncate(base);
-                return Ok(Some(state.1));
+                return Ok(Some(state.at));
             } else {
                 None
             };
@@ -75,9 +80,9 @@ impl Matcher<'_> {
                 Undo::Restore { slot, value } => self.slots[slot] = value,
                 Undo::Resume(state) => return Some(state),
                 Undo::Round(state) => return Some(self.begin_round(program, state)),
-                Undo::GiveBack { state: (step, at), floor } => {
-                    let state = (step, self.text.floor_char_boundary(at - 1));
-                    if state.1 > floor {
+                Undo::GiveBack { state: State { step, at }, floor } => {
+                    let state = State { step, at: self.text.floor_char_boundary(at - 1) };
+                    if state.at > floor {
                         self.stack.push(Undo::GiveBack { state, floor });
                     }
                     return Some(state);
@@ -92,27 +97,27 @@ impl Matcher<'_> {
         self.stack.push(Undo::Restore { slot, value });
     }
 
-    fn begin_round(&mut self, program: &[Step], (step, at): State) -> State {
+    fn begin_round(&mut self, program: &[Step], State { step, at }: State) -> State {
         if let Step::Loop { slot, .. } = program[step] {
             self.set(slot, self.slots[slot].wrapping_add(1));
             self.set(slot + 1, at);
         }
-        (step + 1, at)
+        State { step: step + 1, at }
     }
 
     /// Returns the next state, or `None` if the step fails.
-    fn step(&mut self, program: &[Step], (step, at): State) -> Result<Option<State>, Exhausted> {
+    fn step(&mut self, program: &[Step], State { step, at }: State) -> Result<Option<State>, Exhausted> {
         let rest = &self.text[at..];
         let end = match program[step] {
             Step::Char(expected) => rest.starts_with(expected).then(|| at + expected.len_utf8()),
-            Step::Run { ref class, min, max } => self.take_run(class, min, max, (step, at))?,
+            Step::Run { ref class, min, max } => self.take_run(class, min, max, State { step, at })?,
             Step::Assert(anchor) => self.is_at(anchor, at).then_some(at),
             Step::Fork(distance) => {
-                self.stack.push(Undo::Resume((step + distance, at)));
+                self.stack.push(Undo::Resume(State { step: step + distance, at }));
                 Some(at)
             }
-            Step::Jump(distance) => return Ok(Some((step + distance, at))),
-            Step::Again(distance) => return Ok(Some((step - distance, at))),
+            Step::Jump(distance) => return Ok(Some(State { step: step + distance, at })),
+            Step::Again(distance) => return Ok(Some(State { step: step - distance, at })),
             Step::Save(slot) => {
                 self.set(slot, at);
                 Some(at)
@@ -129,25 +134,25 @@ impl Matcher<'_> {
             }
             Step::Loop { slot, min, max, is_lazy, length } => {
                 self.budget.spend(VISIT)?;
-                let exit = (step + length + 1, at);
+                let exit = State { step: step + length + 1, at };
                 match self.slots[slot] {
                     rounds if rounds < min => {}
                     // A round that took nothing would repeat for ever.
                     rounds if rounds >= max || self.slots[slot + 1] == at => return Ok(Some(exit)),
                     _ if is_lazy => {
-                        self.stack.push(Undo::Round((step, at)));
+                        self.stack.push(Undo::Round(State { step, at }));
                         return Ok(Some(exit));
                     }
                     _ => self.stack.push(Undo::Resume(exit)),
                 }
-                return Ok(Some(self.begin_round(program, (step, at))));
+                return Ok(Some(self.begin_round(program, State { step, at })));
             }
             Step::Inner { kind, length } => {
                 let end = self.inner(kind, &program[step + 1..][..length], at)?;
-                return Ok(end.map(|end| (step + length + 1, end)));
+                return Ok(end.map(|end| State { step: step + length + 1, at: end }));
             }
         };
-        Ok(end.map(|end| (step + 1, end)))
+        Ok(end.map(|end| State { step: step + 1, at: end }))
     }
 
     fn take_run(
@@ -155,7 +160,7 @@ impl Matcher<'_> {
         class: &Class,
         min: usize,
         max: usize,
-        (step, at): State,
+        State { step, at }: State,
     ) -> Result<Option<usize>, Exhausted> {
         let cost = 2 + (class.ranges.len() / 8).min(4) + 2 * class.tables.len();
         let mut count = 0;
@@ -171,7 +176,7 @@ impl Matcher<'_> {
             floor = if count <= min { end } else { floor };
         }
         if count > min {
-            self.stack.push(Undo::GiveBack { state: (step + 1, end), floor });
+            self.stack.push(Undo::GiveBack { state: State { step: step + 1, at: end }, floor });
         }
         Ok((count >= min).then_some(end))
     }

@@ -153,7 +153,7 @@ impl Decoder<'_> {
         let Some(well_known) = message.well_known else { return Ok(None) };
         let first = values(message, found, 1);
         let second = values(message, found, 2);
-        let time = (last(first).bits() as i64, last(second).bits() as i32);
+        let time = time::Time { seconds: last(first).bits() as i64, nanos: last(second).bits() as i32 };
         Ok(match well_known {
             WellKnown::Timestamp => time::print_timestamp(time).map(Json::String),
             WellKnown::Duration => time::print_duration(time).map(Json::String),

@@ -233,8 +233,8 @@ impl Codec {
     }
 }
 
-fn write_time(out: &mut Writer<'_>, (seconds, nanos): time::Time) -> Encoded {
-    for (number, value) in [(1, seconds), (2, nanos.into())] {
+fn write_time(out: &mut Writer<'_>, time: time::Time) -> Encoded {
+    for (number, value) in [(1, time.seconds), (2, time.nanos.into())] {
         if value != 0 {
             out.integer(number, value);
         }

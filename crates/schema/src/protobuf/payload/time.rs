@@ -3,8 +3,12 @@
 use jiff::SignedDuration;
 use jiff::civil::DateTime;
 
-/// Seconds and nanoseconds.
-pub(super) type Time = (i64, i32);
+/// The fields that both messages have.
+#[derive(Clone, Copy)]
+pub(super) struct Time {
+    pub(super) seconds: i64,
+    pub(super) nanos: i32,
+}
 
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 const NANOS_MAX: i32 = 999_999_999;
@@ -12,7 +16,7 @@ const NANOS_MAX: i32 = 999_999_999;
 const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
 
 /// Returns `None` outside the years 1 to 9999.
-pub(super) fn print_timestamp((seconds, nanos): Time) -> Option<String> {
+pub(super) fn print_timestamp(Time { seconds, nanos }: Time) -> Option<String> {
     let time = EPOCH.checked_add(SignedDuration::from_secs(seconds)).ok()?;
     (time.year() >= 1 && (0..=NANOS_MAX).contains(&nanos))
         .then(|| format!("{time}{}Z", fraction(nanos as u32)))
@@ -30,12 +34,13 @@ pub(super) fn parse_timestamp(text: &str) -> Option<Time> {
     };
     let time: DateTime = local.parse().ok().filter(|_| local.len() >= 19)?;
     let whole = time.with().subsec_nanosecond(0).build().ok()?;
-    let parsed = (whole.duration_since(EPOCH).as_secs() - offset, time.subsec_nanosecond());
+    let parsed =
+        Time { seconds: whole.duration_since(EPOCH).as_secs() - offset, nanos: time.subsec_nanosecond() };
     print_timestamp(parsed).map(|_| parsed)
 }
 
 /// Returns `None` if the two parts have different signs, or one is too large.
-pub(super) fn print_duration((seconds, nanos): Time) -> Option<String> {
+pub(super) fn print_duration(Time { seconds, nanos }: Time) -> Option<String> {
     let sign = if seconds < 0 || nanos < 0 { "-" } else { "" };
     let is_valid = seconds.unsigned_abs() <= DURATION_SECONDS_MAX
         && (-NANOS_MAX..=NANOS_MAX).contains(&nanos)
@@ -48,7 +53,7 @@ pub(super) fn parse_duration(text: &str) -> Option<Time> {
     let (sign, text) = text.strip_prefix('-').map_or((1, text), |text| (-1, text));
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let nanos = 10_i64.pow(9_usize.checked_sub(fraction.len())? as u32) * digits(fraction)?;
-    let parsed = (sign * digits(seconds)?, (sign * nanos) as i32);
+    let parsed = Time { seconds: sign * digits(seconds)?, nanos: (sign * nanos) as i32 };
     print_duration(parsed).map(|_| parsed)
 }
 
