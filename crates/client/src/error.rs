@@ -1,9 +1,12 @@
-//! Why a request about a partition has failed.
+//! Why a call has no answer, and why a request about a partition has failed.
 
+use std::time::Duration;
+
+use chronik_runtime::env::ConnectionError;
 use chronik_types::{ErrorCode, Name};
+use chronik_wire::{DecodeError, EncodeError};
 
 use crate::Address;
-use crate::peers::CallError;
 
 /// A failed request.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -42,5 +45,44 @@ impl Error {
 impl From<ErrorCode> for Error {
     fn from(code: ErrorCode) -> Error {
         Error::Refused { code, message: None }
+    }
+}
+
+/// Why a call has no answer.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum CallError {
+    /// There is no connection, or it was lost before the answer.
+    #[error(transparent)]
+    Broken(#[from] ConnectionError),
+    /// The answer did not come in time.
+    #[error("no answer within {0:?}")]
+    TimedOut(Duration),
+    /// No version of the API is known to both sides.
+    #[error("the peer does not serve API {api} at a version that this node knows")]
+    Unsupported {
+        /// The API key.
+        api: i16,
+    },
+    /// The request cannot be written.
+    #[error(transparent)]
+    Encode(#[from] EncodeError),
+    /// The response is invalid.
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+}
+
+impl CallError {
+    /// The error code that a Kafka client would report for it.
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            CallError::TimedOut(_) => ErrorCode::RequestTimedOut,
+            CallError::Unsupported { .. } => ErrorCode::UnsupportedVersion,
+            CallError::Broken(_) | CallError::Encode(_) | CallError::Decode(_) => ErrorCode::NetworkException,
+        }
+    }
+
+    /// Whether the peer's host answered that no process listens.
+    pub fn is_gone(&self) -> bool {
+        matches!(self, CallError::Broken(broken) if broken.gone)
     }
 }

@@ -13,21 +13,21 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use chronik_runtime::env::{Connecting, ConnectionError, Destination, Env, Link, Stage, Task};
+use chronik_runtime::tasks::Tasks;
+use chronik_runtime::wait::unless;
 use chronik_types::ErrorCode;
 use chronik_wire::client::{
     NEGOTIATION_VERSION, PeerVersions, api_versions_request, correlation_id, decode_response, encode_request,
 };
 use chronik_wire::messages::RequestMessage;
-use chronik_wire::{DecodeError, EncodeError};
+use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
+pub use crate::error::CallError;
 use crate::suspects::{self, SuspectedBrokers};
 use crate::{Address, Error};
-use chronik_runtime::env::{Connecting, ConnectionError, Destination, Env, Link, Stage, Task};
-use chronik_runtime::tasks::Tasks;
-use chronik_runtime::wait::unless;
-use futures_util::future::BoxFuture;
 
 /// The most time that connecting may take, even if the first call's timeout is longer: the first packets may have been
 /// lost while the peer restarted, and its host retries at growing intervals.
@@ -81,45 +81,6 @@ impl Purpose {
             | Purpose::TopicRequests(_)
             | Purpose::TopicFetches(_) => Destination::Broker,
         }
-    }
-}
-
-/// Why a call has no answer.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum CallError {
-    /// There is no connection, or it was lost before the answer.
-    #[error(transparent)]
-    Broken(#[from] ConnectionError),
-    /// The answer did not come in time.
-    #[error("no answer within {0:?}")]
-    TimedOut(Duration),
-    /// No version of the API is known to both sides.
-    #[error("the peer does not serve API {api} at a version that this node knows")]
-    Unsupported {
-        /// The API key.
-        api: i16,
-    },
-    /// The request cannot be written.
-    #[error(transparent)]
-    Encode(#[from] EncodeError),
-    /// The response is invalid.
-    #[error(transparent)]
-    Decode(#[from] DecodeError),
-}
-
-impl CallError {
-    /// The error code that a Kafka client would report for it.
-    pub fn code(&self) -> ErrorCode {
-        match self {
-            CallError::TimedOut(_) => ErrorCode::RequestTimedOut,
-            CallError::Unsupported { .. } => ErrorCode::UnsupportedVersion,
-            CallError::Broken(_) | CallError::Encode(_) | CallError::Decode(_) => ErrorCode::NetworkException,
-        }
-    }
-
-    /// Whether the peer's host answered that no process listens.
-    pub fn is_gone(&self) -> bool {
-        matches!(self, CallError::Broken(broken) if broken.gone)
     }
 }
 
