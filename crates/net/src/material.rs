@@ -53,9 +53,14 @@ struct InUse<S> {
     stores: Arc<Stores>,
     /// The settings from which `stores` were read.
     config: TlsConfig,
-    /// The settings and file stamps of the last load attempt, successful or not.
-    tried: (TlsConfig, Vec<Stamp>),
+    tried: Attempt,
     checked_at: Instant,
+}
+
+/// The settings and file stamps of the last load attempt, successful or not.
+struct Attempt {
+    config: TlsConfig,
+    stamps: Vec<Stamp>,
 }
 
 impl<S> InUse<S> {
@@ -89,26 +94,28 @@ impl<S: Side> Material<S> {
             let stamps = stamps(config);
             let stores = Arc::new(Stores::read(config)?);
             let made = S::make(&stores, config)?;
-            let tried = (config.clone(), stamps);
+            let tried = Attempt { config: config.clone(), stamps };
             let config = config.clone();
             let checked_at = Instant::now();
             *in_use = Some(InUse { made: Some(Arc::clone(&made)), stores, config, tried, checked_at });
             return Ok(made);
         };
         let now = Instant::now();
-        let is_other = known.tried.0 != *config;
+        let is_other = known.tried.config != *config;
         if !is_other && now < known.checked_at + CHECK_INTERVAL {
             return known.made();
         }
         known.checked_at = now;
         let stamps = stamps(config);
-        if !is_other && known.tried.1 == stamps {
+        if !is_other && known.tried.stamps == stamps {
             return known.made();
         }
-        known.tried = (config.clone(), stamps);
+        known.tried = Attempt { config: config.clone(), stamps };
         match self.successor(known, config) {
             Ok((made, stores)) => {
-                (known.made, known.stores, known.config) = (Some(made), Arc::new(stores), config.clone());
+                known.made = Some(made);
+                known.stores = Arc::new(stores);
+                known.config = config.clone();
                 tracing::info!(listener = %self.listener, "new keys and certificates are in use");
             }
             Err(error) => {
