@@ -171,9 +171,8 @@ impl<'a> Target<'a> {
         let mut awaited = BTreeMap::new();
         let mut raised = Vec::new();
         for topic in topics {
-            let source = &contents.topics[&topic.name];
             let mut new_starts = BTreeMap::new();
-            for (&index, wanted) in &source.partitions {
+            for (&index, wanted) in &contents.topics[&topic.name].partitions {
                 let key = (topic.name.clone(), index);
                 let index = PartitionIndex(index);
                 let (Some(&Some(start)), Some(&Some(end))) = (starts.get(&key), ends.get(&key)) else {

@@ -23,7 +23,7 @@ use chronik_broker::Node;
 use chronik_broker::storage::{Format, InitialVoters, format_directories, new_id};
 use chronik_commands::Printer;
 use chronik_commands::output::print::Output;
-use chronik_config::{BrokerConfig, Layers, NetworkConfig, NoOverrides, StoreConfig};
+use chronik_config::{BrokerConfig, Layers, NetworkConfig, StoreConfig};
 use chronik_loader as loader;
 use chronik_log::Files;
 use chronik_log::disk::real::RealDisk;
@@ -240,8 +240,7 @@ fn new_cluster_id(root: &Path, nodes: u16) -> Result<Option<String>> {
 
 /// Reserves a port for each listener: the requested ones for brokers, and ephemeral ones for controllers.
 fn hold_ports(arguments: &Arguments, held: &mut Vec<Held>) -> Result<Vec<Ports>> {
-    let layers = Layers { broker: &NoOverrides, cluster: &NoOverrides, file: &NoOverrides };
-    let network = BrokerConfig::resolve(&layers).network;
+    let network = BrokerConfig::resolve(&Layers::none()).network;
     let mut next = match arguments.port {
         None => PORT..PORT.saturating_add(PORTS_TRIED),
         Some(0) => 0..0,
@@ -271,8 +270,7 @@ fn hold_ports(arguments: &Arguments, held: &mut Vec<Held>) -> Result<Vec<Ports>>
 
 /// Reserves a port for the console or the registry: the first free one from `first`.
 fn hold_http(arguments: &Arguments, first: u16, held: &mut Held) -> Result<u16> {
-    let layers = Layers { broker: &NoOverrides, cluster: &NoOverrides, file: &NoOverrides };
-    let network = BrokerConfig::resolve(&layers).network;
+    let network = BrokerConfig::resolve(&Layers::none()).network;
     let listener = match arguments.port {
         Some(0) => hold(0, &network)?,
         _ => first_free(&mut (first..first.saturating_add(PORTS_TRIED)), &network)?,
@@ -381,9 +379,8 @@ fn announce(place: &ClusterInfo, nodes: &[Arc<Node>], output: Output) -> Result<
         printer.line(format!("console: http://localhost:{port}"))?;
     }
     if let Some(file) = &place.client_file {
-        let user = secure::USER;
         let file = file.display();
-        printer.line(format!("log in as {user} with -b {bootstrap} --command-config {file}"))?;
+        printer.line(format!("log in as {} with -b {bootstrap} --command-config {file}", secure::USER))?;
     }
     printer.flush()
 }

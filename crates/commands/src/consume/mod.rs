@@ -214,14 +214,10 @@ impl Reader<'_> {
         for fetched in fetch(&mut self.client, &source.topic, &wanted, self.isolation, WAIT / open as u32)? {
             let Some(at) = find(&source.positions, fetched.partition) else { continue };
             let position = &mut source.positions[at];
-            let left = &mut self.left;
-            let decoding = &mut self.decoding;
-            let progress = &mut self.progress;
-            let arguments = self.arguments;
             let before = position.next;
             let end = position.end;
             fetched.read(position, |timestamp_type, record| {
-                if *left == 0 || (!arguments.follows() && record.offset.0 >= end) {
+                if self.left == 0 || (!self.arguments.follows() && record.offset.0 >= end) {
                     return Ok(false);
                 }
                 let place = Place {
@@ -230,9 +226,9 @@ impl Reader<'_> {
                     timestamp_type,
                     delivery_count: None,
                 };
-                if decoding.print(printer, place, record)? {
-                    *left -= 1;
-                    progress.add(1, record.value.map_or(0, <[u8]>::len) as u64);
+                if self.decoding.print(printer, place, record)? {
+                    self.left -= 1;
+                    self.progress.add(1, record.value.map_or(0, <[u8]>::len) as u64);
                 }
                 Ok(true)
             })?;

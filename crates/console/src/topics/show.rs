@@ -37,7 +37,7 @@ pub(crate) fn offsets(client: &mut Client, topic: &Topic) -> BTreeMap<i32, (i64,
     // A frozen leader is not waited for a second time.
     let answered = chronik_admin::by_topic(starts.keys().map(|(name, index)| (name.as_str(), *index)));
     let ends = client.offsets_at(&answered, At::End).unwrap_or_default();
-    starts.iter().filter_map(|(key, start)| Some((key.1, (*start, *ends.get(key)?)))).collect()
+    starts.iter().filter_map(|(key @ (_, index), start)| Some((*index, (*start, *ends.get(key)?)))).collect()
 }
 
 /// Renders a topic's page.
