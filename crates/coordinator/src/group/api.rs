@@ -8,14 +8,13 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use chronik_replica::partition::Verification;
-use chronik_types::{ErrorCode, Name, PartitionIndex};
+use chronik_types::{ErrorCode, Name, Offset, PartitionIndex, TopicId};
 use chronik_wire::messages::list_groups_response::ListedGroup;
 use chronik_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use chronik_wire::messages::offset_fetch_response::OffsetFetchResponseTopics;
 use chronik_wire::messages::*;
 use uuid::Uuid;
 
-use super::share::ShareJob;
 use crate::ledger::TransactionResult;
 use crate::machine::Producer;
 use crate::view::TopicView;
@@ -292,5 +291,52 @@ impl GroupError {
 impl From<ErrorCode> for GroupError {
     fn from(code: ErrorCode) -> GroupError {
         GroupError { code, message: None }
+    }
+}
+
+/// Requests to the share coordinator for some partitions of one group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareJob {
+    /// Unique within the shard.
+    pub id: u64,
+    pub group: Name,
+    pub kind: JobKind,
+    pub partitions: Vec<JobPartition>,
+}
+
+/// What a [`ShareJob`] does to each partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JobKind {
+    /// Creates the state. A start offset that an interrupted job has stored is kept.
+    Initialize { state_epoch: i32 },
+    /// Replaces the state.
+    Reset { state_epoch: i32 },
+    /// Deletes the state.
+    Delete,
+}
+
+/// A partition of a [`ShareJob`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JobPartition {
+    pub topic: TopicId,
+    pub index: PartitionIndex,
+    pub start: Start,
+    /// The result, which the broker fills in.
+    pub error: ErrorCode,
+}
+
+/// Where the group starts in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    At(Offset),
+    /// As `share.auto.offset.reset` says. The broker fills in the partition's end offset at the first attempt.
+    ByPolicy {
+        end: Option<Offset>,
+    },
+}
+
+impl JobPartition {
+    pub(in crate::group) fn new(topic: TopicId, index: PartitionIndex, start: Start) -> JobPartition {
+        JobPartition { topic, index, start, error: ErrorCode::CoordinatorNotAvailable }
     }
 }

@@ -30,6 +30,5 @@ pub use api::*;
 pub use commands::no_offset;
 pub use coordinator::Groups;
 pub use shard::GroupShard;
-pub use share::{JobKind, JobPartition, ShareJob, Start};
 pub use state::{GroupState, Offsets};
 pub use streams::{StreamsStatus, summarize};

@@ -6,8 +6,7 @@ use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, LeaderEpoch, Offset};
 
 use super::combine::combine;
-use super::record::bytes_max;
-use super::state::{Change, Snapshot, Update};
+use super::state::{Change, Snapshot, Update, bytes_max};
 use super::{Call, Initialize, Read, StateReply, StoredState, Summary, Write};
 use crate::view::EventContext;
 

@@ -11,7 +11,6 @@
 mod calls;
 mod combine;
 mod decide;
-mod record;
 mod shard;
 mod state;
 #[cfg(test)]

@@ -7,8 +7,7 @@ use chronik_config::{BrokerConfig, ShareStateConfig};
 use chronik_types::{Millis, Name, Offset, TopicId};
 
 use super::decide::Context;
-use super::record::bytes_max;
-use super::state::{Change, ShareState, Snapshot};
+use super::state::{Change, ShareState, Snapshot, bytes_max};
 use super::{Call, Outcome, StateRequest};
 use crate::engine::{Coordinator, Settings, Token};
 use crate::ledger::{Ledger, Log};

@@ -15,7 +15,6 @@ mod coordinator;
 mod end;
 mod init_producer_id;
 mod inspect;
-mod record;
 mod requests;
 mod shard;
 mod state;

@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use chronik_config::TransactionConfig;
 use chronik_types::{ErrorCode, Millis, Name, Offset, ProducerEpoch};
 
-use super::requests::{Describe, Inclusion};
-use super::requests::{Markers, TransactionReply, TransactionRequest};
+use super::requests::{Describe, Inclusion, Markers, TransactionReply, TransactionRequest};
 use super::state::{Change, NO_ID, Status, Transaction, TransactionState};
-use super::waiting::WaitingRequests;
+use super::waiting::{WaitingRequests, waits_for};
 use crate::ledger::{Ledger, Log};
 use crate::machine::{Machine, State};
 use crate::view::EventContext;
@@ -71,6 +70,26 @@ impl<T> Transactions<T> {
         }
     }
 
+    /// Parks the request if its transaction is completing, or if earlier requests for the id are parked. Otherwise
+    /// returns it.
+    pub(super) fn wait_for_end(
+        &mut self,
+        at: &EventContext<'_>,
+        request: TransactionRequest,
+        token: T,
+    ) -> Option<(TransactionRequest, T)> {
+        let wait_ms = self.parked.wait_max_ms;
+        let id = waits_for(&request).filter(|_| wait_ms > 0);
+        let id = id.filter(|id| self.is_ending(id) || self.parked.contains(id)).cloned();
+        let Some(id) = id else { return Some((request, token)) };
+        self.parked.push(id, after(at, wait_ms), request, token);
+        None
+    }
+
+    pub(super) fn is_ending(&self, id: &Name) -> bool {
+        self.state().get(id).is_some_and(|known| known.status.is_prepared())
+    }
+
     pub(super) fn decide(&mut self, at: &EventContext<'_>, request: TransactionRequest, token: T) {
         match request {
             TransactionRequest::InitProducerId(request) => self.init_producer_id(at, request, token),
@@ -81,7 +100,12 @@ impl<T> Transactions<T> {
             TransactionRequest::EndTransaction(request) => self.end_transaction(at, request, token),
             TransactionRequest::MarkersWritten(id, producer) => {
                 self.markers_written(at, &id, producer, token);
-                self.ended(at, &id);
+                // A parked request may end the next transaction, and those behind it then wait again.
+                while !self.is_ending(&id)
+                    && let Some((request, token)) = self.parked.pop(&id)
+                {
+                    self.decide(at, request, token);
+                }
             }
             TransactionRequest::Describe(Describe(id)) => {
                 let transaction = self.state().get(&id).cloned();
@@ -94,7 +118,11 @@ impl<T> Transactions<T> {
     /// Aborts transactions that have timed out, forgets unused ids, and answers requests that have waited
     /// long enough.
     pub fn tick(&mut self, at: &EventContext<'_>) {
-        self.give_up_waiting(at);
+        while let Some(overdue) = self.parked.pop_overdue(at.clock) {
+            for (request, token) in overdue {
+                self.decide(at, request, token);
+            }
+        }
         if at.clock >= self.next_timeout_check {
             self.next_timeout_check = after(at, self.options.timeout_check_interval_ms);
             self.abort_timed_out(at);
@@ -191,8 +219,7 @@ impl<T> Transactions<T> {
             return Err(caller.map(|(token, _)| token));
         }
         self.ledger.write(&changes, caller);
-        let is_prepared = self.state().get(id).is_some_and(|transaction| transaction.status.is_prepared());
-        if is_prepared {
+        if self.is_ending(id) {
             self.prepared.push_back((self.ledger.end(), id.clone()));
         }
         Ok(())

@@ -1,13 +1,13 @@
-//! The replicated state of transactions.
+//! The replicated state of transactions, and its records in `__transaction_state`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 pub use chronik_internal_records::transaction::Status;
+use chronik_internal_records::transaction::{Record, Topic, TransactionLogValue};
 use chronik_types::codec::DecodeError;
 use chronik_types::{Millis, Name, ProducerEpoch, ProducerId, TopicPartition};
 
-use super::record;
 use crate::Encoded;
 use crate::machine::{Producer, State};
 
@@ -110,10 +110,50 @@ impl State for TransactionState {
     }
 
     fn encode(change: &Change) -> Encoded {
-        record::write(change)
+        Record { id: change.id.clone(), value: change.transaction.as_ref().map(write_value) }.encode()
     }
 
     fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Change>, DecodeError> {
-        record::read(key, value)
+        let Some(Record { id, value }) = Record::decode(key, value)? else { return Ok(None) };
+        Ok(Some(Change { id, transaction: value.as_ref().map(read_value).transpose()? }))
     }
+}
+
+fn write_value(transaction: &Transaction) -> TransactionLogValue {
+    let mut topics: Vec<Topic> = Vec::new();
+    for partition in &transaction.partitions {
+        match topics.last_mut().filter(|last| last.topic == partition.topic) {
+            Some(last) => last.partitions.push(partition.partition),
+            None => {
+                topics.push(Topic { topic: partition.topic.clone(), partitions: vec![partition.partition] });
+            }
+        }
+    }
+    TransactionLogValue {
+        producer_id: transaction.producer.id,
+        producer_epoch: transaction.producer.epoch,
+        timeout_ms: transaction.timeout_ms,
+        status: transaction.status as i8,
+        // Kafka's tools expect null in the Empty state.
+        partitions: (transaction.status != Status::Empty).then_some(topics),
+        updated: transaction.updated,
+        started: transaction.started,
+        previous_id: transaction.previous_id,
+        next_id: transaction.next_id,
+        client_version: transaction.client_version,
+    }
+}
+
+fn read_value(value: &TransactionLogValue) -> Result<Transaction, DecodeError> {
+    Ok(Transaction {
+        producer: Producer { id: value.producer_id, epoch: value.producer_epoch },
+        previous_id: value.previous_id,
+        next_id: value.next_id,
+        timeout_ms: value.timeout_ms,
+        status: value.status()?,
+        partitions: value.topic_partitions(),
+        updated: value.updated,
+        started: value.started,
+        client_version: value.client_version,
+    })
 }

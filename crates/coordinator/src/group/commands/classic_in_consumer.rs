@@ -116,9 +116,8 @@ impl<T> GroupShard<T> {
     }
 
     fn check_sync(&self, request: &SyncGroupRequest) -> Result<ConsumerMember, ErrorCode> {
-        let id = &request.member_id;
         let instance = request.group_instance_id.as_ref();
-        let (group, member) = self.classic_member(&request.group_id, id, instance)?;
+        let (group, member) = self.classic_member(&request.group_id, &request.member_id, instance)?;
         if request.generation_id != member.epoch {
             return Err(ErrorCode::IllegalGeneration);
         }

@@ -14,12 +14,12 @@ use chronik_wire::messages::share_group_heartbeat_response::{Assignment, TopicPa
 
 use super::after;
 use crate::group::GroupShard;
-use crate::group::api::{GroupError, GroupReply, ShareHeartbeat};
+use crate::group::api::{GroupError, GroupReply, JobKind, JobPartition, ShareHeartbeat, Start};
 use crate::group::kind::Existing;
 use crate::group::modern::{Draft, JOIN_EPOCH, Partitions, Policy, ReconcileInput, Sender, StepOutcome};
 use crate::group::records::ShareMemberValue;
 use crate::group::shard::Timer;
-use crate::group::share::{JobKind, JobPartition, Share, ShareMember, Start, assign, has_unassigned};
+use crate::group::share::{Share, ShareMember, assign, has_unassigned};
 use crate::view::EventContext;
 
 /// How long a response waits for the initialization.

@@ -17,10 +17,10 @@ use chronik_wire::messages::{
 };
 
 use crate::group::GroupShard;
-use crate::group::api::{GroupError, GroupReply};
+use crate::group::api::{GroupError, GroupReply, JobKind, JobPartition, ShareJob, Start};
 use crate::group::modern::Draft;
 use crate::group::records::{Change, GroupKey};
-use crate::group::share::{JobKind, JobPartition, Share, ShareJob, ShareRequester, Start};
+use crate::group::share::{Share, ShareRequester};
 use crate::view::{EventContext, TopicView};
 
 const UNKNOWN: &str = "There is no such topic or partition.";

@@ -8,64 +8,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_types::{ErrorCode, Millis, Name, Offset, PartitionIndex, TopicId};
+use chronik_types::{Millis, Name, Offset, PartitionIndex, TopicId};
 use chronik_wire::messages::{AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsResponse};
 
 use super::Share;
 use crate::group::GroupShard;
+use crate::group::api::{JobKind, JobPartition, ShareJob, Start};
 use crate::group::commands::after;
 use crate::group::modern::Draft;
 use crate::view::EventContext;
 
 /// The pause after a failed initialization.
 const RETRY_MS: i32 = 1_000;
-
-/// Requests to the share coordinator for some partitions of one group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShareJob {
-    /// Unique within the shard.
-    pub id: u64,
-    pub group: Name,
-    pub kind: JobKind,
-    pub partitions: Vec<JobPartition>,
-}
-
-/// What a [`ShareJob`] does to each partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum JobKind {
-    /// Creates the state. A start offset that an interrupted job has stored is kept.
-    Initialize { state_epoch: i32 },
-    /// Replaces the state.
-    Reset { state_epoch: i32 },
-    /// Deletes the state.
-    Delete,
-}
-
-/// A partition of a [`ShareJob`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct JobPartition {
-    pub topic: TopicId,
-    pub index: PartitionIndex,
-    pub start: Start,
-    /// The result, which the broker fills in.
-    pub error: ErrorCode,
-}
-
-/// Where the group starts in a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
-    At(Offset),
-    /// As `share.auto.offset.reset` says. The broker fills in the partition's end offset at the first attempt.
-    ByPolicy {
-        end: Option<Offset>,
-    },
-}
-
-impl JobPartition {
-    pub(in crate::group) fn new(topic: TopicId, index: PartitionIndex, start: Start) -> JobPartition {
-        JobPartition { topic, index, start, error: ErrorCode::CoordinatorNotAvailable }
-    }
-}
 
 /// The admin request that waits for a job, with the part of its response that is already known.
 pub(in crate::group) enum ShareRequester {

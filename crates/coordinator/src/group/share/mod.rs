@@ -11,7 +11,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_config::GroupConfig;
 use chronik_types::{Name, PartitionIndex, TopicId};
 
-pub use jobs::{JobKind, JobPartition, ShareJob, Start};
 pub(in crate::group) use jobs::{ShareJobs, ShareRequester};
 pub(in crate::group) use partitions::SharePartitions;
 
