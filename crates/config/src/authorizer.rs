@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::layers::FileReader;
+use super::setting::FileReader;
 use super::{ConfigError, ListenerConfig, Lookup, RegistryConfig};
 
 /// The only supported value of `authorizer.class.name`.

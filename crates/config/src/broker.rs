@@ -6,27 +6,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
+use super::quota::{QuotaWindows, quota_windows};
 use super::security::of_listener;
 use super::setting::{Reader, key, settings};
 use super::{
     CoordinatorConfig, Layers, LogDirsConfig, NoOverrides, SecurityConfig, ShareConfig, TieringConfig,
     TopicConfig, TransactionConfig,
 };
-
-/// Reads the [`QuotaWindows`] of the keys with this prefix.
-macro_rules! quota_windows {
-    ($read:ident, $prefix:literal) => {
-        QuotaWindows {
-            count: $read.get(key!(concat!($prefix, "quota.window.num"))),
-            length: std::time::Duration::from_secs(
-                $read.get(key!(concat!($prefix, "quota.window.size.seconds"))),
-            ),
-        }
-    };
-}
-pub(crate) use quota_windows;
 
 settings! { Reader, Broker;
     /// The broker settings that are not in [`super::NodeConfig`], including the dynamic ones.
@@ -162,15 +149,6 @@ pub struct ListenerLimits {
     pub connections_max: Option<u32>,
     /// `listener.name.NAME.max.connection.creation.rate`, per second.
     pub connection_rate_max: Option<u32>,
-}
-
-/// The sampling windows over which a quota's rate is measured.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QuotaWindows {
-    /// The number of windows retained.
-    pub count: u32,
-    /// The length of each window.
-    pub length: Duration,
 }
 
 impl BrokerConfig {

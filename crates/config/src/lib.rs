@@ -16,6 +16,7 @@ mod coordinator;
 mod describe;
 mod error;
 mod finding;
+mod group_overrides;
 mod groups;
 pub mod java_regex;
 mod key;
@@ -24,6 +25,7 @@ mod listener;
 mod log_dirs;
 mod node;
 mod quorum;
+mod quota;
 mod reference;
 mod registry;
 mod security;
@@ -41,8 +43,8 @@ mod value;
 pub use alter::{AlterOp, Altered, alter, check_change, check_overrides, check_supported};
 pub use authorizer::AuthorizerConfig;
 pub use broker::{
-    BrokerConfig, CleanerConfig, ListenerLimits, MaintenanceConfig, NetworkConfig, QuotaWindows,
-    ReplicationConfig, RequestLimits, TopicCreation,
+    BrokerConfig, CleanerConfig, ListenerLimits, MaintenanceConfig, NetworkConfig, ReplicationConfig,
+    RequestLimits, TopicCreation,
 };
 pub use checks::check_values;
 pub use concern::{Concern, concern, outdated};
@@ -53,13 +55,15 @@ pub use describe::{
 };
 pub use error::ConfigError;
 pub use finding::{Finding, Occasion, Severity, Validator};
-pub use groups::{Bounded, GroupConfig, MigrationPolicy};
+pub use group_overrides::Bounded;
+pub use groups::{GroupConfig, MigrationPolicy};
 pub use key::{Importance, Key, Kind, Resource, Scope, Support, UpdateMode, Valid, hide_url_passwords};
 pub use layers::{Layers, Lookup, NoOverrides};
 pub use listener::{Endpoint, ListenerConfig, SecurityProtocol, parse_address, parse_endpoint};
 pub use log_dirs::LogDirsConfig;
 pub use node::NodeConfig;
 pub use quorum::{MetadataLogConfig, QuorumConfig, Voter};
+pub use quota::QuotaWindows;
 pub use reference::{reference_page, valid_values};
 pub use registry::{RegistryConfig, SchemaCheck, SubjectStrategy, Validation};
 pub use security::{

@@ -7,7 +7,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::layers::FileReader;
+use super::setting::{FileReader, Known};
 use super::{ConfigError, Layers, Lookup};
 
 /// The security protocol of a listener.
@@ -112,7 +112,33 @@ impl ListenerConfig {
         let controller_names = upper(&read.required_list("controller.listener.names")?);
         let protocols = protocol_map(file, &controller_names)?;
         let all = endpoints("listeners", &read.list("listeners")?, &protocols)?;
-        Self::arrange(file, all, (is_broker, is_controller), (controller_names, &protocols))
+        let (controller, broker): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|endpoint| controller_names.contains(&endpoint.listener));
+        check_roles(is_broker, is_controller, &broker, &controller)?;
+        let advertised = endpoints("advertised.listeners", &read.list("advertised.listeners")?, &protocols)?;
+        let (advertised_broker, advertised_controller) =
+            advertise(&broker, &controller, advertised, &controller_names)?;
+        let is_unadvertised = |endpoint: &&Endpoint| endpoint.host.is_empty();
+        let unadvertised = advertised_broker
+            .iter()
+            .filter(is_unadvertised)
+            .map(|endpoint| endpoint.listener.clone())
+            .collect();
+        let inter_broker = inter_broker(file, &protocols, is_broker, &advertised_broker)?;
+        let inter_broker_protocol =
+            protocol_of(&inter_broker, &protocols).unwrap_or(SecurityProtocol::Plaintext);
+        let controller_protocol = protocol_of(&controller_names[0], &protocols)?;
+        Ok(ListenerConfig {
+            broker,
+            controller,
+            advertised_broker,
+            advertised_controller,
+            unadvertised,
+            inter_broker,
+            inter_broker_protocol,
+            controller_names,
+            controller_protocol,
+        })
     }
 
     /// Like `resolve`, with the roles taken from `process.roles`.
@@ -143,42 +169,6 @@ impl ListenerConfig {
             )));
         }
         Ok(now)
-    }
-
-    fn arrange(
-        file: &dyn Lookup,
-        all: Vec<Endpoint>,
-        (is_broker, is_controller): (bool, bool),
-        (controller_names, protocols): (Vec<Arc<str>>, &Protocols),
-    ) -> Result<ListenerConfig, ConfigError> {
-        let read = FileReader(file);
-        let (controller, broker): (Vec<_>, Vec<_>) =
-            all.into_iter().partition(|endpoint| controller_names.contains(&endpoint.listener));
-        check_roles(is_broker, is_controller, &broker, &controller)?;
-        let advertised = endpoints("advertised.listeners", &read.list("advertised.listeners")?, protocols)?;
-        let (advertised_broker, advertised_controller) =
-            advertise(&broker, &controller, advertised, &controller_names)?;
-        let is_unadvertised = |endpoint: &&Endpoint| endpoint.host.is_empty();
-        let unadvertised = advertised_broker
-            .iter()
-            .filter(is_unadvertised)
-            .map(|endpoint| endpoint.listener.clone())
-            .collect();
-        let inter_broker = inter_broker(file, protocols, is_broker, &advertised_broker)?;
-        let inter_broker_protocol =
-            protocol_of(&inter_broker, protocols).unwrap_or(SecurityProtocol::Plaintext);
-        let controller_protocol = protocol_of(&controller_names[0], protocols)?;
-        Ok(ListenerConfig {
-            broker,
-            controller,
-            advertised_broker,
-            advertised_controller,
-            unadvertised,
-            inter_broker,
-            inter_broker_protocol,
-            controller_names,
-            controller_protocol,
-        })
     }
 }
 
@@ -381,5 +371,17 @@ pub fn parse_address(text: &str) -> Option<(Arc<str>, u16)> {
         Some(address) => Some((address.into(), port)),
         None if host.contains([':', '/', '@', ' ']) => None,
         None => Some((host.into(), port)),
+    }
+}
+
+/// Reads a key whose value is `host:port`.
+pub(super) fn address(read: &FileReader<'_>, key: Known) -> Result<Option<(Arc<str>, u16)>, ConfigError> {
+    match read.some_text(key.name)? {
+        None => Ok(None),
+        Some(text) => parse_address(&text).map(Some).ok_or_else(|| ConfigError::Invalid {
+            name: key.name.to_owned(),
+            value: text.to_string(),
+            reason: "it must be of the form host:port".to_owned(),
+        }),
     }
 }

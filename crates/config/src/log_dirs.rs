@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::broker::{QuotaWindows, quota_windows};
+use crate::quota::{QuotaWindows, quota_windows};
 use crate::setting::{Reader, key, settings};
 use crate::{ConfigError, Layers};
 

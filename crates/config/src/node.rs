@@ -11,10 +11,9 @@ use chronik_types::{Network, NodeId, uuid_from_text};
 
 use super::RegistryConfig;
 use super::checks::check_values;
-use super::layers::{FileReader, missing};
-use super::listener::parse_address;
+use super::listener::address;
 use super::log_dirs::absolute;
-use super::setting::{Known, key, settings};
+use super::setting::{FileReader, Known, key, missing, settings};
 use super::{
     AuthorizerConfig, ConfigError, Layers, ListenerConfig, Lookup, QuorumConfig, TelemetryConfig, TierConfig,
 };
@@ -181,18 +180,6 @@ fn check_quorum(quorum: &QuorumConfig, node_id: NodeId, is_controller: bool) -> 
         return Ok(());
     };
     Err(ConfigError::Conflict(fault))
-}
-
-/// Reads a key whose value is `host:port`.
-pub(super) fn address(read: &FileReader<'_>, key: Known) -> Result<Option<(Arc<str>, u16)>, ConfigError> {
-    match read.some_text(key.name)? {
-        None => Ok(None),
-        Some(text) => parse_address(&text).map(Some).ok_or_else(|| ConfigError::Invalid {
-            name: key.name.to_owned(),
-            value: text.to_string(),
-            reason: "it must be of the form host:port".to_owned(),
-        }),
-    }
 }
 
 #[cfg(test)]

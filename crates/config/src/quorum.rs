@@ -5,9 +5,8 @@ use std::sync::Arc;
 use chronik_types::NodeId;
 
 use super::ConfigError;
-use super::layers::FileReader;
 use super::listener::parse_address;
-use super::setting::{key, settings};
+use super::setting::{FileReader, key, settings};
 
 /// One `id@host:port` of `controller.quorum.voters`.
 #[derive(Clone, Debug, PartialEq, Eq)]

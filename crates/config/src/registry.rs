@@ -3,10 +3,9 @@
 use std::net::Ipv6Addr;
 use std::sync::Arc;
 
-use super::layers::FileReader;
-use super::listener::parse_address;
-use super::setting::{key, settings};
-use super::{ConfigError, Lookup, Secret, node};
+use super::listener::{self, parse_address};
+use super::setting::{FileReader, key, settings};
+use super::{ConfigError, Lookup, Secret};
 
 const LISTENER: &str = "chronik.registry.listener";
 const TOPIC: &str = "chronik.registry.topic";
@@ -45,7 +44,9 @@ impl RegistryConfig {
 
     pub(super) fn resolve(file: &dyn Lookup) -> Result<Option<RegistryConfig>, ConfigError> {
         let read = FileReader(file);
-        node::address(&read, key!(LISTENER))?.map(|address| RegistryConfig::read(&read, address)).transpose()
+        listener::address(&read, key!(LISTENER))?
+            .map(|address| RegistryConfig::read(&read, address))
+            .transpose()
     }
 
     /// Returns the registry's topic, if this configuration switches the registry on.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::synonyms::effective;
 use super::table::AREAS;
-use super::{Key, Kind, Layers, Lookup, NoOverrides, Scope, Value};
+use super::{ConfigError, Key, Kind, Layers, Lookup, NoOverrides, Scope, Value, find};
 
 /// Declares structs of settings, each with a function `read`. They begin with the type of the reader and the scope of
 /// the keys. After a struct's name come the arguments of `read`, the reader first. A field's value is either a key or
@@ -179,4 +179,64 @@ conversions! { value;
     TEXTS => Option<Arc<str>> = Some(Arc::<str>::of(value)).filter(|text| !text.is_empty());
     &[Kind::List] => Vec<Arc<str>> = value.map(|value| value.elements().to_vec()).unwrap_or_default();
     &[Kind::List] => Vec<String> = Vec::<Arc<str>>::of(value).iter().map(ToString::to_string).collect();
+}
+
+/// Reads the static configuration strictly: an invalid value is an error.
+pub(super) struct FileReader<'a>(pub(super) &'a dyn Lookup);
+
+impl FileReader<'_> {
+    /// Reads a key's value, or else its default. `None` is Kafka's null.
+    pub(super) fn value(&self, name: &'static str) -> Result<Option<Value>, ConfigError> {
+        let key = find(Scope::Broker, name).expect("the name is in the table");
+        match self.0.get(name) {
+            Some(text) => key.parse(text).map(Some),
+            None => Ok(key.default_value()),
+        }
+    }
+
+    pub(super) fn get<T: Setting>(&self, key: Known) -> Result<T, ConfigError> {
+        self.value(key.name).map(T::of)
+    }
+
+    /// Parses each element of a list.
+    pub(super) fn each<T>(
+        &self,
+        key: Known,
+        parse: impl Fn(&str) -> Result<T, ConfigError>,
+    ) -> Result<Vec<T>, ConfigError> {
+        self.list(key.name)?.iter().map(|element| parse(element)).collect()
+    }
+
+    pub(super) fn text(&self, name: &'static str) -> Result<Option<String>, ConfigError> {
+        Ok(self.value(name)?.map(|value| value.to_string()))
+    }
+
+    /// Reads a string. An empty string counts as unset.
+    pub(super) fn some_text(&self, name: &'static str) -> Result<Option<Arc<str>>, ConfigError> {
+        self.value(name).map(Setting::of)
+    }
+
+    /// Reads a number. Negative and null values count as zero.
+    pub(super) fn size(&self, name: &'static str) -> Result<u64, ConfigError> {
+        self.value(name).map(Setting::of)
+    }
+
+    pub(super) fn flag(&self, name: &'static str) -> Result<bool, ConfigError> {
+        self.value(name).map(Setting::of)
+    }
+
+    /// Reads a list. Null counts as empty.
+    pub(super) fn list(&self, name: &'static str) -> Result<Vec<Arc<str>>, ConfigError> {
+        self.value(name).map(Setting::of)
+    }
+
+    /// Reads a list, and fails if it is unset or empty.
+    pub(super) fn required_list(&self, name: &'static str) -> Result<Vec<Arc<str>>, ConfigError> {
+        let list = self.list(name)?;
+        if list.is_empty() { Err(missing(name)) } else { Ok(list) }
+    }
+}
+
+pub(super) fn missing(name: &str) -> ConfigError {
+    ConfigError::Missing(name.to_owned())
 }

@@ -3,7 +3,7 @@
 use chronik_types::{Name, check_topic_name};
 
 use super::Layers;
-use super::groups::{Bounded, GroupReader, bounded};
+use super::group_overrides::{Bounded, GroupReader, bounded};
 use super::setting::{Reader, key, settings};
 
 /// The group key that names the dead-letter topic.

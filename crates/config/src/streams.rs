@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use chronik_types::Name;
 
-use super::groups::{Bounded, GroupReader, bounded};
+use super::group_overrides::{Bounded, GroupReader, bounded};
 use super::setting::{Reader, key, settings};
 use super::synonyms::effective;
 use super::{ConfigError, Layers, Lookup, NoOverrides, Scope};

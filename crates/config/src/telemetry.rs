@@ -7,8 +7,7 @@ use std::sync::Arc;
 use regex::Regex;
 
 use super::java_regex::Translation;
-use super::layers::FileReader;
-use super::setting::{Reader, key, settings};
+use super::setting::{FileReader, Reader, key, settings};
 use super::{ConfigError, Layers, Lookup, Secret};
 
 /// A property of a client by which a subscription can select it.

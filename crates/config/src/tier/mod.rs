@@ -12,7 +12,7 @@ mod url;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::layers::{FileReader, missing};
+use super::setting::{FileReader, missing};
 use super::{ConfigError, Lookup, Value};
 
 pub use store::{AwsCredentials, AwsSource, AzureConfig, GcsConfig, GcsCredentials, S3Config, StoreConfig};

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{invalid, required};
-use crate::layers::FileReader;
-use crate::setting::{Known, key, settings};
+use crate::setting::{FileReader, Known, key, settings};
 use crate::{ConfigError, Secret};
 
 pub(super) const BACKEND: &str = "rsm.config.storage.backend.class";

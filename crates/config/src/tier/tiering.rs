@@ -1,6 +1,6 @@
 //! The intervals, quotas and limits of tiered storage. Most of them can be changed while a broker runs.
 
-use crate::broker::quota_windows;
+use crate::quota::quota_windows;
 use crate::setting::{Known, Reader, key, settings};
 use crate::{Layers, QuotaWindows};
 

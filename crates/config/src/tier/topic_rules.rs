@@ -47,7 +47,7 @@ pub(crate) fn violations(overrides: &dyn Lookup, layers: &Layers<'_>) -> Vec<Con
     }
     for [total_key, local_key, lag_key] in LIMITS {
         let [total, local, lag] = [total_key, local_key, lag_key].map(|name| topic.number(name));
-        found.extend(check_local_retention((total_key, total), (local_key, local)).err());
+        found.extend(check_local_retention(total_key, total, local_key, local).err());
         let kept = if local == FOLLOWS_TOTAL { total } else { local };
         if (0..lag).contains(&kept) {
             let reason = format!("records leave the disk before that, at {local_key}={kept}");
@@ -88,13 +88,15 @@ pub(crate) fn check_defaults(layers: &Layers<'_>) -> Result<(), ConfigError> {
     LIMITS.into_iter().filter(|_| is_enabled(layers.file)).try_for_each(|[total, local, _]| {
         let total_key = format!("log.{total}");
         let local_key = format!("log.{local}");
-        check_local_retention((&total_key, topic.number(total)), (&local_key, topic.number(local)))
+        check_local_retention(&total_key, topic.number(total), &local_key, topic.number(local))
     })
 }
 
 fn check_local_retention(
-    (total_key, total): (&str, i64),
-    (local_key, local): (&str, i64),
+    total_key: &str,
+    total: i64,
+    local_key: &str,
+    local: i64,
 ) -> Result<(), ConfigError> {
     let reason = match local {
         _ if total < 0 => return Ok(()),

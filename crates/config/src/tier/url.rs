@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::store::{AZURE, BACKEND, FOLDER, GCS, PACKAGE, S3};
 use super::{AIVEN, ENABLE, MANAGER, PREFIX, URL, invalid};
-use crate::layers::FileReader;
+use crate::setting::FileReader;
 use crate::{ConfigError, Lookup};
 
 type Lines = BTreeMap<&'static str, String>;
