@@ -66,4 +66,5 @@ pub use peers::Address;
 #[cfg(any(test, debug_assertions))]
 pub use planted::PlantedFault;
 pub use quorum_state::{QuorumState, QuorumStateError};
-pub use raft::{NotLeader, Proposal, Proposed, Raft, Role, SnapshotContext};
+pub use raft::{NotLeader, Proposal, Proposed, Raft, SnapshotContext};
+pub use roles::Role;

@@ -2,8 +2,6 @@
 //!
 //! Release builds leave them out.
 
-use crate::Raft;
-
 /// A deliberate bug.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PlantedFault {
@@ -31,11 +29,4 @@ impl PlantedFault {
         PlantedFault::SkipPersist,
         PlantedFault::TrustDamagedLog,
     ];
-}
-
-impl Raft {
-    /// Plants a fault.
-    pub fn plant(&mut self, fault: Option<PlantedFault>) {
-        self.fault = fault;
-    }
 }

@@ -15,25 +15,8 @@ use crate::{
     log_view::Log,
     peers::{Peers, RequestKind},
     rng::Rng,
-    roles::{Leading, RoleState},
+    roles::{Leading, Role, RoleState},
 };
-
-/// A node's current role in the quorum.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Role {
-    /// Knows an epoch, but no leader in it that it could reach.
-    Unattached,
-    /// Checks with a pre-vote whether it would be elected.
-    Prospective,
-    /// Asks for votes.
-    Candidate,
-    /// Leads the current epoch and appends to the log.
-    Leader,
-    /// Fetches from the leader; an observer if it is not in the voter set.
-    Follower,
-    /// Led this epoch and gave it up.
-    Resigned,
-}
 
 /// A batch that the leader's client wants in the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -212,6 +195,12 @@ impl Raft {
     /// Returns the node's current role.
     pub fn role(&self) -> Role {
         self.role.name()
+    }
+
+    /// Plants a fault.
+    #[cfg(any(test, debug_assertions))]
+    pub fn plant(&mut self, fault: Option<crate::PlantedFault>) {
+        self.fault = fault;
     }
 
     /// The highest epoch it has seen.

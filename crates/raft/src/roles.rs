@@ -7,7 +7,24 @@ use std::{
 
 use chronik_types::{NodeId, Offset};
 
-use crate::{Endpoints, FetchRequest, KRaftVersionRange, ReplicaKey, Role, SnapshotId, Token, VoterSet};
+use crate::{Endpoints, FetchRequest, KRaftVersionRange, ReplicaKey, SnapshotId, Token, VoterSet};
+
+/// A node's current role in the quorum.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Role {
+    /// Knows an epoch, but no leader in it that it could reach.
+    Unattached,
+    /// Checks with a pre-vote whether it would be elected.
+    Prospective,
+    /// Asks for votes.
+    Candidate,
+    /// Leads the current epoch and appends to the log.
+    Leader,
+    /// Fetches from the leader; an observer if it is not in the voter set.
+    Follower,
+    /// Led this epoch and gave it up.
+    Resigned,
+}
 
 #[derive(Clone, Debug)]
 pub(crate) enum RoleState {
