@@ -12,8 +12,9 @@ use imbl::OrdMap;
 use super::config::{ConfigResource, ResourceKind};
 use super::index::IndexUpdate;
 use super::nodes::{Broker, Controller};
+use super::partition::Partition;
 use super::partition_set::word_and_bit;
-use super::topics::{Partition, Topic};
+use super::topics::Topic;
 use super::{ClusterState, PartitionKey, quota_entity};
 use crate::records::{
     BrokerRegistrationChangeRecord, Change, ClientQuotaRecord, ConfigRecord, FeatureLevelRecord, Name,

@@ -11,6 +11,7 @@ mod features;
 mod index;
 mod node_list;
 mod nodes;
+mod partition;
 mod partition_set;
 mod partitions;
 mod snapshot;
@@ -37,14 +38,15 @@ pub use features::{
 pub use index::{BrokerLoad, Located};
 pub use node_list::Nodes;
 pub use nodes::{Broker, Controller, chronik_incarnation};
+pub use partition::{
+    LOST_DIRECTORY, MIGRATING_DIRECTORY, Partition, RESERVED_DIRECTORIES, RareLists, UNASSIGNED_DIRECTORY,
+    UNAVAILABLE_DIRECTORY,
+};
 pub(crate) use partition_set::FIRST_KEY;
 pub use partition_set::{PartitionKey, PartitionSet};
 pub use partitions::Partitions;
 pub use snapshot::restore;
-pub use topics::{
-    LOST_DIRECTORY, MIGRATING_DIRECTORY, Partition, RESERVED_DIRECTORIES, RareLists, Topic,
-    UNASSIGNED_DIRECTORY, UNAVAILABLE_DIRECTORY,
-};
+pub use topics::Topic;
 
 /// A quota's entity: each type with its name, or `None` for the type's default; sorted.
 pub type QuotaEntity = Vec<(Name, Option<Name>)>;

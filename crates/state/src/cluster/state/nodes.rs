@@ -4,7 +4,7 @@ use chronik_types::{BrokerEpoch, NodeId};
 use uuid::Uuid;
 
 use super::features::MetadataVersion;
-use super::topics::{LOST_DIRECTORY, MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY};
+use super::partition::{LOST_DIRECTORY, MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY};
 use crate::records::{
     Change, EndpointRecord, FeatureRangeRecord, Name, RegisterBrokerRecord, RegisterControllerRecord,
 };
