@@ -119,8 +119,7 @@ impl LogBounds {
             slots.by_key.insert(&key, at as u32);
         }
         let slots = Mutex::new(slots);
-        let is_lossless = Mutex::new(true);
-        Arc::new(LogBounds { disk: Arc::clone(disk), path, slots, is_lossless })
+        Arc::new(LogBounds { disk: Arc::clone(disk), path, slots, is_lossless: Mutex::new(true) })
     }
 
     /// Returns the recorded bounds of a log, if any.

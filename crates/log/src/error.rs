@@ -247,7 +247,8 @@ impl ReadError {
 }
 
 /// Adds the operation and the path to an I/O error.
-pub(crate) trait Context<T> {
+pub trait Context<T> {
+    /// `what` is the verb for `path`, such as "read".
     fn context(self, what: &'static str, path: &Path) -> Result<T, LogError>;
 }
 

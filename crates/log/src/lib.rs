@@ -35,7 +35,7 @@ pub use clean::{
 pub use dir::{Found, FoundLog, LogDir};
 pub use dir_name::{DirKind, DirName};
 pub use epochs::EpochEnd;
-pub use error::{AppendError, LogError, ReadError};
+pub use error::{AppendError, Context, LogError, ReadError};
 pub use files::Files;
 pub use index::{AbortedTxn, aborted_in_index, offset_before, position_before};
 pub use journal::{Journal, Replayed};

@@ -72,7 +72,8 @@ pub struct Summary(Bytes);
 impl Summary {
     /// Builds a record. `state` appends the rest of the log's state.
     pub(crate) fn new(
-        (name, topic_id): (&str, TopicId),
+        name: &str,
+        topic_id: TopicId,
         stamps: Stamps,
         end: Offset,
         state: impl FnOnce(&mut Vec<u8>),
@@ -265,7 +266,7 @@ mod tests {
         let summaries = Summaries::new(&disk, dir, &bounds);
         let stamps = Stamps { folder: 1, segment: Stamp { len: 2, version: 3 } };
         let summary = |name, end| {
-            Summary::new((name, topic), stamps, Offset(end), |out| out.put_bytes(9, 100_000)).unwrap()
+            Summary::new(name, topic, stamps, Offset(end), |out| out.put_bytes(9, 100_000)).unwrap()
         };
         summaries.add(&[summary("deleted-1", 1)]);
         for end in 1..50 {

@@ -244,8 +244,9 @@ impl Cleaning {
                 (*at, *position) = (group.start, 0);
                 self.upgrade
                     .begin(self.sources[group.clone()].iter().map(|source| u64::from(source.size)).sum());
-                let first = (self.sources[group.start].files.base(), self.sources[group.start].begun);
-                let made = Output::create(&self.files, &self.dir, first, CLEANED, &self.options)?;
+                let first = &self.sources[group.start];
+                let base = first.files.base();
+                let made = Output::create(&self.files, &self.dir, base, first.begun, CLEANED, &self.options)?;
                 output.insert(Box::new(made))
             }
         };
@@ -256,7 +257,7 @@ impl Cleaning {
             let rules = &self.rules;
             let upgrade = &mut self.upgrade;
             let pause = scan.run(|entry| {
-                upgrade.copy((entry, source.files.base()), (rules, map, transactions), out)?;
+                upgrade.copy(entry, source.files.base(), rules, map, transactions, out)?;
                 out.aborted(transactions.take_kept());
                 Ok(true)
             })?;

@@ -55,7 +55,8 @@ impl Output {
     pub(super) fn create(
         files: &Files,
         dir: &Arc<Path>,
-        (base, begun): (Offset, Millis),
+        base: Offset,
+        begun: Millis,
         suffix: &str,
         options: &LogOptions,
     ) -> Result<Output, LogError> {

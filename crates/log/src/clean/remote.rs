@@ -34,7 +34,8 @@ impl RemoteCleaning {
     pub(crate) fn new(
         log: &Log,
         first_dirty: Offset,
-        (rules, upgrade): (Rules, Upgrade),
+        rules: Rules,
+        upgrade: Upgrade,
         map: OffsetMap,
     ) -> Self {
         RemoteCleaning {
@@ -97,7 +98,7 @@ impl RemoteCleaning {
         let RemoteCleaning { transactions, rules, upgrade, map, .. } = self;
         let base = feed.input.bounds.start;
         feed.push(bytes, |entry| {
-            upgrade.copy((entry, base), (rules, map, transactions), &mut staging.output)?;
+            upgrade.copy(entry, base, rules, map, transactions, &mut staging.output)?;
             staging.output.aborted(transactions.take_kept());
             staging.last = Some(entry.describe());
             Ok(())

@@ -95,7 +95,7 @@ impl StagingArea {
         }
         let scratch = Scratch { area: self, offsets, suffix: format!(".{nonce:x}.deleted") };
         let StagingArea { files, dir, options, .. } = &scratch.area;
-        let output = Output::create(files, dir, (scratch.offsets.start, now), &scratch.suffix, options)?;
+        let output = Output::create(files, dir, scratch.offsets.start, now, &scratch.suffix, options)?;
         Ok(Staging { output, last: None, scratch })
     }
 }

@@ -41,8 +41,11 @@ impl Upgrade {
     /// Errors: the entry's content is malformed.
     pub(super) fn copy(
         &mut self,
-        (entry, base): (Entry<'_>, Offset),
-        (rules, map, transactions): (&Rules, &OffsetMap, &mut Transactions),
+        entry: Entry<'_>,
+        base: Offset,
+        rules: &Rules,
+        map: &OffsetMap,
+        transactions: &mut Transactions,
         out: &mut Output,
     ) -> Result<(), BatchError> {
         let upgraded: Bytes;

@@ -242,7 +242,8 @@ pub fn map_parallel<T: Send, R: Send>(
     let slots: Vec<_> = items.into_iter().map(|item| Mutex::new((Some(item), None))).collect();
     disk.in_parallel(slots.len(), &|at| {
         let mut slot = slots[at].lock();
-        slot.1 = slot.0.take().map(&work);
+        let (item, result) = &mut *slot;
+        *result = item.take().map(&work);
     });
     slots.into_iter().map(|slot| slot.into_inner().1.expect("each index is visited once")).collect()
 }

@@ -110,8 +110,7 @@ impl RealFileSystem {
         let is_known = reports_errors && SYNCFS_FILE_SYSTEMS.contains(&kind);
         let needs_flush = kind == EXT4 && !has_ext4_journal(Path::new("/sys"), dir.metadata().ok()?.dev());
         let each = AtomicU64::new(100_000);
-        let all = AtomicU64::new(0);
-        is_known.then_some(RealFileSystem { dir, needs_flush, each, all })
+        is_known.then_some(RealFileSystem { dir, needs_flush, each, all: AtomicU64::new(0) })
     }
 }
 

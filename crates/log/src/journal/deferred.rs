@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 
 use super::file::JournalFile;
 use super::format::{Entry, FIRST_BLOCK, FRAME_LEN, SECTOR, seal};
-use super::replay::{ByLog, Unwritten, read_folder, remove_journal, rewrite_all};
 use super::resume::Succession;
+use super::rewrite::{ByLog, Unwritten, read_folder, remove_journal, rewrite_all};
 use super::{FILES, FOLDER, Replayed};
 use crate::disk::Disk;
 use crate::error::{Context, LogError};

@@ -20,6 +20,7 @@ mod read;
 mod release;
 mod replay;
 mod resume;
+mod rewrite;
 mod schedule;
 #[cfg(test)]
 mod tests;
@@ -44,7 +45,7 @@ use generation::{Generation, Pace, Progress, SegmentSyncer};
 
 pub(crate) use deferred::Deferred;
 pub(crate) use format::Entry;
-pub use replay::Replayed;
+pub use read::Replayed;
 pub(crate) use replay::{Resumption, replay};
 
 /// The journal lives in a subdirectory because Kafka refuses to start when it finds an unknown one. Kafka would ignore
@@ -396,7 +397,7 @@ impl Journal {
             (rotation.is_closed, rotation.spare) = (true, None);
             self.rotate(rotation)?;
             (0..FILES.len()).try_for_each(|index| self.expect_file(index, false))?;
-            Ok(replay::remove_folder(&**self.files.patient().disk(), &self.folder)?)
+            Ok(rewrite::remove_folder(&**self.files.patient().disk(), &self.folder)?)
         })
     }
 

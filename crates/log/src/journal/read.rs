@@ -8,12 +8,29 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-use super::Replayed;
 use super::format::{
     Entry, FIRST_BLOCK, FIRST_MAGIC, FORMER_MAGIC, FRAME_LEN, HEADERS, MAGIC, SECTOR, frame_at,
     generation_at, repaired_frame_at,
 };
 use crate::error::LogError;
+
+/// The report of a journal replay.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Replayed {
+    /// How many logs had entries.
+    pub logs: usize,
+    /// How many of those logs have their entries in a write buffer again, and in a new journal.
+    pub resumed: usize,
+    /// The total size of the replayed batches in bytes.
+    pub bytes: u64,
+    /// One message, with file and position, for each unreadable part. After a power failure, acknowledged records may
+    /// be missing.
+    pub damage: Vec<String>,
+    /// Files that end in an incomplete block: an unacknowledged write, or damage that looks like one.
+    pub torn_writes: Vec<String>,
+    /// Damage that was repaired without a loss.
+    pub repairs: Vec<String>,
+}
 
 /// The parsed content of a journal file.
 #[derive(Default)]

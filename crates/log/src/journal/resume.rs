@@ -74,7 +74,7 @@ impl Journal {
             // The files of a new log may not be durable, so the flush makes them again.
             let missing = entry.is_first.then_some(entry.topic_id);
             let buffer: Arc<dyn File> =
-                self.buffers.begin(&entry.log, (&segment, entry.position), missing, &batches);
+                self.buffers.begin(&entry.log, &segment, entry.position, missing, &batches);
             end = generation.add(&entry, &[buffer]).expect("only entries that fit are resumed");
         }
         generation.commit(end, &self.syncer).map_err(|error| error.at("write", &path))?;

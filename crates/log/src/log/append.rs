@@ -255,11 +255,9 @@ impl Log {
 }
 
 fn extent_of(batches: &[Fetched<'_>]) -> Extent {
-    let first = batches.first();
-    let last = batches.last();
     Extent {
-        first: first.map_or(Offset::ZERO, |(header, _)| header.base_offset()),
-        last: last.map_or(Offset::ZERO, |(header, _)| header.last_offset()),
+        first: batches.first().map_or(Offset::ZERO, |(header, _)| header.base_offset()),
+        last: batches.last().map_or(Offset::ZERO, |(header, _)| header.last_offset()),
         timestamp: batches.iter().map(|(header, _)| header.max_timestamp()).max().unwrap_or_default(),
         size: batches.iter().map(|(header, _)| header.size()).sum(),
     }

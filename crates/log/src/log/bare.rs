@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut};
 use chronik_types::{LeaderEpoch, Millis, Offset, TopicId};
 
-use super::open::Open;
+use super::opening::Open;
 use super::{Context, Log, Recovery};
 use crate::checkpoint::partition_metadata;
 use crate::disk::{File, Mode};
@@ -127,7 +127,7 @@ impl Log {
         let first_timestamp = segment.first_timestamp?;
         let epochs = self.epochs.entries();
         let epochs = &epochs[..epochs.partition_point(|(_, start)| *start < self.end)];
-        Summary::new((self.name()?, self.topic_id), stamps, self.end, |out| {
+        Summary::new(self.name()?, self.topic_id, stamps, self.end, |out| {
             for field in [first_timestamp.0, newest.timestamp.0, newest.offset.0] {
                 out.put_i64(field);
             }

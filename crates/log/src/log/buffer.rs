@@ -55,7 +55,7 @@ impl Log {
         };
         let mut segment = Segment::new(&self.dir, self.end, 0, now);
         segment.gauge = Some(Box::default());
-        let file = buffers.begin(name, (&segment.files, 0), Some(self.topic_id), &[]);
+        let file = buffers.begin(name, &segment.files, 0, Some(self.topic_id), &[]);
         self.segments = vec![segment];
         self.sync.new_directory();
         self.sync.buffered(file);
@@ -85,7 +85,7 @@ impl Log {
         let len: usize = parts.iter().map(|part| part.len()).sum();
         let fits = len <= BUFFER_BYTES_MAX && buffers.has_room(len);
         let name = fits.then(|| self.name())??;
-        Some(buffers.begin(name, (&active.files, active.size), None, parts))
+        Some(buffers.begin(name, &active.files, active.size, None, parts))
     }
 
     fn buffers(&self) -> Option<&Arc<WriteBuffers>> {

@@ -166,7 +166,7 @@ impl Log {
     ) -> RemoteCleaning {
         let mut rules = self.rules(dirty.end, now);
         rules.delete_retention_ms = rules.delete_retention_ms.saturating_add(delay_ms);
-        RemoteCleaning::new(self, dirty.start, (rules, Upgrade::new(self.epochs.clone())), map)
+        RemoteCleaning::new(self, dirty.start, rules, Upgrade::new(self.epochs.clone()), map)
     }
 
     fn rules(&self, upper: Offset, now: Millis) -> Rules {

@@ -12,7 +12,7 @@ use std::io::IoSlice;
 use bytes::Bytes;
 use chronik_types::{LeaderEpoch, Offset};
 
-use super::open::Open;
+use super::opening::{OnDamage, Open, Repairs};
 use super::{Context, Log, Recovery};
 use crate::disk::{File, Mode, is_full};
 use crate::error::LogError;
@@ -29,37 +29,6 @@ const FILLER_MIN: usize = 72;
 const DECOMPRESSED_MAX: usize = 256 << 20;
 /// The number of bytes read at a time when searching for the next intact batch.
 const SEARCH_CHUNK: usize = 1 << 20;
-
-/// The policy for opening a log that has lost durable data.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum OnDamage {
-    /// Fail with [`LogError::Damaged`] and change nothing.
-    #[default]
-    Refuse,
-    /// Truncate the log at the damage, because other replicas have the rest.
-    Truncate,
-    /// Repair a single flipped bit, or header fields outside the checksum. Fail like `Refuse` on any other damage.
-    Repair,
-    /// Like `Repair`, but a batch that cannot be repaired is replaced by a filler batch.
-    Bridge,
-}
-
-/// A report of damage that was repaired or bridged with a filler batch.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Repairs {
-    /// The damaged file.
-    pub path: std::path::PathBuf,
-    /// The byte position of the damage in the file.
-    pub position: u64,
-    /// The first affected offset.
-    pub offset: Offset,
-    /// The offset after the affected range.
-    pub until: Offset,
-    /// A description for the operator.
-    pub what: String,
-    /// Whether the records in the affected range are lost.
-    pub is_lost: bool,
-}
 
 /// The location of the next intact batch after damage.
 struct Next {
@@ -202,8 +171,7 @@ fn find_next_intact(log: &dyn File, position: u32, len: u32, end: Offset) -> std
                 Ok(Some((position, entry))) if entry.verify_crc().is_ok() => {
                     let header = entry.describe();
                     let base_offset = header.view().base_offset();
-                    let epoch = header.view().leader_epoch();
-                    return Ok(Some(Next { position, base_offset, epoch }));
+                    return Ok(Some(Next { position, base_offset, epoch: header.view().leader_epoch() }));
                 }
                 Err(ScanError::Io(error)) => return Err(error),
                 _ => {}

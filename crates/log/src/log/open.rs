@@ -1,80 +1,65 @@
 //! Opens a log. Opening is quick after a clean shutdown; otherwise it scans from the recovery point.
 
-use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_types::{Millis, Offset, TopicId};
+use chronik_types::{Offset, TopicId};
 
 use super::checkpoint::{CheckpointState, EPOCHS};
 use super::clean::SWAP;
-use super::damage::OnDamage;
-use super::open_together::{Folder, Opening, Unfinished};
+use super::opening::{Listing, OnDamage, Open};
 use super::retention::DELETED;
 use super::sync::SyncState;
-use super::{Context, Log, Recovery, RemotePart, Repairs};
+use super::{Context, Flush, Log, Recovery, RemotePart, Repairs};
 use crate::checkpoint::{COPY_MARKER, UNLISTED, epochs, partition_metadata, txn_checksums};
 use crate::clean::CLEANED;
 use crate::disk::{Mode, read_file};
 use crate::epochs::Epochs;
 use crate::error::LogError;
 use crate::files::Files;
-use crate::journal::Journal;
-use crate::options::LogOptions;
 use crate::producers::Producers;
 use crate::segment::{HeaderScan, Kind, ScanError, Segment};
+use crate::summaries::Summary;
 
 /// Suffixes of leftover files from an interrupted deletion, compaction or write. They are removed on open
 /// (`LogLoader`).
 pub(super) const UNFINISHED: [&str; 3] = [DELETED, CLEANED, ".tmp"];
 
-/// The parameters of [`Log::open`].
-#[derive(Clone, Debug)]
-pub struct Open {
-    /// The directory, `<log dir>/<topic>-<partition>`; it need not exist.
-    pub dir: PathBuf,
-    /// Written to `partition.metadata` when the directory is made; compared when it exists. `TopicId::ZERO`: no such
-    /// file (only for logs outside of the cluster's topics).
-    pub topic_id: TopicId,
-    /// The topic's options.
-    pub options: Arc<LogOptions>,
-    /// From `log-start-offset-checkpoint`; 0 if it is not there.
-    pub start_offset: Offset,
-    /// From `recovery-point-offset-checkpoint`; 0 if it is not there.
-    pub recovery_point: Offset,
-    /// From `cleaner-offset-checkpoint`, if it is there.
-    pub cleaned_to: Option<Offset>,
-    /// The offset below which the log is known to have been durable, from [`crate::LogBounds`] or else the recovery
-    /// point. A log that ends earlier has lost data.
-    pub known_durable: Offset,
-    /// The policy for a log that has lost data.
-    pub on_damage: OnDamage,
-    /// Whether the directory was shut down cleanly (see [`crate::LogDir`]), in which case recovery is skipped if the
-    /// files look intact.
-    pub clean: bool,
-    /// Whether recovery rewrites the data beyond the known durable offset. After a failed sync, its pages can be in the
-    /// page cache without being on disk. Set this for logs whose appends are acknowledged once durable.
-    pub rewrite: bool,
-    /// The journal of the parent log directory ([`crate::LogDir::journal`]). With `None` the log always syncs its own
-    /// files.
-    pub journal: Option<Arc<Journal>>,
-    /// The current time, used to expire producers.
-    pub now: Millis,
+/// What the caller knows of a log's folder, which saves looking at it again.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Folder {
+    /// Nothing.
+    #[default]
+    Unknown,
+    /// There is no folder.
+    Missing,
+    /// [`crate::LogDir::scan`] found it to hold one segment and the right topic id, and it has not been used since.
+    Bare,
+    /// Like [`Folder::Bare`], and unchanged since this summary was made.
+    Summarized(Summary),
+    /// Like [`Folder::Bare`], or with a summary like [`Folder::Summarized`]. The log's last batches are in a write
+    /// buffer of the resumed journal.
+    Resumed(Option<Summary>),
 }
 
-/// The files in a log's directory.
+/// What opening a log has left to be done before the log is used.
 #[derive(Debug, Default)]
-pub(super) struct Listing {
-    /// `.log` files: base offset and length.
-    pub(super) logs: BTreeMap<Offset, u64>,
-    /// The lengths of the offset and time index files, by base offset.
-    pub(super) offset_indexes: BTreeMap<Offset, u64>,
-    pub(super) time_indexes: BTreeMap<Offset, u64>,
-    pub(super) txn_indexes: Vec<Offset>,
-    pub(super) has_txn_checksums: bool,
-    pub(super) snapshots: Vec<Offset>,
+struct Unfinished {
+    /// The first segment that must be synced.
+    first_unsynced: Option<usize>,
+    /// Whether `partition.metadata` was rewritten.
+    has_rewritten_topic_id: bool,
+    /// Producer snapshots that newer ones have replaced, renamed for deletion.
+    superseded: Vec<PathBuf>,
+}
+
+/// A log that is open, and may be used once its flush has run.
+pub(super) struct Opening {
+    pub(super) log: Log,
+    pub(super) recovery: Recovery,
+    pub(super) flush: Option<Box<Flush>>,
 }
 
 impl Log {
@@ -468,22 +453,6 @@ impl Log {
             _ => None,
         };
         Ok(entries.iter().filter_map(|entry| offset(&entry.name)).collect())
-    }
-}
-
-impl Listing {
-    /// Whether there is an index or a snapshot, or recovery may write one.
-    fn has_derived(&self) -> bool {
-        let lacks_indexes = self.offset_indexes.is_empty() && self.time_indexes.is_empty();
-        !(lacks_indexes && self.txn_indexes.is_empty() && self.snapshots.is_empty())
-            || self.has_txn_checksums
-            || self.logs.len() > 1
-    }
-
-    /// Whether both indexes of a segment exist and hold a whole number of entries.
-    pub(super) fn is_indexed(&self, base: Offset) -> bool {
-        let whole = |lens: &BTreeMap<Offset, u64>, entry| lens.get(&base).is_some_and(|len| len % entry == 0);
-        whole(&self.offset_indexes, 8) && whole(&self.time_indexes, 12)
     }
 }
 

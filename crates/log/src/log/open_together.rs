@@ -1,52 +1,16 @@
 //! Opens many logs at once, as a start does: in parallel, and with one sync for all that recovery has written.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::open::Open;
+use super::open::{Folder, Opening};
+use super::opening::Open;
 use super::{Context, Flush, Log, Recovery};
 use crate::disk::{FileSystem, map_parallel};
 use crate::error::LogError;
 use crate::files::Files;
-use crate::summaries::Summary;
 
 /// Up to this many recovered logs sync their own files. A sync of the file system also waits for other writers.
 const SINGLY_MAX: usize = 8;
-
-/// What the caller knows of a log's folder, which saves looking at it again.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Folder {
-    /// Nothing.
-    #[default]
-    Unknown,
-    /// There is no folder.
-    Missing,
-    /// [`crate::LogDir::scan`] found it to hold one segment and the right topic id, and it has not been used since.
-    Bare,
-    /// Like [`Folder::Bare`], and unchanged since this summary was made.
-    Summarized(Summary),
-    /// Like [`Folder::Bare`], or with a summary like [`Folder::Summarized`]. The log's last batches are in a write
-    /// buffer of the resumed journal.
-    Resumed(Option<Summary>),
-}
-
-/// What opening a log has left to be done before the log is used.
-#[derive(Debug, Default)]
-pub(super) struct Unfinished {
-    /// The first segment that must be synced.
-    pub(super) first_unsynced: Option<usize>,
-    /// Whether `partition.metadata` was rewritten.
-    pub(super) has_rewritten_topic_id: bool,
-    /// Producer snapshots that newer ones have replaced, renamed for deletion.
-    pub(super) superseded: Vec<PathBuf>,
-}
-
-/// A log that is open, and may be used once its flush has run.
-pub(super) struct Opening {
-    pub(super) log: Log,
-    pub(super) recovery: Recovery,
-    pub(super) flush: Option<Box<Flush>>,
-}
 
 impl Log {
     /// Like [`Log::open`], with what is known of the folder. With [`Folder::Missing`] it does no I/O, unless the log

@@ -12,12 +12,10 @@
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::path::PathBuf;
 
 use chronik_types::{LeaderEpoch, Millis, Offset};
 
-use super::damage::Repairs;
-use super::open::{Listing, Open};
+use super::opening::{Listing, Open, Recovery, TruncatedTail};
 use super::{Context, Log};
 use crate::disk::{File, read_file};
 use crate::error::LogError;
@@ -27,37 +25,6 @@ use chronik_records::batch::{Header, MAGIC, OwnedHeader};
 
 /// The number of bytes rewritten at a time.
 const REWRITE_CHUNK: usize = 1 << 20;
-
-/// A report of what recovery did when the log was opened. Normally empty after a clean shutdown.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Recovery {
-    /// Bytes of batches that were read and checked.
-    pub scanned_bytes: u64,
-    /// The number of segments whose indexes were rebuilt, because they were missing or incomplete or because recovery
-    /// scanned the segment.
-    pub rebuilt_indexes: usize,
-    /// The tails and segments that were truncated.
-    pub cuts: Vec<TruncatedTail>,
-    /// Damage that was repaired or bridged.
-    pub repairs: Vec<Repairs>,
-    /// Files that are marked as deleted, for the caller to remove when it has time. Otherwise the next open does.
-    pub leftovers: Vec<PathBuf>,
-}
-
-/// Bytes that recovery truncated.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TruncatedTail {
-    /// The truncated file.
-    pub path: PathBuf,
-    /// The byte position at which the file was truncated.
-    pub position: u64,
-    /// The number of bytes removed.
-    pub bytes: u64,
-    /// The log end offset at the truncation point.
-    pub offset: Offset,
-    /// The reason for the truncation, for the operator.
-    pub reason: String,
-}
 
 impl Log {
     /// Recovers everything from `recovery_point` on. Returns the first segment that must be synced before the log is

@@ -82,9 +82,8 @@ impl Log {
         flushed.map_err(|error| {
             self.sync.poisoned = true;
             // Even for lack of space, a failed sync is final.
-            let path = self.dir.to_path_buf();
             let source = Arc::new(io::Error::other(error));
-            LogError::Io { what: "truncate", path, source }
+            LogError::Io { what: "truncate", path: self.dir.to_path_buf(), source }
         })
     }
 

@@ -7,7 +7,8 @@
 
 use chronik_types::Offset;
 
-use super::open::{Listing, read_text};
+use super::open::read_text;
+use super::opening::Listing;
 use super::{Context, Log, Recovery, Repairs};
 use crate::checkpoint::txn_checksums::{self, TxnChecksum};
 use crate::disk::read_file;

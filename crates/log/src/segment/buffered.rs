@@ -195,7 +195,8 @@ impl WriteBuffers {
     pub(crate) fn begin(
         self: &Arc<Self>,
         log: &str,
-        (segment, position): (&Arc<SegmentFiles>, u32),
+        segment: &Arc<SegmentFiles>,
+        position: u32,
         missing: Option<TopicId>,
         parts: &[IoSlice<'_>],
     ) -> Arc<BufferedFile> {
@@ -336,8 +337,10 @@ impl BufferedFile {
     /// Writes one file, and holds on to it if there are enough descriptors.
     fn write(
         owner: &WriteBuffers,
-        (file, is_held): (Arc<dyn File>, bool),
-        (bytes, at): (&[u8], u32),
+        file: Arc<dyn File>,
+        is_held: bool,
+        bytes: &[u8],
+        at: u32,
     ) -> io::Result<Unsynced> {
         file.write_all_at(&mut [IoSlice::new(bytes)], u64::from(at))?;
         if is_held {
@@ -436,16 +439,16 @@ impl BufferedFile {
             } else {
                 files.disk().open(&path, Mode::Truncate)
             }?;
-            flushed.metadata = Self::write(owner, (file, is_held), (text.as_bytes(), 0))?;
+            flushed.metadata = Self::write(owner, file, is_held, text.as_bytes(), 0)?;
         }
-        let log = match (&flushed.log, missing) {
+        let (log, is_held) = match (&flushed.log, missing) {
             (Unsynced::Open(file), _) => (Arc::clone(file), true),
             (_, Some(_)) if is_held => (self.segment.create_log(files)?, true),
             (_, None) if is_held => (self.segment.log_on_disk(files)?, true),
             (_, Some(_)) => (files.disk().open(&path, Mode::Truncate)?, false),
             (_, None) => (opened.map_or_else(|| files.disk().open(&path, Mode::Write), Ok)?, false),
         };
-        flushed.log = Self::write(owner, log, (&bytes, position))?;
+        flushed.log = Self::write(owner, log, is_held, &bytes, position)?;
         let mut buffer = self.buffer.lock();
         buffer.bytes = buffer.bytes.split_off(bytes.len());
         (buffer.position, buffer.missing) = (position + bytes.len() as u32, None);

@@ -217,14 +217,16 @@ impl MemoryIndex {
             segment,
             Kind::OffsetIndex,
             &entries.offsets,
-            (entries.offsets_unloaded, entries.offsets_written),
+            entries.offsets_unloaded,
+            entries.offsets_written,
         )?;
         write(
             files,
             segment,
             Kind::TimeIndex,
             &entries.times,
-            (entries.times_unloaded, entries.times_written),
+            entries.times_unloaded,
+            entries.times_written,
         )?;
         // Only now, because a lookup by time that leaves memory uses both files.
         entries.offsets_unloaded += unload(&mut entries.offsets);
@@ -289,7 +291,8 @@ fn write<E: IndexEntry>(
     segment: &SegmentFiles,
     kind: Kind,
     entries: &[E],
-    (unloaded, written): (u32, u32),
+    unloaded: u32,
+    written: u32,
 ) -> io::Result<()> {
     let unloaded = unloaded as usize;
     let written = written as usize;

@@ -78,7 +78,7 @@ impl Partition {
         let is_online = !from.data.is_offline() && !to.data.is_offline();
         let Some(log) = log.filter(|_| is_quiet && is_online) else { return Ok(Switch::NotNow) };
         assert!(self.is_in(&from.data), "a log has one move at a time");
-        let former = log.switch_to(future, (&from.log_dir, &to.log_dir), unique)?;
+        let former = log.switch_to(future, &from.log_dir, &to.log_dir, unique)?;
         self.dir.store(Arc::clone(&to.data));
         state.dirty_bytes = 0;
         state.synced();

@@ -44,7 +44,8 @@ impl Log {
     pub fn switch_to(
         &mut self,
         future: &mut FutureLog,
-        (from, to): (&LogDir, &LogDir),
+        from: &LogDir,
+        to: &LogDir,
         unique: Uuid,
     ) -> Result<Option<PathBuf>, MoveError> {
         assert!(self.can_switch_to(future), "a log switches only while no job works on its files");

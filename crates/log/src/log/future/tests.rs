@@ -111,8 +111,7 @@ impl Rig {
         let planned = self.log.read(start, 1000, end, true);
         let read = read.unwrap().load().unwrap();
         let expected = self.content(Path::new("/a/t-0"));
-        let former =
-            self.log.switch_to(&mut self.future, (&self.dirs[0], &self.dirs[1]), Uuid::nil()).unwrap();
+        let former = self.log.switch_to(&mut self.future, &self.dirs[0], &self.dirs[1], Uuid::nil()).unwrap();
         self.dirs[0].remove(&former.unwrap()).unwrap();
         assert_eq!(planned.unwrap().load().unwrap(), read, "a read that was planned before goes on");
         self.disk.crash();
