@@ -3,47 +3,23 @@
 //! The snapshot provides the initial image. The log is scanned once for the epochs and control records that raft keeps
 //! in memory. No log record is applied here, because only raft knows which are committed.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use chronik_config::MetadataLogConfig;
-use chronik_log::{Files, Log, LogBounds, LogError, LogOptions};
+use chronik_log::{Context, Files, Log, LogError};
 use chronik_raft::{ControlRecord, EpochStart, LogState, RaftOptions, SnapshotId};
 use chronik_records::batch::BatchIter;
 use chronik_state::cluster::ClusterState;
 use chronik_state::image::ImageBuilder;
 use chronik_state::records::Change;
-use chronik_types::{LeaderEpoch, Millis, Offset};
+use chronik_types::{LeaderEpoch, Offset};
 
-use super::committed::{Fault, READ_BYTES, control_records, for_each_record, read_batches};
-use super::control::ControllerOptions;
+use super::batches::{Fault, READ_BYTES, control_records, corrupt, for_each_record, read_batches};
+use super::inputs::Boot;
 use super::snapshot_reader::Content;
 use super::snapshots::{self, Snapshots};
-use super::store::{Store, corrupt};
+use super::store::Store;
 use super::{damage, features};
-use crate::reserve::Reserve;
-
-/// The inputs for starting the quorum.
-#[derive(Clone)]
-pub struct Boot {
-    pub files: Arc<Files>,
-    /// `<metadata.log.dir>/__cluster_metadata-0`.
-    pub dir: PathBuf,
-    /// Whether the previous run shut down cleanly.
-    pub clean: bool,
-    pub recovery_point: Offset,
-    pub log: Arc<LogOptions>,
-    pub snapshots: MetadataLogConfig,
-    pub raft: RaftOptions,
-    /// The last recorded bounds of the logs in this log directory.
-    pub bounds: Arc<LogBounds>,
-    pub reserve: Arc<Reserve>,
-    /// Planted fault: truncate a damaged log and keep voting as if nothing was lost.
-    #[cfg(debug_assertions)]
-    pub trusts_damage: bool,
-    pub controller_options: Arc<ControllerOptions>,
-    pub now: Millis,
-}
 
 pub(super) struct Booted {
     pub(super) log: Log,
@@ -59,7 +35,8 @@ pub(super) fn load(boot: Boot) -> Result<Booted, LogError> {
         Arc::clone(&boot.files),
         boot.dir.clone(),
         boot.raft.node_id,
-        (Arc::clone(&boot.bounds), Arc::clone(&boot.reserve)),
+        Arc::clone(&boot.bounds),
+        Arc::clone(&boot.reserve),
     );
     let mut found = Found::default();
     let mut builder = ImageBuilder::new(ClusterState::default(), Offset::ZERO, LeaderEpoch(0));
@@ -168,11 +145,11 @@ impl Found {
 fn bootstrap_records(files: &Files, dir: &Path) -> Result<Vec<Change>, LogError> {
     let path = dir.with_file_name("bootstrap.checkpoint");
     let disk = files.disk();
-    if !disk.exists(&path).map_err(|error| super::store::io("look for", &path, error))? {
+    if !disk.exists(&path).context("look for", &path)? {
         return Ok(Vec::new());
     }
     let bytes = chronik_log::disk::read_file(&**disk, &path);
-    let bytes = bytes.map_err(|error| super::store::io("read", &path, error))?;
+    let bytes = bytes.context("read", &path)?;
     let mut records = Vec::new();
     for batch in BatchIter::new(&bytes) {
         let batch = batch.and_then(|batch| batch.verify_crc().map(|()| batch));

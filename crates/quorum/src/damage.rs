@@ -10,15 +10,15 @@
 use std::path::PathBuf;
 
 use chronik_log::disk::{Mode, read_file};
-use chronik_log::{Log, LogError, OnDamage, Open, Recovery};
+use chronik_log::{Context, Log, LogError, OnDamage, Open, Recovery};
 use chronik_raft::{ControlRecord, LogState, SnapshotId, VoterSet};
 use chronik_records::batch::BatchIter;
 use chronik_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 
-use super::boot::Boot;
-use super::committed::control_records;
+use super::batches::control_records;
+use super::inputs::Boot;
 use super::snapshot_reader::Content;
-use super::store::{Store, io};
+use super::store::Store;
 
 /// Marker file next to the metadata log: this voter lost acknowledged records and has not caught up yet.
 const CATCHING_UP_MARKER: &str = "catching-up";
@@ -165,12 +165,12 @@ fn log_recovery(recovery: &Recovery) {
 fn voters(boot: &Boot, found: &LogState) -> Result<VoterSet, LogError> {
     let disk = boot.files.disk();
     let mut latest = found.voter_sets.last().map(|(_, voters)| voters.clone());
-    let entries = disk.list(&boot.dir).map_err(|error| io("list", &boot.dir, error))?;
+    let entries = disk.list(&boot.dir).context("list", &boot.dir)?;
     let mut segments: Vec<PathBuf> = entries.iter().map(|entry| boot.dir.join(&entry.name)).collect();
     segments.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
     segments.sort_unstable();
     for path in segments {
-        let bytes = read_file(&**disk, &path).map_err(|error| io("read", &path, error))?;
+        let bytes = read_file(&**disk, &path).context("read", &path)?;
         let sound = BatchIter::new(&bytes).map_while(Result::ok);
         for batch in sound.filter(|batch| batch.header().is_control() && batch.verify_crc().is_ok()) {
             let _ = control_records(batch, |_, key, value| {
@@ -201,14 +201,14 @@ fn advise(damage: LogError, store: &Store) -> LogError {
 impl Store {
     fn exists(&self, name: &str) -> Result<bool, LogError> {
         let path = self.path(name);
-        self.disk().exists(&path).map_err(|error| io("look for", &path, error))
+        self.disk().exists(&path).context("look for", &path)
     }
 
     /// Creates an empty file and syncs the directory.
     fn make(&self, name: &str) -> Result<(), LogError> {
         let path = self.path(name);
         let made = self.disk().open(&path, Mode::Create).and_then(|_| self.disk().sync_dir(self.dir()));
-        made.map_err(|error| io("make", &path, error))
+        made.context("make", &path)
     }
 
     fn remove(&self, name: &str) -> Result<(), LogError> {
@@ -217,6 +217,6 @@ impl Store {
         }
         let path = self.path(name);
         let removed = self.disk().remove_file(&path).and_then(|()| self.disk().sync_dir(self.dir()));
-        removed.map_err(|error| io("remove", &path, error))
+        removed.context("remove", &path)
     }
 }

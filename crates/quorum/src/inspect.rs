@@ -7,8 +7,7 @@ use chronik_records::batch::BatchIter;
 use chronik_types::{LeaderEpoch, Offset};
 
 use super::Quorum;
-use super::committed::{READ_BYTES, read_batches};
-use super::store::corrupt;
+use super::batches::{READ_BYTES, corrupt, read_batches};
 
 /// A batch of the metadata log, byte for byte.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,6 +9,7 @@
 
 mod actions;
 mod append;
+mod batches;
 mod boot;
 mod committed;
 mod contacts;
@@ -16,6 +17,7 @@ mod control;
 mod damage;
 mod features;
 mod image_loader;
+mod inputs;
 mod inspect;
 mod liveness;
 mod messages;
@@ -53,12 +55,12 @@ use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline};
 use chronik_state::image::{ImageBuilder, MetadataImage, Published};
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 
-pub use boot::Boot;
 pub use committed::Committed;
 pub use contacts::Contacts;
 use control::{ActiveController, PendingLeadership};
 pub use control::{Answer, ControllerOptions};
 pub use image_loader::ImageLoader;
+pub use inputs::Boot;
 pub use inspect::MetadataBatch;
 use net::Slot;
 use room::Room;

@@ -14,9 +14,9 @@ use chronik_types::{ErrorCode, Offset};
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
-use super::committed::read_batches;
+use super::batches::read_batches;
 use super::messages::{Answering, Inbound, Served, ask};
-use super::snapshots::SnapshotChunk;
+use super::store::SnapshotChunk;
 use super::{Quorum, State};
 
 /// How long a leader may hold a Fetch, in addition to the request timeout.

@@ -9,8 +9,7 @@ use chronik_state::cluster::ClusterState;
 use chronik_state::records::Change;
 use chronik_types::Offset;
 
-use super::committed::{control_records, for_each_run};
-use super::store::corrupt;
+use super::batches::{control_records, corrupt, for_each_run};
 
 /// The decoded contents of a snapshot.
 #[derive(Default)]

@@ -9,7 +9,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use chronik_config::MetadataLogConfig;
 use chronik_log::LogError;
 use chronik_raft::{ControlRecord, Event, SnapshotContext, SnapshotFooter, SnapshotHeader, SnapshotId};
@@ -19,6 +18,7 @@ use chronik_state::image::ImageBuilder;
 use chronik_types::Millis;
 
 use super::snapshot_reader::{Content, SnapshotReader};
+use super::store::SnapshotChunk;
 use super::{Quorum, State, features};
 use crate::snapshot_file::{BATCH_RECORDS, SnapshotFile};
 
@@ -206,8 +206,7 @@ impl Quorum {
         state.snapshots.bytes_since = 0;
         self.publish(state, published);
         let kraft_version = content.kraft_version;
-        let voters = content.voters;
-        self.step(state, Event::SnapshotInstalled { id, kraft_version, voters });
+        self.step(state, Event::SnapshotInstalled { id, kraft_version, voters: content.voters });
     }
 
     /// Reads a chunk of a snapshot for a follower.
@@ -220,21 +219,6 @@ impl Quorum {
             }
         }
     }
-}
-
-/// The result of reading a snapshot chunk.
-pub(super) enum SnapshotChunk {
-    /// The chunk was read.
-    Found {
-        /// The size of the whole snapshot, in bytes.
-        size: u64,
-        /// The chunk's bytes.
-        bytes: Bytes,
-    },
-    /// There is no such snapshot.
-    NotFound,
-    /// The position is at or past the end of the snapshot.
-    OutOfRange,
 }
 
 /// Creates an image builder that starts from a snapshot.

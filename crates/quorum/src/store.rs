@@ -7,15 +7,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_config::MetadataLogConfig;
 use chronik_log::disk::{self, Disk, Mode};
-use chronik_log::{Bounds, Files, Log, LogBounds, LogError};
+use chronik_log::{Bounds, Context, Files, Log, LogBounds, LogError};
 use chronik_raft::{ControlRecord, QuorumState, SnapshotId};
 use chronik_records::batch::BatchIter;
 use chronik_state::records::Change;
 use chronik_types::{LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, TopicId};
 
-use super::committed::control_records;
+use super::batches::{control_records, corrupt};
 use super::snapshot_reader::SnapshotReader;
-use super::snapshots::SnapshotChunk;
 use super::vote;
 use crate::reserve::Reserve;
 
@@ -38,12 +37,28 @@ pub(super) struct Store {
     bootstrap: Vec<Change>,
 }
 
+/// The result of reading a snapshot chunk.
+pub(super) enum SnapshotChunk {
+    /// The chunk was read.
+    Found {
+        /// The size of the whole snapshot, in bytes.
+        size: u64,
+        /// The chunk's bytes.
+        bytes: Bytes,
+    },
+    /// There is no such snapshot.
+    NotFound,
+    /// The position is at or past the end of the snapshot.
+    OutOfRange,
+}
+
 impl Store {
     pub(super) fn new(
         files: Arc<Files>,
         dir: PathBuf,
         node_id: NodeId,
-        (bounds, reserve): (Arc<LogBounds>, Arc<Reserve>),
+        bounds: Arc<LogBounds>,
+        reserve: Arc<Reserve>,
     ) -> Store {
         Store { dir, node_id, files, bounds, reserve, latest: None, bootstrap: Vec::new() }
     }
@@ -101,7 +116,7 @@ impl Store {
 
     fn read_quorum_state_file(&self) -> Result<Option<QuorumState>, LogError> {
         let path = self.dir.join("quorum-state");
-        if !self.disk().exists(&path).map_err(|error| io("look for", &path, error))? {
+        if !self.disk().exists(&path).context("look for", &path)? {
             return Ok(None);
         }
         let bytes = self.read(&path)?;
@@ -117,8 +132,7 @@ impl Store {
     /// Replaces `quorum-state`; durable on return.
     pub(super) fn write_quorum_state(&self, state: &QuorumState, content: &str) -> Result<(), LogError> {
         let path = self.dir.join("quorum-state");
-        disk::replace_file(self.disk(), &path, content.as_bytes())
-            .map_err(|error| io("write", &path, error))?;
+        disk::replace_file(self.disk(), &path, content.as_bytes()).context("write", &path)?;
         vote::note(&self.bounds, state);
         Ok(())
     }
@@ -152,22 +166,22 @@ impl Store {
         let aside = path.with_extension("checkpoint.damaged");
         let renamed = self.disk().rename(&path, &aside).and_then(|()| self.disk().sync_dir(&self.dir));
         self.latest = None;
-        renamed.map_err(|error| io("rename", &path, error))
+        renamed.context("rename", &path)
     }
 
     /// Reads the latest snapshot, if there is one, and deletes partial snapshot files.
     pub(super) fn load_latest(&mut self) -> Result<Option<(SnapshotId, SnapshotReader)>, LogError> {
         let mut latest = None;
-        self.disk().create_dir_all(&self.dir).map_err(|error| io("create", &self.dir, error))?;
+        self.disk().create_dir_all(&self.dir).context("create", &self.dir)?;
         // Sync the directories too: a vote is only durable if the directories that contain it are.
         let parent = self.dir.parent().unwrap_or(&self.dir);
         for dir in [&self.dir, parent] {
-            self.disk().sync_dir(dir).map_err(|error| io("sync", dir, error))?;
+            self.disk().sync_dir(dir).context("sync", dir)?;
         }
-        for entry in self.disk().list(&self.dir).map_err(|error| io("list", &self.dir, error))? {
+        for entry in self.disk().list(&self.dir).context("list", &self.dir)? {
             let path = self.dir.join(&entry.name);
             if entry.name.ends_with(FETCHED) || entry.name.ends_with(".checkpoint.tmp") {
-                self.disk().remove_file(&path).map_err(|error| io("remove", &path, error))?;
+                self.disk().remove_file(&path).context("remove", &path)?;
             }
             let id = snapshot_id(&entry.name);
             latest = latest.max(id.map(|id| ((id.offset, id.epoch), path)));
@@ -175,15 +189,15 @@ impl Store {
         let Some(((offset, epoch), path)) = latest else { return Ok(None) };
         let id = SnapshotId { offset, epoch };
         self.latest = Some(id);
-        let file = self.disk().open(&path, Mode::Read).map_err(|error| io("read", &path, error))?;
+        let file = self.disk().open(&path, Mode::Read).context("read", &path)?;
         let mut reader = SnapshotReader::new(id, path.clone());
         let mut piece = Vec::new();
         let mut at = 0;
-        let size = file.len().map_err(|error| io("read", &path, error))?;
+        let size = file.len().context("read", &path)?;
         loop {
             piece.clear();
             let wanted = size.saturating_sub(at).min(PIECE_BYTES as u64) as usize;
-            let count = file.read_append(&mut piece, at, wanted).map_err(|error| io("read", &path, error))?;
+            let count = file.read_append(&mut piece, at, wanted).context("read", &path)?;
             reader.push(&piece);
             at += count as u64;
             if count < PIECE_BYTES {
@@ -207,7 +221,7 @@ impl Store {
         pieces: impl Iterator<Item = Vec<u8>>,
     ) -> Result<(), LogError> {
         let path = self.path_of(id);
-        disk::replace_file_in_pieces(self.disk(), &path, pieces).map_err(|error| io("write", &path, error))
+        disk::replace_file_in_pieces(self.disk(), &path, pieces).context("write", &path)
     }
 
     /// Writes a chunk of a snapshot that is being fetched. Position 0 restarts the file.
@@ -220,7 +234,7 @@ impl Store {
             }
             file.write_all_at(&mut [IoSlice::new(bytes)], position)
         };
-        write().map_err(|error| io("write", &path, error))
+        write().context("write", &path)
     }
 
     /// Makes a fetched snapshot the latest; durable on return.
@@ -232,7 +246,7 @@ impl Store {
             self.disk().rename(&from, &to)?;
             self.disk().sync_dir(&self.dir)
         };
-        accept().map_err(|error| io("rename", &from, error))?;
+        accept().context("rename", &from)?;
         self.latest = Some(id);
         Ok(())
     }
@@ -259,7 +273,7 @@ impl Store {
             bytes.truncate(count);
             Ok(SnapshotChunk::Found { size, bytes: bytes.into() })
         };
-        read().map_err(|error| io("read", &path, error))
+        read().context("read", &path)
     }
 
     /// Deletes the snapshots that exceed the retention size or age, but never the latest. If any was deleted, returns
@@ -270,7 +284,7 @@ impl Store {
         log_bytes: u64,
         now: Millis,
     ) -> Result<Option<SnapshotId>, LogError> {
-        let entries = self.disk().list(&self.dir).map_err(|error| io("list", &self.dir, error))?;
+        let entries = self.disk().list(&self.dir).context("list", &self.dir)?;
         let mut all: Vec<SnapshotId> = entries.iter().filter_map(|entry| snapshot_id(&entry.name)).collect();
         all.sort_unstable_by_key(|id| (id.offset, id.epoch));
         let mut bytes = log_bytes;
@@ -278,7 +292,7 @@ impl Store {
         for id in &all {
             let path = self.path_of(*id);
             let size = self.disk().open(&path, Mode::Read).and_then(|file| file.len());
-            sizes.push(size.map_err(|error| io("look at", &path, error))?);
+            sizes.push(size.context("look at", &path)?);
         }
         bytes += sizes.iter().sum::<u64>();
         let mut removed = 0;
@@ -289,7 +303,7 @@ impl Store {
             if !(too_much || is_too_old) {
                 break;
             }
-            self.disk().remove_file(&path).map_err(|error| io("remove", &path, error))?;
+            self.disk().remove_file(&path).context("remove", &path)?;
             bytes -= sizes[removed];
             removed += 1;
         }
@@ -301,7 +315,7 @@ impl Store {
         let mut bytes = Vec::new();
         let read =
             self.disk().open(path, Mode::Read).and_then(|file| file.read_append(&mut bytes, 0, PIECE_BYTES));
-        read.map_err(|error| io("read", path, error))?;
+        read.context("read", path)?;
         let mut at = None;
         if let Some(Ok(first)) = BatchIter::new(&bytes).next() {
             let found = control_records(first, |_, key, value| {
@@ -315,7 +329,7 @@ impl Store {
     }
 
     fn read(&self, path: &Path) -> Result<Bytes, LogError> {
-        disk::read_file(self.disk(), path).map(Bytes::from).map_err(|error| io("read", path, error))
+        disk::read_file(self.disk(), path).map(Bytes::from).context("read", path)
     }
 }
 
@@ -326,14 +340,6 @@ fn snapshot_id(name: &str) -> Option<SnapshotId> {
     let id =
         || Some(SnapshotId { offset: Offset(offset.parse().ok()?), epoch: LeaderEpoch(epoch.parse().ok()?) });
     is_padded.then(id).flatten()
-}
-
-pub(super) fn io(what: &'static str, path: &Path, error: std::io::Error) -> LogError {
-    LogError::io(what, path, error)
-}
-
-pub(super) fn corrupt(path: &Path, reason: &dyn std::fmt::Display) -> LogError {
-    LogError::Corrupt { path: path.to_owned(), reason: reason.to_string() }
 }
 
 #[cfg(test)]

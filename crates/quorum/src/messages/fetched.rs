@@ -8,7 +8,7 @@ use chronik_records::batch::{Batch, Codec, verify};
 use chronik_types::Offset;
 
 use super::Fault;
-use crate::committed::control_records;
+use crate::batches::control_records;
 
 /// Splits `records` into batches, dropping a partial batch at the end.
 ///
