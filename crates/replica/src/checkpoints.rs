@@ -15,19 +15,16 @@ use foldhash::fast::FixedState;
 use indexmap::IndexMap;
 use parking_lot::Mutex;
 
-use crate::data_dir::DataDir;
+use crate::data_dir::{DataDir, FEW_BARE_LOGS};
 use crate::dirs::{Dir, SINGLY_MAX};
-use crate::partition::{LogCheckpoint, Partition};
+use crate::entries::LogCheckpoint;
+use crate::partition::Partition;
 use crate::partitions::Partitions;
 use crate::schedule::{Next, Work};
 use crate::sync_rounds::FEW;
 
 /// The number of logs that share the syncs of a checkpoint. Shutdown waits for at most one such group.
 const TOGETHER: usize = 4096;
-
-/// Up to this many small logs get their index, epoch and snapshot files like any other log. If there are more, they
-/// stay bare ([`chronik_log::Log::is_bare`]).
-pub(crate) const FEW_BARE_LOGS: usize = 1000;
 
 type Changed = IndexMap<(TopicId, PartitionIndex), Arc<Partition>, FixedState>;
 

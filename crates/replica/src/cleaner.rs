@@ -80,8 +80,8 @@ impl DirtyLogs {
     fn dirtiest(&mut self, is_due: bool, partitions: &Partitions) -> Option<(Arc<Partition>, f64)> {
         loop {
             let last = self.by_rank.range(..=((is_due, u64::MAX), NO_KEY)).next_back();
-            let &((_, ratio), key) = last.filter(|(rank, _)| rank.0 == is_due)?;
-            match partitions.get(key.0, key.1) {
+            let &((_, ratio), key @ (topic, index)) = last.filter(|(rank, _)| rank.0 == is_due)?;
+            match partitions.get(topic, index) {
                 Some(partition) => return Some((partition, f64::from_bits(ratio))),
                 None => self.set(key, None),
             }
@@ -91,7 +91,7 @@ impl DirtyLogs {
     /// Forgets deleted logs, once it is certain that there are some.
     fn prune(&mut self, partitions: &Partitions) {
         if self.ranks.len() > partitions.count() {
-            self.ranks.retain(|key, _| partitions.get(key.0, key.1).is_some());
+            self.ranks.retain(|&(topic, index), _| partitions.get(topic, index).is_some());
             self.by_rank.retain(|(_, key)| self.ranks.contains_key(key));
         }
     }

@@ -12,7 +12,8 @@ use chronik_runtime::blocking;
 use chronik_runtime::env::Env;
 use chronik_types::BrokerEpoch;
 
-use crate::checkpoints::{Checkpoints, FEW_BARE_LOGS};
+use crate::checkpoints::Checkpoints;
+use crate::data_dir::FEW_BARE_LOGS;
 use crate::dirs::{Dir, SINGLY_MAX};
 
 /// Closes all logs on the blocking pool, those of different directories concurrently.

@@ -19,12 +19,15 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::backlog_reads::SyncStalls;
-use crate::checkpoints::FEW_BARE_LOGS;
 use crate::settings::Settings;
 use crate::sync_rounds::{SyncRounds, Unsynced};
 
 /// The number of synced bytes that triggers an early checkpoint, which bounds the work of recovery after a crash.
 const RECOVERED_BYTES_MAX: u64 = 128 << 20;
+
+/// Up to this many small logs get their index, epoch and snapshot files like any other log. If there are more, they
+/// stay bare ([`chronik_log::Log::is_bare`]).
+pub(crate) const FEW_BARE_LOGS: usize = 1000;
 
 /// A file that is written to test the directory.
 const PROBE: &str = "sync-probe";

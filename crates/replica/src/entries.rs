@@ -9,8 +9,6 @@ use chronik_types::{Offset, PartitionMap, TopicPartition};
 use foldhash::fast::FixedState;
 use indexmap::IndexSet;
 
-use crate::partition::LogCheckpoint;
-
 /// The files, in the order of the offsets in an [`Entry`].
 const FILES: [CheckpointFile; 4] = [
     CheckpointFile::RecoveryPoints,
@@ -22,6 +20,21 @@ const FILES: [CheckpointFile; 4] = [
 /// A log's offset in each file, or [`Offset::NONE`] where it is not listed.
 type Entry = [Offset; FILES.len()];
 const ABSENT: Entry = [Offset::NONE; FILES.len()];
+
+/// A log's entries in the checkpoint files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogCheckpoint {
+    pub recovery_point: Offset,
+    pub log_start: Offset,
+    pub high_watermark: Offset,
+    pub cleaned_to: Option<Offset>,
+    /// Whether the log is tiered, so that its start is listed even at 0.
+    pub is_tiered: bool,
+    /// The log was closed cleanly.
+    pub is_closed: bool,
+    /// The log's generation, if the checkpoint files do not list this log yet.
+    pub unlisted: Option<u64>,
+}
 
 /// The checkpoint entries of a log directory.
 pub struct Entries {

@@ -16,7 +16,8 @@ use uuid::Uuid;
 
 use crate::checkpoints::Checkpoints;
 use crate::dirs::Dir;
-use crate::partition::{LogCheckpoint, Partition, Switch};
+use crate::entries::LogCheckpoint;
+use crate::partition::{Partition, Switch};
 
 /// A move leaves a hundredth of the destination's disk free, but needs no more than this.
 const FREE_BYTES_MAX: u64 = 1 << 30;

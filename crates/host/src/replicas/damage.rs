@@ -11,7 +11,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_log::{Folder, OnDamage, Open, Repairs};
-use chronik_replica::partition::{LogCheckpoint, Partition};
+use chronik_replica::entries::LogCheckpoint;
+use chronik_replica::partition::Partition;
 use chronik_state::cluster::{LOST_DIRECTORY, Partition as Registered, Topic};
 use chronik_state::image::MetadataImage;
 use chronik_types::{NodeId, Offset, PartitionIndex, TopicId, TopicPartition};

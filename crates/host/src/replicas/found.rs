@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use chronik_log::{Folder, Log, LogError, Open, Recovery};
 use chronik_replica::dirs::{Dir, SINGLY_MAX};
-use chronik_replica::partition::LogCheckpoint;
+use chronik_replica::entries::LogCheckpoint;
 use chronik_types::{Offset, PartitionIndex, PartitionMap, TopicId, TopicPartition};
 
 use super::damage;

@@ -386,8 +386,7 @@ impl Reconcile {
         }
         let metrics = Arc::clone(&self.metrics);
         let data = Arc::clone(&dir.data);
-        let log = (log, high_watermark);
-        let partition = Partition::new((name, topic.id), data, metrics, log, settings);
+        let partition = Partition::new(name, topic.id, data, metrics, log, high_watermark, settings);
         self.partitions.insert(index, Arc::clone(&partition));
         self.unserved.remove((topic.id, index));
         self.resume_move(&partition);

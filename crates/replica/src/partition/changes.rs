@@ -13,7 +13,8 @@ use chronik_types::{LeaderEpoch, Offset, PartitionEpoch};
 use parking_lot::Mutex;
 
 use super::leader::{Leading, Replica};
-use super::{LogCheckpoint, Partition, Role, State};
+use super::{Partition, Role, State};
+use crate::entries::LogCheckpoint;
 use crate::schedule::{Kinds, Schedule, Work};
 
 /// The work that depends on the log's content, its committed part, the settings or the role.

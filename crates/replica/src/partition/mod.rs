@@ -18,6 +18,7 @@ mod nearest;
 #[cfg(debug_assertions)]
 mod planted;
 mod read;
+mod rounds;
 mod sparse;
 mod stable;
 mod starts;
@@ -42,6 +43,7 @@ use parking_lot::Mutex;
 
 use crate::data_dir::DataDir;
 use crate::dirs::Dir;
+use crate::entries::LogCheckpoint;
 use crate::settings::Settings;
 use crate::view::ReplicaView;
 use crate::watch::{PartitionEvent, Watch};
@@ -130,21 +132,6 @@ impl Refusal {
     }
 }
 
-/// A log's entries in the checkpoint files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogCheckpoint {
-    pub recovery_point: Offset,
-    pub log_start: Offset,
-    pub high_watermark: Offset,
-    pub cleaned_to: Option<Offset>,
-    /// Whether the log is tiered, so that its start is listed even at 0.
-    pub is_tiered: bool,
-    /// The log was closed cleanly.
-    pub is_closed: bool,
-    /// The log's generation, if the checkpoint files do not list this log yet.
-    pub unlisted: Option<u64>,
-}
-
 /// A partition's offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Offsets {
@@ -162,10 +149,12 @@ impl Partition {
     /// A partition without a role, over a log that was just opened: all of it is durable. `high_watermark` is what the
     /// checkpoint says.
     pub fn new(
-        (name, topic_id): (TopicPartition, TopicId),
+        name: TopicPartition,
+        topic_id: TopicId,
         dir: Arc<DataDir>,
         metrics: Arc<Metrics>,
-        (log, high_watermark): (Log, Offset),
+        log: Log,
+        high_watermark: Offset,
         settings: Arc<Settings>,
     ) -> Arc<Partition> {
         dir.prepare_for(&settings);

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use chronik_runtime::wait::Wait;
 use chronik_types::{Emptiable, Offset};
 
+use super::InitialCopy;
 use super::stable::Unstable;
 use super::verification::Verifications;
-use super::{InitialCopy, LogCheckpoint};
+use crate::entries::LogCheckpoint;
 
 /// What waits for records that are being written.
 #[derive(Default)]

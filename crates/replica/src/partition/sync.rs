@@ -9,7 +9,7 @@ use chronik_runtime::wait::Wait;
 use chronik_types::{ErrorCode, Millis, Offset};
 use parking_lot::MutexGuard;
 
-use super::together::sync_in_rounds;
+use super::rounds::sync_in_rounds;
 use super::{Partition, Role, State};
 use crate::data_dir::DataDir;
 use crate::sync_rounds::Owner;
@@ -64,8 +64,7 @@ impl Partition {
         let mut state = self.state.lock();
         let log = state.log.as_ref()?;
         let end = log.end_offset();
-        let durable = log.durable_offset();
-        if durable >= end {
+        if log.durable_offset() >= end {
             return None;
         }
         let wait = Wait::new();

@@ -106,13 +106,7 @@ fn partition_in(
         now: Millis(0),
     };
     let (log, _) = Log::open(&files, open).unwrap();
-    Partition::new(
-        (name, topic_id),
-        Arc::clone(dir),
-        Arc::new(Metrics::default()),
-        (log, Offset::ZERO),
-        settings,
-    )
+    Partition::new(name, topic_id, Arc::clone(dir), Arc::new(Metrics::default()), log, Offset::ZERO, settings)
 }
 
 fn at_once() -> Arc<dyn Env> {

@@ -49,10 +49,9 @@ impl SharePartition {
                 State::Archiving(_) => DeliveryState::Archiving,
                 State::Archived => DeliveryState::Archived,
             };
-            let first = range.start;
             let last = range.end.plus(-1);
             let delivery_count = run.delivery_count;
-            batches.push(StateBatch { first, last, state, delivery_count });
+            batches.push(StateBatch { first: range.start, last, state, delivery_count });
         }
         self.move_storage(Storage::Unwritten, Storage::Writing);
         (self.is_writing, self.is_write_urgent) = (true, false);
