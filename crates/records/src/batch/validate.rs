@@ -174,11 +174,10 @@ fn check_size(size: usize, options: &ValidateOptions) -> Result<(), BatchError> 
 /// decoding.
 fn check_client_header(header: Header<'_>) -> Result<(), BatchError> {
     let count = header.record_count();
-    let last_offset_delta = header.last_offset_delta();
     if count <= 0 {
         return Err(BatchError::Header("record count must be positive"));
     }
-    if last_offset_delta != count - 1 {
+    if header.last_offset_delta() != count - 1 {
         return Err(BatchError::Header("last offset delta does not agree with the record count"));
     }
     if header.codec()? == Codec::None && header.body_len() / RECORD_LEN_MIN < count as usize {

@@ -72,9 +72,7 @@ impl Writer {
     /// Records the error that `field` is set but cannot be encoded in this version.
     #[cold]
     pub fn refuse(&mut self, field: &'static str) {
-        let api = self.api;
-        let version = self.version;
-        self.fault.get_or_insert(EncodeError::Field { api, version, field });
+        self.fault.get_or_insert(EncodeError::Field { api: self.api, version: self.version, field });
     }
 
     #[inline]

@@ -162,8 +162,7 @@ impl FetchResponse {
 impl ResponseBody for FetchResponse {
     fn refused(_version: i16, error: ErrorCode) -> Self {
         let topics = SmallVec::new();
-        let node_endpoints = Vec::new();
-        FetchResponse { throttle_time_ms: 0, error, session_id: 0, topics, node_endpoints }
+        FetchResponse { throttle_time_ms: 0, error, session_id: 0, topics, node_endpoints: Vec::new() }
     }
 
     fn set_throttle_time(&mut self, _version: i16, ms: i32) {
