@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_host::limits::unsent::Unread;
 use chronik_runtime::env::Task;
-use chronik_runtime::heavy::Party;
+use chronik_runtime::owner::Party;
 use chronik_runtime::requests::Requests;
 use chronik_runtime::wait::Wait;
 use chronik_types::{ErrorCode, Name};

@@ -27,9 +27,10 @@ use chronik_registry::api::{self, Access, Caller, Outcome, Request, Response, Se
 use chronik_registry::model::Level;
 use chronik_registry::validation::Parsed;
 use chronik_registry::{Code, Error, Record, State, Version};
-use chronik_runtime::heavy::{Meter, Party};
+use chronik_runtime::heavy::Meter;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::metrics::Family;
+use chronik_runtime::owner::Party;
 use chronik_runtime::wait::Changes;
 use chronik_schema::Schema;
 use chronik_types::{Offset, PartitionIndex, TopicId};

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use chronik_runtime::heavy::Party;
+use chronik_runtime::owner::Party;
 use chronik_runtime::wait::Wait;
 use chronik_types::ErrorCode;
 use parking_lot::Mutex;

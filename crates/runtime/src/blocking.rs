@@ -32,26 +32,31 @@ pub(crate) fn submit<T: Send + 'static>(
     queue: impl FnOnce(Blocking),
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = T> + Send {
-    let done = Arc::new((Wait::new(), Mutex::new(None)));
-    let here = Arc::clone(&done);
-    let done = Done(done);
+    let outcome = Arc::new(Outcome { wait: Wait::new(), result: Mutex::new(None) });
+    let done = Done(Arc::clone(&outcome));
     let run = move || {
         let result = work();
-        *done.0.1.lock() = Some(result);
+        *done.0.result.lock() = Some(result);
     };
     queue(Box::new(run));
     async move {
-        poll_fn(|cx| here.0.poll(cx)).await;
-        let result = here.1.lock().take();
+        poll_fn(|cx| outcome.wait.poll(cx)).await;
+        let result = outcome.result.lock().take();
         result.expect("the work ends with a result, or with a panic, which then goes on here")
     }
 }
 
+/// What a job shares with the future that waits for it.
+struct Outcome<T> {
+    wait: Arc<Wait>,
+    result: Mutex<Option<T>>,
+}
+
 /// A drop guard that completes the wait when the work ends, even by a panic.
-struct Done<T>(Arc<(Arc<Wait>, Mutex<Option<T>>)>);
+struct Done<T>(Arc<Outcome<T>>);
 
 impl<T> Drop for Done<T> {
     fn drop(&mut self) {
-        self.0.0.complete(ErrorCode::None);
+        self.0.wait.complete(ErrorCode::None);
     }
 }

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use chronik_types::Millis;
 
 use crate::audit::AuditEvent;
-use crate::heavy::Owner;
+use crate::owner::Owner;
 use crate::store::Store;
 
 /// A future that the environment can run.

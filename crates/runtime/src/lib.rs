@@ -11,6 +11,7 @@ pub mod health;
 pub mod heavy;
 pub mod line_limit;
 pub mod metrics;
+pub mod owner;
 mod page;
 pub mod pending_reply;
 mod planted;

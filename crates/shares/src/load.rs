@@ -15,7 +15,7 @@ use chronik_config::OffsetReset;
 use chronik_coordinator::share_state::{Initialize, Read, StoredState};
 use chronik_log::TimestampQuery;
 use chronik_replica::share::{Refusal, SharePartition, StateChange};
-use chronik_runtime::heavy::Owner;
+use chronik_runtime::owner::Owner;
 use chronik_tier::reader::Client;
 use chronik_types::share::DeliveryState;
 use chronik_types::{ErrorCode, Millis, Offset};

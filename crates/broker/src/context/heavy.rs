@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_runtime::heavy::{self, Meter, Owner, Party};
+use chronik_runtime::heavy::{self, Meter};
+use chronik_runtime::owner::{Owner, Party};
 use chronik_security::Principal;
 
 use super::RequestContext;

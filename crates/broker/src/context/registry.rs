@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_registry::api::{Access, Right};
 use chronik_registry_service::{Compute, HeavyWork, Requester};
-use chronik_runtime::heavy::Party;
+use chronik_runtime::owner::Party;
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::ApiKey;

@@ -18,7 +18,7 @@ use std::{io, thread};
 
 use anyhow::Context;
 use chronik_runtime::env::Blocking;
-use chronik_runtime::heavy::Owner;
+use chronik_runtime::owner::Owner;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tracing::Span;
 
@@ -207,7 +207,7 @@ fn run(job: Blocking) {
 mod tests {
     use std::sync::{Barrier, mpsc};
 
-    use chronik_runtime::heavy::Party;
+    use chronik_runtime::owner::Party;
 
     use super::*;
 

@@ -26,7 +26,7 @@ use chronik_runtime::audit::AuditEvent;
 use chronik_runtime::env::{
     Blocking, Connecting, Destination, Env, OwnedTask, Post, PostError, Posting, Reading, Task, Urgency,
 };
-use chronik_runtime::heavy::Owner;
+use chronik_runtime::owner::Owner;
 use chronik_runtime::store::Store;
 use chronik_security::sasl::JaasEntry;
 use chronik_types::Millis;
