@@ -200,7 +200,7 @@ impl State {
         let initial_copy = match self.rare.get_mut().and_then(|rare| rare.initial_copy.take()) {
             _ if fetched.from >= fetched.high_watermark => None,
             _ if is_empty => Some(Box::new(InitialCopy::begin(epoch, fetched.received))),
-            copy => copy.map(|copy| Box::new(copy.after(epoch, fetched))),
+            copy => copy.map(|copy| Box::new(copy.after(epoch, fetched.received, fetched.lag_max))),
         };
         if initial_copy.is_some() {
             self.rare.initial_copy = initial_copy;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use chronik_types::{LeaderEpoch, Offset};
 
-use super::{Fetched, Partition, Role};
+use super::{Partition, Role};
 
 /// A follower's copy of a partition, from its empty log until it has reached the high watermark.
 #[derive(Clone, Copy, Debug)]
@@ -30,10 +30,10 @@ impl InitialCopy {
     }
 
     /// The copy after one more response from the leader of `epoch`.
-    pub(super) fn after(self, epoch: LeaderEpoch, fetched: &Fetched) -> InitialCopy {
-        let has_paused = fetched.received.saturating_sub(self.last_fetch) > fetched.lag_max;
+    pub(super) fn after(self, epoch: LeaderEpoch, now: Duration, lag_max: Duration) -> InitialCopy {
+        let has_paused = now.saturating_sub(self.last_fetch) > lag_max;
         let served_in = self.served_in.filter(|known| *known == epoch && !has_paused);
-        InitialCopy { last_fetch: fetched.received, served_in, ..self }
+        InitialCopy { last_fetch: now, served_in, ..self }
     }
 
     /// Whether no tombstone or marker can have been removed for a record that the copy already has.

@@ -16,7 +16,7 @@ use chronik_types::{
     BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch, ProducerEpoch,
 };
 
-use super::{AppendOptions, Partition, Refusal, Role, State};
+use super::{AppendOptions, Fence, Partition, Refusal, Role, State};
 use crate::watch::{LastFetch, PartitionEvent};
 
 /// The partition state with which the controller makes this broker the leader.
@@ -115,16 +115,6 @@ impl Leading {
         );
         Some(committed)
     }
-}
-
-/// The precondition of an append by this node itself: its content was decided for the log's state in one leader epoch,
-/// and is valid only there.
-#[derive(Clone, Copy)]
-pub struct Fence {
-    /// The epoch that the decision was made in.
-    pub epoch: LeaderEpoch,
-    /// The log end offset that the append requires, if any.
-    pub end: Option<Offset>,
 }
 
 /// The result of an append on the leader.

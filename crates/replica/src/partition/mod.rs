@@ -50,11 +50,11 @@ use crate::watch::{PartitionEvent, Watch};
 
 pub use follower::{CopyError, CopyOutcome, Fetched, Position};
 pub use isr::Proposal;
-pub use leader::{AppendOutcome, Fence, LeaderAssignment};
+pub use leader::{AppendOutcome, LeaderAssignment};
 pub use read::{Consumer, FollowerFetch, Readable, Reader, ReaderKind};
 pub use starts::persist_starts;
 pub use truncate::{PendingTruncation, Saved};
-pub use verification::{AppendOptions, Verification, Verified};
+pub use verification::{AppendOptions, Fence, Verification, Verified};
 
 pub(crate) use changes::Shared;
 use changes::{Locked, Tracked};

@@ -11,9 +11,19 @@
 use std::collections::BTreeMap;
 
 use chronik_records::batch::Origin;
-use chronik_types::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId};
+use chronik_types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
-use super::{Fence, Partition, State};
+use super::{Partition, State};
+
+/// The precondition of an append by this node itself: its content was decided for the log's state in one leader epoch,
+/// and is valid only there.
+#[derive(Clone, Copy)]
+pub struct Fence {
+    /// The epoch that the decision was made in.
+    pub epoch: LeaderEpoch,
+    /// The log end offset that the append requires, if any.
+    pub end: Option<Offset>,
+}
 
 /// The conditions for an append on the leader.
 #[derive(Clone, Copy)]
