@@ -302,10 +302,9 @@ impl Quorum {
         let Some(controlling) = controlling.filter(|now| now.state().topic_id(META_TOPIC).is_none()) else {
             return;
         };
-        let is_combined = state.controller_options.is_combined;
         let voters: Vec<NodeId> = state.raft.voters().iter().map(|voter| voter.key.id).collect();
         let command = CreateMetaTopic {
-            expected: if is_combined { voters } else { Vec::new() },
+            expected: if state.controller_options.is_combined { voters } else { Vec::new() },
             led_ms: (self.env.elapsed().saturating_sub(controlling.since)).as_millis() as i64,
             grace_ms: META_GRACE.as_millis() as i64,
             seed: Seed(self.env.random()),

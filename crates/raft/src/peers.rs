@@ -135,27 +135,24 @@ impl Peers {
 
     /// Starts the peer's backoff after an error response.
     pub(crate) fn failed(&mut self, now: Duration, peer: NodeId) {
-        let backoff = self.backoff;
         let peer = self.peers.entry(peer).or_default();
         peer.in_flight = None;
-        peer.pause_until = Some(now + backoff);
+        peer.pause_until = Some(now + self.backoff);
     }
 
     /// Fails the requests that have timed out.
     pub(crate) fn expire(&mut self, now: Duration) {
-        let backoff = self.backoff;
         for peer in self.peers.values_mut() {
             if peer.in_flight.is_some_and(|in_flight| in_flight.deadline <= now) {
-                peer.miss(now, backoff);
+                peer.miss(now, self.backoff);
             }
         }
     }
 
     /// Fails all in-flight requests.
     pub(crate) fn abandon(&mut self, now: Duration) {
-        let backoff = self.backoff;
         for peer in self.peers.values_mut().filter(|peer| peer.in_flight.is_some()) {
-            peer.miss(now, backoff);
+            peer.miss(now, self.backoff);
         }
     }
 

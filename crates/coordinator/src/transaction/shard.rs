@@ -153,8 +153,7 @@ impl<T> Transactions<T> {
         for change in &undone {
             self.former_epochs.remove(&change.id);
         }
-        let end = self.ledger.end();
-        self.prepared.retain(|(until, _)| *until <= end);
+        self.prepared.retain(|(until, _)| *until <= self.ledger.end());
         callers
     }
 
@@ -226,10 +225,9 @@ impl<T> Transactions<T> {
     }
 
     fn forget_unused(&mut self, at: &EventContext<'_>) {
-        let expiration_ms = self.options.id_expiration_ms;
         let is_unused = |transaction: &Transaction| {
             let is_idle = !transaction.status.is_prepared() && transaction.status != Status::Ongoing;
-            is_idle && at.now.0.saturating_sub(transaction.updated.0) >= expiration_ms
+            is_idle && at.now.0.saturating_sub(transaction.updated.0) >= self.options.id_expiration_ms
         };
         let unused = self.state().iter().filter(|(_, transaction)| is_unused(transaction));
         let unused: BTreeSet<Name> = unused.map(|(id, _)| id.clone()).collect();

@@ -294,8 +294,7 @@ impl Log {
             }
             Err(Failure::Broken(error)) => {
                 self.sync.poisoned = true;
-                let path = self.dir.to_path_buf();
-                return Err(LogError::Io { what, path, source: Arc::new(error) });
+                return Err(LogError::Io { what, path: self.dir.to_path_buf(), source: Arc::new(error) });
             }
         }
         if let Some(written) = checkpointed.job.txn_checksums {
