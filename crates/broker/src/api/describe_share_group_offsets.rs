@@ -177,9 +177,9 @@ async fn look_up(
     let summaries = join_all(asked.collect::<Vec<_>>()).await;
     let for_lag = partitions.iter().copied().filter(|_| context.header.version >= 1).collect();
     let ends = coordinators.end_offsets(for_lag).await;
-    let described = partitions.into_iter().zip(summaries).map(|(at, summary)| {
+    let described = partitions.into_iter().zip(summaries).map(|(at @ (_, index), summary)| {
         let described = summary.map_or_else(
-            |code| unknown(at.1, code),
+            |code| unknown(index, code),
             |summary| {
                 let start_offset = summary.start_offset;
                 let complete = i64::from(summary.delivery_complete_count);
@@ -193,7 +193,7 @@ async fn look_up(
                     start_offset,
                     leader_epoch: summary.leader_epoch,
                     lag,
-                    ..unknown(at.1, ErrorCode::None)
+                    ..unknown(index, ErrorCode::None)
                 }
             },
         );

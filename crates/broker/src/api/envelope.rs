@@ -15,7 +15,7 @@ use chronik_types::ErrorCode;
 use chronik_wire::{Listener, RequestHeader, decode_request, encode_response};
 
 use crate::context::RequestContext;
-use crate::context::quotas::Throttle;
+use crate::context::throttle::Throttle;
 use crate::forward;
 use crate::reply::Reply;
 

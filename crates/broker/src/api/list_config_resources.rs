@@ -22,9 +22,7 @@ const ALL: [ResourceKind; 5] = [
 super::serve!(ListConfigResourcesRequest => handle, else error_code);
 
 fn handle(context: &RequestContext, request: Request) -> Result<Response, ErrorCode> {
-    let cluster = context.cluster();
-    let version = context.header.version;
-    let kinds: Vec<ResourceKind> = match version {
+    let kinds: Vec<ResourceKind> = match context.header.version {
         0 => vec![ResourceKind::ClientMetrics],
         _ if request.resource_types.is_empty() => ALL.to_vec(),
         _ => request.resource_types.iter().map(|&code| ResourceKind::from_code(code)).collect(),
@@ -32,7 +30,7 @@ fn handle(context: &RequestContext, request: Request) -> Result<Response, ErrorC
     if kinds.iter().any(|kind| matches!(kind, ResourceKind::Other(_))) {
         return Err(ErrorCode::UnsupportedVersion);
     }
-    let image = cluster.image();
+    let image = context.cluster().image();
     let resources = ALL.into_iter().filter(|kind| kinds.contains(kind)).flat_map(|kind| {
         let resource =
             move |name: String| ConfigResource { resource_name: name.into(), resource_type: kind.code() };

@@ -15,8 +15,7 @@ use crate::context::RequestContext;
 super::serve!(ListPartitionReassignmentsRequest => handle);
 
 fn handle(context: &RequestContext, request: Request) -> Response {
-    let cluster = context.cluster();
-    let image = cluster.image();
+    let image = context.cluster().image();
     if let Err(code) = context.authorize_cluster(Operation::Describe) {
         return refused(request, code);
     }

@@ -95,12 +95,11 @@ fn begin(
         INITIAL_EPOCH if batches.clone().next().is_some() => {
             return Err(invalid("A request that opens a share session cannot acknowledge records."));
         }
-        INITIAL_EPOCH => sessions.open(
-            sender,
-            context.client.number(),
-            &context.principal.name,
-            config.shares.sessions_max,
-        ),
+        INITIAL_EPOCH => {
+            let (group, member) = sender;
+            let sessions_max = config.shares.sessions_max;
+            sessions.open(group, member, context.client.number(), &context.principal.name, sessions_max)
+        }
         epoch => sessions.resume(&sender, epoch),
     };
     let session = session.map_err(refusal)?;

@@ -16,10 +16,9 @@ use crate::context::RequestContext;
 super::serve!(UpdateFeaturesRequest => async handle);
 
 async fn handle(context: RequestContext, request: Request) -> Response {
-    let cluster = context.cluster();
     let version = context.header.version;
     let names: Vec<_> = request.feature_updates.iter().map(|update| update.feature.clone()).collect();
-    let result = update(cluster, version, request).await;
+    let result = update(context.cluster(), version, request).await;
     let (error_code, error_message) = outcome(&result);
     let response = Response { error_code, error_message, ..Default::default() };
     if version >= 2 || result.is_err() {

@@ -221,9 +221,7 @@ impl RequestContext {
         let Some(rules) = &self.cluster().options.authorizer else { return Ok(()) };
         let image = self.image();
         let some_topic = || {
-            let operation = Operation::Write;
-            let resource = ResourceType::Topic;
-            acl::authorize_any(rules, &image.state, self.requester(), operation, resource)
+            acl::authorize_any(rules, &image.state, self.requester(), Operation::Write, ResourceType::Topic)
         };
         if self.may(Operation::IdempotentWrite, ResourceType::Cluster, CLUSTER_NAME) || some_topic() {
             return Ok(());

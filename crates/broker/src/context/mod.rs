@@ -5,9 +5,11 @@
 
 pub(crate) mod authorize;
 pub(crate) mod heavy;
-pub(crate) mod quotas;
+pub(crate) mod quota_usage;
+mod quotas;
 mod registry;
 pub(crate) mod shared;
+pub(crate) mod throttle;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -25,8 +27,8 @@ use uuid::Uuid;
 
 use crate::client::Client;
 use crate::reply::Started;
-use quotas::Throttle;
 use shared::Shared;
+use throttle::Throttle;
 
 /// The name of the HTTP API in the log and the audit log.
 pub(crate) const HTTP: &str = "HTTP";

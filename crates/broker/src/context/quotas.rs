@@ -10,108 +10,18 @@
 //!
 //! Requests between nodes are exempt.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use chronik_config::QuotaWindows;
 use chronik_host::limits::rate::{Limit, Rate, Tokens};
 use chronik_state::cluster::CommandError;
 use chronik_state::cluster::quota::{QuotaKey, QuotaScope};
 use chronik_types::ErrorCode;
 use chronik_wire::api::Quota;
-use parking_lot::Mutex;
 
 use super::RequestContext;
 use super::shared::Shared;
-
-/// The throttle time that a request has incurred, usually zero, and what it has spent of its budget.
-#[derive(Debug, Default)]
-pub(crate) struct Throttle {
-    ms: AtomicU64,
-    /// The time that its jobs have taken on the threads for heavy work.
-    computed_us: AtomicU64,
-    /// Whether the request comes from another node and is exempt from quotas.
-    is_exempt: AtomicBool,
-}
-
-impl Throttle {
-    /// Raises the throttle time to at least `time`.
-    pub(crate) fn throttle_for(&self, time: Duration) {
-        let ms = u64::try_from(time.as_micros().div_ceil(1000)).unwrap_or(u64::MAX);
-        self.ms.fetch_max(ms, Ordering::Relaxed);
-    }
-
-    /// Returns the throttle time in ms, for the response.
-    pub(crate) fn ms(&self) -> i32 {
-        i32::try_from(self.ms.load(Ordering::Relaxed)).unwrap_or(i32::MAX)
-    }
-
-    pub(crate) fn duration(&self) -> Duration {
-        Duration::from_millis(self.ms().cast_unsigned().into())
-    }
-
-    /// Returns the throttle time, and clears it, for a request that is held back between its steps.
-    pub(crate) fn take(&self) -> Duration {
-        Duration::from_millis(self.ms.swap(0, Ordering::Relaxed))
-    }
-
-    pub(super) fn computed(&self) -> Duration {
-        Duration::from_micros(self.computed_us.load(Ordering::Relaxed))
-    }
-
-    pub(super) fn add_computed(&self, time: Duration) {
-        self.computed_us.fetch_add(time.as_micros() as u64, Ordering::Relaxed);
-    }
-
-    /// Exempts the request from all quotas.
-    pub(crate) fn exempt(&self) {
-        self.is_exempt.store(true, Ordering::Relaxed);
-    }
-
-    pub(crate) fn is_exempt(&self) -> bool {
-        self.is_exempt.load(Ordering::Relaxed)
-    }
-}
-
-/// The recent quota usage of all clients.
-#[derive(Default)]
-pub(crate) struct QuotaUsage {
-    rates: Mutex<ClientMap<(QuotaKey, QuotaScope), Arc<Rate>>>,
-    tokens: Mutex<ClientMap<QuotaScope, Tokens>>,
-}
-
-/// Per-client state, from which idle clients are evicted as the map grows.
-struct ClientMap<K, V> {
-    all: BTreeMap<K, V>,
-    /// The map size at which idle clients are next evicted.
-    evict_at: usize,
-}
-
-impl<K, V> Default for ClientMap<K, V> {
-    fn default() -> Self {
-        ClientMap { all: BTreeMap::new(), evict_at: 1000 }
-    }
-}
-
-impl<K: Ord, V> ClientMap<K, V> {
-    fn forget(&mut self, is_idle: impl Fn(&V) -> bool) {
-        if self.all.len() >= self.evict_at {
-            self.all.retain(|_, value| !is_idle(value));
-            self.evict_at = (2 * self.all.len()).max(1000);
-        }
-    }
-}
-
-impl QuotaUsage {
-    fn rate(&self, key: (QuotaKey, QuotaScope), windows: QuotaWindows, now: Duration) -> Arc<Rate> {
-        let mut rates = self.rates.lock();
-        rates.forget(|rate| rate.is_idle(windows, now));
-        Arc::clone(rates.all.entry(key).or_default())
-    }
-}
 
 impl Shared {
     /// Counts a new connection against `connection_creation_rate` (KIP-612). If the address is over its quota, returns
@@ -214,11 +124,9 @@ impl RequestContext {
     pub(crate) fn charge_mutations(&self, partitions: usize) -> Result<(), CommandError> {
         let Quota::Mutation(refused_from) = self.header.api.info().quota else { return Ok(()) };
         let image = self.image();
-        let user = &self.principal.name;
-        let client_id = &self.header.client_id;
-        let Some((rate, sharers)) = image.state.client_quota(QuotaKey::Mutation, user, client_id) else {
-            return Ok(());
-        };
+        let quota =
+            image.state.client_quota(QuotaKey::Mutation, &self.principal.name, &self.header.client_id);
+        let Some((rate, sharers)) = quota else { return Ok(()) };
         let windows = self.cluster().config.load().mutation_quota;
         let now = self.cluster().env.elapsed();
         let mut known = self.shared.quota_usage.tokens.lock();

@@ -13,7 +13,7 @@ use chronik_runtime::metrics::Metrics;
 use chronik_shares::Shares;
 use chronik_tiering::Tiering;
 
-use super::quotas::QuotaUsage;
+use super::quota_usage::QuotaUsage;
 use crate::auth::login::Logins;
 use crate::limits::in_flight::InFlight;
 use crate::telemetry::Telemetry;

@@ -26,13 +26,14 @@ use chronik_runtime::env::Env;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::tasks::Tasks;
+use chronik_runtime::wait::until;
 use chronik_security::Principal;
 use chronik_types::{NodeId, TopicPartition};
 
 use crate::auth::login::{self, Logins};
 use crate::client::Peer;
 use crate::connection::Connection;
-use crate::context::quotas::QuotaUsage;
+use crate::context::quota_usage::QuotaUsage;
 use crate::context::shared::Shared;
 use crate::http_client::HttpClient;
 use crate::limits::in_flight::InFlight;
@@ -204,13 +205,8 @@ impl Node {
 
     /// Waits until the effective configuration differs from `known`.
     pub async fn reconfigured(&self, known: &Arc<BrokerConfig>) {
-        loop {
-            let loaded = self.shared.cluster.images.next();
-            if !Arc::ptr_eq(known, &self.config()) {
-                return;
-            }
-            loaded.over().await;
-        }
+        let is_replaced = || (!Arc::ptr_eq(known, &self.config())).then_some(());
+        until(|| self.shared.cluster.images.next(), is_replaced).await;
     }
 
     /// Describes what the node is waiting for; `None` when it is ready.

@@ -4,7 +4,6 @@
 //! the queue is full, the oldest are dropped.
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -78,7 +77,7 @@ impl Exporter {
         loop {
             let arrived = self.arrived.next();
             if self.queue.lock().pushes.is_empty() {
-                poll_fn(|cx| arrived.poll(cx)).await;
+                arrived.over().await;
             }
             env.sleep(LINGER).await;
             let backlog = self.queue.lock().bytes;

@@ -65,7 +65,7 @@ impl Telemetry {
         push: &PushTelemetryRequest,
     ) -> Result<(), String> {
         let cluster = &self.cluster;
-        let config = &self.cluster.options.telemetry;
+        let config = &cluster.options.telemetry;
         let codec = if push.metrics.is_empty() { Codec::None } else { codec };
         let plain = decompress_body(codec, &push.metrics, config.push_bytes_max)
             .map_err(|error| error.to_string())?;

@@ -20,22 +20,20 @@
 //! wait ends with the next append, or when it sends another request on the same connection.
 
 mod found;
+mod limits;
 mod pass;
 mod read_ahead;
 
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use chronik_host::replicas::{Replicas, replication};
 use chronik_replica::fetch_sessions::{FetchContext, Follower, PartitionKey, SessionRequest, SessionTopic};
 use chronik_replica::partition::{Consumer, FollowerFetch, ReaderKind};
 use chronik_replica::watch::{LastFetch, PartitionFetch};
-use chronik_runtime::wait::Wait;
-use chronik_state::image::MetadataImage;
+use chronik_runtime::wait::{Wait, WaitOrDeadline};
 use chronik_types::acl::{Operation, ResourceType};
-use chronik_types::{ErrorCode, Name, NodeId, PartitionIndex};
+use chronik_types::{ErrorCode, PartitionIndex};
 use chronik_wire::fetch::{FetchRequest, FetchResponse, FetchedPartition, FetchedTopic, IsolationLevel};
 use chronik_wire::{Listener, TopicKey};
 use smallvec::SmallVec;
@@ -43,7 +41,8 @@ use smallvec::SmallVec;
 use crate::client::Client;
 use crate::context::RequestContext;
 use crate::reply::{Reply, Started, parked};
-use pass::Pass;
+use limits::{ConsumerRack, Limits};
+use pass::{Pass, response};
 
 /// The first version that lets consumers fetch from followers (KIP-392).
 const SINCE_FOLLOWERS: i16 = 11;
@@ -72,9 +71,8 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
     }
     let replicas = context.replicas();
     let client = &context.client;
-    let version = context.header.version;
     let mut limits = Limits {
-        who: who(replicas, version, &request),
+        who: who(replicas, context.header.version, &request),
         requester: context.clone(),
         consumer_rack: consumer_rack(replicas, client, &request),
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0),
@@ -122,9 +120,7 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
             return pass.answer(&limits, &context).into();
         }
     }
-    let replicas = Arc::clone(replicas);
-    let client = Arc::clone(client);
-    Started::Parked(Box::pin(wait_and_read(replicas, client, context, limits, first)))
+    Started::Parked(Box::pin(wait_and_read(Arc::clone(replicas), Arc::clone(client), context, limits, first)))
 }
 
 /// Builds the response for an unauthorized fetch. Before version 13 the error is repeated for each partition.
@@ -181,52 +177,6 @@ fn consumer_rack(replicas: &Replicas, client: &Client, request: &FetchRequest) -
     })
 }
 
-/// A consumer's rack, and the listener that it connected to.
-struct ConsumerRack {
-    rack: Name,
-    listener: Arc<str>,
-}
-
-impl ConsumerRack {
-    fn has(&self, image: &MetadataImage, id: NodeId) -> bool {
-        image.state.broker(id).is_some_and(|broker| {
-            broker.rack.as_deref() == Some(&*self.rack)
-                && broker.is_active()
-                && broker.endpoint(&self.listener).is_some()
-        })
-    }
-}
-
-struct Limits {
-    who: ReaderKind,
-    requester: RequestContext,
-    consumer_rack: Option<ConsumerRack>,
-    min_bytes: usize,
-    max_bytes: usize,
-    max_wait: Duration,
-    /// Whether to sync records that were acknowledged before this request arrived, so that it can see them.
-    syncs_acknowledged: bool,
-}
-
-impl Limits {
-    fn is_follower(&self) -> bool {
-        matches!(self.who, ReaderKind::Follower(_))
-    }
-
-    fn reads_committed(&self) -> bool {
-        matches!(&self.who, ReaderKind::Consumer(consumer) if consumer.read_committed)
-    }
-
-    /// Checks that a consumer may read the partition. A follower was authorized for its whole request.
-    fn authorize(&self, image: &MetadataImage, key: &PartitionKey) -> Result<(), ErrorCode> {
-        let context = &self.requester;
-        if context.cluster().options.authorizer.is_none() || self.is_follower() {
-            return Ok(());
-        }
-        context.topic(&image.state, &topic_key(key), Operation::Read).map(|_| ())
-    }
-}
-
 /// Parks the fetch until it has enough data or times out. `first`, the pass already made, is used if it is enough once
 /// pending syncs have finished.
 async fn wait_and_read(
@@ -273,11 +223,8 @@ async fn wait_and_read(
         if let ReaderKind::Follower(_) = limits.who {
             client.waits_for_more(&wait);
         }
-        let timed_out = poll_fn(|cx| match wait.poll(cx) {
-            Poll::Ready(outcome) => Poll::Ready(outcome == ErrorCode::RequestTimedOut),
-            Poll::Pending => deadline.as_mut().poll(cx).map(|()| true),
-        })
-        .await;
+        let outcome = WaitOrDeadline { wait: &wait, deadline: &mut deadline }.await;
+        let timed_out = outcome == ErrorCode::RequestTimedOut;
         let pass = Pass::scan(&replicas, &context, &limits);
         let rest = REST_PER_PARTITION * u32::try_from(pass.kept()).unwrap_or(u32::MAX);
         if timed_out || pass.is_enough(&limits) {
@@ -289,13 +236,6 @@ async fn wait_and_read(
         if rest >= REST_MIN && matches!(limits.who, ReaderKind::Consumer(_)) {
             replicas.cluster.env.sleep(rest.min(limits.max_wait)).await;
         }
-    }
-}
-
-fn topic_key(key: &PartitionKey) -> TopicKey {
-    match &key.topic {
-        SessionTopic::Name(name) => TopicKey::Name(name.clone()),
-        SessionTopic::Id(id) => TopicKey::Id(*id),
     }
 }
 
@@ -368,14 +308,4 @@ fn partition_keys(topic: &TopicKey) -> impl Fn(PartitionIndex) -> PartitionKey +
         TopicKey::Id(id) => SessionTopic::Id(*id),
     };
     move |partition| PartitionKey { topic: topic.clone(), partition }
-}
-
-fn response(error: ErrorCode, session_id: i32) -> FetchResponse {
-    FetchResponse {
-        throttle_time_ms: 0,
-        error,
-        session_id,
-        topics: SmallVec::new(),
-        node_endpoints: Vec::new(),
-    }
 }

@@ -22,8 +22,8 @@ use chronik_wire::fetch::{FetchResponse, FetchedPartition, FetchedTopic, NodeEnd
 use smallvec::SmallVec;
 
 use super::found::{Downloaded, Found, Read};
+use super::limits::{ConsumerRack, Limits, topic_key};
 use super::read_ahead::read_ahead;
-use super::{ConsumerRack, Limits, response, topic_key};
 use crate::api::topics::endpoints;
 use crate::client::Client;
 
@@ -547,4 +547,14 @@ fn refused(image: &MetadataImage, key: &PartitionKey, code: ErrorCode) -> Fetche
         answer.current_leader = partition.map(|partition| (partition.leader, partition.leader_epoch));
     }
     answer
+}
+
+pub(super) fn response(error: ErrorCode, session_id: i32) -> FetchResponse {
+    FetchResponse {
+        throttle_time_ms: 0,
+        error,
+        session_id,
+        topics: SmallVec::new(),
+        node_endpoints: Vec::new(),
+    }
 }

@@ -1,0 +1,53 @@
+//! What one request has incurred under the quotas.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+/// The throttle time that a request has incurred, usually zero, and what it has spent of its budget.
+#[derive(Debug, Default)]
+pub(crate) struct Throttle {
+    ms: AtomicU64,
+    /// The time that its jobs have taken on the threads for heavy work.
+    computed_us: AtomicU64,
+    /// Whether the request comes from another node and is exempt from quotas.
+    is_exempt: AtomicBool,
+}
+
+impl Throttle {
+    /// Raises the throttle time to at least `time`.
+    pub(crate) fn throttle_for(&self, time: Duration) {
+        let ms = u64::try_from(time.as_micros().div_ceil(1000)).unwrap_or(u64::MAX);
+        self.ms.fetch_max(ms, Ordering::Relaxed);
+    }
+
+    /// Returns the throttle time in ms, for the response.
+    pub(crate) fn ms(&self) -> i32 {
+        i32::try_from(self.ms.load(Ordering::Relaxed)).unwrap_or(i32::MAX)
+    }
+
+    pub(crate) fn duration(&self) -> Duration {
+        Duration::from_millis(self.ms().cast_unsigned().into())
+    }
+
+    /// Returns the throttle time, and clears it, for a request that is held back between its steps.
+    pub(crate) fn take(&self) -> Duration {
+        Duration::from_millis(self.ms.swap(0, Ordering::Relaxed))
+    }
+
+    pub(super) fn computed(&self) -> Duration {
+        Duration::from_micros(self.computed_us.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn add_computed(&self, time: Duration) {
+        self.computed_us.fetch_add(time.as_micros() as u64, Ordering::Relaxed);
+    }
+
+    /// Exempts the request from all quotas.
+    pub(crate) fn exempt(&self) {
+        self.is_exempt.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_exempt(&self) -> bool {
+        self.is_exempt.load(Ordering::Relaxed)
+    }
+}
