@@ -18,6 +18,6 @@ mod service;
 pub mod start_error;
 pub mod storage;
 
-pub use boot::{NodeOptions, in_force};
+pub use boot::options::{NodeOptions, in_force};
 pub use host::Host;
 pub use service::{SchemaValidator, Service};

@@ -1,16 +1,15 @@
 //! Boots a host: locks and scans its directories, builds its parts, and starts its member of the quorum.
 
+pub(crate) mod options;
 mod scan;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
 use chronik_client::peers::Peers;
 use chronik_client::suspects::SuspectedBrokers;
-use chronik_config::{BrokerConfig, Layers, NoOverrides, NodeConfig, TopicConfig, Validator};
+use chronik_config::{Layers, NoOverrides, TopicConfig};
 use chronik_log::Files;
-use chronik_log::disk::Disk;
 use chronik_quorum::reserve::Reserve;
 use chronik_quorum::{ImageLoader, Quorum};
 use chronik_replica::checkpoints::Checkpoints;
@@ -45,31 +44,8 @@ use crate::replicas::replication::Replication;
 use crate::replicas::{QuorumLog, Replicas, remote_reads};
 use crate::start_error::StartError;
 use crate::storage;
+use options::NodeOptions;
 use scan::Scanned;
-
-/// What a node is started with.
-pub struct NodeOptions {
-    /// The typed configuration. Listeners with port 0 must have been given their real ports.
-    pub config: NodeConfig,
-    /// The static configuration as raw keys and values, which dynamic configuration overrides.
-    pub file: BTreeMap<String, String>,
-    /// The file system that holds the node's directories.
-    pub disk: Arc<dyn Disk>,
-    /// The current configuration: shared with the listeners and connections of the node.
-    pub in_force: Arc<ArcSwap<BrokerConfig>>,
-    /// Validates dynamic configuration before it is stored, and before it takes effect.
-    pub validate: Validator,
-    /// How many idle files may stay open.
-    pub open_files_max: usize,
-    /// The disk space reserved for the quorum in the metadata log's directory, in bytes.
-    pub reserve_bytes: u64,
-}
-
-/// Returns the initial effective configuration, before any dynamic overrides, for [`NodeOptions::in_force`].
-pub fn in_force(file: &BTreeMap<String, String>) -> Arc<ArcSwap<BrokerConfig>> {
-    let layers = Layers { broker: &NoOverrides, cluster: &NoOverrides, file };
-    Arc::new(ArcSwap::from_pointee(BrokerConfig::resolve(&layers)))
-}
 
 impl Host {
     /// Opens the directories and starts this node's member of the quorum. The controller listeners must be served from

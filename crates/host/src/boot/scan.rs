@@ -21,7 +21,7 @@ use chronik_tier::bucket::{self, Bucket, Workers};
 use chronik_types::{BrokerEpoch, Offset};
 use uuid::Uuid;
 
-use super::NodeOptions;
+use super::options::NodeOptions;
 use crate::replicas::found::{FoundLog, Unclaimed};
 use crate::replicas::moves::found::{FoundFuture, FoundFutures};
 use crate::replicas::moves::markers::Markers;

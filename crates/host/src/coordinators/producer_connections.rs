@@ -41,8 +41,9 @@ impl ProducerConnections {
             latest.next_expiry = now + REMEMBERED;
             latest.by_id.retain(|_, (_, used)| now < *used + REMEMBERED);
         }
-        let entry = latest.by_id.entry(id.into()).or_default();
-        *entry = (connection.max(entry.0), now);
-        entry.0
+        let (newest, used) = latest.by_id.entry(id.into()).or_default();
+        *newest = connection.max(*newest);
+        *used = now;
+        *newest
     }
 }

@@ -24,8 +24,10 @@ struct Detector {
     timeout: Duration,
     disks: Disks,
     peers: Peers,
-    /// The loaded metadata offset, and how long it has been stuck behind the committed image.
-    loaded: (Offset, Duration),
+    /// The loaded metadata offset.
+    loaded: Offset,
+    /// How long `loaded` has been stuck behind the committed image.
+    stuck_for: Duration,
 }
 
 /// Starts the detector, unless it is disabled. It runs until the node stops.
@@ -35,7 +37,7 @@ pub(crate) fn start(replicas: &Arc<Replicas>) {
     let thresholds = DiskThresholds { failure_timeout: timeout, slow: cluster.options.slow_disk };
     let disks = Disks::new(replicas.dirs.len(), thresholds);
     let detector =
-        Detector { timeout, disks, peers: Peers::default(), loaded: (Offset::ZERO, Duration::ZERO) };
+        Detector { timeout, disks, peers: Peers::default(), loaded: Offset::ZERO, stuck_for: Duration::ZERO };
     cluster.tasks.spawn(detector.run(Arc::clone(replicas)));
 }
 
@@ -86,12 +88,13 @@ impl Detector {
     fn check_suspension(&mut self, replicas: &Arc<Replicas>, step: Duration) {
         let cluster = &replicas.cluster;
         let loaded = cluster.images.end();
-        let is_behind = loaded == self.loaded.0 && loaded < cluster.image().end;
-        self.loaded = (loaded, if is_behind { self.loaded.1 + step } else { Duration::ZERO });
+        let is_behind = loaded == self.loaded && loaded < cluster.image().end;
+        self.loaded = loaded;
+        self.stuck_for = if is_behind { self.stuck_for + step } else { Duration::ZERO };
         let log_hangs = replicas.dirs[replicas.checkpoints.metadata_dir()].data.is_hanging()
             && !cluster.quorum.is_controlling();
         let loader_hangs =
-            self.loaded.1 >= self.timeout / 2 && replicas.dirs.iter().any(|dir| dir.data.is_hanging());
+            self.stuck_for >= self.timeout / 2 && replicas.dirs.iter().any(|dir| dir.data.is_hanging());
         let is_suspended =
             cluster.options.is_broker && (log_hangs || loader_hangs) && cluster.has_other_active_broker();
         if !cluster.health.set_suspended(is_suspended) {

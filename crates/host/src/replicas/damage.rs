@@ -78,7 +78,7 @@ impl Reconcile {
     }
 
     /// Closes a log that was found damaged at offset `at` and reports it as lost, unless it is the only replica.
-    pub(crate) fn close_damaged(&mut self, (id, index): (TopicId, PartitionIndex), at: Offset) {
+    pub(crate) fn close_damaged(&mut self, id: TopicId, index: PartitionIndex, at: Offset) {
         let Some(image) = self.image.clone() else { return };
         let Some(topic) = image.state.topic(id) else { return };
         let has_others = topic.partition(index).is_some_and(|partition| partition.replicas.len() > 1);
@@ -130,7 +130,7 @@ impl Reconcile {
         let Some(on_damage) = next_step(registered, self.node, has_directories) else { return };
         let Some(Unopened { name, found, .. }) = self.unopened.swap_remove(&key) else { return };
         let settings = self.settings_of(image, topic);
-        let open = self.open_options((&name, topic.id), found.dir, Some(&found), &settings, on_damage);
+        let open = self.open_options(&name, topic.id, found.dir, Some(&found), &settings, on_damage);
         let open = Open { clean: false, ..open };
         let opened = open_log(&name, &self.dirs[found.dir], open, &Folder::Unknown);
         self.dirs[found.dir]

@@ -142,8 +142,8 @@ impl Replicas {
             {
                 dir.data.failed(&error);
             }
-            for (key, offset) in damaged {
-                self.reconcile.lock().close_damaged(key, offset);
+            for ((id, index), offset) in damaged {
+                self.reconcile.lock().close_damaged(id, index, offset);
             }
             for name in dir.data.take_obstructed() {
                 self.reconcile.lock().close_obstructed(&name);
@@ -160,8 +160,8 @@ impl Replicas {
         }
         let waiting = self.reconcile.lock().waiting_for_space();
         // Lock once per log, so that other users of the lock wait for at most one.
-        for key in waiting {
-            self.reconcile.lock().reopen(key);
+        for (id, index) in waiting {
+            self.reconcile.lock().reopen(id, index);
         }
     }
 

@@ -169,7 +169,7 @@ impl Reconcile {
                 continue;
             }
             let on_damage = on_damage(topic, name.partition);
-            let open = self.open_options((&name, topic.id), found.dir, Some(found), &settings, on_damage);
+            let open = self.open_options(&name, topic.id, found.dir, Some(found), &settings, on_damage);
             wanted[found.dir].push(ToOpen { name, open, folder: found.folder.clone() });
         }
         self.unclaimed = unclaimed;
@@ -233,7 +233,7 @@ impl Reconcile {
     }
 
     /// Retries opening a log that failed to open earlier.
-    pub(crate) fn reopen(&mut self, (id, index): (TopicId, PartitionIndex)) {
+    pub(crate) fn reopen(&mut self, id: TopicId, index: PartitionIndex) {
         let Some(image) = self.image.clone() else { return };
         let Some(topic) = image.state.topic(id) else { return };
         if let Some(Unopened { name, found, .. }) = self.unopened.swap_remove(&(id, index)) {
@@ -343,7 +343,7 @@ impl Reconcile {
                 return Err(OpenFailure::NoRoom);
             }
             let on_damage = on_damage(topic, index);
-            let open = self.open_options((&name, topic.id), at, claimed.as_ref(), &settings, on_damage);
+            let open = self.open_options(&name, topic.id, at, claimed.as_ref(), &settings, on_damage);
             // An operator may have copied the folder of an older partition here since the start.
             let is_new = topic.partition(index).is_some_and(|partition| partition.partition_epoch.0 == 0);
             let is_missing = claimed.is_none()
@@ -395,7 +395,8 @@ impl Reconcile {
 
     pub(crate) fn open_options(
         &self,
-        (name, topic_id): (&TopicPartition, TopicId),
+        name: &TopicPartition,
+        topic_id: TopicId,
         dir: usize,
         found: Option<&FoundLog>,
         settings: &Settings,

@@ -27,15 +27,13 @@ struct RemoteLog {
 
 /// Creates the readers of a node with tiered storage.
 pub(crate) fn readers(cluster: &Arc<Cluster>, remote: &Remote) -> Arc<Readers> {
-    let bucket = remote.bucket.clone();
-    let metrics = remote.metrics.reads.clone();
-    let runtime = (Arc::clone(&cluster.env), Arc::clone(&cluster.tasks));
-    let cluster = Arc::clone(cluster);
+    let own = Arc::clone(cluster);
     let limits = move || {
-        let tier = &cluster.config.load().tier;
+        let tier = &own.config.load().tier;
         Limits { memory_bytes: tier.read_memory_bytes, rate_max: tier.fetch_rate_max }
     };
-    Readers::new(bucket, runtime, limits, metrics)
+    let metrics = remote.metrics.reads.clone();
+    Readers::new(remote.bucket.clone(), Arc::clone(&cluster.env), Arc::clone(&cluster.tasks), limits, metrics)
 }
 
 /// Returns the log's lineage and its local start, if it has a remote part.

@@ -16,7 +16,9 @@ use chronik_state::records::UserScramCredentialRecord;
 use chronik_types::{Millis, NodeId, uuid_to_text};
 use uuid::Uuid;
 
-use super::{METADATA_LOG, StorageError, checkpoint, directories, lock, metadata_dir, new_id};
+use super::checkpoint;
+use super::dirs::{METADATA_LOG, check, directories, lock, metadata_dir, new_id};
+use super::error::StorageError;
 
 /// The snapshot that the metadata log of a dynamic quorum begins with.
 const FIRST_SNAPSHOT: &str = "00000000000000000000-0000000000.checkpoint";
@@ -79,7 +81,7 @@ pub fn format_directories(
         match log_dir.meta()? {
             Some(_) if !format.ignore_formatted => return Err(StorageError::Formatted { path }),
             Some(meta) => {
-                super::check(&path, &meta, format.config)?;
+                check(&path, &meta, format.config)?;
                 join(&path, meta.cluster_id, &mut known)?;
                 outcome.left_alone.push(path);
             }

@@ -5,11 +5,11 @@
 //! takes `cluster.id` from its configuration. Ambiguous cases are left to `chronik format`.
 
 mod checkpoint;
+mod dirs;
 mod error;
 mod format;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chronik_config::NodeConfig;
@@ -17,12 +17,11 @@ use chronik_log::{DirKind, DirName, Files, LogDir, LogError, MetaProperties};
 use chronik_types::{Millis, TopicPartition, uuid_to_text};
 use uuid::Uuid;
 
+use dirs::metadata_dir;
+pub use dirs::{METADATA_LOG, check, directories, lock, new_id};
 pub use error::StorageError;
 pub(crate) use format::own_endpoints;
 pub use format::{Format, FormatOutcome, InitialVoters, format_directories};
-
-/// The directory of the metadata log within its log directory.
-pub const METADATA_LOG: &str = "__cluster_metadata-0";
 
 /// The node's locked directories.
 #[derive(Debug)]
@@ -99,49 +98,6 @@ pub fn open(
     Ok(Storage { cluster_id, dirs, metadata_dir })
 }
 
-/// The log directories, and the metadata log's directory at the end if it is not one of them.
-pub fn directories(config: &NodeConfig) -> Vec<PathBuf> {
-    let mut all = config.log_dirs.clone();
-    if !all.contains(&config.metadata_log_dir) {
-        all.push(config.metadata_log_dir.clone());
-    }
-    all
-}
-
-fn metadata_dir(config: &NodeConfig) -> usize {
-    config.log_dirs.iter().position(|dir| *dir == config.metadata_log_dir).unwrap_or(config.log_dirs.len())
-}
-
-/// Locks a directory, which is created if it is not there.
-///
-/// # Errors
-/// It is in use, or the disk fails.
-pub fn lock(files: &Arc<Files>, path: &Path) -> Result<LogDir, StorageError> {
-    let log_dir = LogDir::open(files, path).map_err(|error| match error {
-        LogError::Io { ref source, .. } if source.kind() == std::io::ErrorKind::WouldBlock => {
-            StorageError::InUse { path: path.to_owned() }
-        }
-        other => StorageError::Log(other),
-    })?;
-    chronik_quorum::reserve::rename_former_files(&**files.disk(), path);
-    Ok(log_dir)
-}
-
-/// Checks that a formatted directory belongs to this node and cluster.
-pub fn check(path: &Path, meta: &MetaProperties, config: &NodeConfig) -> Result<(), StorageError> {
-    if let Some(stored) = meta.node_id.filter(|stored| *stored != config.node_id) {
-        return Err(StorageError::OtherNode { path: path.to_owned(), stored, configured: config.node_id });
-    }
-    match (&meta.cluster_id, &config.cluster_id) {
-        (Some(stored), Some(configured)) if **stored != **configured => Err(StorageError::OtherCluster {
-            path: path.to_owned(),
-            stored: stored.clone(),
-            configured: configured.to_string(),
-        }),
-        _ => Ok(()),
-    }
-}
-
 /// Checks, before anything is changed, that no log is misplaced or duplicated. Returns the duplicates that are no
 /// mistake: copies that had just been given their log's name when a move was interrupted.
 fn check_logs(
@@ -199,17 +155,6 @@ fn check_ids(dirs: &[Opened]) -> Result<(), StorageError> {
             id: uuid_to_text(twice.directory_id),
         }),
         None => Ok(()),
-    }
-}
-
-/// Generates a random id like Kafka's `Uuid.randomUuid`: version 4, not reserved, and not starting with a dash, so that
-/// it can be given on a command line.
-pub fn new_id(random: &mut dyn FnMut() -> u128) -> Uuid {
-    loop {
-        let id = uuid::Builder::from_random_bytes(random().to_be_bytes()).into_uuid();
-        if id.as_u128() > 100 && !uuid_to_text(id).starts_with('-') {
-            return id;
-        }
     }
 }
 

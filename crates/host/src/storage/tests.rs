@@ -2,6 +2,7 @@
 //! cluster's, on an in-memory disk.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use chronik_log::disk::memory::MemoryDisk;
 use chronik_log::disk::{Disk, read_file, replace_file};

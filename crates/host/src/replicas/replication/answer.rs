@@ -1,7 +1,6 @@
 //! Processes a fetch response on a follower: appends, syncs, and handles partitions whose logs have diverged from the
 //! leader's.
 
-use std::future::poll_fn;
 use std::sync::Arc;
 
 use chronik_log::EpochEnd;
@@ -83,7 +82,7 @@ impl Fetcher {
             }
         }
         for wait in make_durable_together(syncs, &self.replicas.cluster.env) {
-            poll_fn(|cx| wait.poll(cx)).await;
+            wait.over().await;
         }
         self.persist_log_starts().await;
         for (key, start, first_batches) in restarts {
