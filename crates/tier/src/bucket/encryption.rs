@@ -14,7 +14,8 @@ use base64::engine::general_purpose::STANDARD;
 use chronik_config::EncryptionConfig;
 use serde::{Deserialize, Serialize};
 
-use super::{Error, oaep};
+use super::error::Error;
+use super::oaep;
 
 /// What encryption adds to a chunk: the nonce before it and the tag after it.
 pub(super) const OVERHEAD_BYTES: u64 = NONCE_LEN as u64 + 16;

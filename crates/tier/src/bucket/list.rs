@@ -88,8 +88,9 @@ impl Bucket {
             return Ok(Described { segment: self.describe_files(listed, &stem).await?, extra: None });
         }
         let manifest = self.read_manifest(&stem).await?;
-        let segment =
-            manifest.segment(listed).map_err(|why| Error::damaged(&format!("{stem}{MANIFEST}"), why))?;
+        let segment = manifest
+            .segment(&listed.partition, listed.start, listed.id)
+            .map_err(|why| Error::damaged(&format!("{stem}{MANIFEST}"), why))?;
         Ok(Described { segment, extra: manifest.extra().cloned() })
     }
 

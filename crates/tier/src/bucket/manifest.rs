@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 
 use super::chunks::{ChunkIndex, Chunks};
 use super::encryption::{Cipher, Envelope};
-use super::list::Listed;
 use super::names::IndexKind;
 use crate::{PartitionId, RemoteSegment, SegmentId, SegmentState};
 
@@ -165,12 +164,17 @@ impl Manifest {
     }
 
     /// Returns the segment that the manifest describes, which must be the one that its key names.
-    pub(super) fn segment(&self, listed: &Listed) -> Result<RemoteSegment, String> {
+    pub(super) fn segment(
+        &self,
+        partition: &PartitionId,
+        start: Offset,
+        id: SegmentId,
+    ) -> Result<RemoteSegment, String> {
         let metadata = Metadata::deserialize(&self.metadata).map_err(|error| malformed(&error))?;
-        if self.contradicts(listed.id) || self.metadata["startOffset"] != listed.start.0 {
+        if self.contradicts(id) || self.metadata["startOffset"] != start.0 {
             return Err("it describes another segment".to_owned());
         }
-        let end = metadata.end_offset.checked_add(1).map(Offset).filter(|&end| end > listed.start);
+        let end = metadata.end_offset.checked_add(1).map(Offset).filter(|&end| end > start);
         let end = end.ok_or("it ends before it starts")?;
         let epochs = metadata.segment_leader_epochs.into_iter();
         let epochs: Vec<_> = epochs.map(|(epoch, start)| (LeaderEpoch(epoch), Offset(start))).collect();
@@ -178,9 +182,9 @@ impl Manifest {
             return Err("its leader epochs are missing or out of order".to_owned());
         }
         Ok(RemoteSegment {
-            partition: listed.partition.clone(),
-            id: listed.id,
-            start: listed.start,
+            partition: partition.clone(),
+            id,
+            start,
             end,
             broker: NodeId(metadata.broker_id),
             max_timestamp: Millis(metadata.max_timestamp_ms),

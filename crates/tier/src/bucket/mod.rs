@@ -8,6 +8,7 @@ mod cache;
 mod chunks;
 mod custom;
 mod encryption;
+mod error;
 mod identity;
 mod list;
 mod manifest;
@@ -25,12 +26,13 @@ use bytes::Bytes;
 use chronik_config::LayoutConfig;
 use chronik_runtime::blocking;
 use chronik_runtime::env::{Env, Urgency};
-use chronik_runtime::store::{Object, Store, StoreError};
+use chronik_runtime::store::{Object, Store};
 use parking_lot::Mutex;
 
 pub use self::batches::Batches;
 use self::cache::Cache;
 pub use self::encryption::Keys;
+pub use self::error::Error;
 pub use self::identity::identity_object;
 pub use self::list::{Described, Listed, Listing};
 pub use self::names::IndexKind;
@@ -43,42 +45,6 @@ pub use crate::records::StoreId;
 
 /// The folder, after the prefix, of the objects that only Chronik knows.
 pub const OWN_FOLDER: &str = ".chronik/";
-
-/// Why objects could not be read or written.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Error {
-    /// The object with this key does not exist.
-    #[error("the object {0} does not exist")]
-    Missing(String),
-    /// The store returned something other than what was uploaded.
-    #[error("the object {key} is damaged: {reason}")]
-    Damaged { key: String, reason: String },
-    /// The configuration has to change: credentials, rights or encryption keys.
-    #[error("{0}")]
-    Refused(String),
-    /// The store did not answer. The same request may succeed later.
-    #[error("{0}")]
-    Unavailable(String),
-    /// The bytes to upload could not be read or encoded.
-    #[error("{0}")]
-    Source(String),
-}
-
-impl Error {
-    fn damaged(key: &str, reason: impl Into<String>) -> Error {
-        Error::Damaged { key: key.to_owned(), reason: reason.into() }
-    }
-}
-
-impl From<StoreError> for Error {
-    fn from(error: StoreError) -> Error {
-        match error {
-            StoreError::NotFound(key) => Error::Missing(key),
-            StoreError::Refused(reason) => Error::Refused(reason),
-            StoreError::Unavailable(reason) => Error::Unavailable(reason),
-        }
-    }
-}
 
 /// Where files are read and where compression and encryption run.
 #[derive(Clone)]

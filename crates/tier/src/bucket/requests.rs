@@ -8,7 +8,7 @@ use chronik_runtime::metrics::Counter;
 use chronik_runtime::store::{Object, Store, StoreError, Upload};
 use parking_lot::Mutex;
 
-use super::Error;
+use super::error::Error;
 
 chronik_runtime::metrics! {
     /// What a bucket has asked of its store. The store's own retries, parts of uploads and pages of listings are not

@@ -167,7 +167,8 @@ pub struct Readers {
 impl Readers {
     pub fn new(
         bucket: Bucket,
-        (env, tasks): (Arc<dyn Env>, Arc<Tasks>),
+        env: Arc<dyn Env>,
+        tasks: Arc<Tasks>,
         limits: impl Fn() -> Limits + Send + Sync + 'static,
         metrics: ReadMetrics,
     ) -> Arc<Readers> {

@@ -130,7 +130,7 @@ impl Readers {
                         reader.is_sequential = true;
                         reader.wake_task();
                     }
-                    self.take_from((id, reader), &request, &waiter)
+                    self.take_from(id, reader, &request, &waiter)
                 });
                 step.expect("the reader is open")
             });
@@ -159,7 +159,8 @@ impl Readers {
 
     fn take_from(
         self: &Arc<Self>,
-        (id, reader): (u64, &mut Reader),
+        id: u64,
+        reader: &mut Reader,
         request: &Request<'_>,
         waiter: impl Fn() -> Waiter,
     ) -> Step {
@@ -184,11 +185,14 @@ impl Readers {
                 stop = Some(Taken::TooLarge);
                 break;
             }
-            let (before, batches) = piece.batches.split_at(piece.batches.partition_point(|it| it.0 <= end));
-            let position = before.last().map_or(0, |it| it.1 as usize);
-            let visible = batches.partition_point(|it| it.0 <= upper);
-            let known = batches[..visible].partition_point(|it| !read_committed || it.0 <= piece.searched);
-            let fitting = batches.partition_point(|it| size + it.1 as usize - position <= max_bytes);
+            let (before, batches) =
+                piece.batches.split_at(piece.batches.partition_point(|&(next, _)| next <= end));
+            let position = before.last().map_or(0, |&(_, until)| until as usize);
+            let visible = batches.partition_point(|&(next, _)| next <= upper);
+            let known =
+                batches[..visible].partition_point(|&(next, _)| !read_committed || next <= piece.searched);
+            let fitting =
+                batches.partition_point(|&(_, until)| size + until as usize - position <= max_bytes);
             let count = known.min(fitting.max(usize::from(size == 0 && request.at_least_one)));
             if let Some(&(next, until)) = batches[..count].last() {
                 parts.push(piece.bytes.slice(position..until as usize));

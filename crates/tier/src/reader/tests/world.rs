@@ -206,12 +206,8 @@ impl World {
         let slow = Slow { store: store.clone(), clock: Arc::clone(&clock), first_byte };
         let bucket = Bucket::new(Arc::new(slow), options, Workers::Inline);
         let env: Arc<dyn Env> = Arc::<Clock>::clone(&clock);
-        let readers = Readers::new(
-            bucket.clone(),
-            (Arc::clone(&env), Tasks::new(env)),
-            move || limits,
-            metrics.clone(),
-        );
+        let readers =
+            Readers::new(bucket.clone(), Arc::clone(&env), Tasks::new(env), move || limits, metrics.clone());
         World {
             clock,
             store,
