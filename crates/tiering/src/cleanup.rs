@@ -212,8 +212,10 @@ impl Cleanup {
                 {
                     let since = noticed.get(&segment.id).copied().unwrap_or(now);
                     self.noticed.insert(segment.id, since);
-                    let lag = lags.entry(Arc::clone(&segment.partition.topic)).or_default();
-                    (*lag, stays) = ((lag.0 + 1, lag.1 + i64::from(segment.size_bytes)), true);
+                    let (count, bytes) = lags.entry(Arc::clone(&segment.partition.topic)).or_default();
+                    *count += 1;
+                    *bytes += i64::from(segment.size_bytes);
+                    stays = true;
                     // An unfinished upload's writes may still land, and a Kafka broker deletes by itself.
                     let is_settled =
                         segments.finish(segment.id).is_some() && is_chronik(&image.state, segment.broker);
