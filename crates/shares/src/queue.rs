@@ -209,8 +209,7 @@ impl Queue {
         });
         let offsets = offsets.map_err(|_| super::refusal(ErrorCode::NotLeaderOrFollower))?;
         let start = offsets.log_start;
-        let last_stable = offsets.last_stable;
-        Ok(LogOffsets { start, last_stable, high_watermark: offsets.high_watermark })
+        Ok(LogOffsets { start, last_stable: offsets.last_stable, high_watermark: offsets.high_watermark })
     }
 
     /// Calls `change` under the lock, with the monotonic time, and then does what follows from it.

@@ -99,7 +99,8 @@ impl Sessions {
     /// Errors: `SHARE_SESSION_LIMIT_REACHED`.
     pub fn open(
         &self,
-        (group, member): (Name, Name),
+        group: Name,
+        member: Name,
         connection: u64,
         principal: &Name,
         sessions_max: usize,
@@ -296,7 +297,7 @@ mod tests {
         let mut number = 0;
         let mut open = |principal: &str| {
             number += 1;
-            sessions.open(("g".into(), number.to_string().into()), number, &principal.into(), 10).is_ok()
+            sessions.open("g".into(), number.to_string().into(), number, &principal.into(), 10).is_ok()
         };
         assert_eq!((0..20).filter(|_| open("mallory")).count(), 10);
         assert_eq!((0..20).filter(|_| open("alice")).count(), 5);
