@@ -29,11 +29,9 @@ impl Registry {
             return Ok(false);
         }
         if let Some(own) = self.settings().level.filter(|own| *own != level) {
-            let own = own.name();
-            let other = level.name();
             tracing::warn!(
-                own,
-                other,
+                own = own.name(),
+                other = level.name(),
                 "chronik.registry.compatibility.level differs from the default level of the registry that leads"
             );
         }

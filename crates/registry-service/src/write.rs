@@ -80,7 +80,7 @@ impl Registry {
         let (answer, end) = if leads {
             self.lead(requester, request).await?
         } else {
-            self.forward((topic, leader), requester, request).await?
+            self.forward(topic, leader, requester, request).await?
         };
         // The write stands, even if this node is too slow to read it.
         let _ = self.reached(topic, end).await;
@@ -161,7 +161,8 @@ impl Registry {
 
     async fn forward(
         &self,
-        (topic, leader): (TopicId, NodeId),
+        topic: TopicId,
+        leader: NodeId,
         requester: &Arc<dyn Requester>,
         request: &Request,
     ) -> Result<Decided, Failure> {
