@@ -11,8 +11,9 @@ use chronik_registry::api::{CONTENT_TYPE, Forwarded, Request, Response, negotiat
 use chronik_registry::{Code, Error};
 use hyper::{Method, header};
 
+use crate::call::Call;
 use crate::reply::Reply;
-use crate::{Call, Service};
+use crate::service::Service;
 
 /// How often to look for another registry, and how often to ask one that is there for its level.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);

@@ -16,9 +16,11 @@ use hyper::http::request::Parts;
 use tokio::time::{Instant, timeout_at};
 
 use crate::body::Buffer;
+use crate::call::{BODY_TIMEOUT, Call};
 use crate::login::Session;
+use crate::proxy;
 use crate::reply::{HttpResponse, Reply};
-use crate::{BODY_TIMEOUT, Call, Service, proxy};
+use crate::service::Service;
 
 /// How long a record waits for others to share its batch, and the most that are produced together.
 const LINGER: Duration = Duration::from_millis(2);

@@ -12,8 +12,9 @@ use chronik_registry::{State, Version};
 use chronik_schema::{Format, Json, Schema, UnknownMembers, respell_as_java};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
+use crate::call::Call;
+use crate::registry;
 use crate::reply::Reply;
-use crate::{Call, registry};
 
 #[derive(Clone)]
 pub(super) enum Encoding {

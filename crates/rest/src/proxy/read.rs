@@ -14,8 +14,9 @@ use chronik_schema::Json;
 use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, Offset};
 
+use super::checks;
 use super::encoding::{format_name, stored_json};
-use crate::Call;
+use crate::call::Call;
 use crate::reply::Reply;
 
 const COUNT_DEFAULT: i64 = 100;
@@ -60,8 +61,8 @@ fn query(call: &Call<'_>) -> Result<Query, Reply> {
 }
 
 pub(super) async fn records(call: &Call<'_>, name: &str, index: &str) -> Result<Reply, Reply> {
-    let topic = super::topic(call, name, Operation::Read)?;
-    let index = super::partition(&topic, index.parse().ok())?;
+    let topic = checks::topic(call, name, Operation::Read)?;
+    let index = checks::partition(&topic, index.parse().ok())?;
     let query = query(call)?;
     call.memory.resize(FETCH_BYTES_MAX)?;
     let fetched = call.client.read(&topic, index, query.from, FETCH_BYTES_MAX, query.is_committed).await;

@@ -15,7 +15,7 @@ use chronik_state::cluster::Topic;
 use chronik_types::{ErrorCode, Millis, Name, Offset, PartitionIndex};
 use futures_util::future::join_all;
 
-use crate::Call;
+use crate::call::Call;
 use crate::reply::Reply;
 
 /// A batch ends before it would exceed this size, or what its topic takes.

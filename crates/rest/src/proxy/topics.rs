@@ -4,7 +4,8 @@ use chronik_schema::Json;
 use chronik_state::cluster::Topic;
 use chronik_types::acl::Operation;
 
-use crate::Call;
+use super::checks;
+use crate::call::Call;
 use crate::reply::Reply;
 
 pub(super) fn brokers(call: &Call<'_>) -> Reply {
@@ -24,7 +25,7 @@ pub(super) async fn list(call: &Call<'_>) -> Result<Reply, Reply> {
 
 /// Describes a topic, or without `is_whole` only its partitions.
 pub(super) async fn describe(call: &Call<'_>, name: &str, is_whole: bool) -> Result<Reply, Reply> {
-    let topic = super::topic(call, name, Operation::Describe)?;
+    let topic = checks::topic(call, name, Operation::Describe)?;
     let describe = move || {
         if is_whole {
             Reply::json(&Json::object([("name", (*topic.name).into()), ("partitions", partitions(&topic))]))
@@ -38,12 +39,10 @@ pub(super) async fn describe(call: &Call<'_>, name: &str, is_whole: bool) -> Res
 fn partitions(topic: &Topic) -> Json {
     Json::array(topic.partitions.iter().map(|(index, partition)| {
         let replicas = partition.replicas.iter().map(|broker| {
-            let leads = *broker == partition.leader;
-            let is_in_sync = partition.isr.contains(broker);
             Json::object([
                 ("broker", broker.0.into()),
-                ("leader", leads.into()),
-                ("in_sync", is_in_sync.into()),
+                ("leader", (*broker == partition.leader).into()),
+                ("in_sync", partition.isr.contains(broker).into()),
             ])
         });
         Json::object([

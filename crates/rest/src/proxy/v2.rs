@@ -12,10 +12,11 @@ use chronik_types::PartitionIndex;
 use chronik_types::acl::Operation;
 use hyper::header;
 
+use super::checks;
 use super::encoding::{Encoding, Wanted, format_named};
 use super::members::Members;
 use super::send::{Batches, Cost, Outgoing, Sent};
-use crate::Call;
+use crate::call::Call;
 use crate::reply::Reply;
 
 const RECORDS_MAX: usize = 100_000;
@@ -33,10 +34,10 @@ pub(super) async fn produce(
     index: Option<&str>,
     body: Vec<u8>,
 ) -> Result<Reply, Reply> {
-    let topic = super::topic(call, name, Operation::Write)?;
-    let fixed = index.map(|index| super::partition(&topic, index.parse().ok())).transpose()?;
+    let topic = checks::topic(call, name, Operation::Write)?;
+    let fixed = index.map(|index| checks::partition(&topic, index.parse().ok())).transpose()?;
     let embedded = embedded_format(call)?;
-    let body = super::text(body)?;
+    let body = checks::text(body)?;
     let memory = call.memory.clone();
     let parse = move |_: &Meter<'_>| {
         let json = Json::parse(&body)
@@ -49,7 +50,7 @@ pub(super) async fn produce(
     let ids = [&key, &value].map(|encoding| Json::from(encoding.version().map(|version| version.id.0)));
     let target = topic.clone();
     let client = call.client.clone();
-    let unknown = super::unknown_members(call);
+    let unknown = checks::unknown_members(call);
     let memory = call.memory.clone();
     let encode = move |meter: &Meter<'_>| {
         let encodings = Encodings { key, value, unknown };
@@ -145,7 +146,7 @@ fn records(
         };
         let own = record.integer("partition")?;
         let partition =
-            fixed.map(Ok).or_else(|| own.map(|index| super::partition(topic, Some(index)))).transpose()?;
+            fixed.map(Ok).or_else(|| own.map(|index| checks::partition(topic, Some(index)))).transpose()?;
         let outgoing = Outgoing {
             partition,
             timestamp,

@@ -13,10 +13,11 @@ use chronik_types::Millis;
 use chronik_types::acl::Operation;
 use hyper::header;
 
+use super::checks;
 use super::encoding::{Encoding, Wanted, format_named};
 use super::members::Members;
 use super::send::{Batches, Cost, Header, Outgoing, Sent};
-use crate::Call;
+use crate::call::Call;
 use crate::reply::Reply;
 
 const RECORDS_MAX: usize = 10_000;
@@ -53,7 +54,7 @@ pub(super) async fn produce(
     if cluster != own {
         return Err(Reply::error(404, format!("Cluster '{cluster}' not found: this is '{own}'.")));
     }
-    let topic = super::topic(call, name, Operation::Write)?;
+    let topic = checks::topic(call, name, Operation::Write)?;
     // A page of another site can make a browser send other types.
     if !call
         .media_types(header::CONTENT_TYPE)
@@ -62,14 +63,14 @@ pub(super) async fn produce(
     {
         return Err(Reply::error(415, "The Content-Type must be application/json."));
     }
-    let body = super::text(body)?;
+    let body = checks::text(body)?;
     let memory = call.memory.clone();
     let parse = move |_: &Meter<'_>| {
         let records = parse(&body)?;
         memory.resize(records.iter().map(Json::memory).sum()).map(|()| records)
     };
     let records = call.client.run(parse).await?;
-    let unknown = super::unknown_members(call);
+    let unknown = checks::unknown_members(call);
     let mut schemas: Vec<(Wanted, Encoding)> = Vec::new();
     for (record, part) in records.iter().flat_map(|record| [(record, Part::Key), (record, Part::Value)]) {
         let Ok(Some(Err(wanted))) = encoding(record, name, part, unknown) else { continue };
@@ -212,7 +213,7 @@ fn prepare(
     outgoing.push(Outgoing {
         partition: given
             .integer("partition_id")?
-            .map(|index| super::partition(topic, Some(index)))
+            .map(|index| checks::partition(topic, Some(index)))
             .transpose()?,
         timestamp: Millis(timestamp.as_millisecond()),
         headers: given.get("headers").map_or(Ok(Vec::new()), |given| headers(given, unknown))?,
