@@ -19,6 +19,10 @@ const PARTS: [&str; 9] = [
     "chronik_state",
 ];
 
+/// The crates that the logger `chronik_broker` covers besides its own.
+const BROKER_PARTS: [&str; 4] =
+    ["chronik_host", "chronik_registry_service", "chronik_shares", "chronik_tiering"];
+
 type Reload = Box<dyn Fn(EnvFilter) + Send>;
 
 /// The startup filter and the changes made to it since.
@@ -62,7 +66,7 @@ impl Levels {
                 root.and_then(|(_, level)| self.changed.insert(part.to_owned(), level.to_lowercase()))
             }
         };
-        if let Ok(filter) = EnvFilter::try_new(super::with_broker_parts(&self.directives())) {
+        if let Ok(filter) = EnvFilter::try_new(with_broker_parts(&self.directives())) {
             (self.reload)(filter);
         }
     }
@@ -77,6 +81,16 @@ impl Levels {
         }
         all
     }
+}
+
+/// Repeats each directive for `chronik_broker`, or for a module of it, for the crates that it covers. The copies come
+/// first, so that a directive that names one of those crates replaces them.
+pub(super) fn with_broker_parts(filter: &str) -> String {
+    let of_broker = filter.split(',').filter_map(|directive| directive.trim().strip_prefix("chronik_broker"));
+    let mut directives: Vec<String> =
+        of_broker.flat_map(|rest| BROKER_PARTS.map(|part| format!("{part}{rest}"))).collect();
+    directives.push(filter.to_owned());
+    directives.join(",")
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 use anyhow::{Context, Result, bail};
-use levels::Levels;
+use levels::{Levels, with_broker_parts};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
@@ -44,10 +44,6 @@ const TARGET_ALIASES: &[(&str, &str)] = &[
     ("chronik_server::notify", "chronik_server::process::notify"),
     ("chronik_server::page_listener", "chronik_server::http::page_listener"),
 ];
-
-/// The crates that the logger `chronik_broker` covers besides its own.
-const BROKER_PARTS: [&str; 4] =
-    ["chronik_host", "chronik_registry_service", "chronik_shares", "chronik_tiering"];
 
 /// Comes before every filter. The library logs each retry at the info level, and the node logs the request that failed.
 const QUIET: &str = "object_store::client::retry=off";
@@ -104,16 +100,6 @@ pub fn begin(filter: &str, to: impl Write + Send + 'static, format: Format) -> R
 /// Replaces the aliases in a filter by the log targets that they stand for.
 fn with_current_targets(filter: &str) -> String {
     TARGET_ALIASES.iter().fold(filter.to_owned(), |filter, (alias, target)| filter.replace(alias, target))
-}
-
-/// Repeats each directive for `chronik_broker`, or for a module of it, for the crates that it covers. The copies come
-/// first, so that a directive that names one of those crates replaces them.
-fn with_broker_parts(filter: &str) -> String {
-    let of_broker = filter.split(',').filter_map(|directive| directive.trim().strip_prefix("chronik_broker"));
-    let mut directives: Vec<String> =
-        of_broker.flat_map(|rest| BROKER_PARTS.map(|part| format!("{part}{rest}"))).collect();
-    directives.push(filter.to_owned());
-    directives.join(",")
 }
 
 /// Checks that every bare word in the filter is a level. `EnvFilter` would take any other word for a module name, and
