@@ -24,7 +24,6 @@ use object_store::{ClientOptions, ObjectStore, RetryConfig};
 use reqwest::redirect::Policy;
 use reqwest::{NoProxy, Proxy, Url};
 
-use super::aws;
 use super::failure::harmless;
 use super::transport::Transport;
 
@@ -108,15 +107,6 @@ impl Connector {
     }
 }
 
-pub(super) fn build(tier: &TierConfig, variables: &Variables) -> Result<Built> {
-    match &tier.store {
-        StoreConfig::S3(config) => aws::build(tier, config, variables),
-        StoreConfig::Gcs(config) => gcs(tier, config, variables),
-        StoreConfig::Azure(config) => azure(tier, config, variables),
-        StoreConfig::Folder(_) => unreachable!("a folder has no client"),
-    }
-}
-
 /// A few quick retries. The callers of a store try again later, and tell the operator meanwhile.
 pub(super) fn retry() -> RetryConfig {
     RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(10), ..Default::default() }
@@ -140,7 +130,7 @@ impl Built {
     }
 }
 
-fn gcs(tier: &TierConfig, config: &GcsConfig, variables: &Variables) -> Result<Built> {
+pub(super) fn gcs(tier: &TierConfig, config: &GcsConfig, variables: &Variables) -> Result<Built> {
     let path = match &config.credentials {
         GcsCredentials::File(path) => Some(&**path),
         GcsCredentials::Default => variables.get("GOOGLE_APPLICATION_CREDENTIALS"),
@@ -173,7 +163,7 @@ fn gcs(tier: &TierConfig, config: &GcsConfig, variables: &Variables) -> Result<B
     )
 }
 
-fn azure(tier: &TierConfig, config: &AzureConfig, variables: &Variables) -> Result<Built> {
+pub(super) fn azure(tier: &TierConfig, config: &AzureConfig, variables: &Variables) -> Result<Built> {
     let mut builder = MicrosoftAzureBuilder::new();
     for (name, value) in variables.with_prefix("AZURE_").chain(variables.with_prefix("IDENTITY_ENDPOINT")) {
         // The first two are the names that Azure's own command line reads.

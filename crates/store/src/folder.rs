@@ -19,7 +19,8 @@ use chronik_types::Millis;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use super::{Threads, check_key, joined, time_for};
+use super::limits::{check_key, time_for};
+use super::threads::{Threads, joined};
 
 const PARTIAL: &str = ".partial";
 /// How many file operations run at a time, and so how many threads a hung file system can hold.

@@ -8,29 +8,22 @@ mod clients;
 mod cloud;
 mod failure;
 mod folder;
+mod limits;
 mod multipart;
+mod shared;
+mod threads;
 mod transport;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use chronik_config::{LayoutKind, StoreConfig, TierConfig};
 use chronik_net::jvm;
-use chronik_runtime::store::{Pending, Store, StoreError};
+use chronik_runtime::store::Store;
 use chronik_tier::bucket;
-use tokio::runtime::{Handle, Runtime};
-use tokio::task::{JoinError, JoinSet};
 
 pub use aws::region as aws_region;
 pub use clients::Variables;
-
-/// The target of log lines, by which operators filter them.
-const LOG_TARGET: &str = "chronik_server::store";
-/// The time that any request gets.
-const REQUEST_TIME: Duration = Duration::from_secs(30);
-/// A request gets one more second for this many bytes of its body.
-const BYTES_PER_SECOND_MIN: u64 = 128 << 10;
 
 /// Opens the store, with the credentials of this process's environment. Reads local files, but sends no request.
 ///
@@ -62,7 +55,7 @@ pub fn check(config: &TierConfig) -> Result<()> {
     match (&config.store, config.layout.kind) {
         (_, LayoutKind::LocalTieredStorage) => Ok(()),
         (StoreConfig::Folder(root), _) => folder::check(root),
-        _ => clients::build(config, &Variables(jvm::environment())).map(drop),
+        _ => shared::build_client(config, &Variables(jvm::environment())).map(drop),
     }
     .with_context(|| format!("open the store {}", config.store))
 }
@@ -83,63 +76,11 @@ pub fn bucket_options(config: &TierConfig) -> Result<bucket::Options> {
 fn open_with(config: &TierConfig, variables: Variables, on_idle: fn()) -> Result<Arc<dyn Store>> {
     let opened: Result<Arc<dyn Store>> = match &config.store {
         StoreConfig::Folder(root) => folder::Folder::open(root, on_idle).map(|store| Arc::new(store) as _),
-        _ => cloud::Cloud::open(config, variables, on_idle).map(|store| Arc::new(store) as _),
+        _ => {
+            shared::Shared::open(config, variables, on_idle).map(|shared| Arc::new(cloud::Cloud(shared)) as _)
+        }
     };
     opened.with_context(|| format!("open the store {}", config.store))
-}
-
-/// The threads of a store. They end when the store and all of its requests are dropped.
-struct Threads(Option<Runtime>);
-
-impl Threads {
-    fn start(workers: usize, on_idle: fn()) -> Result<Arc<Threads>> {
-        let mut builder = tokio::runtime::Builder::new_multi_thread();
-        builder.worker_threads(workers).thread_name("chronik-store").enable_all();
-        let runtime = builder.on_thread_park(on_idle).build();
-        Ok(Arc::new(Threads(Some(runtime.context("start the threads of the store")?))))
-    }
-
-    fn handle(&self) -> &Handle {
-        self.0.as_ref().expect("only `drop` takes the runtime").handle()
-    }
-
-    /// Runs `work` on these threads once the result is polled, and cancels it when the result is dropped.
-    fn run<T: Send + 'static>(self: &Arc<Self>, work: Pending<'static, T>) -> Pending<'static, T> {
-        let threads = Arc::clone(self);
-        Box::pin(async move {
-            let mut owner = JoinSet::new();
-            owner.spawn_on(work, threads.handle());
-            joined(owner.join_next().await.expect("a task was spawned"))
-        })
-    }
-}
-
-impl Drop for Threads {
-    fn drop(&mut self) {
-        // Waiting is not allowed within a task, and a hung folder would never let it end.
-        if let Some(runtime) = self.0.take() {
-            runtime.shutdown_background();
-        }
-    }
-}
-
-fn joined<T>(outcome: Result<Result<T, StoreError>, JoinError>) -> Result<T, StoreError> {
-    // The text of a panic might hold a header's value.
-    outcome
-        .unwrap_or_else(|_| Err(StoreError::Unavailable("the client of the object store failed".to_owned())))
-}
-
-/// Returns the time limit of a request whose body has `bytes`.
-fn time_for(bytes: u64) -> Duration {
-    REQUEST_TIME + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)
-}
-
-/// Refuses a key that a URL or a file system would take for another one.
-fn check_key(key: &str) -> Result<(), StoreError> {
-    if key.split('/').any(|part| matches!(part, "" | "." | "..")) || key.contains(char::is_control) {
-        return Err(StoreError::Refused(format!("{key:?} is not a valid key of an object")));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -14,8 +14,8 @@ use object_store::{MultipartId, PutMultipartOptions, PutOptions, PutPayload};
 use tokio::task::JoinSet;
 
 use super::clients::Client;
-use super::cloud::{Shared, path};
-use super::joined;
+use super::shared::{LOG_TARGET, Shared, path};
+use super::threads::joined;
 
 /// The parts that one upload sends at a time have at most this size together, unless a single one is larger.
 const SENDING_BYTES_MAX: usize = 16 << 20;
@@ -169,7 +169,7 @@ impl Drop for CloudUpload {
         self.shared.threads.handle().spawn(async move {
             sending.shutdown().await;
             if let Err(error) = abort.await {
-                tracing::warn!(target: crate::LOG_TARGET, %error, "the parts of an abandoned upload may stay until a lifecycle rule removes them");
+                tracing::warn!(target: LOG_TARGET, %error, "the parts of an abandoned upload may stay until a lifecycle rule removes them");
             }
         });
     }

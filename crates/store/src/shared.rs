@@ -1,0 +1,167 @@
+//! The requests to a cloud's bucket, with the client and the threads that they run on.
+//!
+//! `object_store` signs requests and repeats those that failed early. The time limits are ours, because its one limit
+//! for all requests is too short for large bodies or too long for small ones.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use bytes::Bytes;
+use chronik_config::{StoreConfig, TierConfig};
+use chronik_runtime::store::{Object, StoreError};
+use chronik_types::Millis;
+use futures_util::TryStreamExt;
+use object_store::list::PaginatedListOptions;
+use object_store::path::Path;
+use object_store::{Attribute, Attributes, GetOptions, GetResult};
+use parking_lot::Mutex;
+
+use super::aws;
+use super::clients::{self, Built, Client, Variables};
+use super::failure::Failure;
+use super::limits::{check_key, time_for};
+use super::threads::Threads;
+
+/// The target of log lines, by which operators filter them.
+pub(super) const LOG_TARGET: &str = "chronik_server::store";
+/// How often a file with credentials is read again, while there are requests.
+const REREAD_INTERVAL: Duration = Duration::from_secs(1);
+/// The most memory that is reserved on a store's word, before the bytes arrive.
+const RESERVED_BYTES_MAX: u64 = 64 << 20;
+
+/// What the store and its uploads share.
+pub(super) struct Shared {
+    pub(super) threads: Arc<Threads>,
+    pub(super) part_bytes: usize,
+    /// What new objects are created with.
+    pub(super) attributes: Attributes,
+    config: TierConfig,
+    variables: Variables,
+    /// The client, and when its credentials were last read.
+    built: Mutex<(Built, Instant)>,
+}
+
+impl Shared {
+    pub(super) fn open(config: &TierConfig, variables: Variables, on_idle: fn()) -> Result<Arc<Shared>> {
+        let built = Mutex::new((build_client(config, &variables)?, Instant::now()));
+        let (part_bytes, class) = match &config.store {
+            StoreConfig::S3(s3) => (s3.part_bytes, s3.storage_class.as_deref()),
+            StoreConfig::Gcs(gcs) => (gcs.part_bytes, None),
+            StoreConfig::Azure(azure) => (azure.part_bytes, None),
+            StoreConfig::Folder(_) => unreachable!("a folder has no client"),
+        };
+        let attributes = class.iter().map(|class| (Attribute::StorageClass, (*class).to_owned())).collect();
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let threads = Threads::start((processors / 2).clamp(2, 8), on_idle)?;
+        Ok(Arc::new(Shared { threads, part_bytes, attributes, config: config.clone(), variables, built }))
+    }
+
+    /// Returns the client, which is replaced if its file of credentials has changed.
+    pub(super) fn client(&self) -> Arc<dyn Client> {
+        let (built, read_at) = &mut *self.built.lock();
+        if let Some((path, known)) = &mut built.credentials
+            && read_at.elapsed() >= REREAD_INTERVAL
+        {
+            *read_at = Instant::now();
+            let content = std::fs::read(&*path).unwrap_or_default();
+            if content != *known {
+                *known = content;
+                match build_client(&self.config, &self.variables) {
+                    Ok(new) => {
+                        tracing::info!(target: LOG_TARGET, file = %path.display(), "read new credentials for the object store");
+                        *built = new;
+                    }
+                    Err(error) => {
+                        tracing::warn!(target: LOG_TARGET, "the object store keeps its old credentials: {error:#}");
+                    }
+                }
+            }
+        }
+        Arc::clone(&built.client)
+    }
+
+    /// Awaits a request whose body has `bytes`, within its time limit.
+    pub(super) async fn timed<T>(
+        &self,
+        bytes: u64,
+        request: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T, Failure> {
+        let own = if let StoreConfig::S3(s3) = &self.config.store { s3.call_timeout } else { None };
+        let limit = own.unwrap_or_else(|| time_for(bytes));
+        let outcome = tokio::time::timeout(limit, request).await;
+        Ok(outcome.map_err(|_| Failure::other(format!("no answer within {limit:?}")))??)
+    }
+
+    /// Turns the failure of the action `verb` on `key` into an error.
+    pub(super) fn error(&self, verb: &str, key: &str, failure: &Failure) -> StoreError {
+        failure.error(&format!("{verb} {}/{key}", self.config.store))
+    }
+
+    pub(super) async fn read(&self, path: &Path, range: Option<Range<u64>>) -> Result<Bytes, Failure> {
+        let options = GetOptions { range: range.map(Into::into), ..Default::default() };
+        let found = self.timed(0, self.client().get_opts(path, options)).await?;
+        let length = found.range.end.saturating_sub(found.range.start);
+        // No segment is larger.
+        if length > u64::from(u32::MAX) {
+            return Err(Failure::other(format!("the object has {length} bytes")));
+        }
+        let bytes = self.timed(length, collect(found, length)).await?;
+        if bytes.len() as u64 != length {
+            return Err(Failure::other(format!("the store sent {} bytes instead of {length}", bytes.len())));
+        }
+        Ok(bytes)
+    }
+
+    pub(super) async fn list(&self, prefix: &str) -> Result<Vec<Object>, Failure> {
+        let mut objects = Vec::new();
+        let mut token = None;
+        loop {
+            // Unlike `ObjectStore::list`, this takes a prefix that ends within a part of the path.
+            let options = PaginatedListOptions { page_token: token.clone(), ..Default::default() };
+            let wanted = Some(prefix).filter(|prefix| !prefix.is_empty());
+            let page = self.timed(0, self.client().list_paginated(wanted, options)).await?;
+            let listed = page.result.objects.into_iter().map(|found| Object {
+                key: found.location.into(),
+                size_bytes: found.size,
+                modified: Millis(found.last_modified.timestamp_millis()),
+            });
+            // The object that marks a folder is listed without its final slash.
+            objects.extend(listed.filter(|object| object.key.starts_with(prefix)));
+            match page.page_token.filter(|next| !next.is_empty()) {
+                None => return Ok(objects),
+                next if next == token => return Err(Failure::other("the store repeats a page".to_owned())),
+                next => token = next,
+            }
+        }
+    }
+}
+
+/// Builds the client of the cloud that `tier` names.
+pub(super) fn build_client(tier: &TierConfig, variables: &Variables) -> Result<Built> {
+    match &tier.store {
+        StoreConfig::S3(config) => aws::build(tier, config, variables),
+        StoreConfig::Gcs(config) => clients::gcs(tier, config, variables),
+        StoreConfig::Azure(config) => clients::azure(tier, config, variables),
+        StoreConfig::Folder(_) => unreachable!("a folder has no client"),
+    }
+}
+
+/// Returns the path of `key`, unchanged: `Path::from` would escape `~`, `%` and `#`.
+pub(super) fn path(key: &str) -> Result<Path, StoreError> {
+    check_key(key)?;
+    Path::parse(key).map_err(|error| StoreError::Refused(error.to_string()))
+}
+
+/// Reads a body until it ends or exceeds `length`.
+async fn collect(found: GetResult, length: u64) -> object_store::Result<Bytes> {
+    let mut body = found.into_stream();
+    let mut bytes = Vec::with_capacity(length.min(RESERVED_BYTES_MAX) as usize);
+    while bytes.len() as u64 <= length
+        && let Some(piece) = body.try_next().await?
+    {
+        bytes.extend_from_slice(&piece);
+    }
+    Ok(bytes.into())
+}
