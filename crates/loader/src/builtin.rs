@@ -4,7 +4,7 @@
 //! These form the lowest layer. They are dropped when a file is given or a quorum is configured: Kafka's own defaults
 //! and requirements apply then, and a replication factor of 1 for internal topics would be dangerous.
 
-use super::Settings;
+use super::settings::Settings;
 
 /// The built-in keys and their values.
 pub(crate) const BUILTIN: &[(&str, &str)] = &[

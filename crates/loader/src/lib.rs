@@ -11,10 +11,10 @@ mod jaas;
 mod kubernetes;
 mod providers;
 mod review;
+mod settings;
 pub mod validate;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
@@ -22,7 +22,10 @@ use chronik_config::{ConfigError, NodeConfig, PLUGIN_PREFIXES, Scope, concern, f
 use chronik_net::jvm::{self, JvmOptions};
 use chronik_types::properties;
 
+use review::WRONG;
 pub use review::{Remark, Verdict};
+pub use settings::Origin;
+use settings::Settings;
 
 /// Where the configuration comes from.
 #[derive(clap::Args, Clone, Debug, Default)]
@@ -58,33 +61,6 @@ impl Loaded {
     }
 }
 
-/// Where a value was set.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Origin {
-    /// Built into the program.
-    BuiltIn,
-    /// On this line of a file.
-    File(PathBuf, usize),
-    /// In this environment variable.
-    Variable(String),
-    /// With `--set`.
-    CommandLine,
-}
-
-impl fmt::Display for Origin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Origin::BuiltIn => f.write_str("built in"),
-            Origin::File(path, line) => write!(f, "{}:{line}", path.display()),
-            Origin::Variable(name) => f.write_str(name),
-            Origin::CommandLine => f.write_str("--set"),
-        }
-    }
-}
-
-/// Every key that was set, with its effective value and that value's origin.
-type Settings = BTreeMap<String, (String, Origin)>;
-
 /// Reads and checks the configuration, using the process's environment.
 ///
 /// # Errors The file cannot be read, or the configuration is invalid; the message lists all refused settings.
@@ -119,20 +95,12 @@ pub fn read(file: &Path) -> Result<BTreeMap<String, String>> {
 /// As [`load`].
 pub fn load_settings(own: Vec<(&str, String)>, set: &[String]) -> Result<Loaded> {
     let own = own.into_iter().map(|(key, value)| (key.to_owned(), (value, Origin::BuiltIn)));
-    resolve(own.collect(), &Arguments { config: None, set: set.to_vec() }, &[], &hosts::own_name())
+    let arguments = Arguments { config: None, set: set.to_vec() };
+    finish(gather(own.collect(), &arguments, &[])?, &hosts::own_name())
 }
 
 fn load_with(arguments: &Arguments, environment: &[(String, String)], own_name: &str) -> Result<Loaded> {
-    resolve(Settings::new(), arguments, environment, own_name)
-}
-
-fn resolve(
-    settings: Settings,
-    arguments: &Arguments,
-    environment: &[(String, String)],
-    own_name: &str,
-) -> Result<Loaded> {
-    finish(gather(settings, arguments, environment)?, own_name)
+    finish(gather(Settings::new(), arguments, environment)?, own_name)
 }
 
 /// The merged settings from all sources, before validation.
@@ -217,8 +185,6 @@ fn finish(gathered: Gathered, own_name: &str) -> Result<Loaded> {
 /// The hint for a missing key that would have had a built-in value.
 const WITHOUT_BUILTIN: &str = "A file, controller.quorum.voters or controller.quorum.bootstrap.servers drops the built-in \
     values: give process.roles, node.id and controller.listener.names too.";
-
-const WRONG: &str = "the configuration is wrong";
 
 fn read_file(path: &Path, settings: &mut Settings, warnings: &mut Vec<String>) -> Result<()> {
     let bytes = std::fs::read(path).with_context(|| format!("read the configuration {}", path.display()))?;

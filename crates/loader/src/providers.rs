@@ -15,7 +15,7 @@ use chronik_types::properties;
 use regex::{Captures, Regex};
 
 use super::kubernetes::Kubernetes;
-use super::{Origin, Settings};
+use super::settings::{Origin, Settings};
 
 const KEY: &str = "config.providers";
 /// Captures the provider, an optional path and the key (`ConfigTransformer.DEFAULT_PATTERN`).

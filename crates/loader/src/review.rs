@@ -5,7 +5,9 @@ use std::fmt;
 use anyhow::{Result, bail};
 use chronik_config::{Concern, Scope, concern, find};
 
-use super::{Origin, Settings};
+use super::settings::{Origin, Settings};
+
+pub(crate) const WRONG: &str = "the configuration is wrong";
 
 /// A message about one setting.
 #[derive(Clone, Debug)]
@@ -80,8 +82,8 @@ pub(crate) fn refuse(remarks: &[Remark]) -> Result<()> {
     let faults: Vec<String> = faults.map(|fault| format!("{}: {fault}", fault.origin)).collect();
     match faults.len() {
         0 => Ok(()),
-        1 => bail!("{}: {}", super::WRONG, faults[0]),
-        _ => bail!("{}:\n  {}", super::WRONG, faults.join("\n  ")),
+        1 => bail!("{WRONG}: {}", faults[0]),
+        _ => bail!("{WRONG}:\n  {}", faults.join("\n  ")),
     }
 }
 

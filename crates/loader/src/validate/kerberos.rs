@@ -5,7 +5,7 @@ use chronik_config::{Endpoint, SaslConfig, Severity};
 use chronik_net::kerberos::{OwnTickets, files, settings};
 use chronik_security::sasl::kerberos::{Acceptor, Krb5Entry, Name, NameRules};
 
-use super::Report;
+use super::report::Report;
 
 /// Checks a listener that offers GSSAPI. `prefix` is that of its keys.
 pub(super) fn check(report: &mut Report<'_>, prefix: &str) {

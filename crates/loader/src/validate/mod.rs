@@ -4,14 +4,14 @@
 
 mod kerberos;
 mod nodes;
+mod report;
 mod sasl;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use anyhow::{Context, Error, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use chronik_config::{
     ClientAuth, Endpoint, Finding, Layers, ListenerConfig, ListenerSecurity, LogDirsConfig, NodeConfig,
     SecurityConfig, SecurityProtocol, Severity, check_values,
@@ -20,6 +20,8 @@ use chronik_net::clock;
 use chronik_net::own_token::OwnToken;
 use chronik_net::stores::Stores;
 use chronik_security::tls::{Certificate, MappingRules};
+
+use report::Report;
 
 /// A certificate that expires within this many days causes a warning.
 const EXPIRY_NOTICE_DAYS: i64 = 30;
@@ -30,15 +32,6 @@ pub struct OpenListener {
     pub endpoint: Endpoint,
     /// The key and trust stores in use, if the listener has TLS.
     pub stores: Option<Arc<Stores>>,
-}
-
-/// Collects the findings about one listener.
-struct Report<'a> {
-    name: &'a Arc<str>,
-    security: &'a ListenerSecurity,
-    /// Whether the findings concern the listener's SASL settings.
-    concerns_sasl: bool,
-    findings: &'a mut Vec<Finding>,
 }
 
 /// Returns all errors and warnings for the configuration in `layers`, reading the files that it names. `open` holds the
@@ -105,7 +98,7 @@ pub fn validate(layers: &Layers<'_>, open: &[OpenListener]) -> Vec<Finding> {
         }
         let stores = own.protocol.has_tls().then(|| {
             let in_use = in_use.and_then(|known| known.stores.as_deref());
-            check_tls(&mut report, (endpoint.is_some(), connects), in_use)
+            check_tls(&mut report, endpoint.is_some(), connects, in_use)
                 .map_err(|error| report.fault(&error))
                 .ok()
         });
@@ -132,27 +125,10 @@ pub fn at_start(file: &BTreeMap<String, String>) -> Result<()> {
     Ok(())
 }
 
-impl Report<'_> {
-    fn add(&mut self, severity: Severity, text: impl std::fmt::Display) {
-        let message = format!("listener {} ({}): {text}", self.name, self.security.protocol.name());
-        self.findings.push(Finding {
-            listener: Some(Arc::clone(self.name)),
-            concerns_sasl: self.concerns_sasl,
-            severity,
-            message,
-        });
-    }
-
-    fn fault(&mut self, error: &Error) {
-        let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<io::Error>());
-        let is_missing = causes.any(|cause| cause.kind() == io::ErrorKind::NotFound);
-        self.add(if is_missing { Severity::Missing } else { Severity::Error }, format!("{error:#}"));
-    }
-}
-
 fn check_tls(
     report: &mut Report<'_>,
-    (listens, connects): (bool, bool),
+    listens: bool,
+    connects: bool,
     in_use: Option<&Stores>,
 ) -> Result<Stores> {
     let config = &report.security.tls;

@@ -8,7 +8,8 @@ use chronik_net::stores::Stores;
 use chronik_security::sasl::{Client, JaasEntry, Mechanism};
 use chronik_security::tls::{MappingRules, Store};
 
-use super::{Report, kerberos};
+use super::kerberos;
+use super::report::Report;
 
 const ANONYMOUS: &str = "ANONYMOUS";
 

@@ -6,7 +6,7 @@ use chronik_net::url::{self, Query};
 use chronik_security::sasl::bearer::{self, KeySet};
 use chronik_security::sasl::{JaasEntry, Mechanism};
 
-use super::Report;
+use super::report::Report;
 
 /// Checks a listener's SASL settings. `listens` is whether the node serves the listener, as opposed to only connecting
 /// to it.
