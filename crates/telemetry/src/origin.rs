@@ -7,7 +7,8 @@ use chronik_config::Selector;
 use chronik_types::uuid_to_text;
 use uuid::Uuid;
 
-use crate::otlp::TEXT_BYTES_MAX;
+/// The longest name or value. A topic's name fits.
+pub(crate) const TEXT_BYTES_MAX: usize = 255;
 
 /// The client that sent a request.
 #[derive(Clone, Debug)]

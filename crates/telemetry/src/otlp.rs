@@ -7,16 +7,15 @@
 use chronik_schema::protobuf_wire::Writer;
 use chronik_types::{NodeId, uuid_to_text};
 
+use crate::Malformed;
+use crate::origin::{Origin, TEXT_BYTES_MAX};
 use crate::protobuf::Field::{Bytes, Fixed64, Varint};
 use crate::protobuf::{read, read_repeated, text};
-use crate::{Malformed, Origin};
 
 /// The most data points that are taken from one push.
 pub const POINTS_MAX: usize = 10_000;
 /// The most attributes of a data point, or of the resource.
 const ATTRIBUTES_MAX: usize = 16;
-/// The longest name or value. A topic's name fits.
-pub(crate) const TEXT_BYTES_MAX: usize = 255;
 
 /// The metrics of one push.
 #[derive(Debug, Default, PartialEq)]
