@@ -1,44 +1,22 @@
 //! The client's side of a login.
 
+use chronik_config::SaslConfig;
 use chronik_types::Millis;
 
 use super::bearer::{SEPARATOR, Token};
-use super::{JaasEntry, JaasError, Mechanism, kerberos, plain, scram};
+use super::{ClientError, JaasEntry, Mechanism, kerberos, plain, scram};
 
-/// Why a client's SASL login cannot continue.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ClientError {
-    /// The mechanism is OAUTHBEARER, but the settings name no source of tokens.
-    #[error(
-        "OAUTHBEARER needs sasl.oauthbearer.token.endpoint.url, or for tests unsecuredLoginStringClaim_sub in sasl.jaas.config"
-    )]
-    NoTokenSource,
-    /// The token file or the identity provider's response contains no token.
-    #[error("there is no token in it")]
-    NoToken,
-    /// The mechanism is GSSAPI, but there is no ticket.
-    #[error("GSSAPI needs a Kerberos ticket")]
-    NoTicket,
-    /// A JAAS option has an invalid value.
-    #[error("sasl.jaas.config has an invalid option for {0}")]
-    Invalid(String),
-    /// The settings have no JAAS entry for this mechanism.
-    #[error("there is no sasl.jaas.config for {0}")]
-    NoEntry(String),
-    /// The JAAS entry does not parse.
-    #[error(transparent)]
-    Entry(#[from] JaasError),
-    /// The JAAS entry lacks the user name or the password.
-    #[error("sasl.jaas.config has no {0}")]
-    Missing(&'static str),
-    /// The server's answer is invalid.
-    #[error("the server violates the mechanism's protocol")]
-    Malformed,
-    /// The server's SCRAM signature or Kerberos reply is wrong, so it has not proved that it knows the credential.
-    #[error(
-        "the server cannot prove that it knows the user's credentials: it may not be the server that it claims to be"
-    )]
-    Impostor,
+impl JaasEntry {
+    /// Returns the entry that this node or client uses for its own login.
+    ///
+    /// # Errors
+    /// The entry is missing or malformed.
+    pub fn own(sasl: &SaslConfig) -> Result<JaasEntry, ClientError> {
+        let text = sasl.jaas.get(&sasl.own_mechanism);
+        Ok(JaasEntry::parse(
+            text.ok_or_else(|| ClientError::NoEntry(sasl.own_mechanism.to_string()))?.reveal(),
+        )?)
+    }
 }
 
 /// The client side of one SASL login.

@@ -6,9 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use chronik_config::{Lookup, SaslConfig};
-
-use super::ClientError;
+use chronik_config::Lookup;
 
 /// The options of a JAAS entry.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -108,17 +106,6 @@ impl JaasEntry {
         };
         let options = self.options.iter().map(|(name, value)| [quoted(name), quoted(value)].join("="));
         format!("LoginModule required {};", options.collect::<Vec<_>>().join(" "))
-    }
-
-    /// Returns the entry that this node or client uses for its own login.
-    ///
-    /// # Errors
-    /// The entry is missing or malformed.
-    pub fn own(sasl: &SaslConfig) -> Result<JaasEntry, ClientError> {
-        let text = sasl.jaas.get(&sasl.own_mechanism);
-        Ok(JaasEntry::parse(
-            text.ok_or_else(|| ClientError::NoEntry(sasl.own_mechanism.to_string()))?.reveal(),
-        )?)
     }
 
     /// The names of its options.

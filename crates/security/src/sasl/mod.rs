@@ -5,10 +5,12 @@
 
 pub mod bearer;
 mod client;
+mod client_error;
 mod jaas;
 pub mod kerberos;
 mod plain;
 pub mod scram;
+mod server;
 
 use std::fmt;
 
@@ -19,8 +21,10 @@ use chronik_types::Millis;
 use crate::Principal;
 use scram::{Credential, Hash};
 
-pub use client::{Client, ClientError};
+pub use client::Client;
+pub use client_error::ClientError;
 pub use jaas::{JaasEntry, JaasError, JaasFileError};
+pub use server::Server;
 
 /// The mechanisms that are served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,44 +128,6 @@ pub enum Step {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Failed(pub String);
-
-/// The server's side of one login.
-#[derive(Debug)]
-pub enum Server {
-    /// GSSAPI takes two client messages, or three with mutual authentication.
-    Gssapi(kerberos::Server),
-    /// PLAIN takes one client message.
-    Plain,
-    /// SCRAM takes two client messages.
-    Scram(scram::Server),
-    /// OAUTHBEARER takes one client message, or two if the token is rejected.
-    OauthBearer(bearer::Server),
-}
-
-impl Server {
-    /// Starts a login. `nonce` must be fresh and unpredictable.
-    pub fn new(mechanism: Mechanism, nonce: u128) -> Server {
-        match mechanism {
-            Mechanism::Gssapi => Server::Gssapi(kerberos::Server::new(nonce)),
-            Mechanism::Plain => Server::Plain,
-            Mechanism::Scram(hash) => Server::Scram(scram::Server::new(hash, nonce)),
-            Mechanism::OauthBearer => Server::OauthBearer(bearer::Server::default()),
-        }
-    }
-
-    /// Takes the client's next message.
-    ///
-    /// # Errors
-    /// Wrong credentials, or a violation of the mechanism's protocol.
-    pub fn step(&mut self, message: &[u8], accounts: &dyn Accounts) -> Result<Step, Failed> {
-        match self {
-            Server::Gssapi(gssapi) => gssapi.step(message, accounts),
-            Server::Plain => plain::check(message, accounts),
-            Server::Scram(scram) => scram.step(message, accounts),
-            Server::OauthBearer(bearer) => bearer.step(message, accounts),
-        }
-    }
-}
 
 /// Whether two secrets are equal, in a time that does not depend on where they differ.
 pub fn is_same_secret(one: &str, other: &str) -> bool {

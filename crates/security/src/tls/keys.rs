@@ -6,13 +6,15 @@ use std::sync::Arc;
 use rustls::SignatureScheme;
 use rustls::client::ResolvesClientCert;
 use rustls::crypto::CryptoProvider;
+use rustls::pki_types::CertificateDer;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
 use super::certificate::Certificate;
+use super::error::TlsError;
+use super::name;
 use super::signature::PublicKey;
 use super::store::{Entry, Store};
-use super::{TlsError, name};
 
 #[derive(Debug)]
 pub(super) struct Keys(Vec<Arc<CertifiedKey>>);
@@ -40,6 +42,20 @@ impl Keys {
         let of_scheme =
             |scheme| self.0.iter().find(|key| key.key.choose_scheme(&[scheme]).is_some() && fits(key));
         schemes.iter().copied().find_map(of_scheme).cloned()
+    }
+}
+
+impl Store {
+    /// Returns the certificate chain of the first usable key, leaf first. Empty if there is no such key.
+    pub fn chain(&self) -> &[CertificateDer<'static>] {
+        let provider = rustls::crypto::aws_lc_rs::default_provider();
+        let entry = self.entries.iter().find(|entry| load(entry, &provider).is_ok());
+        entry.map_or(&[], |entry| &entry.chain)
+    }
+
+    /// The first certificate of [`Store::chain`].
+    pub fn certificate(&self) -> Option<Certificate<'_>> {
+        Certificate::read(self.chain().first()?)
     }
 }
 

@@ -4,6 +4,8 @@
 
 mod certificate;
 mod constraints;
+mod error;
+mod hash;
 mod jks;
 mod keys;
 mod mapping;
@@ -11,6 +13,7 @@ mod name;
 mod pbe;
 mod pem;
 mod pkcs12;
+mod read;
 mod short_pss;
 mod signature;
 mod store;
@@ -24,6 +27,7 @@ use rustls::crypto::{CryptoProvider, aws_lc_rs, ring};
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 
 pub use certificate::Certificate;
+pub use error::TlsError;
 pub use mapping::MappingRules;
 pub use signature::SignatureError;
 pub use store::{Passwords, Store, StoreError};
@@ -32,47 +36,6 @@ pub use verify::unwrap_refusal;
 
 use keys::Keys;
 use verify::{Clients, Servers};
-
-/// Why a TLS configuration cannot be built from these settings.
-#[derive(Debug, thiserror::Error)]
-pub enum TlsError {
-    /// A server needs a key.
-    #[error(
-        "there is no private key: set ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain"
-    )]
-    NoKey,
-    /// A key has no certificate.
-    #[error("the key store has a private key without a valid certificate")]
-    NoCertificate,
-    /// The private key of this subject has an unsupported type or size.
-    #[error(
-        "the private key of \"{0}\" is not supported; use RSA with 2048 bits or more, ECDSA on P-256, P-384 or P-521, \
-         or Ed25519"
-    )]
-    KeyType(String),
-    /// The certificate of this subject is for another key.
-    #[error("the private key does not belong to the certificate of \"{0}\", which is the first of its chain")]
-    KeyMismatch(String),
-    /// Client certificates are requested or required, but there is no trust store.
-    #[error(
-        "ssl.client.auth needs trusted certificates: set ssl.truststore.location or ssl.truststore.certificates"
-    )]
-    NoTrust,
-    /// The trust store holds nothing that certificates could be checked against.
-    #[error("the trust store holds no trusted certificate")]
-    EmptyTrust,
-    /// A setting lists only unsupported values.
-    #[error("{name}: none of {value} is supported")]
-    Unknown {
-        /// The setting's name.
-        name: &'static str,
-        /// Its value.
-        value: String,
-    },
-    /// Key or certificates cannot be used.
-    #[error(transparent)]
-    Rustls(#[from] rustls::Error),
-}
 
 /// Builds the TLS configuration of a listener.
 ///

@@ -4,7 +4,7 @@
 use aws_lc_rs::digest;
 use aws_lc_sys as lc;
 
-use super::signature::Hash;
+use super::hash::Hash;
 
 /// Whether `signature` is one of `message` by `key`, an `RSAPublicKey` in DER. `salt_len` is in bytes.
 #[expect(unsafe_code, reason = "a key size that `aws-lc-rs` does not wrap")]

@@ -2,12 +2,12 @@
 //!
 //! Java accepts SHA-1 and RSA keys from 1024 bits on. Here they are [`SignatureError::Weak`] unless they are allowed.
 
-use aws_lc_rs::digest;
 use aws_lc_rs::rsa::{KeySize, RsaPssSaltLength, RsaSignaturePadding};
 use aws_lc_rs::signature::{self, RsaParameters, VerificationAlgorithm};
 use rustls::SignatureScheme;
 
 use super::certificate::Certificate;
+use super::hash::Hash;
 use super::short_pss;
 use crate::der::{BIT_STRING, CONTEXT_0, Der, INTEGER, Malformed, OID, SEQUENCE, oid_text};
 
@@ -39,15 +39,6 @@ pub(super) const SCHEMES: &[(SignatureScheme, Algorithm)] = &[
     (SignatureScheme::RSA_PKCS1_SHA384, Algorithm::Pkcs1(Hash::Sha384)),
     (SignatureScheme::RSA_PKCS1_SHA512, Algorithm::Pkcs1(Hash::Sha512)),
 ];
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Hash {
-    Sha1,
-    Sha224,
-    Sha256,
-    Sha384,
-    Sha512,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Algorithm {
@@ -230,18 +221,6 @@ impl Algorithm {
             _ => (id == ED25519).then_some(Algorithm::Ed25519),
         };
         known.ok_or_else(|| SignatureError::Unsupported(format!("the signature algorithm {}", oid_text(id))))
-    }
-}
-
-impl Hash {
-    pub(super) fn digest(self) -> &'static digest::Algorithm {
-        match self {
-            Hash::Sha1 => &digest::SHA1_FOR_LEGACY_USE_ONLY,
-            Hash::Sha224 => &digest::SHA224,
-            Hash::Sha256 => &digest::SHA256,
-            Hash::Sha384 => &digest::SHA384,
-            Hash::Sha512 => &digest::SHA512,
-        }
     }
 }
 

@@ -1,12 +1,7 @@
-//! Reads keys and certificates from Java and OpenSSL store files.
-//!
-//! The format is detected from the first bytes, regardless of `ssl.keystore.type`. Java also reads PKCS12 when asked
-//! for JKS, and most files named `.jks` today are PKCS12.
+//! What a key store or trust store holds, whatever its format.
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::certificate::Certificate;
-use super::{jks, keys, pem, pkcs12};
 use crate::der::Malformed;
 
 /// A private key and its certificate chain, leaf first.
@@ -73,50 +68,9 @@ impl<'a> Passwords<'a> {
 }
 
 impl Store {
-    /// Reads a key store.
-    ///
-    /// # Errors
-    /// The store is malformed or unsupported, or a password is wrong.
-    pub fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<Store, StoreError> {
-        let mut store = Store::parse(bytes, passwords)?;
-        if let Some(error) = store.entries.iter().find_map(|entry| entry.key.as_ref().err()) {
-            return Err(*error);
-        }
-        sort_as_java(&mut store.entries);
-        Ok(store)
-    }
-
-    /// Reads a trust store. Private keys in it need not be decryptable.
-    ///
-    /// # Errors
-    /// The store is malformed or unsupported, or the password is wrong.
-    pub fn read_trusted(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreError> {
-        Store::parse(bytes, Passwords { store: password, key: None })
-    }
-
-    fn parse(bytes: &[u8], passwords: Passwords<'_>) -> Result<Store, StoreError> {
-        match bytes {
-            [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => jks::read(bytes, passwords),
-            [0x30, 0x80..=0xff, ..] => pkcs12::read(bytes, passwords),
-            _ => pem::read(bytes, passwords.of_key()),
-        }
-    }
-
     /// Whether it has a key.
     pub fn has_key(&self) -> bool {
         !self.entries.is_empty()
-    }
-
-    /// Returns the certificate chain of the first usable key, leaf first. Empty if there is no such key.
-    pub fn chain(&self) -> &[CertificateDer<'static>] {
-        let provider = rustls::crypto::aws_lc_rs::default_provider();
-        let entry = self.entries.iter().find(|entry| keys::load(entry, &provider).is_ok());
-        entry.map_or(&[], |entry| &entry.chain)
-    }
-
-    /// The first certificate of [`Store::chain`].
-    pub fn certificate(&self) -> Option<Certificate<'_>> {
-        Certificate::read(self.chain().first()?)
     }
 
     /// Returns the certificates to trust when this is a trust store: its trusted entries, and the leaf certificate of
@@ -140,10 +94,4 @@ pub(super) fn with_password<T>(
         StoreError::Password | StoreError::KeyPassword if password.is_none() => StoreError::NoPassword,
         error => error,
     })
-}
-
-/// Java's default key manager presents the first suitable entry of a `HashMap` by alias. A store with a stale second
-/// entry works with Kafka by that accident, so the order of the map's buckets is reproduced here.
-fn sort_as_java(entries: &mut [Entry]) {
-    chronik_types::java::sort_as_hash_map(entries, |entry| &entry.alias);
 }

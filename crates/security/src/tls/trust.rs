@@ -16,9 +16,10 @@ use chronik_types::Millis;
 use rustls::pki_types::CertificateDer;
 
 use super::certificate::Certificate;
+use super::error::TlsError;
 use super::signature::{PublicKey, SignatureError};
 use super::store::Store;
-use super::{TlsError, constraints, name};
+use super::{constraints, name};
 use crate::der::{Der, oid_text};
 
 /// The maximum chain length that a peer may send, like Java's `jdk.tls.maxCertificateChainLength`.

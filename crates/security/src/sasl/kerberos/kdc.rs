@@ -4,14 +4,13 @@
 
 use std::num::NonZeroU32;
 
-use chronik_config::KerberosConfig;
 use chronik_types::Millis;
 
 use super::asn1::{self, Fields};
 use super::crypto::{Etype, Key, draw_number};
 use super::files::KeytabKey;
 use super::message::{ApRequest, Authenticator, Grant, Moment, VERSION, flag, usage};
-use super::{Keytab, Krb5Conf, Name};
+use super::{Keytab, Krb5Conf, Name, Ticket};
 use crate::der::Malformed;
 
 // Message types. That of a reply is one more than that of its request.
@@ -40,29 +39,6 @@ const LIFETIME_MS: i64 = 24 * 3_600_000;
 const REALMS_MAX: usize = 8;
 /// The most PBKDF2 iterations that a KDC, which is not authenticated yet, may ask for.
 const ITERATIONS_MAX: u32 = 1 << 20;
-
-/// A ticket with its session key.
-#[derive(Clone, Debug)]
-pub struct Ticket {
-    pub client: Name,
-    pub service: Name,
-    pub starts: Millis,
-    pub ends: Millis,
-    /// Not after `ends` if the ticket cannot be renewed.
-    pub renewable_until: Millis,
-    pub(super) key: Key,
-    pub(super) encoded: Vec<u8>,
-}
-
-impl Ticket {
-    /// Returns when to replace this ticket, which was obtained at `now`. `random` is from 0 to 1.
-    pub fn due(&self, config: &KerberosConfig, now: Millis, random: f64) -> Millis {
-        let share = (config.window_permille as f64 + config.jitter_permille as f64 * random) / 1000.0;
-        let due = self.starts.0 + ((self.ends.0 - self.starts.0) as f64 * share.min(0.95)) as i64;
-        let earliest = now.0.saturating_add_unsigned(config.relogin_ms_min);
-        Millis(if earliest < self.ends.0 { due.max(earliest) } else { due })
-    }
-}
 
 /// Why there is no ticket.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -155,7 +131,7 @@ pub fn log_in(
     let service = Name::ticket_granting(&client.realm, &client.realm);
     let nonce = draw_number(network.random(), "nonce");
     let till = Millis(network.now().0 + LIFETIME_MS);
-    let body = body(0, Some(client), &service, (till, nonce), &etypes);
+    let body = body(0, Some(client), &service, till, nonce, &etypes);
     let first = network.call(&client.realm, &request(AS_REQUEST, &[], &body)).map_err(Error::Unusable)?;
     let (mut hints, second);
     let reply = if refusal(&first) == Some(PREAUTH_REQUIRED) {
@@ -227,7 +203,7 @@ fn ask(
     let nonce = draw_number(random, "nonce");
     let till =
         if options & RENEW == 0 { Millis(network.now().0 + LIFETIME_MS) } else { held.renewable_until };
-    let body = body(options, None, wanted, (till, nonce), &krb5.permitted());
+    let body = body(options, None, wanted, till, nonce, &krb5.permitted());
     let authenticator = Authenticator {
         client: held.client.clone(),
         checksum: (key.etype().checksum_type(), &key.checksum(usage::TGS_CHECKSUM, &body)),
@@ -292,7 +268,8 @@ fn body(
     options: u32,
     client: Option<&Name>,
     service: &Name,
-    (till, nonce): (Millis, u32),
+    till: Millis,
+    nonce: u32,
     etypes: &[Etype],
 ) -> Vec<u8> {
     asn1::fields(&[

@@ -14,18 +14,21 @@ pub mod kdc;
 mod krb5_conf;
 mod message;
 mod name;
+mod refusal;
 mod replay;
 mod rules;
 #[cfg(test)]
 mod tests;
+mod ticket;
 
-pub use acceptor::{Accepted, Acceptor, Refusal};
+pub use acceptor::{Accepted, Acceptor};
 pub use entry::Krb5Entry;
 pub use exchange::{Client, Server};
 pub use files::{FileError, Keytab, read_ticket_cache};
-pub use kdc::Ticket;
 pub use krb5_conf::Krb5Conf;
 pub use message::decode_plaintexts;
 pub use name::Name;
+pub use refusal::Refusal;
 pub use replay::ReplayCache;
 pub use rules::NameRules;
+pub use ticket::Ticket;
