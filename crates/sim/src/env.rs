@@ -12,10 +12,7 @@ use chronik_types::Millis;
 use crate::journal;
 use crate::network::{Host, Network};
 use crate::store::SimStore;
-use crate::world::{Halted, Life, World};
-
-/// The wall-clock time at which the simulation starts.
-pub const EPOCH_MS: i64 = 1_700_000_000_000;
+use crate::world::{EPOCH_MS, Halted, Life, World};
 
 /// A simulated host, which persists across restarts of its node.
 #[derive(Clone)]

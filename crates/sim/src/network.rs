@@ -250,8 +250,7 @@ impl Network {
         for pause in SYN_AFTER {
             let way = pause + self.delay(&self.lock(), &from, &to);
             self.world.sleep(life, way).await;
-            if !self.passes(&from, &to) || !self.passes(&to, &from) || !self.lock().admits((&from, life), &to)
-            {
+            if !self.passes(&from, &to) || !self.passes(&to, &from) || !self.lock().admits(&from, life, &to) {
                 continue;
             }
             let accepting = self.lock().listeners.get(&(Arc::clone(&to), port)).cloned();
@@ -327,7 +326,7 @@ impl Network {
         let from = Arc::clone(&wire.ends[side].host);
         let to = Arc::clone(&wire.ends[1 - side].host);
         let [caller, callee] = &state.wires[&id].ends;
-        let passes = state.passes(&from, &to) && state.admits((&caller.host, caller.life), &callee.host);
+        let passes = state.passes(&from, &to) && state.admits(&caller.host, caller.life, &callee.host);
         let Some(wire) = state.wires.get_mut(&id) else { return };
         while let Some(first) = wire.pipes[side].items.front_mut().filter(|first| first.at <= now) {
             if passes {
@@ -356,7 +355,7 @@ impl State {
     }
 
     /// Whether the firewall of `to` lets the caller's connections through.
-    fn admits(&self, (from, life): (&Host, Life), to: &Host) -> bool {
+    fn admits(&self, from: &Host, life: Life, to: &Host) -> bool {
         life == CLIENTS || from == to || !self.firewalled.contains(to)
     }
 

@@ -12,9 +12,8 @@ use chronik_runtime::store::{MemoryStore, Object, Pending, Store, StoreError, Up
 use chronik_types::Millis;
 use futures_util::FutureExt;
 
-use crate::env::EPOCH_MS;
 use crate::journal;
-use crate::world::{CLIENTS, Life, World};
+use crate::world::{CLIENTS, EPOCH_MS, Life, World};
 
 const MS: Duration = Duration::from_millis(1);
 const TIMEOUT: Duration = Duration::from_secs(2);

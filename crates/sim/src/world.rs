@@ -18,6 +18,9 @@ use crate::journal;
 use rand::{Rng, RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
+/// The wall-clock time at which the simulation starts.
+pub const EPOCH_MS: i64 = 1_700_000_000_000;
+
 /// A future that the simulation runs.
 pub type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 

@@ -22,7 +22,7 @@ use chronik_wire::messages::{CreateTopicsRequest, InitProducerIdRequest, Metadat
 use super::Clients;
 use super::records::{Oracle, Partition, RecordId};
 use crate::client::{Address, Lost, Session};
-use crate::env::EPOCH_MS;
+use crate::world::EPOCH_MS;
 
 /// The workload's topic.
 pub const TOPIC: &str = "orders";

@@ -18,10 +18,9 @@ use chronik_wire::messages::{
 use uuid::Uuid;
 
 use crate::client::{Address, Session};
-use crate::env::EPOCH_MS;
 use crate::network::Network;
 use crate::plan::{BROKER_PORT, CLUSTER_ID, host};
-use crate::world::{Life, World};
+use crate::world::{EPOCH_MS, Life, World};
 
 /// The default of `chronik.failure.timeout.ms`, which sets the interval of heartbeats.
 const FAILURE_TIMEOUT: Duration = Duration::from_millis(1500);

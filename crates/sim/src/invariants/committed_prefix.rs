@@ -11,7 +11,7 @@ use chronik_records::batch::{BatchIter, Records};
 use chronik_state::records::{Change, Record};
 use chronik_types::{LeaderEpoch, NodeId, Offset};
 
-use super::Violation;
+use super::violation::Violation;
 
 /// The committed metadata log of the cluster.
 #[derive(Default)]

@@ -3,8 +3,8 @@
 //! A copy that always resumes from its group's offset is therefore a prefix of the original. An offset committed
 //! without its records would leave a gap, and records committed without their offset would be duplicated.
 
-use super::Violation;
 use super::all_or_nothing::Record;
+use super::violation::Violation;
 
 /// Compares the committed records of two partitions.
 pub fn check(original: &[Record], copy: &[Record]) -> Result<(), Violation> {

@@ -8,7 +8,7 @@ use chronik_raft::{Inspection, ReplicaKey};
 use chronik_state::image::MetadataImage;
 use chronik_types::{LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId};
 
-use super::Violation;
+use super::violation::Violation;
 
 /// The highest epochs seen.
 #[derive(Default)]

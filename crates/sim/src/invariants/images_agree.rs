@@ -7,7 +7,7 @@ use std::time::Duration;
 use chronik_state::image::MetadataImage;
 use chronik_types::{NodeId, Offset};
 
-use super::Violation;
+use super::violation::Violation;
 
 /// How many images are kept to compare others with.
 const KEPT_MAX: usize = 2_000;

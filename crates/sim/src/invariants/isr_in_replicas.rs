@@ -7,7 +7,7 @@ use chronik_state::cluster::Partition;
 use chronik_state::image::MetadataImage;
 use chronik_types::NodeId;
 
-use super::Violation;
+use super::violation::Violation;
 
 pub(super) fn check(image: &Arc<MetadataImage>) -> Result<(), Violation> {
     for topic in image.state.topics() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronik_state::image::MetadataImage;
 
-use super::Violation;
+use super::violation::Violation;
 
 pub(super) fn check(image: &Arc<MetadataImage>) -> Result<(), Violation> {
     for topic in image.state.topics() {

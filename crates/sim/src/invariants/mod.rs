@@ -24,6 +24,7 @@ mod only_the_leader_proposes;
 mod replicas_agree;
 pub mod share;
 pub mod tiered;
+mod violation;
 mod votes_are_kept;
 
 use std::collections::BTreeMap;
@@ -37,25 +38,10 @@ use chronik_state::image::MetadataImage;
 use chronik_types::{NodeId, Offset};
 
 pub use committed_prefix::{Committed, CommittedChange};
+pub use violation::Violation;
 
 /// Partition replicas are checked only once in this many steps.
 const REPLICAS_EVERY: u64 = 8;
-
-/// An invariant does not hold.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{invariant}: {what}")]
-pub struct Violation {
-    /// The invariant's name.
-    pub invariant: &'static str,
-    /// A description of the violation.
-    pub what: String,
-}
-
-impl Violation {
-    fn new(invariant: &'static str, what: String) -> Violation {
-        Violation { invariant, what }
-    }
-}
 
 /// The state of all invariant checkers.
 #[derive(Default)]

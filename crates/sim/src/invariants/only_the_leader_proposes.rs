@@ -3,7 +3,7 @@
 use chronik_raft::Inspection;
 use chronik_types::NodeId;
 
-use super::Violation;
+use super::violation::Violation;
 
 pub(super) fn check(node: NodeId, seen: &Inspection) -> Result<(), Violation> {
     if seen.refused_proposals == 0 {

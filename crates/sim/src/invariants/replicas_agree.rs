@@ -16,7 +16,7 @@ use chronik_replica::view::ReplicaView;
 use chronik_state::image::MetadataImage;
 use chronik_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 
-use super::Violation;
+use super::violation::Violation;
 
 const INVARIANT: &str = "replicas_agree";
 /// The bytes read for comparison at a time.

@@ -32,7 +32,7 @@ const IDENTITY: [&str; 2] = ["meta.properties", ".lock"];
 pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
     let cluster = Cluster::new(world, Plan { planted, ..Plan::draw_redundant(world) })?;
     // With `min.insync.replicas=1`, the damaged replica could be the only one with all acknowledged records.
-    workload::run(cluster, (3, &[("min.insync.replicas", "2")]), tally, |cluster, _| rounds(cluster))
+    workload::run(cluster, 3, &[("min.insync.replicas", "2")], tally, |cluster, _| rounds(cluster))
 }
 
 fn rounds(cluster: &mut Cluster) -> Result<()> {

@@ -35,7 +35,7 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
     if world.chance(50) {
         plan.common.insert("replica.alter.log.dirs.io.max.bytes.per.second".to_owned(), "20000".to_owned());
     }
-    workload::run(Cluster::new(world, plan)?, (3, &[]), tally, |cluster, _| faults(cluster))
+    workload::run(Cluster::new(world, plan)?, 3, &[], tally, |cluster, _| faults(cluster))
 }
 
 fn faults(cluster: &mut Cluster) -> Result<()> {

@@ -27,7 +27,7 @@ const TOPIC_RESOURCE: i8 = 2;
 /// An invariant is violated, a partition stops accepting records, or a follower stops fetching.
 pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
     let cluster = Cluster::new(world, Plan { planted, ..Plan::draw_redundant(world) })?;
-    workload::run(cluster, (3, &[]), tally, change_back_and_forth)
+    workload::run(cluster, 3, &[], tally, change_back_and_forth)
 }
 
 fn change_back_and_forth(cluster: &mut Cluster, records: &Oracle) -> Result<()> {

@@ -48,7 +48,8 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
     let fault = faults[world.below(faults.len() as u64) as usize];
     workload::run(
         Cluster::new(world, plan)?,
-        (3, &[("min.insync.replicas", "2")]),
+        3,
+        &[("min.insync.replicas", "2")],
         tally,
         |cluster, records| {
             // A broker that started alone switches to fast heartbeats only after one slow interval.

@@ -31,7 +31,7 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
     plan.common.insert("replica.lag.time.max.ms".to_owned(), "30000".to_owned());
     let mut cluster = Cluster::new(world, plan)?;
     cluster.nodes.values_mut().for_each(|node| node.reserve_bytes = RESERVE_BYTES);
-    workload::run(cluster, (3, &[]), tally, fill_one)
+    workload::run(cluster, 3, &[], tally, fill_one)
 }
 
 /// Describes a partition's replicas and ISR on every node, for failure messages.

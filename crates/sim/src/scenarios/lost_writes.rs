@@ -37,15 +37,15 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
     let cluster = Cluster::new(world, Plan::separate_controller(planted))?;
     let Some(victim) = world.pick(&cluster.plan.broker_ids()) else { return Ok(Vec::new()) };
     match world.below(4) {
-        0 => workload::run(cluster, (3, RELAXED), tally, |cluster, _| {
+        0 => workload::run(cluster, 3, RELAXED, tally, |cluster, _| {
             come_back_first(cluster, victim, |_| Ok(()))
         }),
-        1 => workload::run(cluster, (3, DURABLE), tally, |cluster, _| {
+        1 => workload::run(cluster, 3, DURABLE, tally, |cluster, _| {
             come_back_first(cluster, victim, |disk| damage_journal(world, disk))
         }),
         choice => {
             let replication_factor = if choice == 2 { 1 } else { 3 };
-            workload::run(cluster, (replication_factor, &[]), tally, |cluster, _| {
+            workload::run(cluster, replication_factor, &[], tally, |cluster, _| {
                 start_unmounted(cluster, victim)
             })
         }

@@ -256,7 +256,7 @@ impl Observed {
 fn batch(numbers: impl IntoIterator<Item = usize>) -> BatchBuilder {
     let mut batch = BatchBuilder::new(Compression::None);
     for number in numbers {
-        let timestamp = Millis(crate::env::EPOCH_MS);
+        let timestamp = Millis(crate::world::EPOCH_MS);
         batch.push(NewRecord { timestamp, value: Some(&number.to_be_bytes()), ..NewRecord::default() });
     }
     batch

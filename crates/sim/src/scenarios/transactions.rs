@@ -77,9 +77,9 @@ fn start(cluster: &Cluster, clients: &mut Clients, transactions: &Transactions) 
             here.transact(oracle, seat, PARTITIONS, seat % 2 == 0).await;
         });
     }
-    for (seat, copied) in (4..).zip(COPIED) {
+    for (seat, (from, to)) in (4..).zip(COPIED) {
         let oracle = transactions.clone();
-        clients.run("c1", |here| here.copy(oracle, seat, copied, seat % 2 == 0));
+        clients.run("c1", |here| here.copy(oracle, seat, from, to, seat % 2 == 0));
     }
     let oracle = transactions.clone();
     let is_newer = cluster.world.chance(50);
@@ -109,9 +109,9 @@ fn rest(cluster: &mut Cluster, clients: &mut Clients, transactions: &Transaction
     finished.with_context(|| told(clients))?;
     let oracle = transactions.clone();
     clients.run("c2", |here| here.judge_transactions(oracle, PARTITIONS));
-    for copied in COPIED {
+    for (from, to) in COPIED {
         let oracle = transactions.clone();
-        clients.run("c2", |here| here.judge_copy(oracle, copied));
+        clients.run("c2", |here| here.judge_copy(oracle, from, to));
     }
     let judged =
         cluster.expect_within(TRANSACTIONS_END_MAX, "every transaction has ended", |_| !clients.are_busy());

@@ -31,7 +31,8 @@ pub(super) type Configs = &'static [(&'static str, &'static str)];
 /// Those of `faults`; an invariant is violated, or the cluster does not settle.
 pub(super) fn run(
     mut cluster: Cluster,
-    (replication_factor, configs): (i16, Configs),
+    replication_factor: i16,
+    configs: Configs,
     tally: &mut Tally,
     faults: impl FnOnce(&mut Cluster, &Oracle) -> Result<()>,
 ) -> Result<Vec<String>> {

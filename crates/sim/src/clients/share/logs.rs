@@ -12,9 +12,8 @@ use chronik_wire::messages::{FetchRequest, ListOffsetsRequest};
 use crate::client::Session;
 use crate::clients::Clients;
 use crate::clients::produce::{PRODUCE, request_for};
-use crate::env::EPOCH_MS;
 use crate::invariants::share::{Log, entries};
-use crate::world::CLIENTS;
+use crate::world::{CLIENTS, EPOCH_MS};
 
 const FETCH: i16 = 11;
 const EARLIEST: i64 = -2;

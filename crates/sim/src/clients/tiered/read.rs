@@ -7,9 +7,9 @@ use chronik_wire::messages::{FetchRequest, ListOffsetsRequest};
 
 use crate::client::{Address, Lost, Session};
 use crate::clients::Clients;
-use crate::env::EPOCH_MS;
 use crate::invariants::tiered::{Fetch, History, MAX_TIMESTAMP, Replica};
 use crate::plan::{BROKER_PORT, host};
+use crate::world::EPOCH_MS;
 
 /// The first version that names topics by id.
 const FETCH: i16 = 13;

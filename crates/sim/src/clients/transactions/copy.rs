@@ -7,8 +7,8 @@
 use chronik_types::Name;
 use chronik_wire::messages::ConsumerGroupHeartbeatRequest;
 
-use super::Transactions;
 use super::offsets::Group;
+use super::oracle::Transactions;
 use super::producer::{Producer, Step, Stop};
 use super::read::read;
 use crate::clients::Clients;
@@ -18,13 +18,7 @@ use crate::invariants::copied_once;
 
 impl Clients {
     /// Copies until stopped.
-    pub async fn copy(
-        self,
-        oracle: Transactions,
-        seat: u64,
-        (from, to): (Partition, Partition),
-        is_newer: bool,
-    ) {
+    pub async fn copy(self, oracle: Transactions, seat: u64, from: Partition, to: Partition, is_newer: bool) {
         while let Some(mut producer) = Producer::start(&self, &oracle, seat, is_newer).await {
             self.does("copy a partition");
             while !self.is_stopping() {
@@ -40,7 +34,7 @@ impl Clients {
     }
 
     /// Compares a copy with its original, once the cluster has settled.
-    pub async fn judge_copy(self, oracle: Transactions, (from, to): (Partition, Partition)) {
+    pub async fn judge_copy(self, oracle: Transactions, from: Partition, to: Partition) {
         let original = self.read_to_end(&oracle, from).await;
         let copy = self.read_to_end(&oracle, to).await;
         oracle.judge(|_| copied_once::check(&original, &copy));

@@ -6,58 +6,18 @@
 
 mod copy;
 mod offsets;
+mod oracle;
 mod producer;
 mod read;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::Clients;
 use super::records::Partition;
-use crate::invariants::Violation;
-use crate::invariants::all_or_nothing::{Id, Ledger, Record};
+use crate::invariants::all_or_nothing::{Id, Record};
+pub use oracle::Transactions;
 use producer::{Producer, Step, Stop};
 pub(crate) use read::record_of;
-
-/// The transaction oracle. Clones share its state.
-#[derive(Clone, Default)]
-pub struct Transactions {
-    known: Arc<Mutex<(Ledger, Vec<String>)>>,
-}
-
-impl Transactions {
-    fn lock(&self) -> MutexGuard<'_, (Ledger, Vec<String>)> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn note(&self, inspect: impl FnOnce(&mut Ledger)) {
-        inspect(&mut self.lock().0);
-    }
-
-    pub(crate) fn judge(&self, inspect: impl FnOnce(&mut Ledger) -> Result<(), Violation>) {
-        let mut known = self.lock();
-        if let Err(violation) = inspect(&mut known.0) {
-            let what = violation.to_string();
-            crate::journal::note(&what);
-            known.1.push(what);
-        }
-    }
-
-    fn violated(&self, what: String) {
-        crate::journal::note(&what);
-        self.lock().1.push(what);
-    }
-
-    /// Returns all violations found.
-    pub fn violations(&self) -> Vec<String> {
-        self.lock().1.clone()
-    }
-
-    /// Returns how many transactions were acknowledged as committed.
-    pub fn committed_count(&self) -> u64 {
-        self.lock().0.committed_count()
-    }
-}
 
 impl Clients {
     /// Runs one transaction after the other until stopped.

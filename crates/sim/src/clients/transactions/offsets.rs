@@ -15,7 +15,7 @@ use chronik_wire::messages::{
     AddOffsetsToTxnRequest, OffsetCommitRequest, OffsetFetchRequest, TxnOffsetCommitRequest,
 };
 
-use super::Transactions;
+use super::oracle::Transactions;
 use super::producer::{GROUP, Producer, Step, Stop};
 use crate::client::Session;
 use crate::clients::Clients;

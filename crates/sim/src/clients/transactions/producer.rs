@@ -10,7 +10,7 @@ use chronik_wire::messages::{
     AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProduceRequest,
 };
 
-use super::Transactions;
+use super::oracle::Transactions;
 use crate::client::{Address, Lost, Session};
 use crate::clients::Clients;
 use crate::clients::records::Partition;

@@ -7,7 +7,7 @@ use chronik_types::{ErrorCode, Offset, PartitionIndex};
 use chronik_wire::messages::FetchRequest;
 use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 
-use super::Transactions;
+use super::oracle::Transactions;
 use crate::client::{Lost, Session};
 use crate::clients::Clients;
 use crate::clients::produce::topic;

@@ -4,7 +4,8 @@
 //! This binds every fetch that is sent after the response, unless it goes to a leader of an older epoch. Such a leader
 //! may still deliver from memory, as in Kafka.
 
-use super::{Acknowledgement, Delivery, History, Verdict, Violation};
+use super::history::{Acknowledgement, Delivery, History, Verdict};
+use crate::invariants::Violation;
 
 pub(super) fn check(history: &History) -> Result<(), Violation> {
     for (&position, trail) in &history.trails {

@@ -6,7 +6,9 @@
 
 use std::time::Duration;
 
-use super::{History, Log, LostFetch, Position, Violation};
+use super::history::{History, LostFetch, Position};
+use super::log::Log;
+use crate::invariants::Violation;
 
 const INVARIANT: &str = "attempts are counted";
 

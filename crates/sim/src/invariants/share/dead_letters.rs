@@ -6,8 +6,10 @@
 
 use std::collections::BTreeSet;
 
+use super::history::{History, Position, Verdict};
+use super::log::{Content, Log};
 use super::never_finished_unseen::may_be_exhausted;
-use super::{Content, History, Log, Position, Verdict, Violation};
+use crate::invariants::Violation;
 
 const INVARIANT: &str = "dead letters";
 

@@ -6,7 +6,10 @@
 
 use std::time::Duration;
 
-use super::{History, Log, Position, Verdict, Violation, attempts_are_counted};
+use super::attempts_are_counted;
+use super::history::{History, Position, Verdict};
+use super::log::Log;
+use crate::invariants::Violation;
 
 pub(super) fn check(history: &History, logs: &[Log]) -> Result<(), Violation> {
     for position in history.owed(logs) {

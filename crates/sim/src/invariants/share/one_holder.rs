@@ -6,7 +6,8 @@
 
 use std::time::Duration;
 
-use super::{Delivery, History, Violation};
+use super::history::{Delivery, History};
+use crate::invariants::Violation;
 
 /// Brokers count locks in whole milliseconds.
 const ROUNDING: Duration = Duration::from_millis(1);

@@ -3,7 +3,9 @@
 //! An acquired offset comes without a record only if it is a marker or can have been removed. A `read_committed` group
 //! receives no record of an aborted transaction.
 
-use super::{History, Log, Violation};
+use super::history::History;
+use super::log::Log;
+use crate::invariants::Violation;
 
 const INVARIANT: &str = "same bytes";
 

@@ -1,6 +1,9 @@
 //! Each invariant finds a small history that violates it, and passes the nearest one that does not.
 
+use std::time::Duration;
+
 use super::*;
+use crate::network::Lifetime;
 
 const RULES: Rules = Rules {
     lock: Duration::from_secs(10),

@@ -31,11 +31,11 @@ use self::catalog::Catalog;
 use self::log::Log;
 pub use self::lookups_are_exact::MAX_TIMESTAMP;
 pub use self::reads_are_exact::Fetch;
-use super::Violation;
+use super::violation::Violation;
 use crate::cases::cases;
-use crate::env::EPOCH_MS;
 use crate::journal;
 use crate::store::SimStore;
+use crate::world::EPOCH_MS;
 
 cases! {
     Uploaded = "segments uploaded",

@@ -7,21 +7,10 @@
 mod requests;
 mod rig;
 
-use std::time::Duration;
-
 use anyhow::Result;
-use chronik_types::NodeId;
 
 use crate::world::World;
-use rig::{Cost, Rig};
-
-/// The controller, which is also a broker; the broker that is stopped and killed; and the one that joins later.
-const FIRST: NodeId = NodeId(1);
-const SECOND: NodeId = NodeId(2);
-const LATE: NodeId = NodeId(3);
-
-/// Long enough for several rounds of all periodic work.
-const ROUNDS: Duration = Duration::from_mins(1);
+use rig::{Cost, FIRST, LATE, ROUNDS, Rig, SECOND};
 
 /// Runs the scenario with `count` partitions, a multiple of 100. Returns a report of what each step cost, and the
 /// bounds that were exceeded.

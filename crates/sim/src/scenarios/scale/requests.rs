@@ -10,10 +10,9 @@ use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduce
 use chronik_wire::messages::{CreateTopicsRequest, ProduceRequest, RequestMessage};
 
 use crate::client::{Address, Session};
-use crate::env::EPOCH_MS;
 use crate::network::Network;
 use crate::plan::{BROKER_PORT, host};
-use crate::world::{CLIENTS, World};
+use crate::world::{CLIENTS, EPOCH_MS, World};
 
 const PER_TOPIC: u64 = 100;
 const TOPICS_PER_REQUEST: usize = 50;
@@ -36,7 +35,8 @@ impl Client {
     async fn call_until<R: RequestMessage>(
         &self,
         to: NodeId,
-        (version, request): (i16, R),
+        version: i16,
+        request: R,
         is_done: fn(&R::Response) -> bool,
     ) {
         let from = "client".into();
@@ -63,7 +63,7 @@ impl Client {
         for topics in topics.chunks(TOPICS_PER_REQUEST) {
             let request =
                 CreateTopicsRequest { topics: topics.to_vec(), timeout_ms: 30_000, validate_only: false };
-            self.call_until(at, (7, request), |response| {
+            self.call_until(at, 7, request, |response| {
                 let mut codes = response.topics.iter().map(|topic| topic.error_code);
                 codes.all(|code| matches!(code, ErrorCode::None | ErrorCode::TopicAlreadyExists))
             })
@@ -89,7 +89,7 @@ impl Client {
                 timeout_ms: 30_000,
                 topic_data: topics.collect(),
             };
-            self.call_until(leader, (11, request), |response| {
+            self.call_until(leader, 11, request, |response| {
                 let mut answers = response.responses.iter().flat_map(|topic| &topic.partition_responses);
                 answers.all(|answer| answer.error_code == ErrorCode::None)
             })

@@ -13,11 +13,18 @@ use chronik_types::NodeId;
 use uuid::Uuid;
 
 use super::requests::{Client, Key};
-use super::{FIRST, LATE, SECOND};
 use crate::cluster::Cluster;
 use crate::node::Death;
 use crate::plan::{NodePlan, Plan};
 use crate::world::{CLIENTS, Life, World};
+
+/// The controller, which is also a broker; the broker that is stopped and killed; and the one that joins later.
+pub(super) const FIRST: NodeId = NodeId(1);
+pub(super) const SECOND: NodeId = NodeId(2);
+pub(super) const LATE: NodeId = NodeId(3);
+
+/// Long enough for several rounds of all periodic work.
+pub(super) const ROUNDS: Duration = Duration::from_mins(1);
 
 /// The simulated time after which a step has failed.
 const STEP_MAX: Duration = Duration::from_mins(20);
@@ -245,7 +252,7 @@ impl Rig {
         let count = self.count;
         self.client("creating topics", |client| client.create_topics(FIRST, count))?;
         self.until("all partitions exist", |rig| rig.all_are(Partition::has_leader))?;
-        self.pass(super::ROUNDS)
+        self.pass(ROUNDS)
     }
 
     /// Writes a record to every partition, with acks=all.
