@@ -21,9 +21,9 @@ use chronik_state::cluster::{
 use chronik_state::leader::Leader;
 use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex};
 
+use super::backlog::{Backlog, Pending, Subject, Submitted};
 use super::room::RETRY;
 use super::silence::BrokerSilences;
-use super::submit::{Backlog, Pending, Subject, Submitted};
 use super::{Quorum, State};
 
 /// How long a new controller waits for all brokers of a new cluster before it creates `__meta` without them.

@@ -9,6 +9,7 @@
 
 mod actions;
 mod append;
+mod backlog;
 mod batches;
 mod boot;
 mod committed;
