@@ -266,7 +266,7 @@ mod tests {
             ("-r 4.0 -f metadata.version=25", "give either"),
             ("-f group=1", "there is no feature group; the features are eligible."),
             ("-f group.version=2", "the levels of group.version are 0 to 1"),
-            ("-r 3.9 -f eligible.leader.replicas.version=1", "depends on metadata.version level 23"),
+            ("-r 3.9 -f eligible.leader.replicas.version=1", "needs metadata.version 23"),
             ("-r 3.4 -S x", "--add-scram needs --release-version 3.5"),
             ("-r 3.8", "Kafka 3.8 has no dynamic quorum"),
             ("-f kraft.version=0", "does not fit the quorum"),

@@ -227,7 +227,7 @@ mod tests {
             "process.roles is not set, and the node cannot start without it"
         );
         let role: BTreeMap<&str, &str> = [("process.roles", "broker")].into();
-        assert!(NodeConfig::resolve(&role).unwrap_err().to_string().contains("\"node.id\""));
+        assert!(NodeConfig::resolve(&role).unwrap_err().to_string().starts_with("node.id is not set"));
     }
 
     #[test]

@@ -75,12 +75,7 @@ fn damaged_files_lose_nothing() {
 
 #[test]
 fn logs_move_between_directories_and_lose_nothing() {
-    let mut sum = Tally::default();
-    for seed in 0..2 {
-        sum.add(&run(scenarios::disk_moves::run, seed).tally);
-    }
-    let happened = [sum.moves, sum.crashes, sum.records];
-    assert!(!happened.contains(&0), "something never happened: {sum}");
+    run_until_seen(scenarios::disk_moves::run, 2, |sum| [sum.moves, sum.crashes, sum.records]);
 }
 
 #[test]

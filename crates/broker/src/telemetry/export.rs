@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_config::{OtlpConfig, Secret};
+use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::{Env, Post, PostError};
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::wait::Changes;
@@ -16,9 +17,9 @@ use parking_lot::Mutex;
 const QUEUE_BYTES_MAX: usize = 16 << 20;
 /// The most bytes of one request, unless a single push has more.
 const REQUEST_BYTES_MAX: usize = 2 << 20;
-/// How long pushes are collected before they are sent, and the first pause after a failure.
+/// How long pushes are collected before they are sent.
 const LINGER: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff::from_millis(1000, 30_000);
 /// How often a request is sent before its metrics are dropped.
 const ATTEMPTS_MAX: u32 = 10;
 
@@ -117,7 +118,7 @@ async fn send(env: &dyn Env, otlp: &OtlpConfig, body: Bytes, is_failing: &mut bo
         if attempts == ATTEMPTS_MAX || !outcome.as_ref().is_err_and(|error| error.is_transient) {
             return outcome;
         }
-        env.sleep(PAUSE_MAX.min(LINGER * (1 << (attempts - 1)))).await;
+        env.sleep(BACKOFF.after(attempts - 1)).await;
     }
 }
 
