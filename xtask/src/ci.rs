@@ -54,9 +54,9 @@ fn simulations(long: bool) -> impl Iterator<Item = Step> {
 fn ci_steps(xtask: &Path) -> Vec<Step> {
     let suites = |name, line| Step::new(name, line).env("CHRONIK_XTASK", &xtask.to_string_lossy());
     let mut steps = vec![
+        // One of the tests runs `tidy`.
         Step::new("test", "cargo test --workspace"),
         Step::new("format", "cargo fmt --all --check"),
-        Step::new("tidy", "cargo xtask tidy"),
         Step::new("deny", "cargo xtask deny"),
         Step::new("clippy", "cargo clippy --workspace --all-targets --all-features -- -D warnings"),
         suites("ship", "clients/run quick ship"),

@@ -101,7 +101,12 @@ mod tests {
         assert!(!config.allow_if_no_acl);
         let open = resolve(&[class, ("allow.everyone.if.no.acl.found", "true")]).unwrap().unwrap();
         assert!(open.allow_if_no_acl);
-        assert!(resolve(&[class, ("super.users", "bob")]).unwrap_err().to_string().contains("bob names no principal"));
+        assert!(
+            resolve(&[class, ("super.users", "bob")])
+                .unwrap_err()
+                .to_string()
+                .contains("bob names no principal")
+        );
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     // Skip this file, which has to mention the banned patterns.
     for file in repo.files_ending(".rs").filter(|file| *file != "xtask/src/tidy/comments.rs") {
-        let comments = Source::split(&repo.read(file)?).comments;
+        let comments = Source::of(repo, file)?.comments.clone();
         for (index, line) in comments.lines().enumerate() {
             if let Some(problem) = problem(&without_quotes(line)) {
                 findings.push(Finding::new(

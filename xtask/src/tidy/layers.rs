@@ -29,7 +29,7 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
     let mut folders: BTreeSet<(String, String)> = BTreeSet::new();
     for file in repo.files_ending(".rs") {
         let Some((root, module, is_folder)) = place(file) else { continue };
-        let code = without_tests(&Source::split(&repo.read(file)?).code);
+        let code = without_tests(&Source::of(repo, file)?.code);
         if is_folder {
             folders.insert((root.clone(), module.clone()));
         }
@@ -71,7 +71,7 @@ fn check_commands(repo: &Repo) -> Result<Vec<Finding>> {
         let Some(inside) = file.strip_prefix(COMMANDS).filter(|inside| *inside != "lib.rs") else { continue };
         let command_line = repo.read(COMMAND_LINE)?;
         let is_command = |module: &str| command_line.contains(&format!("({module}::Arguments)"));
-        let code = without_tests(&Source::split(&repo.read(file)?).code);
+        let code = without_tests(&Source::of(repo, file)?.code);
         let mut modules = imported(&code, "crate::");
         if !inside.trim_end_matches("/mod.rs").contains('/') {
             modules.extend(imported(&code, "super::"));

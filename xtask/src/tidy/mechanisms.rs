@@ -26,7 +26,7 @@ const DOUBLERS: [&str; 3] = ["crates/runtime/src/backoff.rs", "crates/raft/", "c
 pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     for file in repo.files_ending(".rs").filter(|file| file.starts_with("crates/") && !is_test_file(file)) {
-        let code = Source::split(&repo.read(file)?).code;
+        let code = Source::of(repo, file)?.code.clone();
         let code = without_tests(&code);
         let is_among = |places: &[&str]| places.iter().any(|place| file.contains(place));
         for name in REQUESTS.iter().filter(|_| !is_among(&BUILDERS)) {

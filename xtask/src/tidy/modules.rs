@@ -25,7 +25,7 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
             findings.push(Finding::new(&file, 1, "does not open with `//!`", remedy));
         }
         open.extend(named_paths(&file, &text).into_iter().map(|path| (path, false)));
-        for name in declared_modules(&Source::split(&text).code) {
+        for name in declared_modules(&Source::of(repo, &file)?.code) {
             open.extend(candidates(&file, is_root, &name).into_iter().map(|path| (path, false)));
         }
     }

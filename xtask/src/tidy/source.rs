@@ -3,6 +3,14 @@
 //! The lexer handles only what that requires: strings (plain, raw, byte, C), character literals versus lifetimes, line
 //! comments and nested block comments. Blanked parts keep their newlines, so line numbers are preserved.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use anyhow::Result;
+
+use crate::repo::Repo;
+
 /// A source file, split into code and comments.
 pub struct Source {
     /// The file with comments and the contents of literals replaced by spaces.
@@ -19,6 +27,19 @@ enum Part {
 }
 
 impl Source {
+    /// Reads and splits a file, once for all rules.
+    pub fn of(repo: &Repo, file: &str) -> Result<Rc<Source>> {
+        thread_local! {
+            static KNOWN: RefCell<BTreeMap<String, Rc<Source>>> = RefCell::default();
+        }
+        if let Some(source) = KNOWN.with_borrow(|known| known.get(file).cloned()) {
+            return Ok(source);
+        }
+        let source = Rc::new(Source::split(&repo.read(file)?));
+        KNOWN.with_borrow_mut(|known| known.insert(file.to_owned(), Rc::clone(&source)));
+        Ok(source)
+    }
+
     pub fn split(text: &str) -> Self {
         let chars: Vec<char> = text.chars().collect();
         let mut parts = vec![Part::Code; chars.len()];

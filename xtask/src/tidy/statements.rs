@@ -21,7 +21,7 @@ const SIMULATED: [&str; 5] = ["broker", "host", "registry-service", "shares", "t
 pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     for file in repo.files_ending(".rs") {
-        let code = Source::split(&repo.read(file)?).code;
+        let code = Source::of(repo, file)?.code.clone();
         for (banned, remedy) in BANNED {
             for (at, _) in code.match_indices(banned) {
                 findings.push(Finding::new(file, line_of(&code, at), format!("`{banned}`"), *remedy));

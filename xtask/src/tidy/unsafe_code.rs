@@ -24,7 +24,7 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
         if ALLOWED.iter().any(|(allowed, _)| *allowed == file) {
             continue;
         }
-        let code = Source::split(&repo.read(file)?).code;
+        let code = Source::of(repo, file)?.code.clone();
         let is_word = |c: Option<char>| c.is_some_and(|c| c.is_alphanumeric() || c == '_');
         for (at, word) in code.match_indices("unsafe") {
             if is_word(code[..at].chars().next_back()) || is_word(code[at + word.len()..].chars().next()) {
