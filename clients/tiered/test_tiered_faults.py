@@ -64,7 +64,7 @@ def test_records_expire_while_the_store_is_away(servers):
             path.stat().st_size for path in (broker.data / f"{topic}-0").glob("*.log")))
     assert sum(catalog_ends()) <= before + 2, "two segments are marked for deletion, and no upload is announced"
     away.rename(bucket)
-    proc.wait_until("the objects are deleted", lambda: not list(bucket.rglob("*.log")))
+    proc.wait_until("the objects are deleted", lambda: not tiering.segments(bucket))
 
 
 def test_a_broker_with_another_store_uploads_nothing(servers):

@@ -71,7 +71,7 @@ def test_a_compacted_topic_is_compacted_in_the_store_and_recalled(servers):
         tiering.wait_offloaded(broker.bootstrap, topic)
     proc.wait_until("the topic is compacted", lambda: contents() == ["ann=2", "bob=null", "cy=1"])
     command("tier recall users --disable")
-    proc.wait_until("the objects are deleted", lambda: not list((servers.directory / "bucket").rglob("*.log")))
+    proc.wait_until("the objects are deleted", lambda: not tiering.segments(servers.directory / "bucket"))
     assert contents() == ["ann=2", "bob=null", "cy=1"]
 
 

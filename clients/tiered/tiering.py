@@ -1,5 +1,7 @@
 """What the suites of tiered storage share: settings that make it quick, and ways to see how far it has come."""
 
+import os
+
 from harness import client, proc
 from harness.tools import chronik
 
@@ -64,3 +66,8 @@ def tier(broker, *args, **process):
 def segment_keys(keys):
     """Leaves out the objects that hold the state for a restore."""
     return [key for key in keys if ".chronik/" not in key]
+
+
+def segments(bucket):
+    """Returns the segments in a bucket's folder. Unlike `rglob`, it survives that a broker removes a folder meanwhile."""
+    return [name for _, _, names in os.walk(bucket) for name in names if name.endswith(".log")]
