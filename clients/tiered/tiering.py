@@ -69,5 +69,5 @@ def segment_keys(keys):
 
 
 def segments(bucket):
-    """Returns the segments in a bucket's folder. Unlike `rglob`, it survives that a broker removes a folder meanwhile."""
+    """Returns the segments in a bucket's folder. A broker may remove folders meanwhile, which `rglob` fails on."""
     return [name for _, _, names in os.walk(bucket) for name in names if name.endswith(".log")]
