@@ -216,6 +216,7 @@ impl State {
         #[cfg(debug_assertions)]
         let starts_inside = starts_inside
             && self.settings.planted != Some(chronik_runtime::PlantedFault::RefuseStraddlingBatch);
+        #[cfg(debug_assertions)]
         let has_missed =
             has_missed && self.settings.planted != Some(chronik_runtime::PlantedFault::KeepStaleRecords);
         match (starts_inside, has_missed) {
