@@ -86,8 +86,12 @@ pub fn target_dir(repo: &Repo) -> Result<PathBuf> {
 fn static_binary(repo: &Repo, target_dir: &Path) -> Result<PathBuf> {
     let target = format!("{}-unknown-linux-musl", std::env::consts::ARCH);
     add_target(repo, &target)?;
-    let mut build = Step::new("static", "cargo build --profile dist --locked --package chronik --target")
-        .argument(&target);
+    let mut build =
+        Step::new("static", "cargo rustc --profile dist --locked --package chronik --bin chronik --target")
+            .argument(&target)
+            .argument("--")
+            // This compresses the relocations, which otherwise take 2 MB.
+            .argument("-Clink-arg=-Wl,-z,pack-relative-relocs");
     if !exists("musl-gcc") {
         let name = target.replace('-', "_");
         build = build.env(&format!("CC_{name}"), "cc").env(&format!("CFLAGS_{name}"), HEADERS_OF_GLIBC);
