@@ -44,6 +44,10 @@ const SIMULATIONS: [(&str, &str, &str); 8] = [
     ("planted", "--find-planted --skip-slow", "--find-planted"),
 ];
 
+/// Checks our crates as a release build sees them, without the planted faults. Third-party crates stay as they are.
+const WITHOUT_DEBUG_ASSERTIONS: &str = "cargo check --quiet --package chronik \
+    --config profile.dev.debug-assertions=false --config profile.dev.package.'*'.debug-assertions=true";
+
 fn simulations(long: bool) -> impl Iterator<Item = Step> {
     SIMULATIONS.into_iter().map(move |(name, short_form, long_form)| {
         let arguments = if long { long_form } else { short_form };
@@ -59,6 +63,7 @@ fn ci_steps(xtask: &Path) -> Vec<Step> {
         Step::new("format", "cargo fmt --all --check"),
         Step::new("deny", "cargo xtask deny"),
         Step::new("clippy", "cargo clippy --workspace --all-targets --all-features -- -D warnings"),
+        Step::new("check", WITHOUT_DEBUG_ASSERTIONS),
         suites("ship", "clients/run quick ship"),
         suites("helm", "clients/run quick helm"),
         suites("clients", "clients/run quick"),
