@@ -104,4 +104,20 @@ faults! {
     StartAtLocalSegments,
     /// Local retention deletes a segment whose upload has only begun.
     DeleteBeforeUploaded,
+    /// The quorum's reserve files have the names of partitions, and a log that cannot be created fails its directory.
+    NameReserveLikePartitions,
+    /// After `flush.messages` is lowered to 1, a follower waits for a sync that nothing starts.
+    WaitForUnscheduledSync,
+    /// A dead letter that is too large is tried again as it is, instead of compressed or without its copy.
+    RetryOversizedDeadLetter,
+    /// Brokers save nothing of the schema registry, so a restore neither brings the schemas back nor misses them.
+    RestoreWithoutSchemas,
+    /// Tiering is switched off without asking the replicas, so the files of any of them decide where the log starts.
+    UntierFromOwnFiles,
+    /// The controller treats the catalog as an ordinary topic: it can be deleted, and its retention is not pinned.
+    ExposeCatalog,
+    /// A share partition keeps its state for records that an unclean election has lost, as in Kafka.
+    KeepSharePositionAfterDivergence,
+    /// An ACL for all topics or for a prefix allows changing the internal topics, as in Kafka.
+    TrustWildcardOnInternalTopics,
 }

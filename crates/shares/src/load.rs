@@ -123,6 +123,11 @@ impl Queue {
 
     /// Removes from the stored state what it says about records that this log does not have.
     async fn undo_divergence(&self, stored: StoredState) -> Result<StoredState, ErrorCode> {
+        #[cfg(debug_assertions)]
+        if self.env().planted_fault() == Some(chronik_runtime::PlantedFault::KeepSharePositionAfterDivergence)
+        {
+            return Ok(stored);
+        }
         self.source.check_leads(self.epoch())?;
         if stored.log_epoch.0 < 0 {
             return self.tie_to_log(stored).await;

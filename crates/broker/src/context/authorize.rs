@@ -56,6 +56,13 @@ impl RequestContext {
         }
         let decide = |action| acl::authorize(rules, &self.image().state, self.requester(), action);
         let verdict = decide(action);
+        #[cfg(debug_assertions)]
+        if self.cluster().env.planted_fault()
+            == Some(chronik_runtime::PlantedFault::TrustWildcardOnInternalTopics)
+            && verdict.because == Reason::InternalTopic
+        {
+            return Verdict { is_allowed: true, ..verdict };
+        }
         match self.registry_topic_behind(action) {
             Some(name) if verdict.is_allowed => {
                 let writes =

@@ -73,6 +73,10 @@ impl Host {
             scan::scan(storage, options.config.log_dirs.len(), options.reserve_bytes)?;
         #[cfg(debug_assertions)]
         let metadata = metadata.with_planted_claim(env.planted_fault(), &dirs);
+        #[cfg(debug_assertions)]
+        for dir in &dirs {
+            dir.data.plant(env.planted_fault());
+        }
         let dirs = Arc::new(dirs);
         let expiration_ms = config.load().requests.producer_id_expiration_ms;
         let replication = Arc::new(Replication::default());
@@ -119,8 +123,10 @@ impl Host {
             reported: std::collections::BTreeSet::new(),
             outdated: OutdatedSettings::default(),
         };
-        let reserve =
-            Arc::new(Reserve::new(files.disk(), &dirs[metadata_dir].data.path, options.reserve_bytes));
+        let reserve = Reserve::new(files.disk(), &dirs[metadata_dir].data.path, options.reserve_bytes);
+        #[cfg(debug_assertions)]
+        let reserve = reserve.with_fault(env.planted_fault());
+        let reserve = Arc::new(reserve);
         reserve.fill();
         let of_quorum =
             scan::of_quorum(&*env, &files, &reserve, &options, &dirs[metadata_dir], &cluster_id, &metadata);

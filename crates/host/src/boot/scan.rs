@@ -214,6 +214,9 @@ pub(super) fn of_quorum(
                 default_replication_factor: creation.default_replication_factor.unwrap_or(1) as i16,
                 file: options.file.clone(),
                 step_partitions: env.step_partitions().unwrap_or(STEP_PARTITIONS),
+                #[cfg(debug_assertions)]
+                unguarded_topic: (env.planted_fault() == Some(chronik_runtime::PlantedFault::ExposeCatalog))
+                    .then_some(chronik_tier::METADATA_TOPIC),
             },
             session_timeout_ms: config.session_timeout_ms,
             is_combined: config.is_broker,

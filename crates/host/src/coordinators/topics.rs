@@ -201,6 +201,12 @@ impl CoordinatorTopics {
         for (key, value) in topic.row().missing_settings(&NoOverrides) {
             configs.entry(key).or_insert_with(|| value.to_owned());
         }
+        #[cfg(debug_assertions)]
+        if topic.name == chronik_tier::METADATA_TOPIC
+            && self.cluster.env.planted_fault() == Some(chronik_runtime::PlantedFault::ExposeCatalog)
+        {
+            configs.remove("retention.bytes");
+        }
         let configs = configs
             .into_iter()
             .map(|(key, value)| CreatableTopicConfig { name: key.into(), value: Some(value.into()) });

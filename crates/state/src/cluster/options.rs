@@ -17,6 +17,9 @@ pub struct ClusterOptions {
     pub file: BTreeMap<String, String>,
     /// The most partitions that one step of a broker event changes; at least 1.
     pub step_partitions: usize,
+    /// A planted fault: the internal topic that is neither guarded nor given its pinned settings.
+    #[cfg(debug_assertions)]
+    pub unguarded_topic: Option<&'static str>,
 }
 
 impl Default for ClusterOptions {
@@ -27,6 +30,8 @@ impl Default for ClusterOptions {
             default_replication_factor: 1,
             file: BTreeMap::new(),
             step_partitions: super::STEP_PARTITIONS,
+            #[cfg(debug_assertions)]
+            unguarded_topic: None,
         }
     }
 }

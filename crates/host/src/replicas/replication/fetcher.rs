@@ -232,6 +232,13 @@ impl Fetcher {
                 self.session.want(key, SentState { epoch: one.epoch, position });
                 continue;
             }
+            #[cfg(debug_assertions)]
+            if self.replicas.cluster.env.planted_fault()
+                == Some(chronik_runtime::PlantedFault::WaitForUnscheduledSync)
+            {
+                self.pause_until(key, until);
+                continue;
+            }
             // If `flush.messages` has become 1, no append has started the sync that the position now waits for.
             // Otherwise the partition's role or epoch changed (reconcile will update this fetcher), or its disk failed.
             let is_syncing = one.partition.settings().durable_first()

@@ -42,6 +42,8 @@ pub(super) struct Form {
     /// Whether each letter gets a batch of its own.
     pub(super) one_by_one: bool,
     pub(super) now: Millis,
+    #[cfg(debug_assertions)]
+    pub(super) planted: Option<chronik_runtime::PlantedFault>,
 }
 
 /// The result of a round.
@@ -207,7 +209,11 @@ impl Maker<'_> {
         if bytes > form.batch_bytes_max {
             assert_eq!(self.open.len(), 1, "a letter that may not fit begins a batch");
             self.open = BatchBuilder::new(Compression::None);
-            if !content.is_copy() {
+            let can_shrink = content.is_copy();
+            #[cfg(debug_assertions)]
+            let can_shrink =
+                can_shrink && form.planted != Some(chronik_runtime::PlantedFault::RetryOversizedDeadLetter);
+            if !can_shrink {
                 return Err(Stop(offset, Some(Obstacle::TooLarge { bytes })));
             }
             // The group's members can read the codec of the source, and every client can read gzip.

@@ -59,6 +59,8 @@ impl MaintainInternalTopics {
                 steps.push((topic, Step::Delete));
                 continue;
             }
+            #[cfg(debug_assertions)]
+            let missing = missing.filter(|_| options.unguarded_topic != Some(name));
             steps.extend(missing.map(|(key, value)| (topic, Step::Set { key, value })));
             if row.replication_factor_key.is_some_and(|key| !self.is_broker || options.file.contains_key(key))
             {
