@@ -1,6 +1,7 @@
 //! What the commands and the console do with a cluster.
 //!
 //! [`Client`] sends requests. [`facts`], [`group`], [`records`], [`queue`], [`history`] and [`restore`] build on it.
+//! All of them reach the outside through the [`platform`].
 
 pub mod authorizer;
 pub mod credentials;
@@ -8,6 +9,7 @@ pub mod facts;
 pub mod group;
 pub mod health;
 pub mod history;
+pub mod platform;
 pub mod queue;
 pub mod quorum;
 pub mod records;

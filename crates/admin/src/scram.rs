@@ -2,6 +2,8 @@
 
 use chronik_security::sasl::scram::Hash;
 
+use crate::platform;
+
 /// The default number of iterations, as in Kafka's tools.
 pub const ITERATIONS: i32 = 4096;
 const SALT_BYTES: usize = 24;
@@ -16,7 +18,7 @@ pub struct Salted {
 impl Salted {
     /// Salts a password with a new salt.
     pub fn new(hash: Hash, password: &str, iterations: i32) -> Salted {
-        let salt: [u8; SALT_BYTES] = rand::random();
+        let salt: [u8; SALT_BYTES] = platform::random_bytes();
         Salted::with(hash, password, salt.to_vec(), iterations)
     }
 

@@ -37,13 +37,14 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Arguments, Printer, Shell, run};
+    use super::{Arguments, Shell, run};
     use crate::output::print::Output;
+    use crate::output::written::Written;
 
     #[test]
     fn every_shell_gets_a_script_that_asks() {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish, Shell::PowerShell, Shell::Elvish] {
-            let (mut printer, written) = Printer::memory(Output::Text);
+            let (mut printer, written) = Written::by_printer(Output::Text);
             run(&Arguments { shell }, &mut printer).unwrap();
             assert!(written.text().contains("COMPLETE") && written.text().contains("chronik"), "{shell}");
         }

@@ -12,10 +12,9 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use chronik_admin::facts::Facts;
 use chronik_admin::text::{counted, format_error, time};
-use chronik_admin::{Address, Client, Owner, Source, view};
+use chronik_admin::{Address, Client, Owner, Source, note, platform, view};
 use chronik_config::NoOverrides;
-use chronik_net::clock;
-use chronik_net::url::{self, Body};
+use chronik_net::url::Body;
 use chronik_types::NodeId;
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -53,7 +52,7 @@ type Files = Vec<(String, Result<Vec<u8>>)>;
 fn bundle(arguments: &Bundle, printer: &mut Printer) -> Result<()> {
     let facts = arguments.connect.facts()?;
     let mut client = arguments.connect.client();
-    let about = format!("chronik {}\n{}\n", env!("CARGO_PKG_VERSION"), time::format(clock::now()));
+    let about = format!("chronik {}\n{}\n", env!("CARGO_PKG_VERSION"), time::format(platform::now()));
     let mut files: Files = vec![
         ("about.txt".to_owned(), Ok(about.into())),
         (
@@ -87,7 +86,7 @@ fn bundle(arguments: &Bundle, printer: &mut Printer) -> Result<()> {
     file.and_then(|mut file| file.write_all(&archive)).with_context(|| format!("write {path}"))?;
     printer.document(&json!({ "file": arguments.file.to_string_lossy(), "missing": missing }))?;
     if !missing.is_empty() && !printer.is_json() {
-        eprintln!(
+        note!(
             "note: {} could not be collected; see missing.txt in the archive",
             counted(missing.len(), "file")
         );
@@ -128,8 +127,9 @@ fn read_pages(id: NodeId, address: Option<Address>, files: &mut Files) {
     for (page, file) in PAGES {
         let address = address.as_ref().context("no broker has chronik.http.listener");
         let body = Body::empty(None);
-        let answer =
-            address.and_then(|at| url::exchange("GET", &format!("http://{at}/{page}"), body, &NoOverrides));
+        let answer = address.and_then(|at| {
+            platform::current().http("GET", &format!("http://{at}/{page}"), body, &NoOverrides)
+        });
         let is_silent = answer.is_err();
         let content = answer.and_then(|(status, content)| {
             ensure!(matches!(status, 200 | 503), "{status}: {}", String::from_utf8_lossy(&content).trim());
@@ -149,7 +149,7 @@ fn pack(files: &Files) -> Result<Vec<u8>> {
         let mut header = tar::Header::new_gnu();
         header.set_size(content.len() as u64);
         header.set_mode(0o600);
-        header.set_mtime(clock::now().0.unsigned_abs() / 1000);
+        header.set_mtime(platform::now().0.unsigned_abs() / 1000);
         archive.append_data(&mut header, format!("chronik-debug/{name}"), &content[..])?;
     }
     Ok(archive.into_inner()?.finish()?)

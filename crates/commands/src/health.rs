@@ -6,13 +6,12 @@
 //! names a controller even when none is running, so the check also describes the quorum, which needs a live controller.
 //! Only the broker knows whether it serves all of its replicas, and says so in DescribeLogDirs.
 
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use chronik_admin::quorum::describe;
 use chronik_admin::text::{named, time};
-use chronik_admin::{Address, Client, ClientOptions, Error, Storage};
+use chronik_admin::{Address, Client, ClientOptions, Error, Storage, platform};
 use chronik_wire::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use serde_json::json;
 
@@ -65,12 +64,12 @@ struct Healthy {
 /// The node does not respond or cannot serve one of its replicas, the cluster has no controller, or `--node` is not
 /// among the live nodes.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let wait_until = Instant::now() + arguments.wait.unwrap_or_default();
+    let wait_until = platform::elapsed() + arguments.wait.unwrap_or_default();
     let given = arguments.address.clone().or_else(|| arguments.identity.first_server());
     let address = &given.context("no address to connect to; name one, as host:port")?;
     let Healthy { cluster, controller, nodes, problems } = loop {
         match ask(arguments, address) {
-            Err(_) if Instant::now() + PAUSE < wait_until => thread::sleep(PAUSE),
+            Err(_) if platform::elapsed() + PAUSE < wait_until => platform::sleep(PAUSE),
             asked => break asked?,
         }
     };
@@ -81,7 +80,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 }
 
 fn ask(arguments: &Arguments, address: &Address) -> Result<Healthy> {
-    let deadline = Instant::now() + arguments.timeout;
+    let deadline = platform::elapsed() + arguments.timeout;
     let mut client = client_until(arguments, address, deadline);
     let kind = if arguments.controller { CONTROLLERS } else { BROKERS };
     let answer = client.call_any(VERSION_MAX, |version| {
@@ -131,8 +130,8 @@ fn check_storage(address: &Address, storage: &Storage) -> Result<Vec<String>> {
 }
 
 /// Returns a client whose calls time out at about `deadline`.
-fn client_until(arguments: &Arguments, address: &Address, deadline: Instant) -> Client {
-    let left = deadline.saturating_duration_since(Instant::now());
+fn client_until(arguments: &Arguments, address: &Address, deadline: Duration) -> Client {
+    let left = deadline.saturating_sub(platform::elapsed());
     // Subtract the extra second that the client adds to its read timeout.
     let timeout = left.saturating_sub(Duration::from_secs(1)).max(Duration::from_millis(100));
     let security = arguments.identity.security();

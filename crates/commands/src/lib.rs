@@ -3,11 +3,14 @@
 //! One file or folder per command. A command prints through [`Printer`] and returns an error that says what to do; only
 //! the binary prints that error and turns it into an exit code. No command imports another: shared code is in
 //! `chronik_admin`, or in a module here that is not a command.
+//!
+//! Clocks, randomness, connections and stderr come from `chronik_admin::platform`, so the simulation can run a command.
 #![allow(unreachable_pub, reason = "within a command, `pub` means: for its other files")]
 
 pub mod acl;
 pub mod apply;
 pub mod cluster;
+mod command;
 pub mod completions;
 pub mod config;
 pub mod consume;
@@ -33,6 +36,7 @@ pub mod topic;
 pub mod transaction;
 pub mod user;
 
+pub use command::Command;
 pub use output::print::Printer;
 
 /// Declares a command from the table of its subcommands: each with its help, its arguments, and the function that runs

@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
+use chronik_admin::platform;
 use chronik_config::NoOverrides;
-use chronik_net::url::{self, Body};
+use chronik_net::url::Body;
 
 /// The port on which Strimzi expects metrics. It is also the one that the probes ask.
 const HTTP_PORT: u16 = 9404;
@@ -57,8 +58,8 @@ fn start(dir: &Path) -> Result<()> {
 
 fn probe(page: &str) -> Result<()> {
     let body = Body::empty(None);
-    let (status, text) =
-        url::exchange("GET", &format!("http://127.0.0.1:{HTTP_PORT}/{page}"), body, &NoOverrides)?;
+    let url = format!("http://127.0.0.1:{HTTP_PORT}/{page}");
+    let (status, text) = platform::current().http("GET", &url, body, &NoOverrides)?;
     ensure!(status == 200, "{}", String::from_utf8_lossy(&text).trim());
     Ok(())
 }

@@ -4,14 +4,14 @@
 //! Kafka cluster. Internal topics are left out.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use chronik_admin::group::{self, Totals};
 use chronik_admin::sizes::sizes;
 use chronik_admin::text::{size, time};
 use chronik_admin::view::{Cell, View};
-use chronik_admin::{Client, Topic};
+use chronik_admin::{Client, Topic, platform};
 use chronik_types::NodeId;
 use rustix::termios::tcgetwinsize;
 
@@ -44,7 +44,7 @@ pub struct Arguments {
 
 /// The cluster's topics, end offsets and sizes at one moment.
 struct Sample {
-    at: Instant,
+    at: Duration,
     topics: Vec<Topic>,
     /// The sum of each topic's end offsets.
     ends: BTreeMap<String, i64>,
@@ -93,7 +93,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         }
         printer.flush()?;
         earlier.push_back(now);
-        while earlier.get(1).is_some_and(|second| second.at.elapsed() + arguments.interval >= READ_WINDOW) {
+        let next = platform::elapsed() + arguments.interval;
+        while earlier.get(1).is_some_and(|second| second.at + READ_WINDOW <= next) {
             earlier.pop_front();
         }
         left -= 1;
@@ -111,7 +112,7 @@ fn sample(client: &mut Client) -> Result<Sample> {
         *ends.entry(topic).or_insert(0) += end;
     }
     let bytes = sizes(client, &topics);
-    let at = Instant::now();
+    let at = platform::elapsed();
     let deadline = client.deadline();
     // The topics are shown even while a coordinator is away.
     let listed = group::list(client).unwrap_or_default();
@@ -121,7 +122,7 @@ fn sample(client: &mut Client) -> Result<Sample> {
 
 /// Computes each topic's rates, sorted with the busiest first. Writes count from `before`, and reads from `oldest`.
 fn rows<'a>(oldest: &Sample, before: &Sample, now: &'a Sample) -> Vec<Row<'a>> {
-    let since = |then: &Sample| now.at.duration_since(then.at).as_secs_f64().max(0.001);
+    let since = |then: &Sample| now.at.saturating_sub(then.at).as_secs_f64().max(0.001);
     let seconds = since(before);
     let mut read: BTreeMap<&str, (f64, Option<i64>)> = BTreeMap::new();
     for (group, totals) in &now.groups {
@@ -194,6 +195,7 @@ fn view_of<'a>(rows: &'a [Row<'a>]) -> View<'a, Row<'a>> {
 
 /// Returns the terminal's size as (lines, columns).
 fn window() -> (usize, usize) {
-    let size = tcgetwinsize(std::io::stdout()).ok().filter(|size| size.ws_row > 0 && size.ws_col > 0);
+    let size = tcgetwinsize(std::io::stdout()).ok().filter(|_| platform::current().has_terminal());
+    let size = size.filter(|size| size.ws_row > 0 && size.ws_col > 0);
     size.map_or((LINES, COLUMNS), |size| (size.ws_row.into(), size.ws_col.into()))
 }

@@ -18,7 +18,7 @@ const START_UP: [&str; 2] = ["crates/broker/src/node/", "crates/broker/src/lib.r
 /// The folder with one module for each command.
 const COMMANDS: &str = "crates/commands/src/";
 /// The file that lists the commands.
-const COMMAND_LINE: &str = "crates/chronik/src/cli.rs";
+const COMMAND_LINE: &str = "crates/commands/src/command.rs";
 
 /// The imports of each top-level module of a crate.
 type Imports = BTreeMap<String, BTreeSet<String>>;
@@ -67,7 +67,7 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
 /// Finds commands that import another. A command is a module whose `Arguments` the command line names.
 fn check_commands(repo: &Repo) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
-    for file in repo.files_ending(".rs") {
+    for file in repo.files_ending(".rs").filter(|file| *file != COMMAND_LINE) {
         let Some(inside) = file.strip_prefix(COMMANDS).filter(|inside| *inside != "lib.rs") else { continue };
         let command_line = repo.read(COMMAND_LINE)?;
         let is_command = |module: &str| command_line.contains(&format!("({module}::Arguments)"));

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, anyhow, bail};
 
 use super::{Kind, check_empty, coordinator, share};
 use crate::text::time;
-use crate::{At, Client, Error, FoundOffsets, Wanted};
+use crate::{At, Client, Error, FoundOffsets, Wanted, platform};
 
 /// The target of a reset. Exactly one option must be given.
 #[derive(clap::Args, Default)]
@@ -189,5 +189,5 @@ fn timestamp(to: &To) -> Result<Option<i64>> {
     }
     let Some(text) = &to.by_duration else { return Ok(None) };
     let back = time::duration(text).map_err(|forms| anyhow!("`{text}` is not a duration; {forms}"))?;
-    Ok(Some(chronik_net::clock::now().0 - i64::try_from(back.as_millis())?))
+    Ok(Some(platform::now().0 - i64::try_from(back.as_millis())?))
 }

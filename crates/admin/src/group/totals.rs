@@ -4,12 +4,12 @@
 //! memory does not grow with groups times partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use std::time::Duration;
 
 use chronik_types::NodeId;
 
 use super::{Kind, Listed, Offsets, committed_by, share};
-use crate::{Client, Error, by_topic};
+use crate::{Client, Error, by_topic, platform};
 
 /// The most groups in one request.
 const GROUPS_MAX: usize = 250;
@@ -63,7 +63,7 @@ impl Total {
 pub type Totals = BTreeMap<String, Total>;
 
 /// Returns the totals of `groups`, by name; with `topic`, only those for that topic. A group is missing if its
-/// coordinator refuses or does not answer, or if its turn came after `deadline`.
+/// coordinator refuses or does not answer, or if its turn came after `deadline` ([`platform::elapsed`]).
 ///
 /// # Errors
 /// The cluster does not respond.
@@ -71,7 +71,7 @@ pub fn totals(
     client: &mut Client,
     groups: &[Listed],
     topic: Option<&str>,
-    deadline: Instant,
+    deadline: Duration,
 ) -> Result<BTreeMap<String, Totals>, Error> {
     let mut by_coordinator: BTreeMap<(NodeId, bool), Vec<&str>> = BTreeMap::new();
     for group in groups {
@@ -82,7 +82,7 @@ pub fn totals(
     let mut all = BTreeMap::new();
     let mut ends = Ends::new();
     for ((coordinator, is_share), groups) in by_coordinator {
-        for batch in groups.chunks(GROUPS_MAX).take_while(|_| Instant::now() < deadline) {
+        for batch in groups.chunks(GROUPS_MAX).take_while(|_| platform::elapsed() < deadline) {
             if is_share {
                 for (group, starts) in share::starts_by(client, coordinator, batch).unwrap_or_default() {
                     let starts = starts.into_iter().filter(|((name, _), _)| is_wanted(name));

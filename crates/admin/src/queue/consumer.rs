@@ -4,7 +4,6 @@
 //! acknowledged only when the caller says so. Closing a session releases all others.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -19,7 +18,7 @@ use chronik_wire::messages::{ShareAcknowledgeRequest, ShareFetchRequest, ShareFe
 
 use super::membership::Membership;
 use crate::records::{Fetched, Position};
-use crate::{Client, Error, Topic};
+use crate::{Client, Error, Topic, platform};
 
 const VERSION_MAX: i16 = 2;
 /// `ShareAcquireMode.RECORD_LIMIT`.
@@ -160,7 +159,7 @@ impl Member {
         };
         self.polls += 1;
         let Some((leader, partitions)) = leaders.iter().nth(self.polls % leaders.len().max(1)) else {
-            thread::sleep(PAUSE);
+            platform::sleep(PAUSE);
             self.leaders = is_complete.then_some(leaders);
             return Ok(Vec::new());
         };
@@ -191,7 +190,7 @@ impl Member {
         self.empty_polls = if acquired.is_empty() { self.empty_polls + 1 } else { 0 };
         match failure {
             Some(error) if acquired.is_empty() && !error.is_retriable() => return Err(error),
-            Some(_) if acquired.is_empty() => thread::sleep(PAUSE),
+            Some(_) if acquired.is_empty() => platform::sleep(PAUSE),
             Some(_) => {}
             None => self.leaders = is_complete.then_some(leaders),
         }

@@ -3,14 +3,14 @@
 //! Heartbeats are sent between fetches. A member that has missed its session timeout joins again.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_types::{ErrorCode, Name, NodeId, TopicId, uuid_to_text};
 use chronik_wire::messages::ShareGroupHeartbeatRequest;
 use uuid::Uuid;
 
 use crate::group::coordinator;
-use crate::{Client, Error};
+use crate::{Client, Error, platform};
 
 const JOIN: i32 = 0;
 const LEAVE: i32 = -1;
@@ -24,25 +24,25 @@ pub(super) struct Membership {
     topics: Vec<Name>,
     epoch: i32,
     coordinator: Option<NodeId>,
-    due: Instant,
+    due: Duration,
 }
 
 impl Membership {
     pub(super) fn new(group: &str, topics: &[String]) -> Membership {
         Membership {
             group: group.into(),
-            id: uuid_to_text(Uuid::from_u128(rand::random())).into(),
+            id: uuid_to_text(Uuid::from_u128(platform::random())).into(),
             assigned: BTreeSet::new(),
             topics: topics.iter().map(|topic| topic.as_str().into()).collect(),
             epoch: JOIN,
             coordinator: None,
-            due: Instant::now(),
+            due: platform::elapsed(),
         }
     }
 
     /// Sends a heartbeat if one is due. Returns whether it brought an assignment.
     pub(super) fn heartbeat(&mut self, client: &mut Client) -> Result<bool, Error> {
-        if Instant::now() < self.due {
+        if platform::elapsed() < self.due {
             return Ok(false);
         }
         match self.send(client, self.epoch) {
@@ -93,7 +93,8 @@ impl Membership {
             self.assigned = partitions.collect();
         }
         let interval = Duration::from_millis(answer.heartbeat_interval_ms.max(0) as u64);
-        self.due = Instant::now() + if self.assigned.is_empty() { UNASSIGNED_INTERVAL } else { interval };
+        self.due =
+            platform::elapsed() + if self.assigned.is_empty() { UNASSIGNED_INTERVAL } else { interval };
         Ok(answer.assignment.is_some())
     }
 }

@@ -15,8 +15,7 @@ use super::letters::{Letters, Origin, progress_group};
 use super::source::{Owned, Source, look_up};
 use crate::group::share::{self, Starts};
 use crate::records::{Position, Sender, SenderOptions};
-use crate::{Client, Error, Owner, Topic};
-use chronik_net::clock;
+use crate::{Client, Error, Owner, Topic, platform};
 
 /// The most letters of a round, whose records are in memory together.
 const ROUND_LETTERS: usize = 200;
@@ -195,7 +194,7 @@ impl Writer {
         }
         self.pending_bytes += bytes;
         // With its old timestamp, retention could delete the record before it is delivered.
-        self.sender.push(partition, NewRecord { timestamp: clock::now(), key, value, headers: &headers });
+        self.sender.push(partition, NewRecord { timestamp: platform::now(), key, value, headers: &headers });
         Ok(())
     }
 

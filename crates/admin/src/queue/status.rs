@@ -4,7 +4,7 @@
 //! Dead letters are counted with ordinary fetches. What a broker does not tell, or the client may not read, is `None`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 use chronik_types::Millis;
@@ -13,7 +13,7 @@ use super::letters::{Letters, dead_letter_topic};
 use crate::group::share::{self, Start};
 use crate::records::{Position, fetch_one};
 use crate::text::format_error;
-use crate::{At, Client, Error, Isolation, Topic, Wanted};
+use crate::{At, Client, Error, Isolation, Topic, Wanted, platform};
 
 /// How long dead letters are counted, and how long the oldest records are looked for.
 const READ_TIME: Duration = Duration::from_secs(2);
@@ -157,9 +157,9 @@ fn count_dead(client: &mut Client, group: &str) -> Result<(Dead, ByPartition)> {
     let Some(name) = dead_letter_topic(client, group)? else { return Ok((Dead::Discarded, BTreeMap::new())) };
     let topic = client.topic_now(&name, false)?;
     let mut letters = Letters::open(client, group, topic)?;
-    let deadline = Instant::now() + READ_TIME;
+    let deadline = platform::elapsed() + READ_TIME;
     let mut origins = BTreeSet::new();
-    for _ in (0..COUNT_FETCHES_MAX).take_while(|_| Instant::now() < deadline) {
+    for _ in (0..COUNT_FETCHES_MAX).take_while(|_| platform::elapsed() < deadline) {
         letters.read(client, |origin, _| {
             origins.insert(origin);
             true
@@ -176,9 +176,9 @@ fn count_dead(client: &mut Client, group: &str) -> Result<(Dead, ByPartition)> {
 /// is not allowed or takes too long, the leader's estimate remains.
 fn find_oldest(client: &mut Client, rows: &mut [Row], wanted: &Wanted) -> Result<(), Error> {
     let firsts = client.offsets_at(wanted, At::Beginning)?;
-    let deadline = Instant::now() + READ_TIME;
+    let deadline = platform::elapsed() + READ_TIME;
     for rows in rows.chunk_by_mut(|one, next| one.topic == next.topic) {
-        if Instant::now() >= deadline {
+        if platform::elapsed() >= deadline {
             break;
         }
         let Ok(topic) = client.topic_now(&rows[0].topic, false) else { continue };
@@ -197,11 +197,11 @@ fn first_timestamp(
     client: &mut Client,
     topic: &Topic,
     mut position: Position,
-    deadline: Instant,
+    deadline: Duration,
 ) -> Option<Millis> {
     let mut found = None;
     // One batch at a time. Further fetches are needed only to pass transaction markers.
-    while found.is_none() && position.next < position.end && Instant::now() < deadline {
+    while found.is_none() && position.next < position.end && platform::elapsed() < deadline {
         let fetched = fetch_one(client, topic, position, Isolation::ReadUncommitted, 1).ok()?;
         let read = fetched.read(&mut position, |_, record| {
             found = Some(record.timestamp);

@@ -10,7 +10,7 @@ use chronik_client::topic_client::Retry;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_types::{Name, PartitionIndex};
 
-use crate::{Client, Error, Topic};
+use crate::{Client, Error, Topic, note};
 
 /// How batches are made and sent.
 #[derive(Debug, Clone, Copy)]
@@ -48,7 +48,7 @@ impl Sender {
     pub fn open(mut client: Client, topic: &str, options: SenderOptions) -> Result<Self, Error> {
         let topic = match client.topic(topic, false) {
             Err(Error::MissingTopic { .. }) => {
-                client.topic(topic, true).inspect(|_| eprintln!("created topic {topic}"))
+                client.topic(topic, true).inspect(|_| note!("created topic {topic}"))
             }
             found => found,
         }?;

@@ -22,7 +22,7 @@ mod wanted;
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client::metadata::{Bootstrap, MetadataRoute};
@@ -33,6 +33,8 @@ use chronik_runtime::tasks::Tasks;
 use chronik_types::NodeId;
 use chronik_wire::client::{decode_response, encode_request};
 use chronik_wire::messages::RequestMessage;
+
+use crate::platform;
 
 pub use chronik_client::Address;
 pub use configs::{Changes, Owner, Setting, Source};
@@ -94,6 +96,13 @@ pub struct Client {
 }
 
 impl Client {
+    /// Creates a client on the current [`platform`].
+    pub fn new(options: ClientOptions) -> Client {
+        let platform = platform::current();
+        let connector = platform.connector(options.security.as_ref());
+        Client::on(platform, connector, options.bootstrap, None, options.timeout)
+    }
+
     /// Creates a client that reaches its cluster through `connector`. `local` is the broker that has the first of the
     /// `servers`, whatever address it advertises.
     pub fn on(
@@ -138,9 +147,9 @@ impl Client {
         self.bootstrap.timeout.saturating_sub(GRACE)
     }
 
-    /// Returns the deadline for a call that starts now.
-    pub fn deadline(&self) -> Instant {
-        Instant::now() + self.timeout()
+    /// Returns the deadline for a call that starts now, on the clock of [`platform::elapsed`].
+    pub fn deadline(&self) -> Duration {
+        platform::elapsed() + self.timeout()
     }
 
     /// Sends a request to any broker. `build` receives the negotiated version, at most `version_max`.

@@ -97,7 +97,11 @@ impl Security {
         self.registry.iter().map(|(key, value)| (key.clone(), value.reveal().to_owned())).collect()
     }
 
-    fn of(properties: &BTreeMap<String, String>) -> Result<Security> {
+    /// Creates the settings from client properties, and loads the key and trust stores that they name.
+    ///
+    /// # Errors
+    /// A store cannot be read, or a required setting is missing.
+    pub fn of(properties: &BTreeMap<String, String>) -> Result<Security> {
         let get = |name: &str, default: &'static str| properties.get(name).map_or(default, String::as_str);
         let servers = get("bootstrap.servers", "").split(',').filter(|server| !server.trim().is_empty());
         let bootstrap =

@@ -1,23 +1,29 @@
 //! What a tool runs on outside of the simulation: the system's clocks, real sockets, and one thread for all of them.
+#![expect(clippy::disallowed_methods, reason = "this is the platform that the rest is told to use")]
 
-use std::io;
+use std::io::{self, Write};
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use chronik_client::peers::Connector;
+use chronik_config::Lookup;
 use chronik_net::identity::{Identity, Renewal};
+use chronik_net::url::{self, Body};
 use chronik_net::{clock, link, names};
 use chronik_runtime::env::{
     Blocking, Connecting, ConnectionError, Destination, Env, Link, OwnedTask, Stage, Task, Urgency,
 };
+use chronik_runtime::store::Store;
 use chronik_types::{Millis, NodeId};
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Runtime};
 
 use super::{Address, Client, ClientOptions, Executor, Security};
+use crate::platform::Platform;
 
 /// The longest connect timeout. A host that is up accepts or refuses a connection immediately.
 const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
@@ -30,7 +36,7 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
     runtime.expect("a process can start one thread")
 });
 
-/// The executor of real tools.
+/// The platform of real tools.
 pub struct System;
 
 /// Connects a client to the node in its own process, bypassing the node's network listeners.
@@ -49,20 +55,7 @@ struct Sockets {
     local_service: Option<String>,
 }
 
-impl System {
-    /// Blocks until `future` has completed. It may use tokio.
-    pub fn block_on<T>(future: impl Future<Output = T>) -> T {
-        <dyn Executor>::block_on(&System, future)
-    }
-}
-
 impl Client {
-    /// Creates a client that connects on first use.
-    pub fn new(options: ClientOptions) -> Client {
-        let sockets = Sockets::new(options.security, None);
-        Client::on(Arc::new(System), sockets, options.bootstrap, None, options.timeout)
-    }
-
     /// Creates a client that runs inside a node and bootstraps from it. Other brokers are reached over the network.
     pub fn inside(options: ClientOptions, inside: InProcess) -> Client {
         let node = inside.node;
@@ -127,6 +120,35 @@ async fn connect(host: &str, port: u16, timeout: Duration) -> io::Result<TcpStre
 impl Connector for Sockets {
     fn connect(&self, address: &Address, timeout: Duration) -> Connecting {
         Box::pin(self.clone().open(address.clone(), timeout))
+    }
+}
+
+impl Platform for System {
+    fn connector(&self, security: Option<&Security>) -> Arc<dyn Connector> {
+        Sockets::new(security.cloned(), None)
+    }
+
+    fn http(
+        &self,
+        method: &str,
+        url: &str,
+        body: Body<'_>,
+        tls: &dyn Lookup,
+    ) -> anyhow::Result<(u16, Bytes)> {
+        url::exchange(method, url, body, tls)
+    }
+
+    fn store(&self) -> Option<Arc<dyn Store>> {
+        None
+    }
+
+    fn note(&self, line: &str) {
+        // There is nowhere else to report that stderr is closed.
+        let _ = writeln!(io::stderr(), "{line}");
+    }
+
+    fn has_terminal(&self) -> bool {
+        true
     }
 }
 

@@ -22,6 +22,7 @@ pub fn pretty(format: Format, text: &str) -> String {
 pub fn differences<'a>(old: &'a str, new: &'a str) -> Vec<(char, &'a str)> {
     let old: Vec<_> = old.lines().collect();
     let new: Vec<_> = new.lines().collect();
+    #[expect(clippy::disallowed_methods, reason = "it limits a computation, which takes no simulated time")]
     let deadline = std::time::Instant::now() + std::time::Duration::from_millis(200);
     let operations =
         similar::capture_diff_slices_deadline(similar::Algorithm::Myers, &old, &new, Some(deadline));

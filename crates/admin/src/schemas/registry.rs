@@ -14,7 +14,7 @@ use chronik_registry::model::{Content, SchemaId, name};
 use chronik_schema::{Checks, Dependency, Json, Schema};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::{Client, Owner, Security};
+use crate::{Client, Owner, Security, platform};
 use chronik_net::url;
 
 /// The most versions that one page of `/schemas` has.
@@ -115,7 +115,7 @@ impl Registry {
         let authorization = self.authorization.as_deref();
         let content = body.map(Json::to_string).unwrap_or_default();
         let sent = url::Body { authorization, content_type: CONTENT_TYPE, content: content.into() };
-        let answer = url::exchange(method, &format!("{}{target}", self.url), sent, &self.tls);
+        let answer = platform::current().http(method, &format!("{}{target}", self.url), sent, &self.tls);
         let (status, answer) = answer.context("the schema registry does not answer")?;
         if status == 401 && self.authorization.is_none() && self.login.is_some() {
             self.authorization = self.login.take();

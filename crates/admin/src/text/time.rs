@@ -8,6 +8,8 @@ use jiff::{SignedDuration, Span, SpanRelativeTo};
 
 use super::is_number;
 
+use crate::platform;
+
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
 /// Formats a timestamp as `2026-03-01T12:00:00.250Z`, as `-` if there is none, or as milliseconds if the year has more
@@ -39,7 +41,7 @@ pub fn moment(text: &str) -> Result<Millis, String> {
     // `-10` counts records where offsets are allowed too, so it is never ten seconds.
     let ago = || {
         let back = duration(text.strip_prefix('-').filter(|back| !is_number(back))?).ok()?;
-        Some(chronik_net::clock::now().0 - i64::try_from(back.as_millis()).ok()?)
+        Some(platform::now().0 - i64::try_from(back.as_millis()).ok()?)
     };
     let found = since_epoch().or_else(ago).map(Millis).or_else(|| parse(text));
     found.ok_or_else(|| "write it as 2026-03-01T12:00 (UTC), -1h (an hour ago) or @MILLISECONDS".to_owned())
@@ -115,9 +117,9 @@ mod tests {
     fn a_moment_is_a_date_or_a_time_ago() {
         assert_eq!(moment("2026-03-01"), Ok(Millis(1_772_323_200_000)));
         assert_eq!(moment("@1772323200000"), Ok(Millis(1_772_323_200_000)));
-        let before = chronik_net::clock::now();
+        let before = platform::now();
         let found = moment("-1h").unwrap();
-        let after = chronik_net::clock::now();
+        let after = platform::now();
         assert!((before.0..=after.0).contains(&(found.0 + 3_600_000)));
         for bad in ["", "-", "-10", "--1h", "1h", "@", "@-1"] {
             assert!(moment(bad).is_err(), "{bad}");

@@ -1,9 +1,8 @@
 //! The views of a group: its members, its lag, the queue of a share group, and the moves of a reset.
 
-use chronik_net::clock;
-
 use super::{Cell, View};
 use crate::group::{self, Described, Kind, Member, Move};
+use crate::platform;
 use crate::queue::{self, Dead};
 
 pub fn members(group: &Described) -> View<'_, Member> {
@@ -42,7 +41,7 @@ pub fn lag(rows: &[group::Row]) -> View<'_, group::Row> {
 
 /// Shows partitions of the share group `group`.
 pub fn queue<'a>(group: &'a str, rows: &'a [queue::Row], dead: &'a Dead) -> View<'a, queue::Row> {
-    let now = clock::now();
+    let now = platform::now();
     let (topic, is_complete) = match dead {
         Dead::Letters { topic, is_complete } => (Some(topic), *is_complete),
         Dead::Discarded | Dead::Unknown(_) => (None, true),

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 use chronik_admin::text::acl::{Resource, User, operation, sentence};
-use chronik_admin::{Client, Error, credentials};
+use chronik_admin::{Client, Error, credentials, note};
 use chronik_state::acl::{Acl, WILDCARD};
 use chronik_types::Network;
 use chronik_types::acl::{Operation, PatternType, ResourceType};
@@ -55,12 +55,12 @@ pub fn add(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         printer.line(sentence(acl))?;
     }
     for note in unknown_names(&mut client, arguments) {
-        eprintln!("note: {}", printable(&note));
+        note!("note: {}", printable(&note));
     }
     if !arguments.deny {
         let all = client.acls().unwrap_or_default();
         for denying in acls.iter().filter_map(|acl| super::why::denied_by(&all, acl)) {
-            eprintln!("warning: another ACL takes precedence: {}", printable(&sentence(&denying)));
+            note!("warning: another ACL takes precedence: {}", printable(&sentence(&denying)));
         }
     }
     let added: Vec<String> = acls.iter().map(ToString::to_string).collect();

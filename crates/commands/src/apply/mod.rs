@@ -6,13 +6,15 @@
 mod file;
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use chronik_admin::scram::{ITERATIONS, Salted};
 use chronik_admin::text::acl::sentence;
 use chronik_admin::text::time;
-use chronik_admin::{Client, ClientOptions, Error, NewTopic, Owner, Source, Topic, credentials};
+use chronik_admin::{
+    Client, ClientOptions, Error, NewTopic, Owner, Source, Topic, credentials, note, platform,
+};
 use chronik_security::sasl::scram::Hash;
 use chronik_state::acl::Acl;
 use chronik_types::ErrorCode;
@@ -55,10 +57,10 @@ type Plan = Vec<(String, Change)>;
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let declared = Declared::read(&arguments.file)?;
-    let deadline = Instant::now() + arguments.wait.unwrap_or_default();
+    let deadline = platform::elapsed() + arguments.wait.unwrap_or_default();
     let plan = loop {
         match plan(&arguments.connect, &declared) {
-            Err(error) if is_starting(&error) && Instant::now() < deadline => std::thread::sleep(PAUSE),
+            Err(error) if is_starting(&error) && platform::elapsed() < deadline => platform::sleep(PAUSE),
             plan => break plan?,
         }
     };
@@ -149,7 +151,7 @@ fn plan_topic(client: &mut Client, wanted: &file::Topic, topic: &Topic, plan: &m
     // A partition that is being moved has more replicas for a while.
     let factor = topic.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0);
     if wanted.replication_factor.is_some_and(|wanted| usize::try_from(wanted) != Ok(factor)) {
-        eprintln!(
+        note!(
             "warning: topic {name} keeps its replication factor {factor}; `chronik cluster move` changes it"
         );
     }

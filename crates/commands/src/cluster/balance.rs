@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
-use chronik_admin::Client;
 use chronik_admin::text::{counted, joined};
 use chronik_admin::view::{Cell, View};
+use chronik_admin::{Client, note};
 use serde_json::json;
 
 use super::execute::{self, Execution};
@@ -141,7 +141,7 @@ pub fn move_one(arguments: &MoveOne, printer: &mut Printer) -> Result<()> {
         }
     }
     if to.len() != placed.replicas.len() {
-        eprintln!("note: the replication factor changes from {} to {}", placed.replicas.len(), to.len());
+        note!("note: the replication factor changes from {} to {}", placed.replicas.len(), to.len());
     }
     let one = Move { name: name.clone(), from: placed.replicas.clone(), to: to.clone() };
     let mut plan = Plan::new(&observed, Vec::new(), Vec::from_iter((one.from != one.to).then_some(one)));
@@ -196,7 +196,7 @@ pub fn spread(execution: &Execution, printer: &mut Printer) -> Result<()> {
     let observed = observe(&mut client)?;
     let open = open_brokers(&mut client, &observed);
     for id in observed.brokers.rack_of.keys().filter(|id| !open.is_live(**id)) {
-        eprintln!(
+        note!(
             "left out: node {id}, which is cordoned; `chronik cluster uncordon {id}` lets it take replicas"
         );
     }
@@ -246,7 +246,7 @@ fn run(
         Ok(after)
     });
     if after.is_err() {
-        eprintln!("{}", leftovers_message(execution.throttle));
+        note!("{}", leftovers_message(execution.throttle));
     }
     // Elect preferred leaders for all partitions that need it, not only the moved ones: an earlier run may have been
     // interrupted before this step.
@@ -258,7 +258,7 @@ fn run(
     let to_elect = to_elect.filter(|partition| plan.only.as_ref().is_none_or(|only| *only == partition.name));
     let unable = execute::elect(client, to_elect.map(|partition| &partition.name))?;
     if let Some(name) = unable.first() {
-        eprintln!(
+        note!(
             "left out: {}, such as {name}, not led by the preferred leader, which is down or not in sync; run this \
              again when it is",
             counted(unable.len(), "partition")

@@ -2,13 +2,13 @@
 //!
 //! It uses only Kafka's own requests.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use chronik_admin::facts::{Facts, QuorumStatus};
 use chronik_admin::quorum::Member;
 use chronik_admin::text::time;
-use chronik_admin::{Owner, Topic};
+use chronik_admin::{Owner, Topic, note, platform};
 use chronik_state::stop::{Obstacles, Voter};
 use chronik_types::NodeId;
 use serde_json::json;
@@ -36,19 +36,19 @@ pub struct Arguments {
 /// The node must not be stopped, or the cluster cannot tell.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let node = NodeId(arguments.node);
-    let deadline = Instant::now() + arguments.wait.unwrap_or_default();
+    let deadline = platform::elapsed() + arguments.wait.unwrap_or_default();
     let mut said = Vec::new();
     let obstacles = loop {
         let obstacles = find(&arguments.connect, node)?;
-        if !obstacles.is_worth_waiting() || Instant::now() >= deadline {
+        if !obstacles.is_worth_waiting() || platform::elapsed() >= deadline {
             break obstacles;
         }
         let sentences = obstacles.sentences(true);
         if sentences != said {
-            eprintln!("{}", printable(&sentences.join("; ")));
+            note!("{}", printable(&sentences.join("; ")));
             said = sentences;
         }
-        std::thread::sleep(PAUSE);
+        platform::sleep(PAUSE);
     };
     let sentences = obstacles.sentences(true);
     printer.document(&json!({ "node": node.0, "canStop": obstacles.is_empty(), "obstacles": sentences }))?;
@@ -68,7 +68,7 @@ fn find(connect: &Connect, node: NodeId) -> Result<Obstacles> {
         bail!("this needs the right to describe the cluster, and every topic with its configs");
     }
     if !facts.is_all_allowed {
-        eprintln!("note: topics that you may not describe are not checked");
+        note!("note: topics that you may not describe are not checked");
     }
     let voters = voters(&facts);
     let observes =

@@ -3,10 +3,9 @@
 //! A cordon is the broker's dynamic `cordoned.log.dirs`, so it outlasts a restart and Kafka's tools show it.
 
 use std::path::Path;
-use std::time::Instant;
 
 use anyhow::{Result, bail};
-use chronik_admin::{Client, LogDir, Owner, Source, Wanted};
+use chronik_admin::{Client, LogDir, Owner, Source, Wanted, note, platform};
 use chronik_types::NodeId;
 
 use super::execute::POLL_INTERVAL;
@@ -50,10 +49,10 @@ pub fn lift(client: &mut Client, node: i32, dir: Option<&str>, printer: &mut Pri
     }
     let deadline = client.deadline();
     while live.is_live(node) && paths(&dirs_of(client, node)?, |_, dir| dir.is_cordoned).len() > kept.len() {
-        if Instant::now() >= deadline {
+        if platform::elapsed() >= deadline {
             bail!("broker {node} has not applied the change yet: see its log");
         }
-        std::thread::sleep(POLL_INTERVAL);
+        platform::sleep(POLL_INTERVAL);
     }
     printer.document(&serde_json::json!({ "node": node, "cordoned": kept }))?;
     let subject = dir.map_or(String::new(), |path| format!("{path} of "));
@@ -67,7 +66,7 @@ pub fn cordon(client: &mut Client, node: i32, only: Option<(&[LogDir], usize)>) 
         paths(dirs, |at, dir| dir.is_cordoned || at == added).join(",")
     });
     let refused = set(client, node, Some(value)).err();
-    refused.inspect(|error| eprintln!("not cordoned, so new replicas may still arrive: {error:#}")).is_none()
+    refused.inspect(|error| note!("not cordoned, so new replicas may still arrive: {error:#}")).is_none()
 }
 
 /// Whether a broker says that all its directories are cordoned. One that does not answer holds up no plan: the
@@ -111,10 +110,10 @@ fn is_cordoned_by_file(client: &mut Client, node: i32) -> Result<bool> {
     loop {
         let found = client.settings_of(&[Owner::Broker(NodeId(node))], Some(&[KEY]))?;
         let Some(setting) = found.into_iter().flatten().next() else { return Ok(false) };
-        if setting.source != Source::Broker || Instant::now() >= deadline {
+        if setting.source != Source::Broker || platform::elapsed() >= deadline {
             return Ok(setting.value.is_some_and(|value| !value.is_empty()));
         }
-        std::thread::sleep(POLL_INTERVAL);
+        platform::sleep(POLL_INTERVAL);
     }
 }
 

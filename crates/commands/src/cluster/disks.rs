@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Result, anyhow, bail};
 use chronik_admin::text::{counted, named, size};
 use chronik_admin::view::{Cell, View};
-use chronik_admin::{Client, LogDir, Owner, Replica, Space, Wanted};
+use chronik_admin::{Client, LogDir, Owner, Replica, Space, Wanted, note, platform};
 use chronik_types::NodeId;
 use serde_json::json;
 
@@ -206,9 +206,9 @@ fn run(
     };
     throttle(client, execution.throttle)?;
     let failed = run_moves(&mut plans, client, execution.at_once.into(), &interrupted).inspect_err(|_| {
-        eprintln!("moves in progress continue by themselves; run this again for the rest");
+        note!("moves in progress continue by themselves; run this again for the rest");
         for node in &throttled {
-            eprintln!("the limit stays until: chronik config set --broker {node} --unset {RATE}");
+            note!("the limit stays until: chronik config set --broker {node} --unset {RATE}");
         }
     })?;
     throttle(client, None)?;
@@ -242,10 +242,10 @@ fn run_moves(
         }
         let done = total - left(plans) - failed.len();
         if reported.replace(done) != Some(done) {
-            eprintln!("{done} of {} moved", counted(total, "replica"));
+            note!("{done} of {} moved", counted(total, "replica"));
         }
         if plans.iter().any(|plan| !plan.running.is_empty()) {
-            std::thread::sleep(POLL_INTERVAL);
+            platform::sleep(POLL_INTERVAL);
         }
     }
     Ok(failed)

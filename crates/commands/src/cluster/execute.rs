@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use chronik_admin::text::{byte_count, counted};
-use chronik_admin::{Client, Error};
+use chronik_admin::{Client, Error, note, platform};
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 use chronik_wire::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -51,7 +51,7 @@ pub fn hand_over(client: &mut Client, moves: &[Move]) -> Result<()> {
         return Ok(());
     }
     submit(client, moves)?;
-    eprintln!("handing over {}", counted(moves.len(), "leadership"));
+    note!("handing over {}", counted(moves.len(), "leadership"));
     elect(client, moves.iter().map(|one| &one.name)).map(|_| ())
 }
 
@@ -95,7 +95,7 @@ pub fn run_moves(
         let goes_on = open.is_empty() || stuck < open.len() || !rest.is_empty();
         if goes_on {
             stuck_deadline = None;
-        } else if *stuck_deadline.get_or_insert_with(|| client.deadline()) <= Instant::now() {
+        } else if *stuck_deadline.get_or_insert_with(|| client.deadline()) <= platform::elapsed() {
             bail!(
                 "{} cannot be copied while brokers are down: run this again to move what can go elsewhere",
                 counted(stuck, "partition")
@@ -103,11 +103,11 @@ pub fn run_moves(
         }
         let done = total - rest.len() - open.len();
         if reported != Some(done) {
-            eprintln!("{done} of {} moved, {} in progress", counted(total, "partition"), open.len());
+            note!("{done} of {} moved, {} in progress", counted(total, "partition"), open.len());
             reported = Some(done);
         }
         if !open.is_empty() {
-            std::thread::sleep(POLL_INTERVAL);
+            platform::sleep(POLL_INTERVAL);
         }
     }
     Ok(())
@@ -124,8 +124,8 @@ fn submit_at_once(client: &mut Client, moves: &[Move]) -> Result<()> {
     loop {
         match reassign(client, moves) {
             // A Kafka controller says "are cordoned", and ours "is cordoned".
-            Err(error) if error.to_string().contains(" cordoned") && Instant::now() < deadline => {
-                std::thread::sleep(POLL_INTERVAL);
+            Err(error) if error.to_string().contains(" cordoned") && platform::elapsed() < deadline => {
+                platform::sleep(POLL_INTERVAL);
             }
             result => return result,
         }

@@ -3,11 +3,11 @@
 //! No timeout can tell a node that has left for good from one that is being repaired, so whoever adds and removes nodes
 //! says which ones there are. Each step starts from the state that it finds, so the command can be run again.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use chronik_admin::text::time;
-use chronik_admin::{Client, quorum};
+use chronik_admin::{Client, note, platform, quorum};
 use chronik_types::NodeId;
 
 use super::execute::{Execution, POLL_INTERVAL};
@@ -50,7 +50,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         }
     }
     for id in &leaving {
-        eprintln!("draining broker {id}");
+        note!("draining broker {id}");
         balance::drain_node(*id, &leaving, execution, printer)?;
     }
     if !keep_voters.is_empty() {
@@ -59,9 +59,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let running = wait_for(&mut client, &leaving, false, wait.filter(|_| execution.execute))?;
     for id in &leaving {
         if running.contains(id) {
-            eprintln!(
-                "broker {id} still runs: stop it once it is empty, and run this again to unregister it"
-            );
+            note!("broker {id} still runs: stop it once it is empty, and run this again to unregister it");
         } else if is_due(execution, &format!("unregister broker {id}")) {
             unregister::unregister_broker(&mut client, NodeId(*id), false)?;
         }
@@ -75,7 +73,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 
 /// Announces a step, and returns whether to take it.
 fn is_due(execution: &Execution, step: &str) -> bool {
-    eprintln!("{}{step}", if execution.execute { "" } else { "with --execute: " });
+    note!("{}{step}", if execution.execute { "" } else { "with --execute: " });
     execution.execute
 }
 
@@ -96,13 +94,13 @@ fn remove_voters(client: &mut Client, keep: &[i32], execution: &Execution) -> Re
 
 /// Waits until all of `ids` are live, or none is. Returns those for which it waited in vain.
 fn wait_for(client: &mut Client, ids: &[i32], is_live: bool, limit: Option<Duration>) -> Result<Vec<i32>> {
-    let deadline = Instant::now() + limit.unwrap_or_default();
+    let deadline = platform::elapsed() + limit.unwrap_or_default();
     loop {
         let live = client.retry(brokers)?.live;
         let others: Vec<i32> = ids.iter().copied().filter(|id| live.is_live(*id) != is_live).collect();
-        if others.is_empty() || Instant::now() >= deadline {
+        if others.is_empty() || platform::elapsed() >= deadline {
             return Ok(others);
         }
-        std::thread::sleep(POLL_INTERVAL);
+        platform::sleep(POLL_INTERVAL);
     }
 }

@@ -124,6 +124,7 @@ mod tests {
 
     use super::*;
     use crate::output::print::Output;
+    use crate::output::written::Written;
     use chronik_admin::facts::Broker;
     use chronik_admin::quorum::{Member, Quorum};
     use chronik_admin::{Address, Partition, Topic};
@@ -170,7 +171,7 @@ mod tests {
     }
 
     fn shown(facts: &Facts) -> String {
-        let (mut printer, written) = Printer::memory(Output::Text);
+        let (mut printer, written) = Written::by_printer(Output::Text);
         print(facts, &mut printer, false).unwrap();
         let text = written.text();
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");

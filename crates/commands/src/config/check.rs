@@ -79,12 +79,13 @@ mod tests {
 
     use super::*;
     use crate::output::print::Output;
+    use crate::output::written::Written;
     use chronik_admin::text::format_error;
 
     fn assert_output(file: &str, expected: &Expect) {
         let path =
             Path::new(env!("CARGO_MANIFEST_DIR")).join("../chronik/tests/fixtures/production").join(file);
-        let (mut printer, written) = Printer::memory(Output::Text);
+        let (mut printer, written) = Written::by_printer(Output::Text);
         let result = check(&path, &[], &mut printer);
         let error =
             result.map_or_else(|error| format!("error: {}\n", format_error(&error)), |()| String::new());

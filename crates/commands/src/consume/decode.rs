@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
+use chronik_admin::note;
 use chronik_admin::schemas::{Decoded, Decoder, Registry, framed};
 use chronik_admin::text::format_error;
 use chronik_records::batch::Record;
@@ -26,7 +27,7 @@ pub struct Decoding<'a> {
 
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to `unwrap_or_else`")]
 fn warn<T>(error: anyhow::Error) -> Option<T> {
-    eprintln!("warning: records are printed undecoded: {}", printable(&format_error(&error)));
+    note!("warning: records are printed undecoded: {}", printable(&format_error(&error)));
     None
 }
 
@@ -49,7 +50,7 @@ impl<'a> Decoding<'a> {
         let decoded =
             self.decoder.decode(self.registry.as_mut()?, topic, part, record).unwrap_or_else(warn)?;
         if let Some(doubt) = decoded.doubt.as_ref().filter(|doubt| self.doubts.insert((*doubt).clone())) {
-            eprintln!(
+            note!(
                 "warning: the {} at offset {}, and others like it: {}",
                 part.name(),
                 record.offset,

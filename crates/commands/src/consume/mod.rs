@@ -7,13 +7,13 @@ mod decode;
 mod share;
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use chronik_admin::group::{self, Kind, Offsets};
 use chronik_admin::records::{From, Position, Span, fetch, positions};
 use chronik_admin::text::time;
-use chronik_admin::{Client, Isolation, Topic};
+use chronik_admin::{Client, Isolation, Topic, note, platform};
 use chronik_records::batch::Record;
 use regex::bytes::Regex;
 
@@ -117,7 +117,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         let reads_all_there_is =
             !arguments.follows() && arguments.group.is_none() && arguments.until.is_none();
         if let Some(note) = empty_note(name, &positions).filter(|_| reads_all_there_is) {
-            eprintln!("{note}");
+            note!("{note}");
         }
         sources.push(Source { topic, positions });
     }
@@ -171,7 +171,7 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn run(&mut self, sources: &mut [Source], printer: &mut Printer) -> Result<()> {
-        let mut last_progress = Instant::now();
+        let mut last_progress = platform::elapsed();
         while self.left > 0 {
             let open = sources.iter().filter(|source| !self.wanted(source).is_empty()).count();
             if open == 0 {
@@ -184,12 +184,13 @@ impl Reader<'_> {
             // Flush after each round, so that the reader of a pipe sees records without waiting for a full buffer.
             printer.flush()?;
             if offsets.is_empty() {
-                if self.arguments.idle_timeout.is_some_and(|limit| last_progress.elapsed() >= limit) {
+                let idle = platform::elapsed().saturating_sub(last_progress);
+                if self.arguments.idle_timeout.is_some_and(|limit| idle >= limit) {
                     break;
                 }
                 continue;
             }
-            last_progress = Instant::now();
+            last_progress = platform::elapsed();
             if let Some(group) = &self.arguments.group {
                 group::commit(&mut self.client, group, &offsets)?;
             }

@@ -4,13 +4,12 @@
 //! records that it still holds and leaves the group.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
 
 use anyhow::{Result, bail};
 use chronik_admin::group::{self, Kind};
 use chronik_admin::queue::{Acknowledge, ShareConsumer};
 use chronik_admin::text::counted;
-use chronik_admin::{Client, Owner};
+use chronik_admin::{Client, Owner, note, platform};
 
 use super::Arguments;
 use super::decode::Decoding;
@@ -46,7 +45,7 @@ fn check_group(client: &mut Client, group: &str) -> Result<()> {
             let start = client.setting(Owner::Group(group.to_owned()), OFFSET_RESET_KEY);
             if start.ok().flatten().is_none_or(|start| start == "latest") {
                 let group = printable(group);
-                eprintln!(
+                note!(
                     "note: share group {group} is new, and by default starts at the end; \
                      for the existing records, run `chronik group reset {group} --to-earliest --execute`"
                 );
@@ -65,17 +64,19 @@ fn consume(
     let how = if arguments.reject { Acknowledge::Reject } else { Acknowledge::Accept };
     let mut decoding = Decoding::new(arguments);
     let mut left = arguments.max_messages.unwrap_or(u64::MAX);
-    let assignment_deadline = Instant::now() + arguments.connect.options().timeout;
-    let mut idle_since = Instant::now();
+    let assignment_deadline = platform::elapsed() + arguments.connect.options().timeout;
+    let mut idle_since = platform::elapsed();
     let mut release_at = None;
     let mut unacknowledged = 0;
-    while left > 0 && !interrupted.load(Ordering::Relaxed) && release_at.is_none_or(|at| Instant::now() < at)
+    while left > 0
+        && !interrupted.load(Ordering::Relaxed)
+        && release_at.is_none_or(|at| platform::elapsed() < at)
     {
         let polled = consumer.poll(left)?;
         // The wait for the first assignment is not idle time.
-        if !polled.is_empty() || (!consumer.is_assigned() && Instant::now() < assignment_deadline) {
-            idle_since = Instant::now();
-        } else if arguments.idle_timeout.is_some_and(|limit| idle_since.elapsed() >= limit) {
+        if !polled.is_empty() || (!consumer.is_assigned() && platform::elapsed() < assignment_deadline) {
+            idle_since = platform::elapsed();
+        } else if arguments.idle_timeout.is_some_and(|limit| platform::elapsed() >= idle_since + limit) {
             break;
         }
         for mut acquired in polled {
@@ -93,9 +94,9 @@ fn consume(
             printer.flush()?;
             if arguments.release {
                 // End before a lock expires. The record would come back, and lose one attempt after the other.
-                release_at.get_or_insert(Instant::now() + acquired.lock / 2);
+                release_at.get_or_insert(platform::elapsed() + acquired.lock / 2);
             } else if let Err(error) = consumer.acknowledge(&acquired, how) {
-                eprintln!("warning: {}", printable(&error.to_string()));
+                note!("warning: {}", printable(&error.to_string()));
                 unacknowledged += (before - left) as usize;
             }
         }

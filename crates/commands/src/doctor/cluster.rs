@@ -4,7 +4,7 @@ use chronik_admin::facts::Facts;
 use chronik_admin::health::{self, Finding};
 use chronik_admin::quorum::{Quorum, describe};
 use chronik_admin::text::{counted, joined, named};
-use chronik_admin::{Client, ClientOptions, Topic, authorizer};
+use chronik_admin::{Client, ClientOptions, Topic, authorizer, platform};
 use chronik_state::cluster::REMOTE_LOG_METADATA_TOPIC;
 
 use super::{dead_letters, tier};
@@ -68,7 +68,7 @@ pub fn check(connect: &Connect) -> Vec<Finding> {
 /// Checks the voters, and this machine's clock against that of their leader.
 fn quorum(found: &Quorum) -> Vec<Finding> {
     let mut findings = health::quorum(found);
-    findings.push(skew(chronik_net::clock::now().0 - found.now()));
+    findings.push(skew(platform::now().0 - found.now()));
     findings
 }
 

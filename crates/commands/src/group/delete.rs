@@ -3,6 +3,7 @@
 use anyhow::Result;
 use chronik_admin::group::streams::Topology;
 use chronik_admin::group::{delete, describe_if_exists};
+use chronik_admin::note;
 use serde_json::json;
 
 use crate::Printer;
@@ -29,7 +30,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
                 "note: its internal topics remain; see `chronik topic delete {}`",
                 internal.join(" ")
             );
-            eprintln!("{}", printable(&note));
+            note!("{}", printable(&note));
         }
         printer.line(format!("deleted group {group}"))?;
     }

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 
 use anyhow::{Context, Result, bail};
 use chronik_admin::group::{Kind, describe};
+use chronik_admin::note;
 use chronik_admin::queue::{Outcome, Redrive, Redriven, TOPIC_KEY, dead_letter_topic};
 use chronik_admin::text::{counted, joined};
 use serde_json::{Value, json};
@@ -91,7 +92,7 @@ impl Tally {
             Outcome::FromSource => self.from_source += 1,
             Outcome::FromCopy => self.from_copy += 1,
             Outcome::Skipped(reason) => {
-                eprintln!("{}", printable(&format!("cannot put back {origin} (letter {letter}): {reason}")));
+                note!("{}", printable(&format!("cannot put back {origin} (letter {letter}): {reason}")));
                 return self.skipped.push(json!({
                     "topic": origin.topic,
                     "partition": origin.partition,

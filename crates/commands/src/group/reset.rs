@@ -5,7 +5,7 @@
 
 use anyhow::{Result, bail};
 use chronik_admin::group::{Kind, Move, OutOfRange, To, describe_if_exists, execute, plan};
-use chronik_admin::view;
+use chronik_admin::{note, view};
 use serde_json::json;
 
 use crate::Printer;
@@ -46,16 +46,16 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     for Move { topic, partition, to, beyond, .. } in &moves {
         if let Some(OutOfRange { wanted, is_lower }) = beyond {
             let side = if *is_lower { "before the start" } else { "beyond the end" };
-            eprintln!("warning: offset {wanted} is {side} of {topic}-{partition}, so the group gets {to}");
+            note!("warning: offset {wanted} is {side} of {topic}-{partition}, so the group gets {to}");
         }
     }
     if moves.iter().all(|each| each.from.is_none()) {
-        eprintln!(
+        note!(
             "note: group {group} has no offsets for these topics yet; `chronik group list` shows the groups that exist"
         );
     }
     if let Some(warning) = kind.reset_warning() {
-        eprintln!("{warning}");
+        note!("{warning}");
     }
     if arguments.execute {
         execute(&mut client, group, kind, &moves)?;

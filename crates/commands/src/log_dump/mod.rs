@@ -15,6 +15,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use chronik_admin::note;
 
 use kind::Kind;
 use report::{Detail, Report};
@@ -61,7 +62,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
                 }
                 damaged += 1;
                 printer.flush()?;
-                eprintln!("{}: {error:#}", file.display());
+                note!("{}: {error:#}", file.display());
             }
         }
     }
@@ -127,7 +128,8 @@ mod tests {
     use chronik_types::{Millis, Offset};
 
     use super::{Arguments, run};
-    use crate::output::print::{Output, Printer};
+    use crate::output::print::Output;
+    use crate::output::written::Written;
 
     /// Size of the first batch of [`segment`].
     const FIRST: usize = 77;
@@ -147,7 +149,7 @@ mod tests {
     }
 
     fn dump(path: &Path, output: Output) -> (Result<(), String>, String) {
-        let (mut printer, written) = Printer::memory(output);
+        let (mut printer, written) = Written::by_printer(output);
         let arguments = Arguments { paths: vec![path.to_owned()], records: true, entries: false };
         let result = run(&arguments, &mut printer).map_err(|error| format!("{error:#}"));
         (result, written.text())

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use chronik_admin::note;
 use chronik_admin::schemas::{Registry, Stored, escape};
 use chronik_registry::model::{Content, Reference, VersionNumber};
 use chronik_schema::Format;
@@ -111,7 +112,7 @@ pub fn register(
     let target = format!("/subjects/{}/versions?warnings=true&normalize={normalizes}", escape(subject));
     let answer = registry.call("POST", &target, Some(&content.to_json()))?;
     for warning in answer.get("warnings").and_then(|warnings| warnings.as_array()).unwrap_or_default() {
-        eprintln!("warning: {}", crate::output::print::printable(warning.as_str().unwrap_or_default()));
+        note!("warning: {}", crate::output::print::printable(warning.as_str().unwrap_or_default()));
     }
     Ok(Stored { subject: subject.to_owned(), ..Stored::new(answer)? })
 }

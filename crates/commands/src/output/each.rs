@@ -54,6 +54,7 @@ pub fn each(
 mod tests {
     use super::*;
     use crate::output::print::Output;
+    use crate::output::written::Written;
     use chronik_types::ErrorCode;
 
     #[test]
@@ -64,13 +65,13 @@ mod tests {
             "d" => Err(Error::NoAddress),
             _ => Ok(Done { document: json!({ "name": name }), text: format!("created {name}") }),
         };
-        let (mut printer, written) = Printer::memory(Output::Text);
+        let (mut printer, written) = Written::by_printer(Output::Text);
         let error = each(&names, &mut printer, act).unwrap_err().to_string();
         printer.flush().unwrap();
         assert_eq!(written.text(), "created a\ncreated c\n");
         assert!(error.starts_with("create topic b: TOPIC_ALREADY_EXISTS"), "{error}");
         assert!(error.ends_with("\nnot tried: e"), "{error}");
-        let (mut printer, written) = Printer::memory(Output::Json);
+        let (mut printer, written) = Written::by_printer(Output::Json);
         assert!(each(&names, &mut printer, act).is_err());
         printer.flush().unwrap();
         let documents: Vec<Value> = serde_json::from_str(&written.text()).unwrap();

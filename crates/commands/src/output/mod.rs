@@ -5,3 +5,5 @@ pub(crate) mod each;
 pub(crate) mod findings;
 pub mod print;
 pub(crate) mod record;
+#[cfg(test)]
+pub(crate) mod written;

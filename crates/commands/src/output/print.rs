@@ -42,6 +42,11 @@ impl Printer {
         }
     }
 
+    /// Creates an unbuffered printer that writes to `out`, which is not taken for a terminal.
+    pub fn to(output: Output, out: Box<dyn Write>) -> Self {
+        Self { output, is_terminal: false, is_streaming: false, out: BufWriter::with_capacity(0, out) }
+    }
+
     pub fn is_terminal(&self) -> bool {
         self.is_terminal
     }
@@ -168,59 +173,11 @@ pub fn is_broken_pipe(error: &anyhow::Error) -> bool {
 }
 
 #[cfg(test)]
-pub mod memory {
-    //! A printer whose output a test reads.
-
-    use std::io::{self, BufWriter, Write};
-    use std::sync::Arc;
-
-    use parking_lot::Mutex;
-
-    use super::{Output, Printer};
-
-    #[derive(Clone, Default)]
-    pub struct Written(Arc<Mutex<Vec<u8>>>);
-
-    impl Written {
-        pub fn text(&self) -> String {
-            String::from_utf8_lossy(&self.0.lock()).into_owned()
-        }
-    }
-
-    impl Write for Written {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0.lock().extend_from_slice(bytes);
-            Ok(bytes.len())
-        }
-
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
-    }
-
-    impl Printer {
-        /// Creates an unbuffered printer that writes to memory.
-        pub fn memory(output: Output) -> (Self, Written) {
-            let written = Written::default();
-            let out: Box<dyn Write> = Box::new(written.clone());
-            (
-                Self {
-                    output,
-                    is_terminal: false,
-                    is_streaming: false,
-                    out: BufWriter::with_capacity(0, out),
-                },
-                written,
-            )
-        }
-    }
-}
-
-#[cfg(test)]
 mod tests {
     use anyhow::Context;
 
     use super::{is_broken_pipe, table};
+    use crate::output::written::Written;
 
     #[test]
     fn a_table_is_columns_without_lines() {
@@ -239,12 +196,12 @@ mod tests {
     #[test]
     fn names_cannot_control_the_terminal() {
         let name = "a\x1b]0;b\x07\u{9b}\r\n";
-        let (mut printer, written) = super::Printer::memory(super::Output::Text);
+        let (mut printer, written) = Written::by_printer(super::Output::Text);
         printer.table(&["GROUP"], vec![vec![name.into()]]).unwrap();
         printer.line(name).unwrap();
         let escaped = r"a\u001b]0;b\u0007\u009b\u000d";
         assert_eq!(written.text(), format!("GROUP\n{escaped}\\u000a\n{escaped}\n\n"));
-        let (mut printer, written) = super::Printer::memory(super::Output::Json);
+        let (mut printer, written) = Written::by_printer(super::Output::Json);
         printer.item(&name).unwrap();
         assert!(written.text().is_ascii());
         assert_eq!(serde_json::from_str::<String>(&written.text()).unwrap(), name);

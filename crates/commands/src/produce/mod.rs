@@ -8,10 +8,9 @@ mod json;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow, bail};
-use chronik_admin::Error;
 use chronik_admin::records::{Partitioner, Sender, SenderOptions};
 use chronik_admin::text::size;
-use chronik_net::clock;
+use chronik_admin::{Error, platform};
 use chronik_records::batch::{Codec, Compression, NewRecord};
 use serde_json::json;
 
@@ -184,12 +183,12 @@ fn produce(
             let headers: Vec<_> = own.chain(headers.iter().copied()).collect();
             let key = parts.key.as_deref();
             let value = parts.value.as_deref();
-            let timestamp = parts.timestamp.unwrap_or_else(clock::now);
+            let timestamp = parts.timestamp.unwrap_or_else(platform::now);
             sender.push(partitioner.partition(key), NewRecord { timestamp, key, value, headers: &headers })
         } else {
             let record = format.record(line).map_err(|reason| anyhow!("line {number}: {reason}"))?;
             let new = NewRecord {
-                timestamp: clock::now(),
+                timestamp: platform::now(),
                 key: record.key,
                 value: record.value,
                 headers: &headers,

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
+use chronik_admin::note;
 use chronik_admin::schemas::{Registry, Stored, escape};
 use chronik_admin::text::counted;
 use chronik_registry::model::name;
@@ -142,7 +143,7 @@ fn import(registry: &mut Registry, stored: &Stored) -> Result<()> {
     };
     let answer = answer.with_context(|| format!("import version {version} of {subject}"))?;
     if answer.get("schema").is_some_and(|text| text.as_str() != Some(&stored.content.text)) {
-        eprintln!(
+        note!(
             "warning: version {version} of {} is stored with another text, and so another GUID",
             printable(subject)
         );
@@ -166,10 +167,7 @@ fn apply(registry: &mut Registry, kind: &str, subject: &str, value: &Json) -> Re
         return Ok(());
     }
     if let Some(present) = present {
-        eprintln!(
-            "{}",
-            printable(&format!("warning: the {kind} of '{subject}' stays {present}, not {value}"))
-        );
+        note!("{}", printable(&format!("warning: the {kind} of '{subject}' stays {present}, not {value}")));
         return Ok(());
     }
     if let Some(level) = members.shift_remove("compatibilityLevel") {

@@ -6,11 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::{process, thread};
 
 use anyhow::{Context, Result};
+use chronik_admin::platform;
 use chronik_net::signals::stop_signal;
 
 /// Returns a flag that the first signal sets.
 pub fn watch() -> Result<Arc<AtomicBool>> {
     let interrupted = Arc::new(AtomicBool::new(false));
+    if !platform::current().has_terminal() {
+        return Ok(interrupted);
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("wait for signals")?;
     let first = {

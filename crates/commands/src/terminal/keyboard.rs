@@ -1,9 +1,9 @@
 //! Waits for the key that ends a full-screen command.
 
 use std::io::stdin;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use chronik_admin::platform;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::getpgrp;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcgetpgrp, tcsetattr};
@@ -14,8 +14,9 @@ const CONTROL_C: u8 = 3;
 ///
 /// The terminal is in raw mode only during the wait, so that a signal at any other time leaves it usable.
 pub fn wait_for_quit(limit: Duration) -> bool {
-    let deadline = Instant::now() + limit;
-    let is_in_foreground = tcgetpgrp(stdin()).is_ok_and(|group| group == getpgrp());
+    let deadline = platform::elapsed() + limit;
+    let is_in_foreground =
+        platform::current().has_terminal() && tcgetpgrp(stdin()).is_ok_and(|group| group == getpgrp());
     if let Some(usual) = tcgetattr(stdin()).ok().filter(|_| is_in_foreground) {
         let mut raw = usual.clone();
         raw.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;
@@ -26,14 +27,14 @@ pub fn wait_for_quit(limit: Duration) -> bool {
             return true;
         }
     }
-    thread::sleep(deadline.saturating_duration_since(Instant::now()));
+    platform::sleep(deadline.saturating_sub(platform::elapsed()));
     false
 }
 
-fn reads_quit(deadline: Instant) -> bool {
+fn reads_quit(deadline: Duration) -> bool {
     let input = stdin();
     let mut keys = [0; 64];
-    while let Ok(left) = Timespec::try_from(deadline.saturating_duration_since(Instant::now()))
+    while let Ok(left) = Timespec::try_from(deadline.saturating_sub(platform::elapsed()))
         && poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&left)) == Ok(1)
         && let Ok(count @ 1..) = rustix::io::read(&input, &mut keys)
     {

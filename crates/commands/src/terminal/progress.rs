@@ -1,8 +1,9 @@
 //! A progress line for long-running work. Nothing is drawn during the first second, or when stderr is not a terminal.
 
 use std::io::IsTerminal;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use chronik_admin::platform;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 /// The delay before the progress line appears.
@@ -11,7 +12,7 @@ const DRAWS_PER_SECOND: u8 = 5;
 
 /// Counts bytes and records.
 pub struct Progress {
-    started: Instant,
+    started: Duration,
     is_watched: bool,
     bytes_total: Option<u64>,
     bar: Option<ProgressBar>,
@@ -22,8 +23,8 @@ pub struct Progress {
 impl Progress {
     /// `bytes_total` is the expected number of bytes, if known.
     pub fn new(bytes_total: Option<u64>) -> Self {
-        let is_watched = std::io::stderr().is_terminal();
-        Self { started: Instant::now(), is_watched, bytes_total, bar: None, records: 0, bytes: 0 }
+        let is_watched = platform::current().has_terminal() && std::io::stderr().is_terminal();
+        Self { started: platform::elapsed(), is_watched, bytes_total, bar: None, records: 0, bytes: 0 }
     }
 
     /// Creates a counter that draws nothing, for commands whose own output goes to the terminal.
@@ -37,7 +38,7 @@ impl Progress {
         if !self.is_watched {
             return;
         }
-        if self.bar.is_none() && self.started.elapsed() >= QUIET {
+        if self.bar.is_none() && platform::elapsed() >= self.started + QUIET {
             self.bar = Some(bar(self.bytes_total));
         }
         if let Some(bar) = &self.bar {
@@ -61,7 +62,7 @@ impl Progress {
         if let Some(bar) = self.bar.take() {
             bar.finish_and_clear();
         }
-        self.started.elapsed()
+        platform::elapsed().saturating_sub(self.started)
     }
 }
 

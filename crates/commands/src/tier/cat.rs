@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, bail, ensure};
-use chronik_admin::System;
 use chronik_admin::records::{Fetched, Position};
 use chronik_admin::restore::{READS_MAX, choose};
+use chronik_admin::{note, platform};
 use chronik_log::{aborted_in_index, open_transactions, position_before};
 use chronik_records::batch::Entry;
 use chronik_tier::RemoteSegment;
@@ -58,7 +58,7 @@ struct Cat<'a> {
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let bucket = arguments.source.bucket()?;
     let left = arguments.max_messages.unwrap_or(u64::MAX);
-    System::block_on(Cat { arguments, bucket, printer, left }.topic())
+    platform::block_on(Cat { arguments, bucket, printer, left }.topic())
 }
 
 impl Cat<'_> {
@@ -114,7 +114,7 @@ impl Cat<'_> {
                 Ok(described) => segments.push(described.segment),
                 // Its cluster has deleted it since the listing.
                 Err(Error::Missing(_)) => {}
-                Err(error @ Error::Damaged { .. }) => eprintln!("warning: a segment is left out: {error}"),
+                Err(error @ Error::Damaged { .. }) => note!("warning: a segment is left out: {error}"),
                 Err(error) => return Err(error).context("read a manifest"),
             }
         }
@@ -125,7 +125,7 @@ impl Cat<'_> {
         let mut position = Position { partition: index.0, next: from.0, end: i64::MAX };
         for (at, segment) in segments.iter().enumerate() {
             if at > 0 && position.next < segment.start.0 {
-                eprintln!(
+                note!(
                     "warning: {} lacks the offsets from {} to {}",
                     segment.partition,
                     position.next,

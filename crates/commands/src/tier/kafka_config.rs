@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use chronik_admin::note;
 use chronik_config::{ListenerConfig, PLUGIN_PREFIXES, StoreConfig, TierConfig, kafka_lines};
 use chronik_net::jvm;
 use chronik_store::{Variables, aws_region};
@@ -84,7 +85,7 @@ fn lines(
     add("remote.log.metadata.manager.listener.name", Some(listener));
     let endpoint = listeners.iter().flat_map(|all| &all.broker).find(|one| *one.listener == *listener);
     if endpoint.is_some_and(|one| one.protocol.has_tls() || one.protocol.has_sasl()) {
-        eprintln!(
+        note!(
             "warning: Kafka reads __remote_log_metadata as a client of the listener {listener}: also give it \
              rlmm.config.remote.log.metadata.common.client.security.protocol, and ssl.* and sasl.* under that prefix"
         );

@@ -14,8 +14,7 @@ use chronik_admin::records::{CatalogReader, write_catalog};
 use chronik_admin::restore::{READS_MAX, choose};
 use chronik_admin::text::{counted, named};
 use chronik_admin::tier::{TieredTopic, tiered};
-use chronik_admin::{At, Client, Topic, by_topic};
-use chronik_net::clock;
+use chronik_admin::{At, Client, Topic, by_topic, note, platform};
 use chronik_tier::bucket::{Bucket, Error, Listed, Listing};
 use chronik_tier::restore::{self, Rebuild, Saved, SavedPartition};
 use chronik_tier::{PartitionId, RemoteSegment, SegmentId, SegmentState};
@@ -61,7 +60,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let bucket = arguments.source.bucket()?;
     let plans = plan(&bucket, &mut arguments.connect.client(), arguments.topic.as_deref())?;
     if !arguments.dry_run {
-        let now = clock::now();
+        let now = platform::now();
         write_catalog(
             &arguments.connect.client(),
             plans.iter().flat_map(|plan| plan.changes.records(now)).collect(),
@@ -85,7 +84,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     printer.flush()?;
     let replaced = || changed.iter().filter(|plan| !plan.changes.removals.is_empty());
     if replaced().next().is_some() {
-        eprintln!(
+        note!(
             "warning: the cluster that these topics were restored from still replaces its objects. `chronik tier \
              recall` ends the dependence on them"
         );
@@ -93,7 +92,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let compacted: Vec<_> =
         replaced().filter(|plan| plan.is_compacted).map(|plan| plan.partition.to_string()).collect();
     if !compacted.is_empty() {
-        eprintln!(
+        note!(
             "warning: keys that it has written again since the restore may be missing in {}",
             named(&compacted)
         );
@@ -240,7 +239,7 @@ async fn describe(bucket: &Bucket, listed: &[Listed]) -> Result<Vec<RemoteSegmen
             // It has been deleted since the listing.
             Err(Error::Missing(_)) => {}
             Err(error @ Error::Damaged { .. }) => {
-                eprintln!("warning: a segment is left out: {}", printable(&error.to_string()));
+                note!("warning: a segment is left out: {}", printable(&error.to_string()));
             }
             Err(error) => return Err(error).context("read a manifest"),
         }

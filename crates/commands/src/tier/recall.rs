@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use chronik_admin::text::{counted, size};
 use chronik_admin::tier::{ENABLE_KEY, TieredTopic, tiered};
-use chronik_admin::{Client, Owner, Topic};
+use chronik_admin::{Client, Owner, Topic, note, platform};
 use chronik_log::staging_room;
 use chronik_types::{NodeId, PartitionIndex};
 use chronik_wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -121,9 +121,9 @@ fn wait(client: &mut Client, topic: &Topic, bytes: u64) -> Result<()> {
         if now.obstacles.is_empty() {
             progress.add(0, bytes.saturating_sub(now.missing_bytes).saturating_sub(progress.bytes()));
         }
-        now.obstacles.difference(&told).for_each(|obstacle| eprintln!("waiting: {obstacle}"));
+        now.obstacles.difference(&told).for_each(|obstacle| note!("waiting: {obstacle}"));
         told = now.obstacles;
-        std::thread::sleep(POLL_INTERVAL);
+        platform::sleep(POLL_INTERVAL);
     }
 }
 

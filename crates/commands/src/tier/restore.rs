@@ -1,15 +1,12 @@
 //! `chronik tier restore`: gives a running cluster the topics of another from their bucket, or lets it follow them.
 
-use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
-use chronik_admin::System;
 use chronik_admin::restore::{Options, Outcome, Report, Restore, Selection, SourceTopic, Target};
 use chronik_admin::text::{counted, format_error, time};
 use chronik_admin::view::{Cell, View};
-use chronik_net::clock;
+use chronik_admin::{note, platform};
 use chronik_tier::restore::Restorable;
 use chronik_types::Millis;
 use serde_json::json;
@@ -51,8 +48,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         replication_factor: arguments.replication_factor,
         follows: arguments.follow,
     };
-    let warn = Box::new(|text: &str| eprintln!("warning: {}", printable(text)));
-    let mut restore = Restore::new(Arc::new(System), arguments.source.bucket()?, &options, warn);
+    let warn = Box::new(|text: &str| note!("warning: {}", printable(text)));
+    let mut restore = Restore::new(platform::current(), arguments.source.bucket()?, &options, warn);
     if arguments.dry_run {
         return print(&restore.plan()?, printer);
     }
@@ -65,7 +62,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
     print_changes(&restore.follow(&mut target, true)?, printer)?;
     loop {
-        thread::sleep(arguments.interval);
+        platform::sleep(arguments.interval);
         match restore.follow(&mut target, false) {
             Ok(report) => print_changes(&report, printer)?,
             Err(error) => restore.warn(format!("{}; trying again", format_error(&error))),
@@ -78,7 +75,7 @@ fn print_changes(report: &Report, printer: &mut Printer) -> Result<()> {
         let topic = report.contents.topics.get(name);
         printer.item(&document(name, topic, outcome))?;
         let offsets = topic.map(|topic| format!(", {} offsets", totals(topic).offsets)).unwrap_or_default();
-        let now = time::format(clock::now());
+        let now = time::format(platform::now());
         printer.line(format!("{now}  {}  {}{offsets}", printable(name), outcome.text()))?;
     }
     printer.flush()

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
+use chronik_admin::platform;
 use chronik_config::TierConfig;
 use chronik_loader as loader;
 use chronik_store as store;
@@ -37,6 +38,7 @@ impl Source {
     /// Opens the store. No request is sent yet.
     pub fn bucket(&self) -> Result<Bucket> {
         let config = self.config()?;
-        Ok(Bucket::new(store::open(&config)?, store::bucket_options(&config)?, Workers::Inline))
+        let opened = platform::current().store().map_or_else(|| store::open(&config), Ok)?;
+        Ok(Bucket::new(opened, store::bucket_options(&config)?, Workers::Inline))
     }
 }

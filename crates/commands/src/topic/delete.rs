@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use chronik_admin::text::named;
 use chronik_admin::view::View;
-use chronik_admin::{Client, Error};
+use chronik_admin::{Client, Error, note};
 use serde_json::json;
 
 use crate::Printer;
@@ -74,7 +74,7 @@ fn delete_in_bulk(client: &mut Client, names: &[String]) -> BTreeSet<String> {
         match client.delete_topics(&part.iter().map(String::as_str).collect::<Vec<_>>()) {
             Ok(done) => deleted.extend(done),
             Err(error) => {
-                eprintln!("{} may or may not be deleted: {error}", named(part));
+                note!("{} may or may not be deleted: {error}", named(part));
                 break;
             }
         }

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use chronik_admin::view;
 use chronik_admin::{
-    At, Client, Error, FoundOffsets, Owner, Partition, Source, Topic, Wanted, led_partitions,
+    At, Client, Error, FoundOffsets, Owner, Partition, Source, Topic, Wanted, led_partitions, note,
 };
 use serde_json::{Value, json};
 
@@ -66,7 +66,7 @@ fn offsets(client: &mut Client, topics: &[Topic]) -> Result<[FoundOffsets; 2], E
                     wanted.entry(topic).or_default().extend(indexes);
                 }
             }
-            Err(error) => eprintln!("no offsets of the partitions that node {leader} leads: {error}"),
+            Err(error) => note!("no offsets of the partitions that node {leader} leads: {error}"),
         }
     }
     Ok([client.every_offset(&wanted, At::Beginning)?, client.every_offset(&wanted, At::End)?])

@@ -7,7 +7,7 @@
 
 use anyhow::{Context, Result, bail};
 use chronik_admin::transactions::{self, ONGOING};
-use chronik_admin::{Client, CoordinatorType, Error, OpenTransaction};
+use chronik_admin::{Client, CoordinatorType, Error, OpenTransaction, note};
 use chronik_records::batch::EndTxnMarker;
 use chronik_types::Offset;
 use chronik_wire::messages::InitProducerIdRequest;
@@ -86,7 +86,7 @@ fn in_partition(client: &mut Client, partition: &PartitionName, offset: i64, for
         if !force {
             bail!("{warning}. Abort all of it with `chronik transaction abort {id}`, or add --force");
         }
-        eprintln!("warning: {}", crate::output::print::printable(&warning));
+        note!("warning: {}", crate::output::print::printable(&warning));
     }
     let marker = EndTxnMarker { commit: false, coordinator_epoch: producer.coordinator_epoch.max(0) };
     let open =

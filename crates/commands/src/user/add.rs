@@ -6,6 +6,7 @@ use anyhow::{Result, bail};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chronik_admin::credentials::{self, shown};
+use chronik_admin::platform;
 use chronik_admin::scram::{self, Salted};
 use chronik_security::sasl::Mechanism;
 use chronik_security::sasl::scram::{Hash, ITERATIONS};
@@ -58,7 +59,7 @@ fn mechanism(name: &str) -> Result<Hash, String> {
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let name = &arguments.name;
     let given = arguments.password_file.as_deref().map(password::read).transpose()?;
-    let made = given.is_none().then(|| URL_SAFE_NO_PAD.encode(rand::random::<[u8; PASSWORD_BYTES]>()));
+    let made = given.is_none().then(|| URL_SAFE_NO_PAD.encode(platform::random_bytes::<PASSWORD_BYTES>()));
     let password = given.or_else(|| made.clone()).unwrap_or_default();
     let mut client = connect.client();
     if !arguments.replace && credentials::find(&mut client, Some(name))?.is_some() {

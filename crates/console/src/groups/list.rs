@@ -1,10 +1,11 @@
 //! `/groups`: all groups with their lag, the largest first. With `by=topic`, a group has a row for each of its topics.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 use chronik_admin::group::{self, Listed, Totals};
+use chronik_admin::platform;
 use chronik_admin::text::named;
 use chronik_admin::view::{Cell, View};
 use maud::{Markup, html};
@@ -27,7 +28,7 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
     groups.sort_by_cached_key(|group| !group.group.to_lowercase().contains(&wanted));
     let (matching, others) =
         groups.split_at(groups.partition_point(|group| group.group.to_lowercase().contains(&wanted)));
-    let deadline = Instant::now() + LAG_TIMEOUT;
+    let deadline = platform::elapsed() + LAG_TIMEOUT;
     let mut totals = group::totals(&mut client, matching, None, deadline)?;
     totals.extend(group::totals(&mut client, others, None, deadline)?);
     let is_by_topic = visit.field("by") == "topic";
@@ -35,7 +36,7 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
         @if is_by_topic { (by_topic(visit, &totals)) } @else { (by_group(visit, &groups, &totals)) }
         @if totals.len() < groups.len() { p.quiet role="note" {
             "The lag of " (counted(groups.len() - totals.len(), "group")) " is unknown: "
-            @if Instant::now() >= deadline { "there are too many offsets for one page. Search for a group by its name." }
+            @if platform::elapsed() >= deadline { "there are too many offsets for one page. Search for a group by its name." }
             @else { "the coordinator did not return the offsets." }
         } }
     };

@@ -4,12 +4,12 @@
 //! growth of its sequence numbers.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_admin::group::{self, Listed};
 use chronik_admin::text::time;
 use chronik_admin::view::{Cell, View};
-use chronik_admin::{Client, Error, Topic, transactions};
+use chronik_admin::{Client, Error, Topic, platform, transactions};
 use chronik_net::clock;
 use chronik_types::Millis;
 use maud::{Markup, html};
@@ -27,7 +27,7 @@ const PARTITIONS_MAX: usize = 200;
 
 /// Renders the groups that have offsets for the topic.
 pub(super) fn consumers(visit: &Visit, client: &mut Client, topic: &Topic) -> Markup {
-    let deadline = Instant::now() + GROUPS_TIMEOUT;
+    let deadline = platform::elapsed() + GROUPS_TIMEOUT;
     let found = group::list(client)
         .and_then(|groups| Ok((group::totals(client, &groups, Some(&topic.name), deadline)?, groups)));
     let (totals, groups) = match found {

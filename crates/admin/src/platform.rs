@@ -1,0 +1,132 @@
+//! The clocks, randomness, connections and stderr of a tool.
+//!
+//! `admin` and `commands` reach these only through the calling thread's [`Platform`], which is the [`System`] unless
+//! [`with`] has replaced it. A command therefore runs unchanged in the simulation, and repeats exactly for a seed.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use bytes::Bytes;
+use chronik_client::peers::Connector;
+use chronik_config::Lookup;
+use chronik_net::url::Body;
+use chronik_runtime::env::Env;
+use chronik_runtime::store::Store;
+use chronik_types::Millis;
+
+use crate::{Executor, Security, System};
+
+/// What a tool reaches the outside through: the [`System`], or a simulation.
+pub trait Platform: Executor {
+    /// Returns what opens connections to brokers and controllers, and logs in with `security`.
+    fn connector(&self, security: Option<&Security>) -> Arc<dyn Connector>;
+
+    /// Sends one HTTP request, as [`chronik_net::url::exchange`] does, and returns the answer's status and body.
+    ///
+    /// # Errors
+    /// The URL is invalid, or no answer arrives.
+    fn http(&self, method: &str, url: &str, body: Body<'_>, tls: &dyn Lookup) -> Result<(u16, Bytes)>;
+
+    /// Returns the object store that stands in for whichever a command names; with `None`, the command opens its own.
+    fn store(&self) -> Option<Arc<dyn Store>>;
+
+    /// Shows the user a line that is not a result.
+    fn note(&self, line: &str);
+
+    /// Whether signals, the keyboard and progress bars may be used.
+    fn has_terminal(&self) -> bool;
+}
+
+thread_local! {
+    static REPLACEMENT: RefCell<Option<Arc<dyn Platform>>> = const { RefCell::new(None) };
+}
+
+/// Formats a line that is not a result, such as a warning, and shows it to the user: on the [`System`], on stderr.
+#[macro_export]
+macro_rules! note {
+    ($($arguments:tt)*) => {
+        $crate::platform::current().note(&format!($($arguments)*))
+    };
+}
+
+/// Returns the calling thread's platform.
+pub fn current() -> Arc<dyn Platform> {
+    replacement().unwrap_or_else(|| Arc::new(System))
+}
+
+/// Runs `tool` on `platform`. The previous platform is restored afterwards, also if `tool` panics.
+pub fn with<T>(platform: Arc<dyn Platform>, tool: impl FnOnce() -> T) -> T {
+    struct Previous(Option<Arc<dyn Platform>>);
+
+    impl Drop for Previous {
+        fn drop(&mut self) {
+            REPLACEMENT.replace(self.0.take());
+        }
+    }
+
+    let _previous = Previous(REPLACEMENT.replace(Some(platform)));
+    tool()
+}
+
+/// Returns the wall-clock time.
+pub fn now() -> Millis {
+    ask_env(|env| env.now())
+}
+
+/// Returns the time since some fixed moment. It never goes back, so deadlines are on this clock.
+pub fn elapsed() -> Duration {
+    ask_env(|env| env.elapsed())
+}
+
+/// Returns a random number. Those of the [`System`] are fit for secrets.
+pub fn random() -> u128 {
+    ask_env(|env| env.random())
+}
+
+/// Returns `N` random bytes.
+pub fn random_bytes<const N: usize>() -> [u8; N] {
+    std::array::from_fn(|_| random() as u8)
+}
+
+/// Blocks for `duration`.
+pub fn sleep(duration: Duration) {
+    block_on(ask_env(|env| env.sleep(duration)));
+}
+
+/// Blocks until `future` has completed, and returns its output.
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
+    let executor: Arc<dyn Executor> = current();
+    executor.block_on(future)
+}
+
+fn replacement() -> Option<Arc<dyn Platform>> {
+    REPLACEMENT.with(|platform| platform.borrow().clone())
+}
+
+/// Allocates nothing on the system, since `produce` reads the clock for every record.
+fn ask_env<T>(ask: impl FnOnce(&dyn Env) -> T) -> T {
+    match replacement() {
+        Some(platform) => ask(&*platform.env()),
+        None => ask(&System),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::panic::catch_unwind;
+
+    use super::*;
+
+    #[test]
+    fn a_platform_is_replaced_only_while_its_tool_runs() {
+        let outer: Arc<dyn Platform> = Arc::new(System);
+        with(Arc::clone(&outer), || {
+            assert!(with(Arc::new(System), || !Arc::ptr_eq(&current(), &outer)));
+            assert!(catch_unwind(|| with::<()>(Arc::new(System), || panic!("the tool fails"))).is_err());
+            assert!(Arc::ptr_eq(&current(), &outer));
+        });
+        assert!(replacement().is_none());
+    }
+}
