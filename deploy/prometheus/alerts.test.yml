@@ -9,7 +9,11 @@ tests:
       - { series: 'chronik_controller_active{instance="b"}', values: "0x30" }
       - { series: 'chronik_partitions_under_replicated{instance="a"}', values: "0 0 40 40 0x26" }
       - { series: 'chronik_brokers_fenced{instance="a"}', values: "0 0 1 1 0x26" }
+      - { series: 'chronik_quorum_voters_behind{instance="a"}', values: "0 0 1 1 0x26" }
+      - { series: 'chronik_replicas_stalled{instance="a"}', values: "0 0 20 0x27" }
     alert_rule_test:
+      - { eval_time: 2m, alertname: ChronikReplicasStalled }
+      - { eval_time: 3m, alertname: ChronikVoterBehind }
       - { eval_time: 4m, alertname: ChronikUnderReplicated }
       - { eval_time: 4m, alertname: ChronikBrokerFenced }
       - { eval_time: 30m, alertname: ChronikNoController }
@@ -100,3 +104,30 @@ tests:
             exp_annotations:
               summary: "Requests of b to the object store keep failing: its disks will fill"
               todo: "chronik tier status"
+  - name: a controller that is no broker stays away
+    interval: 1m
+    input_series:
+      - { series: 'chronik_quorum_voters_behind{instance="a"}', values: "0 1x20" }
+      - { series: 'chronik_quorum_voters_behind{instance="b"}', values: "0x21" }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: ChronikVoterBehind
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations:
+              summary: "1 voters are down or not catching up: the quorum can bear fewer failures"
+              todo: "chronik cluster status"
+  - name: the catalog loses segments of a topic that two brokers lead
+    interval: 1m
+    input_series:
+      - { series: 'chronik_tier_unlisted_offsets{instance="a",topic="orders"}', values: "0 100x10" }
+      - { series: 'chronik_tier_unlisted_offsets{instance="b",topic="orders"}', values: "0 20x10" }
+      - { series: 'chronik_tier_unlisted_offsets{instance="b",topic="mail"}', values: "0x11" }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: ChronikRemoteSegmentsLost
+        exp_alerts:
+          - exp_labels: { severity: page, topic: orders }
+            exp_annotations:
+              summary: "The catalog has lost segments of orders: 120 offsets cannot be read"
+              todo: "Delete nothing in the bucket; chronik tier rebuild"

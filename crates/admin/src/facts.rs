@@ -3,13 +3,13 @@
 //!
 //! It contains only what the client is authorized to see, and records which parts are hidden.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_types::NodeId;
 use chronik_wire::messages::DescribeClusterRequest;
 
 use super::quorum::{Member, Quorum, describe};
-use crate::{Address, Client, Error, LogDir, Topic, Unserved};
+use crate::{Address, BrokerProblem, Client, Error, LogDir, Topic, Unserved};
 
 const VERSION_MAX: i16 = 2;
 /// The first version that can include fenced brokers (KIP-1073).
@@ -57,6 +57,10 @@ pub struct Facts {
     pub dirs: BTreeMap<NodeId, Result<Vec<LogDir>, Error>>,
     /// The replicas that each live broker cannot serve.
     pub unserved: BTreeMap<NodeId, Unserved>,
+    /// What else the live brokers know to be wrong with them.
+    pub problems: Vec<(NodeId, BrokerProblem)>,
+    /// The partitions whose last stable offset has stood still for some seconds, by topic and index.
+    pub unstable: BTreeSet<(String, i32)>,
     pub is_all_allowed: bool,
 }
 
@@ -85,6 +89,8 @@ impl Facts {
         for (id, _) in facts.brokers.iter().filter(|(_, broker)| !broker.fenced) {
             let storage = client.storage(Some(*id)).map(|storage| {
                 facts.unserved.insert(*id, storage.unserved);
+                facts.problems.extend(storage.problems.into_iter().map(|problem| (*id, problem)));
+                facts.unstable.extend(storage.unstable);
                 storage.dirs
             });
             facts.dirs.insert(*id, storage);
@@ -92,7 +98,7 @@ impl Facts {
         Ok(facts)
     }
 
-    /// Like [`Facts::ask`], but leaves `dirs` and `unserved` empty, so that one broker's answers are enough.
+    /// Like [`Facts::ask`], but leaves out what each broker reports, so that one broker's answers are enough.
     pub fn without_disks(client: &mut Client, mut quorum_client: Client) -> Result<Facts, Error> {
         let Brokers { cluster, all: brokers, is_all_allowed } = client.retry(brokers)?;
         let quorum = match describe(&mut quorum_client) {
@@ -103,9 +109,17 @@ impl Facts {
             Err(error) => return Err(error),
         };
         let topics = client.retry(Client::all_topics)?;
-        let dirs = BTreeMap::new();
-        let unserved = BTreeMap::new();
-        Ok(Facts { cluster, brokers, quorum, topics, dirs, unserved, is_all_allowed })
+        Ok(Facts {
+            cluster,
+            brokers,
+            quorum,
+            topics,
+            dirs: BTreeMap::new(),
+            unserved: BTreeMap::new(),
+            problems: Vec::new(),
+            unstable: BTreeSet::new(),
+            is_all_allowed,
+        })
     }
 
     /// Returns the quorum, if it could be described.

@@ -1,14 +1,20 @@
 //! ListTransactions (66) and DescribeTransactions (65): what the transaction coordinators know.
+//!
+//! A transaction is hanging if it is open in a partition to which no coordinator will send a marker (KIP-664).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use chronik_types::NodeId;
 use chronik_wire::messages::describe_transactions_response::TopicData;
 pub use chronik_wire::messages::describe_transactions_response::TransactionState;
 use chronik_wire::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
 
-use crate::{Client, CoordinatorType, Error};
+use crate::{Client, CoordinatorType, Error, OpenTransaction, Topic};
 
 /// The state of an open transaction, which blocks `read_committed` consumers.
 pub const ONGOING: &str = "Ongoing";
+const STATE_TOPIC: &str = "__transaction_state";
 
 /// A transactional id as returned by ListTransactions.
 pub struct Listed {
@@ -16,6 +22,19 @@ pub struct Listed {
     pub state: String,
     pub producer: i64,
     pub coordinator: NodeId,
+}
+
+/// A transaction that is open in one partition.
+pub struct Open {
+    pub at: OpenTransaction,
+    /// The transaction's state at its coordinator; `None` if it is hanging.
+    pub coordinated: Option<Rc<TransactionState>>,
+}
+
+impl Open {
+    pub fn partition_name(&self) -> String {
+        format!("{}-{}", self.at.topic, self.at.partition)
+    }
 }
 
 /// Lists the transactional ids of all brokers, sorted.
@@ -58,4 +77,46 @@ pub fn partitions(state: &TransactionState) -> Vec<String> {
         topic.partitions.iter().map(|partition| format!("{}-{partition}", &*topic.topic)).collect::<Vec<_>>()
     };
     state.topics.iter().flat_map(of_topic).collect()
+}
+
+/// Returns the open transactions in `topics`, sorted by partition and first offset. Partitions without a leader are
+/// skipped.
+///
+/// The partitions are queried both before and after the coordinators, so that a transaction that ends in between is not
+/// mistaken for a hanging one.
+pub fn open(client: &mut Client, topics: &[Topic]) -> Result<Vec<Open>, Error> {
+    let mut found = in_partitions(client, topics)?;
+    if found.is_empty() {
+        return Ok(Vec::new());
+    }
+    // Fail if a coordinator is offline: its transactions would not be listed, and would wrongly appear to be hanging.
+    let coordinators = client.metadata(Some(&[STATE_TOPIC]), false)?.topics;
+    if let Some(away) =
+        coordinators.iter().flat_map(|topic| &topic.partitions).find(|one| one.leader.is_none())
+    {
+        return Err(Error::NoLeader { subject: format!("{STATE_TOPIC}-{}", away.index) });
+    }
+    let mut by_producer: BTreeMap<i64, Vec<&mut Open>> = BTreeMap::new();
+    for open in found.values_mut() {
+        by_producer.entry(open.at.producer.producer_id.0).or_default().push(open);
+    }
+    for listed in client.retry(list)? {
+        let Some(its_own) = by_producer.get_mut(&listed.producer) else { continue };
+        let state = Rc::new(describe(client, &listed.id)?);
+        let written: BTreeSet<String> = partitions(&state).into_iter().collect();
+        for open in its_own {
+            open.coordinated = written.contains(&open.partition_name()).then(|| Rc::clone(&state));
+        }
+    }
+    let still = in_partitions(client, topics)?;
+    found.retain(|key, _| still.contains_key(key));
+    Ok(found.into_values().collect())
+}
+
+fn in_partitions(client: &mut Client, topics: &[Topic]) -> Result<BTreeMap<(String, i32, i64), Open>, Error> {
+    let found = client.open_transactions(topics)?.into_iter().map(|at| {
+        let key = (at.topic.clone(), at.partition, at.producer.current_txn_start_offset.0);
+        (key, Open { at, coordinated: None })
+    });
+    Ok(found.collect())
 }

@@ -53,12 +53,10 @@ fn bundle(arguments: &Bundle, printer: &mut Printer) -> Result<()> {
     let facts = arguments.connect.facts()?;
     let mut client = arguments.connect.client();
     let about = format!("chronik {}\n{}\n", env!("CARGO_PKG_VERSION"), time::format(platform::now()));
+    let status = view::cluster::document(&facts, &arguments.connect.problems(&facts));
     let mut files: Files = vec![
         ("about.txt".to_owned(), Ok(about.into())),
-        (
-            "status.json".to_owned(),
-            serde_json::to_vec_pretty(&view::cluster::document(&facts)).map_err(Into::into),
-        ),
+        ("status.json".to_owned(), serde_json::to_vec_pretty(&status).map_err(Into::into)),
     ];
     let topics: Vec<Owner> = facts.topics.iter().map(|topic| Owner::Topic(topic.name.clone())).collect();
     files.push(("topics.txt".to_owned(), settings(&mut client, &topics)));

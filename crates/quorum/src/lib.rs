@@ -73,6 +73,8 @@ use timer::Timer;
 /// The poll interval while a stopping leader waits for the other voters to acknowledge its resignation.
 const RESIGN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const RESIGN_POLLS_MAX: u32 = 40;
+/// A voter that has not caught up for this long is down or hung.
+const VOTER_BEHIND_AFTER: Duration = Duration::from_secs(10);
 
 /// Receives each new image, in order. Called under the quorum's lock, so it must only queue the image.
 pub type Subscriber = Box<dyn Fn(Published) + Send>;
@@ -314,6 +316,16 @@ impl Quorum {
         metrics.quorum_end.set(state.raft.log_end().0);
         metrics.quorum_high_watermark.set(state.raft.high_watermark().map_or(-1, |mark| mark.0));
         metrics.quorum_waits_for_room.set(i64::from(state.is_out_of_space()));
+        let now = self.env.elapsed();
+        let voters = state.raft.describe(now).map(|quorum| quorum.voters).unwrap_or_default();
+        let behind =
+            voters.iter().filter(|voter| voter.last_caught_up.is_none_or(|at| at + VOTER_BEHIND_AFTER < now));
+        metrics.quorum_voters_behind.set(behind.count() as i64);
+    }
+
+    /// Whether the metadata log or a vote waits for room on a full disk.
+    pub fn waits_for_room(&self) -> bool {
+        self.state.lock().is_out_of_space()
     }
 
     /// The quorum as its leader sees it; `None` on any other node.

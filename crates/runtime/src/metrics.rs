@@ -92,6 +92,7 @@ crate::metrics! {
             "Longest time that an open transaction has kept readers of committed records waiting";
         pub replicas_stalled: Gauge = "chronik_replicas_stalled", "Followers that have not fetched for several seconds";
         pub dirs_full: Gauge = "chronik_log_dirs_full", "Log directories that refuse writes because their disk is full";
+        pub dirs_offline: Gauge = "chronik_log_dirs_offline", "Log directories that have failed";
         pub dirs_degraded: Gauge = "chronik_log_dirs_degraded", "Log directories whose syncs hang or are slow";
         pub sync_probe_latency: Gauge = "chronik_sync_probe_latency_milliseconds",
             "Longest recent probe sync of a log directory; 0 while the directories are idle";
@@ -106,6 +107,8 @@ crate::metrics! {
             "End of the committed metadata, as far as this node knows";
         pub quorum_waits_for_room: Gauge = "chronik_quorum_waits_for_room",
             "Whether the metadata log or a vote waits for room on a full disk";
+        pub quorum_voters_behind: Gauge = "chronik_quorum_voters_behind",
+            "Voters that have not caught up with this node, the quorum's leader, for several seconds";
         pub brokers_active: Gauge = "chronik_brokers_active", "Brokers that are registered and not fenced",
             "kafka_controller_kafkacontroller_activebrokercount";
         pub brokers_fenced: Gauge = "chronik_brokers_fenced", "Brokers that are registered and fenced",

@@ -18,6 +18,8 @@ chronik_runtime::metrics! {
         pub reads: ReadMetrics;
         pub catalogs_behind: Gauge = "chronik_tier_catalogs_behind",
             "Partitions of __remote_log_metadata that cannot be read";
+        pub is_store_unusable: Gauge = "chronik_tier_store_unusable",
+            "1 while this broker cannot use its object store";
         pub records_skipped: Counter = "chronik_tier_skipped_records_total",
             "Unreadable records of __remote_log_metadata";
     }
@@ -31,6 +33,8 @@ chronik_runtime::metrics! {
             "kafka_server_brokertopicmetrics_remotelogsizebytes";
         pub remote_segments: Gauge = "chronik_tier_remote_segments", "Remote segments",
             "kafka_server_brokertopicmetrics_remotelogmetadatacount";
+        pub unlisted_offsets: Gauge = "chronik_tier_unlisted_offsets",
+            "Offsets that are neither on the leader's disk nor in a segment of the catalog";
         /// The closed local segments that are not uploaded.
         pub copy_lag_bytes: Gauge = "chronik_tier_copy_lag_bytes", "Bytes that await upload",
             "kafka_server_brokertopicmetrics_remotecopylagbytes";
@@ -88,7 +92,7 @@ impl TierMetrics {
     fn write_topics(&self, page: &mut String, as_kafka: bool) {
         let mut topics = self.topics.lock();
         topics.retain(|_, of| Arc::strong_count(of) > 1);
-        for metric in TopicMetrics::METRICS {
+        for metric in TopicMetrics::METRICS.iter().filter(|one| !as_kafka || !one.kafka_name.is_empty()) {
             let mut family =
                 Family::new(page, if as_kafka { metric.kafka_name } else { metric.name }, metric.help);
             if as_kafka {

@@ -188,6 +188,10 @@ impl Tiering {
         let next = |at| Some((at, self.remote.followed(at, |followed| followed.next)?));
         let from: BTreeMap<_, _> = indexes.filter_map(next).collect();
         drop(shared);
+        // A catalog that is read again may lack segments, and no record says so.
+        for partition in self.replicas.partitions.all() {
+            self.remote.touch(partition.topic_id, partition.name.partition);
+        }
         let tasks = self.cluster.tasks.child();
         let here = Arc::clone(self);
         let indexes = from.keys().copied().collect::<Vec<_>>();

@@ -104,6 +104,7 @@ impl Service for Tiering {
     }
 
     fn metrics(&self) -> String {
+        self.remote.metrics.is_store_unusable.set(self.store_failure().is_some().into());
         self.remote.metrics.page()
     }
 }

@@ -19,6 +19,7 @@ const FAILURES_REPORTED: u32 = 3;
 pub(super) struct Amounts {
     remote_bytes: i64,
     remote_segments: i64,
+    unlisted_offsets: i64,
     lag_bytes: i64,
     lag_segments: i64,
     /// The largest timestamp of the first closed segment that is not uploaded.
@@ -31,6 +32,7 @@ impl Amounts {
         let old = std::mem::replace(self, new);
         metrics.remote_bytes.inc_by(new.remote_bytes - old.remote_bytes);
         metrics.remote_segments.inc_by(new.remote_segments - old.remote_segments);
+        metrics.unlisted_offsets.inc_by(new.unlisted_offsets - old.unlisted_offsets);
         metrics.copy_lag_bytes.inc_by(new.lag_bytes - old.lag_bytes);
         metrics.copy_lag_segments.inc_by(new.lag_segments - old.lag_segments);
     }
@@ -42,9 +44,16 @@ impl Tiering {
         let measured = partition.with_log(|log, _| {
             let lineage = Lineage::of(log);
             let local_start = log.local_start_offset();
-            let of_catalog =
-                |all: &Segments| (all.size_bytes(), all.count(), all.covered(&lineage, local_start));
-            let (bytes, count, covered) =
+            let remote_part = Lineage { end: local_start, ..lineage.clone() };
+            let of_catalog = |all: &Segments| {
+                (
+                    all.size_bytes(),
+                    all.count(),
+                    all.covered(&lineage, local_start),
+                    unlisted(all, &remote_part),
+                )
+            };
+            let (bytes, count, covered, unlisted_offsets) =
                 self.remote.with(partition.topic_id, partition.name.partition, of_catalog)?;
             if !leads {
                 return Some(Amounts::default());
@@ -55,6 +64,7 @@ impl Tiering {
             Some(Amounts {
                 remote_bytes: bytes.cast_signed(),
                 remote_segments: count as i64,
+                unlisted_offsets,
                 lag_bytes: lag_bytes.cast_signed(),
                 lag_segments: lag_segments as i64,
                 lag_since: first.first().map(|segment| segment.max_timestamp),
@@ -121,15 +131,10 @@ impl Tiering {
     ) -> Option<TieredPartition> {
         let lineage = Lineage::of(log);
         let remote_part = Lineage { end: log.local_start_offset(), ..lineage.clone() };
-        let unlisted = |segments: &Segments| {
-            let listed =
-                segments.spans(&remote_part, remote_part.start).map(|span| span.end.0 - span.start.0);
-            remote_part.end.0 - remote_part.start.0 - listed.sum::<i64>()
-        };
         let settles_at = self.remote.distrusted_until(partition.topic_id).unwrap_or_default();
         let settles_in = settles_at.saturating_sub(self.env().elapsed());
         self.remote.with(partition.topic_id, partition.name.partition, |segments| TieredPartition {
-            unlisted_offsets: unlisted(segments),
+            unlisted_offsets: unlisted(segments, &remote_part),
             settles_in_ms: i64::try_from(settles_in.as_millis()).unwrap_or(i64::MAX),
             topic: (&*partition.name.topic).into(),
             partition_index: partition.name.partition,
@@ -146,4 +151,10 @@ impl Tiering {
             lag_ms: amounts.lag_since.map_or(0, |since| self.env().now().0.saturating_sub(since.0).max(0)),
         })
     }
+}
+
+/// Returns how many offsets of a log's `remote_part` no segment has.
+fn unlisted(segments: &Segments, remote_part: &Lineage) -> i64 {
+    let listed = segments.spans(remote_part, remote_part.start).map(|span| span.end.0 - span.start.0);
+    (remote_part.end.0 - remote_part.start.0 - listed.sum::<i64>()).max(0)
 }

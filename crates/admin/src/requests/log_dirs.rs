@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 use chronik_wire::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use chronik_wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
+pub use chronik_wire::messages::describe_log_dirs_response::BrokerProblem;
 use chronik_wire::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use super::{Client, Error, Wanted};
@@ -19,11 +20,15 @@ const FREE_BYTES_MIN: u64 = 1 << 20;
 /// The names of the partitions whose replicas a broker cannot serve, by what it gives as reason and remedy.
 pub type Unserved = BTreeMap<String, Vec<String>>;
 
-/// A broker's log directories, without their replicas, and the replicas that it cannot serve. Kafka reports none.
+/// A broker's log directories, without their replicas, and what only a Chronik broker reports with them.
 #[derive(Debug, Clone, Default)]
 pub struct Storage {
     pub dirs: Vec<LogDir>,
     pub unserved: Unserved,
+    /// What else the broker knows to be wrong with it.
+    pub problems: Vec<BrokerProblem>,
+    /// The partitions that it leads whose last stable offset has stood still for some seconds, by topic and index.
+    pub unstable: Vec<(String, i32)>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -130,7 +135,10 @@ impl Client {
             let name = format!("{}-{}", replica.topic, replica.partition_index);
             unserved.entry(replica.reason.to_string()).or_default().push(name);
         }
-        Ok(Storage { dirs: log_dirs(answer)?, unserved })
+        let problems = std::mem::take(&mut answer.problems);
+        let unstable = answer.unstable_partitions.iter();
+        let unstable = unstable.map(|one| (one.topic.to_string(), one.partition_index.0)).collect();
+        Ok(Storage { dirs: log_dirs(answer)?, unserved, problems, unstable })
     }
 }
 

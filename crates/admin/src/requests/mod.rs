@@ -41,7 +41,7 @@ pub use configs::{Changes, Owner, Setting, Source};
 pub use coordinator::CoordinatorType;
 pub use error::Error;
 pub use features::Feature;
-pub use log_dirs::{LogDir, Replica, Space, Storage, Unserved};
+pub use log_dirs::{BrokerProblem, LogDir, Replica, Space, Storage, Unserved};
 pub use metadata::{Partition, Topic};
 pub use offsets::{At, FoundOffset, FoundOffsets, Isolation};
 pub use partitions::{OpenTransaction, PartitionProducer};

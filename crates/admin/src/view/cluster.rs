@@ -32,8 +32,8 @@ pub fn partitions<'a>(judged: &'a [Judged<'a>]) -> View<'a, Judged<'a>> {
         .json("underReplicated", |one| one.partition.is_under_replicated())
 }
 
-/// Returns the whole state as a document.
-pub fn document(facts: &Facts) -> Value {
+/// Returns the whole state as a document, with what [`health::problems`] has found.
+pub fn document(facts: &Facts, problems: &[Finding]) -> Value {
     let brokers = facts.brokers.iter().map(|(id, broker)| {
         json!({ "id": id.0, "address": broker.address.to_string(), "rack": broker.rack, "fenced": broker.fenced })
     });
@@ -67,7 +67,7 @@ pub fn document(facts: &Facts) -> Value {
         "partitions": partitions(&judged),
         "withoutLeader": Trouble::Leaderless.count(&judged),
         "notServed": Trouble::Unserved.count(&judged),
-        "problems": health::problems(facts).iter().map(Finding::with_remedy).collect::<Value>(),
+        "problems": problems.iter().map(Finding::with_remedy).collect::<Value>(),
         "hidden": facts.hidden(),
         "underReplicated": judged.iter().filter(|one| one.partition.is_under_replicated()).count(),
     })

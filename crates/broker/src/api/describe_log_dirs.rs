@@ -5,8 +5,8 @@
 //! neither partitions nor sizes. A replica that moves is listed twice: its copy is a future replica, with an estimate
 //! of its lag.
 //!
-//! A tagged field of our own lists the replicas that the broker cannot serve, whichever topics were asked for. Another
-//! has the state of tiered storage.
+//! Tagged fields of our own have the state of tiered storage and, whichever topics were asked for, the replicas that
+//! the broker cannot serve, its other problems, and the partitions in which a transaction keeps consumers waiting.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,8 @@ use chronik_replica::partition::Partition;
 use chronik_tier::METADATA_TOPIC;
 use chronik_types::ErrorCode;
 use chronik_wire::messages::describe_log_dirs_response::{
-    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic, TierState, UnservedReplica,
+    BrokerProblem, DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic, TierState,
+    UnservedReplica, UnstablePartition,
 };
 
 use crate::context::RequestContext;
@@ -45,6 +46,11 @@ fn handle(context: &RequestContext, request: Request) -> Response {
         partition_index: name.partition,
         reason: why.explanation().into(),
     });
+    let problems = replicas.problems().into_iter();
+    let problems = problems.map(|one| BrokerProblem { text: one.text.into(), remedy: one.remedy.into() });
+    let unstable = replicas.unstable.lock().clone().into_iter();
+    let unstable = unstable
+        .map(|name| UnstablePartition { topic: (&*name.topic).into(), partition_index: name.partition });
     let tier = match &context.shared.tiering {
         Some(tiering) => Some(tiering.describe(&partitions)),
         None => replicas.cluster.image().state.topic_named(METADATA_TOPIC).map(|_| TierState::default()),
@@ -53,6 +59,8 @@ fn handle(context: &RequestContext, request: Request) -> Response {
         results: dirs,
         unserved_replicas: unserved.collect(),
         tier: tier.into_iter().collect(),
+        problems: problems.collect(),
+        unstable_partitions: unstable.collect(),
         ..Default::default()
     }
 }

@@ -99,6 +99,10 @@ fn doctor_names_a_missing_topic_and_its_letters_are_put_back_once() {
     shows(&node, json!({ "waiting": 1, "archiving": 2, "dead": null, "deadLettersBlocked": "missing" }));
     let said = fails(&node, "doctor");
     assert!(said.contains(CREATE_DLQ) && said.contains("jobs-0 cannot be written: missing"), "{said}");
+    wait_until("the same problem in `cluster status` and the console", || {
+        let status = String::from_utf8(node.try_run(&["cluster", "status"], "").stderr).unwrap();
+        [status, node.page("/")].iter().all(|said| said.contains("topic dlq.jobs does not exist"))
+    });
     run(&node, CREATE_DLQ);
     shows(&node, json!({ "lag": 1, "archiving": 0, "dead": 2, "deadLettersBlocked": null }));
 

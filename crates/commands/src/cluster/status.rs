@@ -30,13 +30,13 @@ pub struct Arguments {
 /// The cluster has a problem.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let facts = arguments.connect.facts()?;
+    let problems = arguments.connect.problems(&facts);
     if printer.is_json() {
-        printer.document(&view::cluster::document(&facts))?;
+        printer.document(&view::cluster::document(&facts, &problems))?;
     } else {
         print(&facts, printer, arguments.partitions)?;
     }
     printer.flush()?;
-    let problems = health::problems(&facts);
     if problems.is_empty() { Ok(()) } else { bail!(joined(problems.iter().map(Finding::with_remedy), "\n")) }
 }
 
@@ -116,7 +116,7 @@ fn since(now: i64, caught_up: i64) -> String {
 mod tests {
     #![allow(clippy::needless_raw_string_hashes, reason = "expect-test writes them")]
 
-    use std::collections::BTreeMap;
+    use std::collections::{BTreeMap, BTreeSet};
 
     use chronik_types::{ErrorCode, NodeId, TopicId};
     use expect_test::expect;
@@ -166,6 +166,8 @@ mod tests {
             topics: vec![topic],
             dirs,
             unserved: BTreeMap::new(),
+            problems: Vec::new(),
+            unstable: BTreeSet::new(),
             is_all_allowed,
         }
     }
@@ -233,8 +235,5 @@ mod tests {
             customer-orders-11  1       1,2,3     1,2  3        under-replicated
         "#]]
         .assert_eq(&shown(&facts));
-        let problems: Vec<String> =
-            health::problems(&facts).into_iter().map(|problem| problem.text).collect();
-        assert_eq!(problems, ["1 partition under-replicated", "broker 3 is fenced"]);
     }
 }

@@ -7,7 +7,6 @@ use chronik_admin::text::{counted, joined, named};
 use chronik_admin::{Client, ClientOptions, Topic, authorizer, platform};
 use chronik_state::cluster::REMOTE_LOG_METADATA_TOPIC;
 
-use super::{dead_letters, tier};
 use crate::options::connect::Connect;
 
 /// A larger clock skew distorts timestamps and retention.
@@ -25,7 +24,7 @@ pub fn check_quorum(connect: &Connect) -> Vec<Finding> {
     let remedy = "start this node, and controllers until a majority runs";
     found.map_or_else(
         |error| vec![Finding::wrong("quorum", error.to_string(), remedy)],
-        |found| quorum(&found),
+        |found| health::quorum(&found).into_iter().chain([clock(&found)]).collect(),
     )
 }
 
@@ -41,11 +40,12 @@ pub fn check(connect: &Connect) -> Vec<Finding> {
     let asked = joined(&connect.options().bootstrap, ",");
     let mut findings =
         vec![Finding::fine("cluster", format!("checking the cluster at {asked} (--bootstrap-server)"))];
-    findings.extend(facts.quorum().into_iter().flat_map(quorum));
+    findings.extend(facts.quorum().map(clock));
     let allow =
         "use an authorized account; check one with `chronik acl why USER describe topic:NAME` (or cluster)";
     findings.extend(facts.hidden().into_iter().map(|hidden| Finding::warning("rights", hidden, allow)));
-    findings.extend(health::problems(&facts));
+    let mut client = connect.client();
+    findings.extend(health::judge(&mut client, &facts));
     findings.extend(single_copies(&facts));
     if findings.iter().all(|finding| !["listeners", "brokers"].contains(&finding.about)) {
         let brokers = counted(facts.brokers.len(), "broker");
@@ -57,19 +57,15 @@ pub fn check(connect: &Connect) -> Vec<Finding> {
         findings.push(Finding::fine("replication", format!("all replicas of {topics} are in sync")));
     }
     findings.extend(health::disks(&facts, FREE_PERCENT));
-    findings.extend(tier::check(&mut connect.client(), &facts));
     let has_catalog = facts.topics.iter().any(|topic| topic.name == REMOTE_LOG_METADATA_TOPIC);
-    let writers = authorizer::writers_of_cluster(&mut connect.client(), has_catalog);
+    let writers = authorizer::writers_of_cluster(&mut client, has_catalog);
     findings.extend(writers.into_iter().map(|text| Finding::fine("rights", text)));
-    findings.extend(dead_letters::check(&mut connect.client()));
     findings
 }
 
-/// Checks the voters, and this machine's clock against that of their leader.
-fn quorum(found: &Quorum) -> Vec<Finding> {
-    let mut findings = health::quorum(found);
-    findings.push(skew(platform::now().0 - found.now()));
-    findings
+/// Checks this machine's clock against that of the quorum's leader.
+fn clock(found: &Quorum) -> Finding {
+    skew(platform::now().0 - found.now())
 }
 
 fn skew(millis: i64) -> Finding {

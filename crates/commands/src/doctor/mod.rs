@@ -3,10 +3,8 @@
 //! Each check is a function from observations to findings. The command changes nothing.
 
 mod cluster;
-mod dead_letters;
 mod machine;
 mod node;
-mod tier;
 
 use anyhow::Result;
 use chronik_loader as loader;

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chronik_admin::facts::Facts;
+use chronik_admin::health::{self, Finding};
 use chronik_admin::text::time;
 use chronik_admin::{Address, Client, ClientOptions, Error, Security};
 use clap::Parser;
@@ -124,15 +125,20 @@ impl Connect {
 
     /// Fetches the cluster's brokers, quorum, topics and log directories.
     pub fn facts(&self) -> Result<Facts, Error> {
-        Facts::ask(&mut self.client(), self.quorum_client())
+        Facts::ask(&mut self.client(), self.impatient_client())
     }
 
     /// Like [`Connect::facts`], but does not ask each broker for its log directories.
     pub fn facts_without_disks(&self) -> Result<Facts, Error> {
-        Facts::without_disks(&mut self.client(), self.quorum_client())
+        Facts::without_disks(&mut self.client(), self.impatient_client())
     }
 
-    fn quorum_client(&self) -> Client {
+    /// Returns what is wrong with the cluster. Its requests time out soon, since they may go to a node that is down.
+    pub fn problems(&self, facts: &Facts) -> Vec<Finding> {
+        health::problems(&mut self.impatient_client(), facts)
+    }
+
+    fn impatient_client(&self) -> Client {
         Client::new(ClientOptions { timeout: self.timeout.min(CONTROLLER_TIMEOUT), ..self.options() })
     }
 

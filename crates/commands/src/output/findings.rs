@@ -1,7 +1,7 @@
 //! The results of checks, as `doctor` and `schema doctor` print them.
 
 use anyhow::{Result, bail};
-use chronik_admin::health::{Finding, Severity};
+use chronik_admin::health::Finding;
 use chronik_admin::view::View;
 
 use super::print::printable;
@@ -30,7 +30,7 @@ pub fn report(findings: &[Finding], printer: &mut Printer) -> Result<()> {
         }
     }
     printer.flush()?;
-    match findings.iter().filter(|finding| finding.severity == Severity::Wrong).count() {
+    match findings.iter().filter(|finding| finding.is_wrong()).count() {
         0 => Ok(()),
         1 => bail!("1 problem found"),
         count => bail!("{count} problems found"),

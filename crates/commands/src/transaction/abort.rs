@@ -6,14 +6,13 @@
 //! Kafka's tool does not check.
 
 use anyhow::{Context, Result, bail};
-use chronik_admin::transactions::{self, ONGOING};
-use chronik_admin::{Client, CoordinatorType, Error, OpenTransaction, note};
+use chronik_admin::transactions::{self, ONGOING, Open};
+use chronik_admin::{Client, CoordinatorType, Error, note};
 use chronik_records::batch::EndTxnMarker;
 use chronik_types::Offset;
 use chronik_wire::messages::InitProducerIdRequest;
 use serde_json::json;
 
-use super::open::{self, Open};
 use crate::Printer;
 use crate::options::connect::Connect;
 use crate::options::partition_name::PartitionName;
@@ -69,10 +68,10 @@ fn by_coordinator(client: &mut Client, id: &str) -> Result<()> {
 fn in_partition(client: &mut Client, partition: &PartitionName, offset: i64, force: bool) -> Result<()> {
     let topic = client.topic(&partition.topic, false)?;
     let is_it = |open: &Open| {
-        (open.partition.index, open.producer.current_txn_start_offset) == (partition.index, Offset(offset))
+        (open.at.partition, open.at.producer.current_txn_start_offset) == (partition.index, Offset(offset))
     };
-    let found = open::find(client, &[topic])?.into_iter().find(is_it);
-    let Open { leader, producer, coordinated, .. } = found.with_context(|| {
+    let found = transactions::open(client, &[topic])?.into_iter().find(is_it);
+    let Open { at, coordinated } = found.with_context(|| {
         format!(
             "no open transaction starts at offset {offset} of {partition}; see `chronik transaction why {}`",
             partition.topic
@@ -88,8 +87,6 @@ fn in_partition(client: &mut Client, partition: &PartitionName, offset: i64, for
         }
         note!("warning: {}", crate::output::print::printable(&warning));
     }
-    let marker = EndTxnMarker { commit: false, coordinator_epoch: producer.coordinator_epoch.max(0) };
-    let open =
-        OpenTransaction { topic: partition.topic.clone(), partition: partition.index, leader, producer };
-    Ok(client.write_marker(&open, marker)?)
+    let marker = EndTxnMarker { commit: false, coordinator_epoch: at.producer.coordinator_epoch.max(0) };
+    Ok(client.write_marker(&at, marker)?)
 }

@@ -2,7 +2,6 @@
 //! does not finish.
 
 mod abort;
-mod open;
 mod why;
 
 use anyhow::Result;

@@ -3,11 +3,10 @@
 use anyhow::{Result, bail};
 use chronik_admin::Error;
 use chronik_admin::text::time;
-use chronik_admin::transactions::ONGOING;
+use chronik_admin::transactions::{self, ONGOING, Open};
 use chronik_admin::view::View;
 use chronik_types::Millis;
 
-use super::open::{self, Open};
 use crate::Printer;
 use crate::options::connect::Connect;
 
@@ -30,12 +29,12 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         },
         None => client.retry(|client| client.metadata(None, false))?.topics,
     };
-    let found = open::find(&mut client, &topics)?;
+    let found = transactions::open(&mut client, &topics)?;
     let view = View::of(&found)
-        .json("topic", |open| &open.partition.topic)
-        .json("partition", |open| open.partition.index)
-        .json("startOffset", |open| open.producer.current_txn_start_offset.0)
-        .json("producerId", |open| open.producer.producer_id.0)
+        .json("topic", |open| &open.at.topic)
+        .json("partition", |open| open.at.partition)
+        .json("startOffset", |open| open.at.producer.current_txn_start_offset.0)
+        .json("producerId", |open| open.at.producer.producer_id.0)
         .json("hanging", |open| open.coordinated.is_none())
         .json("transactionalId", |open| Some(&*open.coordinated.as_ref()?.transactional_id))
         .json("state", |open| Some(&*open.coordinated.as_ref()?.transaction_state))
@@ -48,14 +47,14 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
 }
 
 fn explain(open: &Open) -> String {
-    let partition = &open.partition;
-    let offset = open.producer.current_txn_start_offset;
+    let partition = open.partition_name();
+    let offset = open.at.producer.current_txn_start_offset;
     let waits = format!("{partition}: consumers wait at offset {offset}");
     let Some(state) = &open.coordinated else {
         return format!(
             "{waits} for a hanging transaction of producer {}\n  no transactional id that you may describe has it, so no timeout ends it\n  \
              to end it: chronik transaction abort --partition {partition} --start-offset {offset}",
-            open.producer.producer_id.0
+            open.at.producer.producer_id.0
         );
     };
     let id = crate::output::print::printable(&state.transactional_id);

@@ -16,16 +16,16 @@ use super::parts::{State, badge, broker_link, bytes, command, count, counted, li
 use super::table::Table;
 use super::visit::{Answer, Visit};
 
-/// A short timeout for describing the quorum, because a broker keeps waiting when there is no controller.
-const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout of requests that may wait for a controller or a coordinator that is down.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A disk with less than this percentage free is shown as a problem.
 const FREE_PERCENT: u64 = 1;
 
 /// Renders the overview page.
 pub(crate) fn show(visit: &Visit) -> Result<Answer> {
-    let cluster = Facts::ask(&mut visit.client(), visit.client_for(CONTROLLER_TIMEOUT))?;
+    let cluster = Facts::ask(&mut visit.client(), visit.client_for(SHORT_TIMEOUT))?;
     let hidden = cluster.hidden();
-    let mut problems = health::problems(&cluster);
+    let mut problems = health::problems(&mut visit.client_for(SHORT_TIMEOUT), &cluster);
     problems.extend(
         health::disks(&cluster, FREE_PERCENT).into_iter().filter(|disk| disk.severity != Severity::Fine),
     );

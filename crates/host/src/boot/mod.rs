@@ -186,6 +186,7 @@ impl Host {
             reserve,
             coordinators: Arc::clone(&engine),
             unserved,
+            unstable: Default::default(),
             reconcile,
             readers: remote.as_ref().map(|remote| remote_reads::readers(&cluster, remote)),
             remote,

@@ -5,6 +5,7 @@
 //! holds each lock only briefly; blocking work runs as a background job.
 //! Intervals are read again every time, because they can be changed dynamically.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -32,6 +33,10 @@ const TRANSACTIONS_INTERVAL_MS: u64 = 1_000;
 /// A transaction counts as late when it is open this much longer than the maximum transaction timeout
 /// (`ProducerStateManager.LATE_TRANSACTION_BUFFER_MS`).
 const LATE_TRANSACTION_BUFFER: Duration = Duration::from_mins(5);
+/// A partition is reported to the tools that look for hanging transactions once its last stable offset is this old.
+const UNSTABLE_AFTER: Duration = Duration::from_secs(10);
+/// The most partitions that are reported to them.
+const UNSTABLE_MAX: usize = 1000;
 
 /// Starts all maintenance tasks. They end when the node stops.
 pub(crate) fn start(lifecycle: &Arc<Lifecycle>) {
@@ -230,12 +235,18 @@ fn measure_transactions(replicas: &Arc<Replicas>) {
         u64::try_from(replicas.cluster.config.load().transactions.timeout_max_ms).unwrap_or_default();
     let late = Duration::from_millis(longest) + LATE_TRANSACTION_BUFFER;
     let mut oldest = 0;
+    let mut unstable = Vec::new();
     replicas.partitions.visit(Work::Transactions, replicas.cluster.env.now(), |partition| {
         let Some(age) = partition.unstable_for(now, late) else { return Next::Idle };
         oldest = age.as_secs().max(oldest);
+        if age >= UNSTABLE_AFTER {
+            unstable.push((Reverse(age), partition.name.clone()));
+        }
         Next::Again
     });
     replicas.metrics.last_stable_offset_age.set(i64::try_from(oldest).unwrap_or(i64::MAX));
+    unstable.sort_unstable();
+    *replicas.unstable.lock() = unstable.into_iter().take(UNSTABLE_MAX).map(|(_, name)| name).collect();
 }
 
 /// Watches for failed log directories and fails their partitions' parked requests. As in Kafka, the node halts if the

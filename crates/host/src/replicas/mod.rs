@@ -12,6 +12,7 @@ pub mod moves;
 mod offline;
 pub(crate) mod offload;
 pub(crate) mod outdated;
+pub mod problems;
 pub mod recently_fenced;
 pub(crate) mod reconcile;
 pub(crate) mod remote_reads;
@@ -36,7 +37,8 @@ use chronik_runtime::metrics::Metrics;
 use chronik_state::image::MetadataImage;
 use chronik_tier::Remote;
 use chronik_tier::reader::Readers;
-use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId, TopicPartition};
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::cluster::Cluster;
@@ -75,6 +77,8 @@ pub struct Replicas {
     pub(crate) reserve: Arc<Reserve>,
     pub coordinators: Arc<Engine>,
     pub(crate) unserved: Arc<UnservedReplicas>,
+    /// The partitions led here whose last stable offset has stood still for some seconds, the longest first.
+    pub unstable: Mutex<Vec<TopicPartition>>,
     pub(crate) reconcile: Arc<Critical<Reconcile>>,
     /// Both are set if the broker has an object store.
     pub remote: Option<Arc<Remote>>,

@@ -33,6 +33,8 @@ impl Service for Replicas {
         self.cluster.quorum.measure(&self.metrics);
         let full = self.dirs.iter().filter(|dir| dir.data.is_full()).count();
         self.metrics.dirs_full.set(full as i64);
+        let offline = self.dirs.iter().filter(|dir| dir.data.is_offline()).count();
+        self.metrics.dirs_offline.set(offline as i64);
         let image = self.cluster.image();
         let active = image.state.brokers().filter(|broker| broker.is_active()).count();
         let fenced = image.state.brokers().filter(|broker| broker.fenced).count();
@@ -47,17 +49,8 @@ impl Service for Replicas {
     }
 
     fn health_problem(&self) -> Option<&'static str> {
-        let dirs = &self.dirs;
-        let network = self.cluster.health.network.lock();
-        if dirs.iter().any(|dir| dir.data.is_offline()) {
-            Some("a log directory is offline")
-        } else if dirs.iter().any(|dir| dir.data.is_degraded()) {
-            Some("the syncs of a log directory hang or are slow")
-        } else if network.is_unreachable {
-            Some("most other brokers cannot reach this one")
-        } else {
-            (!network.cut_off_from.is_empty()).then_some("this broker cannot reach a leader that others can")
-        }
+        let has_offline_dir = self.dirs.iter().any(|dir| dir.data.is_offline());
+        has_offline_dir.then_some("a log directory is offline").or_else(|| self.detected_fault())
     }
 }
 

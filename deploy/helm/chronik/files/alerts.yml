@@ -23,6 +23,20 @@ groups:
         annotations:
           summary: "{{ $value }} nodes say that they are the active controller"
           todo: "Is a majority of the controllers running? /readyz of each tells what it waits for"
+      - alert: ChronikVoterBehind
+        expr: max(chronik_quorum_voters_behind) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} voters are down or not catching up: the quorum can bear fewer failures"
+          todo: "chronik cluster status"
+      - alert: ChronikQuorumWaitsForRoom
+        expr: chronik_quorum_waits_for_room > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} can neither vote nor follow the metadata: the disk of its metadata log is full"
+          todo: "Make room; the node goes on by itself"
       - alert: ChronikReplicasNotServed
         expr: chronik_partitions_offline > 0
         labels: { severity: page }
@@ -36,6 +50,13 @@ groups:
         annotations:
           summary: "{{ $value }} partitions lack a replica in sync"
           todo: "chronik cluster status"
+      - alert: ChronikReplicasStalled
+        expr: chronik_replicas_stalled > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} replicas of {{ $labels.instance }} have stopped fetching from their leaders"
+          todo: "The node's log has the reason"
       - alert: ChronikTransactionOpen
         expr: chronik_last_stable_offset_age_seconds > 1200
         for: 1m
@@ -43,6 +64,12 @@ groups:
         annotations:
           summary: "Readers of committed records wait for a transaction that has been open for {{ $value | humanizeDuration }}"
           todo: "The log of {{ $labels.instance }} names partition and producer; chronik transaction why"
+      - alert: ChronikDiskOffline
+        expr: chronik_log_dirs_offline > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} log directories of {{ $labels.instance }} have failed"
+          todo: "chronik cluster status names them; repair or replace the disk, and restart the node"
       - alert: ChronikDiskFull
         expr: chronik_log_dirs_full > 0
         for: 1m
@@ -112,6 +139,20 @@ groups:
         annotations:
           summary: "Requests of {{ $labels.instance }} to the object store keep failing: its disks will fill"
           todo: "chronik tier status"
+      - alert: ChronikObjectStoreUnusable
+        expr: chronik_tier_store_unusable > 0
+        for: 15m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} uploads nothing, because it cannot use its object store: its disks will fill"
+          todo: "chronik doctor"
+      - alert: ChronikUploadsFailing
+        expr: increase(chronik_tier_copy_errors_total[5m]) > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Uploads of {{ $labels.topic }} keep failing on {{ $labels.instance }}"
+          todo: "chronik tier status"
       - alert: ChronikUploadsBehind
         expr: min_over_time(chronik_tier_copy_lag_segments[1h]) > 0 and delta(chronik_tier_copy_lag_bytes[1h]) > 0
         for: 1h
@@ -133,3 +174,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot read {{ $value }} partitions of __remote_log_metadata"
           todo: "chronik topic describe __remote_log_metadata"
+      - alert: ChronikRemoteSegmentsLost
+        expr: sum by (topic) (chronik_tier_unlisted_offsets) > 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "The catalog has lost segments of {{ $labels.topic }}: {{ $value }} offsets cannot be read"
+          todo: "Delete nothing in the bucket; chronik tier rebuild"

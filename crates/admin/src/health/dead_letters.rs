@@ -5,13 +5,14 @@
 
 use std::collections::BTreeSet;
 
-use chronik_admin::group::{self, Kind, share};
-use chronik_admin::health::Finding;
-use chronik_admin::queue::{self, COPY_KEY, TOPIC_KEY};
-use chronik_admin::text::counted;
-use chronik_admin::{Client, Error, Owner, Setting};
 use chronik_config::DeadLetterConfig;
 use chronik_types::ErrorCode;
+
+use super::Finding;
+use crate::group::{self, Kind, share};
+use crate::queue::{self, COPY_KEY, TOPIC_KEY};
+use crate::text::counted;
+use crate::{Client, Error, Owner, Setting};
 
 const ABOUT: &str = "dead letters";
 const ENABLE_KEY: &str = "errors.deadletterqueue.group.enable";
@@ -43,25 +44,54 @@ struct Target {
 }
 
 /// Checks every group that has a dead-letter topic. Finds nothing in a cluster without one.
-pub fn check(client: &mut Client) -> Vec<Finding> {
-    // Either list may be hidden from this user, or unknown to an older broker.
-    let listed = group::list(client).unwrap_or_default().into_iter();
-    let existing: BTreeSet<String> =
-        listed.filter(|group| group.kind == Kind::Share.name()).map(|group| group.group).collect();
-    let mut groups: BTreeSet<String> = client.configured_groups().unwrap_or_default().into_iter().collect();
-    groups.extend(existing.iter().cloned());
+///
+/// If the cluster `is_in_trouble`, it stops at the first group that cannot be checked: each may cost a timeout.
+pub(super) fn check(client: &mut Client, is_in_trouble: bool) -> Vec<Finding> {
+    let groups = candidates(client);
+    if groups.is_empty() {
+        return Vec::new();
+    }
+    let existing = share_groups(client);
     let mut findings = Vec::new();
     for group in &groups {
-        findings.extend(check_group(client, group, existing.contains(group)).unwrap_or_else(|error| {
-            let text = format!("group {group} was not checked: {error}");
-            vec![Finding::warning(
-                ABOUT,
-                text,
-                "use an account that may describe the configs of groups, topics and brokers",
-            )]
-        }));
+        match check_group(client, group, existing.contains(group)) {
+            Ok(found) => findings.extend(found),
+            Err(error) => {
+                let remedy = if error.is_denied() {
+                    "use an account that may describe the configs of groups, topics and brokers"
+                } else {
+                    "try again when all brokers answer"
+                };
+                findings.push(Finding::warning(
+                    ABOUT,
+                    format!("group {group} was not checked: {error}"),
+                    remedy,
+                ));
+                if is_in_trouble && !error.is_denied() {
+                    break;
+                }
+            }
+        }
     }
     findings
+}
+
+/// Returns the groups that have a dead-letter topic, or may have one.
+fn candidates(client: &mut Client) -> BTreeSet<String> {
+    // The first list may be hidden from this user, or unknown to an older broker.
+    let groups = match client.configured_groups() {
+        Ok(groups) => groups.into_iter().collect(),
+        Err(_) => share_groups(client),
+    };
+    let owners: Vec<Owner> = groups.iter().cloned().map(Owner::Group).collect();
+    let Ok(settings) = client.settings_of(&owners, Some(&[TOPIC_KEY])) else { return groups };
+    let both = groups.into_iter().zip(settings);
+    both.filter(|(_, settings)| !value(settings, TOPIC_KEY).is_empty()).map(|(group, _)| group).collect()
+}
+
+fn share_groups(client: &mut Client) -> BTreeSet<String> {
+    let listed = group::list(client).unwrap_or_default().into_iter();
+    listed.filter(|group| group.kind == Kind::Share.name()).map(|group| group.group).collect()
 }
 
 fn check_group(client: &mut Client, group: &str, exists: bool) -> Result<Vec<Finding>, Error> {
@@ -187,7 +217,7 @@ fn number(settings: &[Setting], key: &str) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chronik_admin::health::Severity::{self, Fine, Warning, Wrong};
+    use crate::health::Severity::{self, Fine, Warning, Wrong};
 
     /// Judges a working queue after `change`, and asserts that there is one finding, which contains `words`.
     fn finds(severity: Severity, words: &str, change: impl Fn(&mut Queue, &mut DeadLetterConfig, &mut i16)) {

@@ -1,87 +1,22 @@
-//! Judges a cluster's health, for `cluster status`, `doctor` and the console.
+//! Checks the quorum, the brokers, their disks and the replication of partitions.
 //!
 //! The terms are Kafka's. A partition is under-replicated if its ISR lacks a replica, whether or not it has a leader.
 //! Where each partition gets one state, the worst [`Trouble`] counts. Partitions that share a cause are one finding.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use chronik_types::NodeId;
 
+use super::Finding;
 use crate::facts::{Facts, QuorumStatus, loads};
 use crate::quorum::Quorum;
 use crate::text::{counted, joined, named, size};
-use crate::{Partition, Space, Topic};
+use crate::{Client, Owner, Partition, Space, Topic};
 
 /// How many findings about partitions are listed. With many nodes down, each combination of them is one.
 const CAUSES_MAX: usize = 20;
 /// A voter that has not caught up for this long is down or hung.
 const BEHIND_MS: i64 = 10_000;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
-    Fine,
-    Warning,
-    Wrong,
-}
-
-impl Severity {
-    pub fn word(self) -> &'static str {
-        match self {
-            Severity::Fine => "ok",
-            Severity::Warning => "warning",
-            Severity::Wrong => "wrong",
-        }
-    }
-}
-
-/// The result of one check.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
-    pub severity: Severity,
-    /// The area that was checked, such as "disk" or "quorum".
-    pub about: &'static str,
-    pub text: String,
-    /// The details or the cause; may be empty.
-    pub why: String,
-    /// How to fix the problem; empty if there is none.
-    pub remedy: String,
-}
-
-impl Finding {
-    pub fn fine(about: &'static str, text: impl Into<String>) -> Finding {
-        Finding { severity: Severity::Fine, ..Finding::wrong(about, text, "") }
-    }
-
-    pub fn warning(about: &'static str, text: impl Into<String>, remedy: impl Into<String>) -> Finding {
-        Finding { severity: Severity::Warning, ..Finding::wrong(about, text, remedy) }
-    }
-
-    pub fn wrong(about: &'static str, text: impl Into<String>, remedy: impl Into<String>) -> Finding {
-        Finding {
-            severity: Severity::Wrong,
-            about,
-            text: text.into(),
-            why: String::new(),
-            remedy: remedy.into(),
-        }
-    }
-
-    /// Returns the problem and its remedy as one line.
-    pub fn with_remedy(&self) -> String {
-        format!("{self}; {}", self.remedy)
-    }
-
-    fn because(self, why: impl Into<String>) -> Finding {
-        Finding { why: why.into(), ..self }
-    }
-}
-
-impl fmt::Display for Finding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}{}", self.text, if self.why.is_empty() { "" } else { ": " }, self.why)
-    }
-}
 
 /// What is wrong with a partition, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -162,8 +97,8 @@ pub fn partitions(facts: &Facts) -> Vec<Judged<'_>> {
     all
 }
 
-/// Returns what is wrong now: with the quorum first, then with partitions, brokers and disks.
-pub fn problems(facts: &Facts) -> Vec<Finding> {
+/// Returns what the facts show to be wrong: with the quorum first, then with partitions, brokers and disks.
+pub(super) fn problems(facts: &Facts) -> Vec<Finding> {
     let mut problems = Vec::new();
     if matches!(facts.quorum, QuorumStatus::Unavailable) {
         let why = "the voters that can reach each other are not a majority. Partitions that have a leader keep \
@@ -192,6 +127,13 @@ pub fn problems(facts: &Facts) -> Vec<Finding> {
         let text = format!("broker {id} does not say whether it serves its partitions");
         let remedy = "check the network and its advertised.listeners: clients may not reach it either";
         problems.push(Finding::wrong("listeners", text, remedy).because(error.to_string()));
+    }
+    for (id, problem) in &facts.problems {
+        problems.push(Finding::wrong(
+            "brokers",
+            format!("broker {id}: {}", &*problem.text),
+            &*problem.remedy,
+        ));
     }
     for (id, dir) in facts.known_dirs() {
         let Some(trouble) = dir.trouble() else { continue };
@@ -261,6 +203,32 @@ fn explain(facts: &Facts, trouble: Trouble, brokers: &[i32]) -> (String, &'stati
     }
 }
 
+/// Finds the partitions that refuse writes with `acks=all`. It asks only about topics that are under-replicated, which
+/// is a finding already, so a failure to ask adds none.
+pub(super) fn under_min_isr(client: &mut Client, facts: &Facts) -> Option<Finding> {
+    let is_reduced = |partition: &Partition| partition.trouble() == Some(Trouble::UnderReplicated);
+    let mut topics: Vec<&Topic> =
+        facts.topics.iter().filter(|topic| topic.partitions.iter().any(is_reduced)).collect();
+    topics.sort_by_key(|topic| topic.is_internal);
+    let owners: Vec<Owner> = topics.iter().map(|topic| Owner::Topic(topic.name.clone())).collect();
+    let settings = client.settings_of(&owners, Some(&["min.insync.replicas"])).ok()?;
+    let mut names = Vec::new();
+    let mut internal = 0;
+    for (topic, settings) in topics.into_iter().zip(settings) {
+        let min_isr = settings.first().and_then(|setting| setting.value.as_ref()?.parse().ok()).unwrap_or(1);
+        for partition in topic.partitions.iter().filter(|one| is_reduced(one) && !one.is_writable(min_isr)) {
+            names.push(format!("{}-{}", topic.name, partition.index));
+            internal += usize::from(topic.is_internal);
+        }
+    }
+    (!names.is_empty()).then(|| {
+        let count = counted_apart(names.len() - internal, internal, "partition");
+        let remedy = "bring the replicas back in sync, or lower the topic's min.insync.replicas";
+        let finding = Finding::wrong("replication", format!("{count} below min.insync.replicas"), remedy);
+        finding.because(format!("{}: writes with acks=all are refused", named(&names)))
+    })
+}
+
 /// Formats a count that keeps internal topics apart: `3 partitions and 50 internal partitions`.
 fn counted_apart(own: usize, internal: usize, what: &str) -> String {
     let of_internal = counted(internal, &format!("internal {what}"));
@@ -325,6 +293,7 @@ mod tests {
 
     use super::*;
     use crate::facts::Broker;
+    use crate::health::Severity;
     use crate::quorum::Member;
     use crate::{Address, LogDir};
 
@@ -362,6 +331,8 @@ mod tests {
             topics: vec![topic],
             dirs: [(NodeId(1), Ok(vec![dir]))].into(),
             unserved: BTreeMap::new(),
+            problems: Vec::new(),
+            unstable: BTreeSet::new(),
             is_all_allowed: true,
         }
     }

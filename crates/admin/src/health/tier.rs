@@ -1,21 +1,24 @@
 //! Checks tiered storage: the store, the catalog, the uploads, Kafka brokers, and the way back to Kafka.
 
-use chronik_admin::facts::Facts;
-use chronik_admin::health::Finding;
-use chronik_admin::text::{counted, named};
-use chronik_admin::tier::{Status, TieredPartition, TieredTopic, tiered};
-use chronik_admin::{Client, Error};
+use super::Finding;
+use crate::facts::Facts;
+use crate::text::{counted, named};
+use crate::tier::{Status, TieredPartition, TieredTopic, tiered};
+use crate::{Client, Error};
 
 const ABOUT: &str = "tiering";
 /// A segment that has waited this long for its upload is late.
 const LAG_MS: i64 = 30 * 60_000;
 
 /// Finds nothing in a cluster without tiered topics, or if the user may not see the brokers' state.
-pub fn check(client: &mut Client, facts: &Facts) -> Vec<Finding> {
+pub(super) fn check(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     let mut ask = || -> Result<_, Error> {
         let topics = tiered(client, &facts.topics)?;
+        if topics.is_empty() {
+            return Ok(Vec::new());
+        }
         let status = Status::ask(client, &topics.iter().map(|one| one.topic.clone()).collect::<Vec<_>>())?;
-        Ok(if topics.is_empty() { Vec::new() } else { judge(&topics, &status) })
+        Ok(judge(&topics, &status))
     };
     let is_set_up = facts.topics.iter().any(|topic| topic.name == chronik_tier::METADATA_TOPIC);
     if !is_set_up || facts.known_dirs().next().is_none() {
@@ -113,11 +116,11 @@ fn judge(topics: &[TieredTopic], status: &Status) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use chronik_admin::Topic;
     use chronik_types::{ErrorCode, NodeId, TopicId};
     use chronik_wire::messages::describe_log_dirs_response::TierState;
 
     use super::*;
+    use crate::Topic;
 
     #[test]
     fn each_fault_is_told() {

@@ -1,0 +1,33 @@
+//! Judges a cluster's health, for `cluster status`, `doctor` and the console.
+//!
+//! What is not served or not safe is [`Severity::Wrong`], and all three report it. `doctor` also shows the warnings and
+//! what is fine. A check asks for more than the [`Facts`] only if its feature is in use, or they give it a reason.
+
+mod cluster;
+mod dead_letters;
+mod finding;
+mod tier;
+mod transactions;
+
+pub use cluster::{Judged, Trouble, disks, free_space, partitions, quorum};
+pub use finding::{Finding, Severity};
+
+use crate::Client;
+use crate::facts::Facts;
+
+/// Runs all checks of a cluster. A check that cannot be made is a warning.
+pub fn judge(client: &mut Client, facts: &Facts) -> Vec<Finding> {
+    let mut findings = facts.quorum().map(quorum).unwrap_or_default();
+    findings.extend(cluster::problems(facts));
+    let is_in_trouble = findings.iter().any(Finding::is_wrong);
+    findings.extend(cluster::under_min_isr(client, facts));
+    findings.extend(transactions::check(client, facts));
+    findings.extend(tier::check(client, facts));
+    findings.extend(dead_letters::check(client, is_in_trouble));
+    findings
+}
+
+/// Returns what [`judge`] finds to be wrong.
+pub fn problems(client: &mut Client, facts: &Facts) -> Vec<Finding> {
+    judge(client, facts).into_iter().filter(Finding::is_wrong).collect()
+}

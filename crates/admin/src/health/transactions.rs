@@ -1,0 +1,46 @@
+//! Finds hanging transactions, which block `read_committed` consumers until somebody aborts them.
+//!
+//! It looks only at the partitions whose leaders report a last stable offset that stands still. Kafka reports none.
+
+use chronik_types::ErrorCode;
+
+use super::Finding;
+use crate::facts::Facts;
+use crate::text::{counted, named};
+use crate::transactions::{self, Open};
+use crate::{Client, Error, Topic};
+
+const ABOUT: &str = "transactions";
+
+/// Sends no request while no transaction has kept consumers waiting.
+pub(super) fn check(client: &mut Client, facts: &Facts) -> Option<Finding> {
+    if facts.unstable.is_empty() {
+        return None;
+    }
+    hanging(client, facts).unwrap_or_else(|error| {
+        Some(Finding::warning(ABOUT, format!("not checked: {error}"), "see `chronik transaction why`"))
+    })
+}
+
+fn hanging(client: &mut Client, facts: &Facts) -> Result<Option<Finding>, Error> {
+    let mut topics: Vec<Topic> = facts.topics.clone();
+    for Topic { name, partitions, .. } in &mut topics {
+        partitions.retain(|partition| facts.unstable.contains(&(name.clone(), partition.index)));
+    }
+    let mut found = transactions::open(client, &topics)?;
+    found.retain(|open| open.coordinated.is_none());
+    let Some(first) = found.first() else { return Ok(None) };
+    // A transaction whose id the client may not describe appears to hang. The id `*` takes the right to describe all.
+    let probed = transactions::describe_at(client, first.at.leader, &["*"])?;
+    if let Some(state) =
+        probed.iter().find(|one| one.error_code == ErrorCode::TransactionalIdAuthorizationFailed)
+    {
+        Error::check("all transactional ids", state.error_code, None)?;
+    }
+    let mut names: Vec<String> = found.iter().map(Open::partition_name).collect();
+    names.dedup();
+    let remedy = "`chronik transaction why` shows the command that aborts each";
+    let finding = Finding::wrong(ABOUT, counted(found.len(), "hanging transaction"), remedy);
+    let why = "consumers of committed records wait, and no coordinator will end the wait";
+    Ok(Some(finding.because(format!("{}: {why}", named(&names)))))
+}

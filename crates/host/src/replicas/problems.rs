@@ -1,0 +1,48 @@
+//! What only this broker knows to be wrong with it, beside its unserved replicas and the state of its directories. The
+//! commands and the console get it with DescribeLogDirs. Each problem also has a gauge and an alert rule.
+
+use std::collections::BTreeSet;
+
+use super::Replicas;
+use super::replication::stalls;
+
+/// Something that an operator has to mend.
+pub struct Problem {
+    pub text: String,
+    pub remedy: &'static str,
+}
+
+impl Replicas {
+    /// Returns the present problems.
+    pub fn problems(&self) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        let mut add = |text: String, remedy| problems.push(Problem { text, remedy });
+        if let Some(fault) = self.detected_fault() {
+            add(fault.to_owned(), "see its log; it takes its partitions back when the fault is gone");
+        }
+        let leaders: BTreeSet<_> = stalls::all(self).iter().map(|stall| stall.leader).collect();
+        for leader in leaders {
+            add(format!("replicas have stopped fetching from broker {leader}"), "its log has the reason");
+        }
+        if self.cluster.quorum.waits_for_room() {
+            add("its metadata log waits for room on a full disk".to_owned(), "free disk space");
+        }
+        if self.remote.as_ref().is_some_and(|remote| remote.metrics.catalogs_behind.get() > 0) {
+            let text = "it cannot read __remote_log_metadata, so it misses remote segments";
+            add(text.to_owned(), "see its log, and `chronik topic describe __remote_log_metadata`");
+        }
+        problems
+    }
+
+    /// Describes what the failure detector has found in this broker's disks or network.
+    pub(super) fn detected_fault(&self) -> Option<&'static str> {
+        let network = self.cluster.health.network.lock();
+        if self.dirs.iter().any(|dir| dir.data.is_degraded()) {
+            Some("the syncs of a log directory hang or are slow")
+        } else if network.is_unreachable {
+            Some("most other brokers cannot reach this one")
+        } else {
+            (!network.cut_off_from.is_empty()).then_some("this broker cannot reach a leader that others can")
+        }
+    }
+}
