@@ -5,7 +5,7 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
 
@@ -72,8 +72,25 @@ fn ci_steps(xtask: &Path) -> Vec<Step> {
     steps
 }
 
+/// Runs the property tests with a seed that no run has had. The step's command line shows it.
+fn properties() -> [Step; 2] {
+    let seed = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().to_string();
+    let step = |name, packages: &str, cases| {
+        Step::new(name, &format!("cargo test {packages}"))
+            .env("PROPTEST_RNG_SEED", &seed)
+            .env("PROPTEST_CASES", cases)
+            .env("PROPTEST_MAX_GLOBAL_REJECTS", "100000")
+    };
+    [
+        step("properties", "--workspace --exclude chronik-log --exclude chronik-tier", "2000"),
+        // One case of these fails the power at every disk operation of a script, or plans a day of uploads.
+        step("storage", "--package chronik-log --package chronik-tier", "300"),
+    ]
+}
+
 fn long_steps() -> Vec<Step> {
     let mut steps: Vec<Step> = simulations(true).collect();
+    steps.extend(properties());
     steps.extend([
         Step::new("scale", "cargo test --package chronik-sim --test seeds work_follows")
             .env("SCALE_PARTITIONS", "50000"),

@@ -39,12 +39,9 @@ fn script() -> impl Strategy<Value = Vec<Op>> {
     prop::collection::vec(op(), 1..40)
 }
 
-/// Few cases by default; `PROPTEST_CASES` asks for more.
-fn config(default: u32) -> Config {
-    let config = Config::default();
-    // 256 is proptest's default, so `PROPTEST_CASES` was not set.
-    let cases = if config.cases == 256 { default } else { config.cases };
-    Config { cases, failure_persistence: None, max_shrink_iters: 200, ..config }
+/// `PROPTEST_CASES` overrides `cases`.
+fn config(cases: u32) -> Config {
+    Config { cases, failure_persistence: None, max_shrink_iters: 200, ..Config::default() }
 }
 
 /// Runs the script and returns the number of operations run. A power failure ends it early.
