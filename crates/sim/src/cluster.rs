@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use chronik_operator::Coverage;
 use chronik_types::NodeId;
 
 use crate::clients::share::Cases;
@@ -18,7 +19,7 @@ use crate::world::{CLIENTS, Life, World};
 const STEPS_MAX: u64 = 5_000_000;
 
 /// Statistics of a run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Steps of the simulation.
     pub steps: u64,
@@ -58,6 +59,8 @@ pub struct Tally {
     pub shares: Cases,
     /// What happened in tiered storage.
     pub tiering: tiered::Cases,
+    /// What the operator at random has done.
+    pub operator: Coverage,
 }
 
 impl Tally {
@@ -82,11 +85,15 @@ impl Tally {
         self.transactions += other.transactions;
         self.shares.add(&other.shares);
         self.tiering.add(&other.tiering);
+        self.operator.add(&other.operator);
     }
 }
 
 impl std::fmt::Display for Tally {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if self.operator != Coverage::default() {
+            return write!(f, "{} steps, {}", self.steps, self.operator);
+        }
         write!(
             f,
             "{} steps, {} elections, {} crashes, {} network partitions, {} disk faults, {} waits for disk space, \
@@ -145,6 +152,10 @@ pub struct Cluster {
     pub invariants: Invariants,
     /// The run's statistics so far.
     pub tally: Tally,
+    /// The nodes that stay down, whatever repair is due.
+    pub held: BTreeSet<NodeId>,
+    /// The nodes that have ended by themselves, each with its reason.
+    pub ends: Vec<(NodeId, String)>,
     repairs: BTreeSet<(Duration, Repair)>,
     lives: BTreeMap<Life, NodeId>,
 }
@@ -155,7 +166,14 @@ impl Cluster {
     /// # Errors
     /// The plan is invalid.
     pub fn new(world: &World, plan: Plan) -> Result<Cluster> {
-        let network = Network::new(world);
+        Cluster::on(world, Network::new(world), plan)
+    }
+
+    /// Like [`Cluster::new`], on a network that exists.
+    ///
+    /// # Errors
+    /// The plan is invalid.
+    pub fn on(world: &World, network: Network, plan: Plan) -> Result<Cluster> {
         let mut nodes = BTreeMap::new();
         for of in &plan.nodes {
             nodes.insert(of.id, SimNode::new(world, &network, &plan, of)?);
@@ -167,6 +185,8 @@ impl Cluster {
             nodes,
             invariants: Invariants::default(),
             tally: Tally::default(),
+            held: BTreeSet::new(),
+            ends: Vec::new(),
             repairs: BTreeSet::new(),
             lives: BTreeMap::new(),
         })
@@ -177,7 +197,8 @@ impl Cluster {
     /// # Errors
     /// Its configuration is wrong.
     pub fn start(&mut self, id: NodeId) -> Result<()> {
-        let Some(node) = self.nodes.get_mut(&id).filter(|node| node.life.is_none()) else { return Ok(()) };
+        let node = self.nodes.get_mut(&id).filter(|node| node.life.is_none() && !self.held.contains(&id));
+        let Some(node) = node else { return Ok(()) };
         journal::note(&format!("{} starts", node.name()));
         node.start()?;
         if let Some(life) = node.life {
@@ -272,6 +293,7 @@ impl Cluster {
         }
         let Some(&id) = self.lives.get(&step.life) else { return Ok(()) };
         if step.halted {
+            self.ends.extend(journal::take_end().map(|reason| (id, reason)));
             // A halt only ends the process: the page cache survives, including data that a failed sync did not persist.
             self.crash(id, Death::Killed);
             let after = self.world.duration(Duration::from_millis(20), Duration::from_secs(2));

@@ -128,7 +128,7 @@ impl Env for SimEnv {
     }
 
     fn halt(&self, reason: &str) {
-        tracing::debug!(reason, "a simulated node halts");
+        journal::end(reason);
         // A full disk must not halt a node, with two exceptions: a failed sync is always fatal, and emptying a log
         // frees space first, so only an injected fault can fail it.
         let is_expected = reason.contains("disk full: sync") || reason.contains("cannot be emptied");

@@ -74,7 +74,7 @@ impl Cluster {
     }
 
     /// Cuts the power to some or all nodes at once, losing their unsynced writes.
-    fn many_lose_power(&mut self, alive: &[NodeId]) {
+    pub(crate) fn many_lose_power(&mut self, alive: &[NodeId]) {
         let share = [50, 80, 100][self.world.below(3) as usize];
         for id in alive {
             if self.world.chance(share) {
@@ -94,14 +94,14 @@ impl Cluster {
         self.start_soon(id);
     }
 
-    fn later(&mut self, least: Duration, most: Duration, repair: Repair) {
+    pub(crate) fn later(&mut self, least: Duration, most: Duration, repair: Repair) {
         let after = self.world.duration(least, most);
         self.repair_in(after, repair);
     }
 
     /// Partitions the network, in one direction or both: either splits the hosts in two, or isolates `alone` (a random
     /// host if `None`).
-    fn partition(&mut self, alone: Option<NodeId>) {
+    pub(crate) fn partition(&mut self, alone: Option<NodeId>) {
         let mut hosts: Vec<Host> = self.nodes.values().map(|node| node.machine.host.clone()).collect();
         let alone = match alone {
             Some(id) => Some(self.nodes[&id].machine.host.clone()),
@@ -135,7 +135,7 @@ impl Cluster {
         self.later(100 * MS, 8000 * MS, Repair::Network);
     }
 
-    fn change_conditions(&mut self) {
+    pub(crate) fn change_conditions(&mut self) {
         let conditions = NetworkConditions {
             delay_max: [1, 2, 10, 60][self.world.below(4) as usize] * MS,
             loss: [0, 5, 30, 100][self.world.below(4) as usize],
@@ -172,7 +172,7 @@ impl Cluster {
         self.tally.disk_faults += 1;
     }
 
-    fn fill_disk(&mut self, id: NodeId) {
+    pub(crate) fn fill_disk(&mut self, id: NodeId) {
         let disk = &self.nodes[&id].disk;
         let left = [0, self.world.below(4000)][self.world.below(2) as usize];
         disk.set_capacity(disk.used_bytes() + left);
@@ -181,7 +181,7 @@ impl Cluster {
         self.later(100 * MS, 4000 * MS, Repair::Disk(id));
     }
 
-    fn slow_disk(&mut self, id: NodeId) {
+    pub(crate) fn slow_disk(&mut self, id: NodeId) {
         let most_us = self.world.duration(50 * MS, 3000 * MS).as_micros() as u64;
         journal::note(&format!("the disk of n{id} takes up to {most_us} us"));
         self.nodes[&id].machine.disk_us.store(most_us, Ordering::Relaxed);
@@ -210,7 +210,7 @@ impl Cluster {
         self.tally.cuts += 1;
     }
 
-    fn move_clock(&mut self, id: NodeId) {
+    pub(crate) fn move_clock(&mut self, id: NodeId) {
         let by_ms = self.world.below(20_000) as i64 - 10_000;
         journal::note(&format!("the clock of n{id} is moved by {by_ms} ms"));
         self.nodes[&id].machine.skew_ms.fetch_add(by_ms, Ordering::Relaxed);

@@ -29,6 +29,7 @@ struct Journal {
     now: Duration,
     lines: VecDeque<String>,
     forbidden: Option<String>,
+    end: Option<String>,
     disk_waits: u64,
     is_echoing: bool,
 }
@@ -80,6 +81,17 @@ pub fn forbidden() -> Option<String> {
 pub fn forbid(line: &str) {
     note(line);
     JOURNAL.with_borrow_mut(|journal| journal.forbidden = Some(line.to_owned()));
+}
+
+/// Records why the running node ends.
+pub fn end(reason: &str) {
+    note(&format!("ends: {reason}"));
+    JOURNAL.with_borrow_mut(|journal| journal.end = Some(reason.to_owned()));
+}
+
+/// Takes the reason for which a node has ended. A clean shutdown has none.
+pub fn take_end() -> Option<String> {
+    JOURNAL.with_borrow_mut(|journal| journal.end.take())
 }
 
 /// Returns how often a node logged that its metadata log was waiting for disk space.

@@ -7,6 +7,10 @@
 //! `--planted FAULT` plants a bug in all nodes; `--find-planted` checks that every bug in [`search::SEARCHES`] is
 //! detected, except those in [`search::SLOW`] with `--skip-slow`.
 //!
+//! A failing seed of the scenario `operator` is shrunk to a script if it is run alone, unless `--echo` is given.
+//! `--script FILE` runs a script with the timing of the seeds. `--cover` runs that scenario until nothing is missing
+//! from its summary, and fails if `--seeds` are not enough.
+//!
 //! `--controller-cost PARTITIONS [--brokers N]` runs no scenario, and prints what such a cluster costs its controller.
 
 use std::io::Write;
@@ -26,8 +30,10 @@ use chronik_sim::{journal, search};
 
 /// One seed in this many is run twice, to detect nondeterminism.
 const TWICE: u64 = 16;
+/// How many seeds `--cover` runs between two looks at the summary.
+const COVER_BATCH: u64 = 4;
 /// The scenarios by name.
-const SCENARIOS: [(&str, Scenario); 18] = [
+const SCENARIOS: [(&str, Scenario); 19] = [
     ("single-node", scenarios::single_node::run),
     ("cluster", scenarios::cluster::run),
     ("groups", scenarios::groups::run),
@@ -46,6 +52,7 @@ const SCENARIOS: [(&str, Scenario); 18] = [
     ("restore", scenarios::tiered::restore::run),
     ("topic-client", scenarios::topic_client::run),
     ("second-cluster", scenarios::second_cluster::run),
+    ("operator", scenarios::operator::run),
 ];
 
 fn main() -> ExitCode {
@@ -72,6 +79,8 @@ struct Arguments {
     skip_slow: bool,
     controller_cost: Option<u64>,
     brokers: u64,
+    script: Option<String>,
+    cover: bool,
 }
 
 impl Arguments {
@@ -87,6 +96,8 @@ impl Arguments {
             skip_slow: false,
             controller_cost: None,
             brokers: 100,
+            script: None,
+            cover: false,
         };
         let mut arguments = std::env::args().skip(1);
         while let Some(argument) = arguments.next() {
@@ -102,11 +113,14 @@ impl Arguments {
                 "--skip-slow" => options.skip_slow = true,
                 "--controller-cost" => options.controller_cost = Some(number(value()?)?),
                 "--brokers" => options.brokers = number(value()?)?,
+                "--script" => options.script = Some(value()?),
+                "--cover" => options.cover = true,
                 "--echo" => options.echo = true,
                 "--traces" => options.traces = true,
                 other => bail!(
                     "{other}: unknown; use --scenario NAME, --seeds N, --from SEED, --planted FAULT, \
-                     --find-planted, --skip-slow, --traces and --echo, or --controller-cost PARTITIONS and --brokers N"
+                     --find-planted, --skip-slow, --script FILE, --cover, --traces and --echo, \
+                     or --controller-cost PARTITIONS and --brokers N"
                 ),
             }
         }
@@ -140,6 +154,9 @@ fn run() -> Result<bool> {
         let topics = usize::try_from(partitions)? / PER_TOPIC;
         return print_controller_cost(Size { brokers, topics, idle: Duration::from_mins(1) }).map(|()| true);
     }
+    if let Some(path) = &options.script {
+        return replay(path, &options);
+    }
     let chosen = |name: &str| options.scenario.as_ref().is_none_or(|wanted| wanted == name);
     if !SCENARIOS.iter().any(|(name, _)| chosen(name)) {
         let names = SCENARIOS.map(|(name, _)| name).join(", ");
@@ -150,6 +167,23 @@ fn run() -> Result<bool> {
         all_passed &= run_seeds(name, *scenario, &options)?;
     }
     Ok(all_passed)
+}
+
+/// Runs a script of the operator at random once for each seed; true if none had a violation.
+fn replay(path: &str, options: &Arguments) -> Result<bool> {
+    let text = std::fs::read_to_string(path).with_context(|| format!("read {path}"))?;
+    let failed = AtomicU64::new(0);
+    in_parallel(options.from..options.from + options.seeds, |seed| {
+        if let Some(violation) =
+            scenarios::operator::replay(&text, seed, options.planted, options.echo).violation
+        {
+            eprintln!("{path} seed {seed}: {violation}");
+            failed.fetch_add(1, Ordering::Relaxed);
+        }
+    });
+    let failed = failed.into_inner();
+    writeln!(std::io::stdout(), "{path}: {} passed, {failed} failed", options.seeds - failed)?;
+    Ok(failed == 0)
 }
 
 fn print_controller_cost(size: Size) -> Result<()> {
@@ -207,18 +241,43 @@ fn find_planted(skip_slow: bool) -> bool {
 
 /// Runs the seeds of a scenario; true if no seed had a violation.
 fn run_seeds(name: &str, scenario: Scenario, options: &Arguments) -> Result<bool> {
-    let sum = Mutex::new((Tally::default(), 0u64));
-    in_parallel(options.from..options.from + options.seeds, |seed| {
-        let (tally, passed) = run_seed(name, scenario, seed, options);
-        let mut sum = sum.lock().expect("no thread panics while it adds up results");
-        sum.0.add(&tally);
-        sum.1 += u64::from(!passed);
-    });
-    let (tally, failed) = *sum.lock().expect("all threads have ended");
+    let mut sum = Mutex::new((Tally::default(), Vec::new()));
+    let end = options.from + options.seeds;
+    let mut next = options.from;
+    let mut missing = Vec::new();
+    while next < end {
+        let until = if options.cover { end.min(next + COVER_BATCH) } else { end };
+        in_parallel(std::mem::replace(&mut next, until)..until, |seed| {
+            let (tally, passed) = run_seed(name, scenario, seed, options);
+            let mut sum = sum.lock().expect("no thread panics while it adds up results");
+            sum.0.add(&tally);
+            sum.1.extend((!passed).then_some(seed));
+        });
+        if options.cover {
+            missing = sum.get_mut().expect("all threads have ended").0.operator.missing();
+            if missing.is_empty() {
+                break;
+            }
+        }
+    }
+    let (tally, failed) = sum.into_inner().expect("all threads have ended");
+    let count = next - options.from;
     let mut out = std::io::stdout().lock();
-    writeln!(out, "{name}: {} seeds from {}: {tally}", options.seeds, options.from)?;
-    writeln!(out, "{name}: {} passed, {failed} failed", options.seeds - failed)?;
-    Ok(failed == 0)
+    writeln!(out, "{name}: {count} seeds from {}: {tally}", options.from)?;
+    missing.iter().try_for_each(|what| writeln!(out, "{name}: never occurred: {what}"))?;
+    writeln!(out, "{name}: {} passed, {} failed", count - failed.len() as u64, failed.len())?;
+    match failed.first().filter(|_| name == "operator") {
+        Some(seed) if count == 1 && !options.echo => {
+            let report = scenarios::operator::shrink(*seed, options.planted);
+            writeln!(out, "\n# seed {seed}: {}", report.violation.unwrap_or_default().replace('\n', " "))?;
+            writeln!(out, "{}", report.script.join("\n"))?;
+        }
+        Some(seed) if count > 1 => {
+            writeln!(out, "{name}: `--from {seed} --seeds 1` prints the steps that matter")?
+        }
+        _ => {}
+    }
+    Ok(failed.is_empty() && missing.is_empty())
 }
 
 fn run_seed(name: &str, scenario: Scenario, seed: u64, options: &Arguments) -> (Tally, bool) {
@@ -242,10 +301,10 @@ fn run_seed(name: &str, scenario: Scenario, seed: u64, options: &Arguments) -> (
     (outcome.tally, outcome.violations.is_empty())
 }
 
-/// Turns a panic in a node into a violation.
+/// Turns a panic in a node, or the unwinding of a tool, into a violation.
 fn broken(panic: &Box<dyn std::any::Any + Send>) -> Outcome {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic");
-    let violations = vec![format!("a node panics: {text}")];
+    let violations = vec![format!("the run breaks off: {text}")];
     Outcome { trace: 0, tally: Tally::default(), violations, history: journal::lines() }
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use anyhow::{Context, Result};
 use chronik_broker::storage::{Format, format_directories};
 use chronik_broker::{Node, NodeOptions, in_force};
-use chronik_config::NodeConfig;
+use chronik_config::{NodeConfig, Validator};
 use chronik_log::Files;
 use chronik_log::disk::memory::MemoryDisk;
 use chronik_runtime::env::Env;
@@ -18,7 +18,7 @@ use chronik_wire::Listener;
 use crate::env::{Machine, SimEnv};
 use crate::journal;
 use crate::network::Network;
-use crate::plan::{self, BROKER_PORT, CLUSTER_ID, CONTROLLER_PORT, LOGIN_PORT, NodePlan, Plan};
+use crate::plan::{self, BROKER_PORT, CONTROLLER_PORT, LOGIN_PORT, NodePlan, Plan};
 use crate::serve;
 use crate::world::{Halted, Life, World};
 
@@ -49,9 +49,12 @@ pub struct SimNode {
     pub reserve_bytes: u64,
     /// How many idle files the node keeps open.
     pub open_files_max: usize,
+    /// The node's file. A change applies at the next start.
+    pub file: BTreeMap<String, String>,
+    /// Judges the node's dynamic settings.
+    pub validate: Validator,
     world: World,
     network: Network,
-    file: BTreeMap<String, String>,
     name: String,
     run: Run,
 }
@@ -101,6 +104,7 @@ impl SimNode {
             world: world.clone(),
             network: network.clone(),
             file: plan.configuration(of),
+            validate: Arc::new(|_, _| Vec::new()),
             name: format!("n{}", of.id),
             run: Run::default(),
         };
@@ -109,7 +113,7 @@ impl SimNode {
             let config = NodeConfig::resolve(&node.file)?;
             let format = Format {
                 config: &config,
-                cluster_id: Some(CLUSTER_ID),
+                cluster_id: node.file.get("cluster.id").map(String::as_str),
                 voters,
                 levels: InitialLevels::default(),
                 users: Vec::new(),
@@ -180,7 +184,7 @@ impl SimNode {
         let options = NodeOptions {
             config: NodeConfig::resolve(&self.file)?,
             in_force: in_force(&self.file),
-            validate: Arc::new(|_, _| Vec::new()),
+            validate: Arc::clone(&self.validate),
             file: self.file.clone(),
             disk: Arc::new(self.disk.clone()),
             open_files_max: self.open_files_max,
@@ -199,7 +203,7 @@ impl SimNode {
             Box::pin(async move {
                 if let Err(error) = up.run(env, options).await {
                     // Like a real process, log the error and exit; the cluster restarts the node.
-                    journal::note(&format!("does not start: {error}"));
+                    journal::end(&format!("it does not start: {error}"));
                     *why_not.lock().unwrap_or_else(PoisonError::into_inner) = error.to_string();
                     std::panic::panic_any(Halted);
                 }

@@ -49,6 +49,14 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::CopyUploadedRecords, scenarios::tiered::run, "only the tail"),
     (PlantedFault::StartAtLocalSegments, scenarios::tiered::run, "start is allowed"),
     (PlantedFault::DeleteBeforeUploaded, scenarios::tiered::run, "covered"),
+    (PlantedFault::NameReserveLikePartitions, scenarios::operator::run, "a node ends"),
+    (PlantedFault::WaitForUnscheduledSync, scenarios::operator::run, "not served"),
+    (PlantedFault::RetryOversizedDeadLetter, scenarios::operator::run, "queue stands"),
+    (PlantedFault::RestoreWithoutSchemas, scenarios::operator::run, "schemas"),
+    (PlantedFault::UntierFromOwnFiles, scenarios::operator::run, "lost"),
+    (PlantedFault::ExposeCatalog, scenarios::operator::run, "unreadable"),
+    (PlantedFault::KeepSharePositionAfterDivergence, scenarios::operator::run, "not delivered"),
+    (PlantedFault::TrustWildcardOnInternalTopics, scenarios::operator::run, "rights"),
 ];
 
 /// The faults that take many long seeds to find. CI leaves them to the long run.

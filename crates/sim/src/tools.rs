@@ -2,13 +2,13 @@
 //!
 //! The clients in `clients/` stay apart from it, because a judge must not share the code that it judges.
 
+use std::panic::resume_unwind;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-use anyhow::Result;
 use chronik_admin::{Client, Executor};
 use chronik_client::Address;
 use chronik_client::login::{self, Credentials};
@@ -29,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Outside {
     pub env: Arc<dyn Env>,
     /// The JAAS entry for a login with PLAIN.
-    pub jaas: Option<&'static str>,
+    pub jaas: Option<Arc<str>>,
 }
 
 impl Outside {
@@ -56,7 +56,8 @@ impl Connector for Outside {
 
 impl Credentials for Outside {
     fn begin(&self) -> Result<(Mechanism, sasl::Client), String> {
-        let entry = JaasEntry::parse(self.jaas.unwrap_or_default()).map_err(|error| error.to_string())?;
+        let entry =
+            JaasEntry::parse(self.jaas.as_deref().unwrap_or_default()).map_err(|error| error.to_string())?;
         let client = sasl::Client::new(Mechanism::Plain, &entry, None, self.env.random());
         Ok((Mechanism::Plain, client.map_err(|error| error.to_string())?))
     }
@@ -76,22 +77,16 @@ pub fn servers(cluster: &Cluster, port: u16) -> Vec<Address> {
         .collect()
 }
 
-/// A cluster that runs while a tool waits.
+/// A cluster that runs while a tool waits. A violated invariant unwinds the tool, with the violation as text.
 pub struct Tools {
     cluster: Mutex<Cluster>,
     outside: Outside,
-    /// The first violated invariant. A tool cannot be interrupted, so it is reported afterwards.
-    violation: Mutex<Result<()>>,
 }
 
 impl Tools {
     /// Takes over the stepping of a cluster.
     pub fn new(cluster: Cluster) -> Arc<Tools> {
-        Arc::new(Tools {
-            outside: Outside::of(&cluster, CLIENTS),
-            cluster: Mutex::new(cluster),
-            violation: Mutex::new(Ok(())),
-        })
+        Arc::new(Tools { outside: Outside::of(&cluster, CLIENTS), cluster: Mutex::new(cluster) })
     }
 
     /// Returns the cluster. No tool may run while it is held.
@@ -103,11 +98,6 @@ impl Tools {
     pub fn client(self: &Arc<Self>) -> Client {
         let servers = servers(&self.cluster(), BROKER_PORT);
         Client::on(self.clone(), Arc::new(self.outside.clone()), servers, None, TIMEOUT)
-    }
-
-    /// Fails if an invariant was violated while a tool waited.
-    pub fn check(&self) -> Result<()> {
-        std::mem::replace(&mut self.violation.lock().unwrap_or_else(PoisonError::into_inner), Ok(()))
     }
 }
 
@@ -122,9 +112,8 @@ impl Executor for Tools {
         while future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
             while !woken.0.swap(false, Ordering::Relaxed) {
                 let stepped = self.cluster().step();
-                let mut violation = self.violation.lock().unwrap_or_else(PoisonError::into_inner);
-                if violation.is_ok() {
-                    *violation = stepped;
+                if let Err(violation) = stepped {
+                    resume_unwind(Box::new(format!("{violation:#}")));
                 }
             }
         }

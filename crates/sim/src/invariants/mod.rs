@@ -54,6 +54,8 @@ pub struct Invariants {
     pub snapshots: u64,
     /// The history of the tiered topics, in a scenario that has any.
     pub tiered: Option<tiered::History>,
+    /// Whether replicas may differ, since the scenario elects uncleanly and switches compaction off.
+    pub ignores_replicas: bool,
     leaders: one_leader_per_epoch::Leaders,
     votes: votes_are_kept::Votes,
     batches: log_matching::Batches,
@@ -117,7 +119,7 @@ impl Invariants {
         }
         self.last.insert(id, Last { quorum: seen.quorum, image: seen.image, compared });
         // Check replicas last, against the image that this step may have produced.
-        if self.checks.is_multiple_of(REPLICAS_EVERY) {
+        if self.checks.is_multiple_of(REPLICAS_EVERY) && !self.ignores_replicas {
             self.replicas.check(id, node, self.newest.as_deref())?;
         }
         Ok(())

@@ -36,7 +36,7 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
     plan.common.insert("replica.lag.time.max.ms".to_owned(), "600".to_owned());
     let mut cluster = Cluster::new(world, plan)?;
     let found = rounds(&mut cluster);
-    *tally = cluster.tally;
+    *tally = cluster.tally.clone();
     found.map(|()| Vec::new())
 }
 

@@ -59,7 +59,7 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
         cluster.start(id)?;
     }
     let found = fault_phase(&mut cluster).and_then(|()| rest(&mut cluster, &mut work));
-    *tally = cluster.tally;
+    *tally = cluster.tally.clone();
     work.count(&cluster, tally);
     found
 }

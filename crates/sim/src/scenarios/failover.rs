@@ -26,7 +26,7 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
     let ids: Vec<_> = cluster.nodes.keys().copied().collect();
     ids.into_iter().try_for_each(|id| cluster.start(id))?;
     let found = (0..ROUNDS).try_for_each(|_| kill_controller(&mut cluster));
-    *tally = cluster.tally;
+    *tally = cluster.tally.clone();
     tally.elections = cluster.invariants.elections;
     found.map(|()| Vec::new())
 }

@@ -38,7 +38,7 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
         cluster.expect_within(SETTLE_MAX, "clients have finished", |_| !clients.are_busy())?;
         cluster.expect_within(SETTLE_MAX, "settled again", is_settled)
     });
-    *tally = cluster.tally;
+    *tally = cluster.tally.clone();
     tally.elections = cluster.invariants.elections;
     tally.snapshots = cluster.invariants.snapshots;
     tally.topics = topics.created_count();

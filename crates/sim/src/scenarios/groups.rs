@@ -52,7 +52,7 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
     let found = cluster
         .inject_faults(FAULT_PHASE, pause_max, &[OFFSETS_TOPIC])
         .and_then(|()| rest(&mut cluster, &mut work));
-    *tally = cluster.tally;
+    *tally = cluster.tally.clone();
     tally.elections = cluster.invariants.elections;
     tally.snapshots = cluster.invariants.snapshots;
     tally.changes = cluster.invariants.committed.end().0 as u64;

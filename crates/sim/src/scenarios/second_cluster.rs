@@ -112,8 +112,8 @@ impl Oracle {
     }
 
     fn exercise(&self, source: &mut Cluster, node: &Node) -> Result<()> {
-        let connect = |jaas, user| {
-            let outside = Outside { jaas: Some(jaas), ..Outside::of(source, self.life) };
+        let connect = |jaas: &str, user| {
+            let outside = Outside { jaas: Some(jaas.into()), ..Outside::of(source, self.life) };
             let peers =
                 Peers::foreign(Arc::clone(&outside.env), Arc::clone(node.tasks()), user, Arc::new(outside));
             let bootstrap =

@@ -54,7 +54,7 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
         cases: Cases::default(),
     };
     let found = work.run(&mut cluster);
-    *tally = cluster.tally;
+    *tally = cluster.tally.clone();
     tally.elections = cluster.invariants.elections;
     tally.snapshots = cluster.invariants.snapshots;
     tally.changes = cluster.invariants.committed.end().0 as u64;

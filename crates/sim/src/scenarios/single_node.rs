@@ -34,7 +34,7 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
     start_clients(&mut clients, &oracle);
     cluster.start(NODE)?;
     let found = fault_phase(&mut cluster).and_then(|()| rest(&mut cluster, &mut clients, &oracle));
-    *tally = cluster.tally;
+    *tally = cluster.tally.clone();
     tally.records = oracle.acked_count() as u64;
     found?;
     Ok(oracle.violations())

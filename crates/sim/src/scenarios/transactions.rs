@@ -39,7 +39,7 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
         cluster.start(id)?;
     }
     let found = fault_phase(&mut cluster).and_then(|()| rest(&mut cluster, &mut clients, &transactions));
-    *tally = cluster.tally;
+    *tally = cluster.tally.clone();
     tally.elections = cluster.invariants.elections;
     tally.snapshots = cluster.invariants.snapshots;
     tally.changes = cluster.invariants.committed.end().0 as u64;

@@ -63,7 +63,7 @@ pub(super) fn run(
         cluster.expect_within(SETTLE_MAX, "everything is read", |_| read.load(Ordering::Relaxed))
     };
     let found = whole_run(&mut cluster);
-    *tally = cluster.tally;
+    *tally = cluster.tally.clone();
     tally.elections = cluster.invariants.elections;
     tally.changes = cluster.invariants.committed.end().0 as u64;
     tally.records = records.acked_count() as u64;

@@ -73,7 +73,7 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
     let oracles = topics.iter().map(|topic| (topic.name, Default::default())).collect();
     let mut run = Run { cluster, store, history, clients, topics, oracles, moves: Arc::default() };
     let found = run.phases();
-    *tally = run.cluster.tally;
+    *tally = run.cluster.tally.clone();
     tally.elections = run.cluster.invariants.elections;
     tally.changes = run.cluster.invariants.committed.end().0 as u64;
     tally.moves = run.moves.load(Ordering::Relaxed);

@@ -61,7 +61,7 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
     let tools = start(world, plan, &store)?;
     let outcome = restore(&tools, &bucket).and_then(|()| judge(&mut tools.client(), &written));
     tally.crashes = tools.cluster().tally.crashes;
-    tools.check().and(outcome).map(|()| Vec::new())
+    outcome.map(|()| Vec::new())
 }
 
 fn start(world: &World, plan: Plan, store: &SimStore) -> Result<Arc<Tools>> {
@@ -94,7 +94,7 @@ fn fill_and_lose(tools: &Arc<Tools>) -> Result<Records> {
     for id in cluster.alive() {
         cluster.crash(id, Death::PowerLoss);
     }
-    tools.check().map(|()| written)
+    Ok(written)
 }
 
 fn restore(tools: &Arc<Tools>, bucket: &Bucket) -> Result<()> {

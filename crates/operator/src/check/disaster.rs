@@ -1,0 +1,81 @@
+//! The cluster is lost, and a new one is restored from the bucket. It owes the records that were uploaded, at their
+//! offsets, and every schema under its id.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow};
+
+use crate::draw::DEAD_LETTERS;
+use crate::excuses::{ALL, CATALOG, Excuse, SCHEMAS};
+use crate::ledger::Failure;
+use crate::load::read::{LATEST_TIERED, Replica};
+use crate::operator::{BOUND, Operator};
+use crate::site::User;
+
+/// How long it takes until topics, settings and schemas are saved.
+const SAVING_TIME: Duration = Duration::from_secs(6);
+
+impl Operator {
+    pub(crate) fn disaster(&mut self) -> Result<()> {
+        self.check(false)?;
+        if self.topics.iter().all(|topic| topic.name != CATALOG) {
+            return Ok(());
+        }
+        self.client.sleep(SAVING_TIME);
+        let uploaded = self.within(BOUND, Operator::uploaded)?;
+        let former = self.topics.clone();
+        self.settings_excuse();
+        self.site.note("the cluster is lost");
+        self.site.lose_cluster();
+        self.stopped = self.layout.nodes.keys().copied().collect();
+        self.lost_dirs.clear();
+        self.begin()?;
+        self.within(BOUND, |operator| operator.command(User::Admin, "tier restore --url $STORE").result)
+            .context("restore")?;
+        self.settings.checked = self.within(BOUND, Operator::overrides)?;
+        for excuse in [Excuse::Delete, Excuse::Tear, Excuse::Move] {
+            self.excuses.give(excuse, ALL);
+        }
+        let id_in = |topics: &[chronik_admin::Topic], name: &str| {
+            topics.iter().find(|it| it.name == name).map(|it| it.id)
+        };
+        for record in &mut self.ledger.lock().records {
+            let last = uploaded.get(&(record.topic.clone(), record.partition));
+            if id_in(&former, &record.topic) == Some(record.topic_id)
+                && record.offset.is_some()
+                && record.offset <= last.copied()
+            {
+                record.topic_id = id_in(&self.topics, &record.topic)
+                    .with_context(|| format!("restore: {} is missing", record.topic))?;
+            }
+        }
+        if uploaded.is_empty()
+            && [SCHEMAS, DEAD_LETTERS].iter().any(|name| id_in(&self.topics, name).is_none())
+        {
+            // Nothing is saved while no topic is tiered.
+            self.excuses.give(Excuse::Lose, SCHEMAS);
+        }
+        self.check(false)
+    }
+
+    /// Returns the last uploaded offset of each partition that has one.
+    fn uploaded(&mut self) -> Result<BTreeMap<(String, i32), i64>> {
+        let wire = &mut self.wire;
+        let topics = &self.topics;
+        let uploaded = self.client.block_on(async {
+            let mut uploaded = BTreeMap::new();
+            for topic in topics.iter().filter(|topic| !topic.is_internal) {
+                let route = wire.route(&topic.name).await?;
+                for (partition, address) in route.leaders() {
+                    let last = wire
+                        .offset(Replica { route: &route, partition, address }, LATEST_TIERED, true)
+                        .await?;
+                    uploaded.extend((last >= 0).then(|| ((topic.name.clone(), partition), last)));
+                }
+            }
+            Ok(uploaded)
+        });
+        uploaded.map_err(|failure: Failure| anyhow!("not served: {failure}"))
+    }
+}

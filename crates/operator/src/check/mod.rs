@@ -1,0 +1,253 @@
+//! The check that ends a round. It is the user's model:
+//!
+//! 1. With the faults over and the operator's changes still in place, whatever is not served raises the alarms.
+//! 2. Once the changes are undone, everything is served within a bound.
+//! 3. What was acknowledged is still there, unless the operator's words excuse it.
+//! 4. The alarms are silent.
+
+mod alarms;
+mod disaster;
+mod queues;
+mod records;
+mod undo;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use chronik_admin::health::Trouble;
+use chronik_admin::schemas::Registry;
+use chronik_types::ErrorCode;
+
+use crate::coverage::pairs;
+use crate::excuses::{ALL, CATALOG, Excuse, OFFSETS, SCHEMAS};
+use crate::ledger::{Failure, Feature, Status};
+use crate::operator::{BOUND, Operator, Round};
+use crate::requests;
+use crate::settings::{Level, Settings};
+use crate::site::User;
+
+/// How long something may be not served before the alarms are looked at.
+const GRACE: Duration = Duration::from_secs(4);
+
+impl Operator {
+    /// Ends a round. The last check of a run reads every in-sync replica, the others only the leaders.
+    pub(crate) fn check(&mut self, is_last: bool) -> Result<()> {
+        self.site.heal();
+        self.expect_service_or_alarms()?;
+        self.undo()?;
+        self.expect_service()?;
+        self.settings_excuse();
+        self.check_records(is_last)?;
+        self.check_queues()?;
+        self.check_commits()?;
+        self.within(BOUND, Operator::check_schemas)?;
+        self.within(BOUND, |operator| {
+            operator.remedy()?;
+            let raised = operator.alarms(&mut Vec::new()).raised();
+            ensure!(raised.is_empty(), "false alarm: all is served, but {}", raised.join("; "));
+            Ok(())
+        })?;
+        self.next_round()
+    }
+
+    fn expect_service_or_alarms(&mut self) -> Result<()> {
+        let since = self.now();
+        let mut pages = Vec::new();
+        self.within(BOUND, |operator| {
+            let is_exempt = |client: &Status| client.job.user == User::App && operator.round.restricts_app;
+            let waiting = operator
+                .waiting_clients(since, &|client, code| is_exempt(client) || code.is_some_and(is_reason));
+            let Some(trouble) = waiting.or_else(|| operator.partition_trouble()) else { return Ok(()) };
+            ensure!(operator.now() > since + GRACE, "not served: {trouble}");
+            let silent = operator.alarms(&mut pages).silent();
+            ensure!(
+                silent.is_empty(),
+                "no alarm: {trouble}, and there is no word from {}",
+                silent.join(", ")
+            );
+            operator.coverage.alarms += 1;
+            Ok(())
+        })
+    }
+
+    fn expect_service(&mut self) -> Result<()> {
+        let since = self.now();
+        // These refusals may last: validation outlasts a check, and so does the deletion of a topic.
+        let may_last = |_: &Status, code| {
+            matches!(
+                code,
+                Some(
+                    ErrorCode::InvalidRecord
+                        | ErrorCode::UnknownTopicOrPartition
+                        | ErrorCode::InvalidTopicException
+                )
+            )
+        };
+        self.within(BOUND, |operator| {
+            if operator.now() > since + GRACE {
+                operator.remedy()?;
+            }
+            if let Some(trouble) =
+                operator.partition_trouble().or_else(|| operator.waiting_clients(since, &may_last))
+            {
+                bail!("not served: all is undone, but {trouble}");
+            }
+            let moving = requests::moving(&mut operator.client).context("not served")?;
+            ensure!(moving.is_empty(), "not served: the reassignment of {moving:?} does not end");
+            Ok(())
+        })
+    }
+
+    /// Describes a client without a successful cycle since `since`, whose latest error is not tolerated.
+    fn waiting_clients(
+        &self,
+        since: Duration,
+        tolerates: &dyn Fn(&Status, Option<ErrorCode>) -> bool,
+    ) -> Option<String> {
+        let ledger = self.ledger.lock();
+        let mut waiting = ledger.clients.iter().filter(|client| !client.is_paused && client.served < since);
+        waiting.find_map(|client| {
+            let failure =
+                client.failure.as_ref().filter(|(began, _)| *began >= since).map(|(_, failure)| failure);
+            let code = if let Some(Failure::Refused(_, code)) = failure { Some(*code) } else { None };
+            let why = failure.map_or("its cycle does not end".to_owned(), ToString::to_string);
+            (!tolerates(client, code)).then(|| format!("{} waits: {why}", client.job))
+        })
+    }
+
+    /// Describes a partition that is not served, or lacks a replica.
+    fn partition_trouble(&mut self) -> Option<String> {
+        match self.client.all_topics() {
+            Ok(topics) => self.topics = topics,
+            Err(error) => return Some(error.to_string()),
+        }
+        self.topics.iter().find_map(|topic| {
+            let (trouble, partition): (Trouble, _) =
+                topic.partitions.iter().find_map(|it| Some((it.trouble()?, it)))?;
+            Some(format!("{}-{} is {} ({partition:?})", topic.name, partition.index, trouble.words()))
+        })
+    }
+
+    /// Gives the excuses that follow from the settings of this round.
+    fn settings_excuse(&mut self) {
+        // A limit of an hour or 100 MB is not reached in a run.
+        let is_short: fn(&str) -> bool =
+            |value| value.parse().is_ok_and(|limit: i64| (0..3_600_000).contains(&limit));
+        let is_small: fn(&str) -> bool =
+            |value| value.parse().is_ok_and(|limit: i64| (0..100_000_000).contains(&limit));
+        let settings = &self.settings;
+        let excuses = &mut self.excuses;
+        for topic in self.topics.iter().map(|topic| &*topic.name) {
+            let limits = |prefix: &str| {
+                let may = |unit, is_so| {
+                    settings.may(
+                        topic,
+                        [&format!("{prefix}retention.{unit}"), &format!("log.{prefix}retention.{unit}")],
+                        is_so,
+                    )
+                };
+                may("ms", is_short) || may("bytes", is_small)
+            };
+            if settings.may(topic, ["flush.messages", "log.flush.interval.messages"], |value| value != "1") {
+                self.relaxed.insert(topic.to_owned());
+            }
+            let is_unclean =
+                settings.may(topic, ["unclean.leader.election.enable"; 2], |value| value == "true");
+            for (excuse, applies) in [
+                (Excuse::Expire, limits("") || self.round.untiered.contains(topic) && limits("local.")),
+                (
+                    Excuse::Compact,
+                    topic != SCHEMAS
+                        && settings.may(topic, ["cleanup.policy", "log.cleanup.policy"], |value| {
+                            value.contains("compact")
+                        }),
+                ),
+                (Excuse::Lose, is_unclean || self.round.has_faults && self.relaxed.contains(topic)),
+            ] {
+                if applies {
+                    excuses.give(excuse, topic);
+                }
+            }
+        }
+        let forgets_producers = settings.may_default("producer.id.expiration.ms", is_short);
+        let is_unverified =
+            settings.may_default("transaction.partition.verification.enable", |value| value == "false");
+        for (excuse, applies) in [
+            (Excuse::Lose, excuses.has(Excuse::Lose, CATALOG)),
+            (Excuse::Repeat, forgets_producers),
+            (Excuse::Tear, is_unverified),
+        ] {
+            if applies {
+                excuses.give(excuse, ALL);
+            }
+        }
+    }
+
+    fn check_commits(&self) -> Result<()> {
+        let ledger = self.ledger.lock();
+        for (client, text) in &ledger.lost_commits {
+            let job = &ledger.clients[*client].job;
+            let is_excused = self.excuses.has(Excuse::Move, &job.group)
+                || self.excuses.has(Excuse::Delete, &job.topic)
+                || self.excuses.may_have_lost(OFFSETS, self.excuses.round);
+            ensure!(is_excused, "lost commit: {job}: {text}");
+        }
+        Ok(())
+    }
+
+    pub(crate) fn may_have_lost_schemas(&self) -> bool {
+        self.excuses.covers(Excuse::Lose, SCHEMAS, 0)
+    }
+
+    /// Checks that each schema id still has its meaning.
+    fn check_schemas(&mut self) -> Result<()> {
+        if self.schemas.is_empty() || self.may_have_lost_schemas() {
+            return Ok(());
+        }
+        let url = Registry::url_of(&mut self.client, None)
+            .context("schemas")?
+            .context("schemas: there is no registry")?;
+        let mut registry = Registry::new(&url, None);
+        chronik_admin::platform::with(self.terminals[&User::Admin].platform.clone(), || {
+            self.schemas.iter().try_for_each(|(id, file)| {
+                let found = registry.find(&format!("/schemas/ids/{id}")).context("schemas")?;
+                let text = found.as_ref().and_then(|found| found.get("schema")?.as_str());
+                let is_kept = match text {
+                    Some(text) => std::fs::read_to_string(file)?.trim() == text,
+                    None => self.excuses.covers(Excuse::Compact, SCHEMAS, 0),
+                };
+                ensure!(is_kept, "schemas: the id {id} was given to {file}, and now has {text:?}");
+                Ok(())
+            })
+        })
+    }
+
+    fn next_round(&mut self) -> Result<()> {
+        let checked = self.within(BOUND, Operator::overrides)?;
+        let ledger = &mut *self.ledger.lock();
+        for (topic, mut features) in std::mem::take(&mut ledger.features) {
+            let has = |key: &str, value: &str| {
+                let found = checked.get(&Level::Topic(topic.clone())).and_then(|all| all.get(key));
+                found.is_some_and(|found| found.contains(value))
+            };
+            features.extend(has("cleanup.policy", "compact").then_some(Feature::Compaction));
+            features.extend(has("chronik.value.validation", "payload").then_some(Feature::Validation));
+            self.coverage.pairs.extend(pairs(&features.into_iter().collect::<Vec<_>>()));
+        }
+        ledger.lost_commits.clear();
+        ledger.queues.values_mut().for_each(|queue| queue.rejected = BTreeSet::new());
+        ledger.round += 1;
+        self.excuses.round = ledger.round;
+        self.settings = Settings { checked, ..Settings::default() };
+        self.round = Round::default();
+        self.coverage.checks += 1;
+        Ok(())
+    }
+}
+
+/// Whether an error tells the client why it is not served, as opposed to making it wait.
+fn is_reason(code: ErrorCode) -> bool {
+    code == ErrorCode::UnknownTopicOrPartition
+        || !code.is_retriable() && code != ErrorCode::UnknownServerError
+}

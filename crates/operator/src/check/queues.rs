@@ -1,0 +1,114 @@
+//! A queue finishes every record within a bound, delivers each before that, and has a dead letter of each rejected one.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result, ensure};
+use chronik_admin::group::share;
+
+use super::records::Log;
+use crate::draw::DEAD_LETTERS;
+use crate::excuses::{Excuse, OFFSETS, SHARE_STATE};
+use crate::ledger::{Feature, Job};
+use crate::operator::{BOUND, Operator};
+use crate::settings::Level;
+
+/// The default of `share.delivery.count.limit`, and its lowest value.
+const ATTEMPTS: usize = 5;
+const ATTEMPTS_MIN: usize = 2;
+
+impl Operator {
+    pub(super) fn check_queues(&mut self) -> Result<()> {
+        let jobs: Vec<Job> = self.ledger.lock().clients.iter().map(|client| client.job.clone()).collect();
+        for job in jobs.iter().filter(|job| job.kind == "queue") {
+            let rejected = self.ledger.lock().queues.entry(job.group.clone()).or_default().rejected.clone();
+            let (_, logs) = self.within(BOUND, |operator| operator.read_topic(&job.topic, false))?;
+            self.within(BOUND, |operator| operator.check_finished(job, &logs))?;
+            self.check_delivered(job, &logs)?;
+            self.check_letters(job, rejected)?;
+        }
+        Ok(())
+    }
+
+    fn check_finished(&mut self, job: &Job, logs: &[Log]) -> Result<()> {
+        let starts = share::starts(&mut self.client, &job.group, None).context("queue stands")?;
+        for log in logs {
+            let start = starts.get(&(job.topic.clone(), log.partition)).and_then(|start| start.offset);
+            let last = log.records.last().map(|record| record.offset);
+            ensure!(
+                last.is_none() || start > last,
+                "queue stands: {job} is at {start:?} of partition {}, not after {last:?}",
+                log.partition
+            );
+        }
+        Ok(())
+    }
+
+    fn check_delivered(&mut self, job: &Job, logs: &[Log]) -> Result<()> {
+        let level = Level::Group(job.group.clone());
+        let values = |key| self.settings.values(&level, key);
+        // Its first value is only asked for, as the group is new.
+        let mut resets = values("share.auto.offset.reset");
+        resets.retain(|value| value.is_some() || self.excuses.round > 0);
+        let is_limited = values("share.delivery.count.limit").len() > 1;
+        let ledger = self.ledger.lock();
+        let queue = &ledger.queues[&job.group];
+        let lost_fetches = queue
+            .lost_fetches
+            .range(self.excuses.round.saturating_sub(1)..)
+            .map(|(_, count)| count)
+            .sum::<usize>();
+        // A record that is released once has one attempt less.
+        if resets != BTreeSet::from([Some("earliest")])
+            || lost_fetches + 1 >= if is_limited { ATTEMPTS_MIN } else { ATTEMPTS }
+        {
+            self.excuses.give(Excuse::Move, &job.group);
+        }
+        for log in logs {
+            for (serial, offset) in
+                log.records.iter().filter_map(|record| Some((record.serial()?, record.offset)))
+            {
+                let round = ledger.records[serial].round;
+                let is_fine =
+                    queue.delivered.contains(&serial) || self.excuses.covers(Excuse::Move, &job.group, round);
+                ensure!(
+                    is_fine,
+                    "not delivered: {job} has passed offset {offset} of partition {}",
+                    log.partition
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn check_letters(&mut self, job: &Job, mut rejected: BTreeSet<(i32, i64)>) -> Result<()> {
+        let names =
+            self.settings.values(&Level::Group(job.group.clone()), "errors.deadletterqueue.topic.name");
+        let round = self.excuses.round;
+        let is_constant =
+            names.iter().all(|name| *name == Some(DEAD_LETTERS) || name.is_none() && round == 0);
+        let is_excused =
+            [Excuse::Expire, Excuse::Compact].iter().any(|it| self.excuses.has(*it, DEAD_LETTERS))
+                || [Excuse::Move, Excuse::Discard].iter().any(|it| self.excuses.has(*it, &job.group))
+                || [DEAD_LETTERS, &job.topic, SHARE_STATE, OFFSETS]
+                    .iter()
+                    .any(|it| self.excuses.may_have_lost(it, round))
+                || self.excuses.floor(DEAD_LETTERS, 0) > 0;
+        if is_excused || !is_constant || !names.contains(&Some(DEAD_LETTERS)) || rejected.is_empty() {
+            return Ok(());
+        }
+        self.within(BOUND, |operator| {
+            for letter in operator.read_topic(DEAD_LETTERS, false)?.1.iter().flat_map(|log| &log.records) {
+                let header = |name: &str| {
+                    letter.headers.get(&format!("__dlq.errors.{name}")).map_or("", String::as_str)
+                };
+                if header("group") == job.group {
+                    rejected.remove(&(header("partition").parse()?, header("offset").parse()?));
+                }
+            }
+            ensure!(rejected.is_empty(), "no dead letter: {job} has rejected {rejected:?}");
+            Ok(())
+        })?;
+        self.ledger.lock().meet(&job.topic, Feature::DeadLetters);
+        Ok(())
+    }
+}

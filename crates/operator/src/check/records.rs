@@ -1,0 +1,216 @@
+//! What was acknowledged or read stays readable: at its offset, once, with the same bytes, and a transaction as a whole.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, bail, ensure};
+use chronik_types::{ErrorCode, TopicId};
+
+use crate::excuses::{Excuse, Excuses};
+use crate::ledger::{Ending, Failure, Feature, Ledger, Sent};
+use crate::load::read::{EARLIEST, Found, LATEST, LATEST_TIERED, Replica};
+use crate::load::wire::{Route, Wire};
+use crate::operator::{BOUND, Operator};
+
+const POLL: Duration = Duration::from_millis(300);
+/// How often a read waits for an open transaction before it gives up.
+const POLLS_MAX: usize = 10;
+
+/// What one replica has of a partition.
+pub(super) struct Log {
+    pub(super) partition: i32,
+    pub(super) start: i64,
+    pub(super) end: i64,
+    pub(super) records: Vec<Found>,
+}
+
+impl Operator {
+    pub(super) fn check_records(&mut self, reads_followers: bool) -> Result<()> {
+        let topics: BTreeSet<String> =
+            self.ledger.lock().records.iter().map(|record| record.topic.clone()).collect();
+        for topic in topics {
+            let mut is_repeated = false;
+            // A second look settles what only seems wrong, because retention or the cleaner overtook the reader.
+            self.within(BOUND / 2, |operator| {
+                if std::mem::replace(&mut is_repeated, true) {
+                    operator.remedy()?;
+                }
+                operator.check_topic(&topic, reads_followers)
+            })?;
+        }
+        Ok(())
+    }
+
+    fn check_topic(&mut self, topic: &str, reads_followers: bool) -> Result<()> {
+        let owed: Vec<usize> = {
+            let ledger = self.ledger.lock();
+            let is_owed = |it: &Sent| {
+                it.topic == topic
+                    && it.offset.is_some()
+                    && (it.was_read || ledger.ending(it) == Ending::Committed)
+            };
+            (0..ledger.records.len()).filter(|serial| is_owed(&ledger.records[*serial])).collect()
+        };
+        let (id, logs) = self.read_topic(topic, reads_followers)?;
+        let ledger = self.ledger.lock();
+        let judge = Judge { ledger: &ledger, excuses: &self.excuses, topic, id };
+        for record in
+            owed.iter().map(|serial| &ledger.records[*serial]).filter(|record| record.topic_id != id)
+        {
+            ensure!(
+                self.excuses.covers(Excuse::Delete, topic, record.round),
+                "lost: {topic} is gone, and was not deleted"
+            );
+        }
+        logs.iter().try_for_each(|log| judge.check(log, &owed))
+    }
+
+    /// Reads a topic from its leaders, or from all its in-sync replicas. One that does not exist has the id zero.
+    pub(super) fn read_topic(&mut self, topic: &str, reads_followers: bool) -> Result<(TopicId, Vec<Log>)> {
+        let wire = &mut self.wire;
+        let ledger = &self.ledger;
+        wire.forget_routes();
+        let read = self.client.block_on(async {
+            let route: Route = match wire.route(topic).await {
+                Err(Failure::Refused(_, ErrorCode::UnknownTopicOrPartition)) => {
+                    return Ok((TopicId::ZERO, Vec::new()));
+                }
+                route => route?,
+            };
+            let mut logs = Vec::new();
+            for (partition, address) in route.leaders() {
+                let leader = Replica { route: &route, partition, address };
+                let end = wire.offset(leader, LATEST, true).await?;
+                if wire.offset(leader, LATEST_TIERED, true).await? >= 0 {
+                    ledger.lock().meet(topic, Feature::Tiering);
+                }
+                let replicas = &route.partitions[partition as usize];
+                for address in if reads_followers { replicas } else { &replicas[..1] } {
+                    let read = read_log(wire, Replica { address, ..leader }, end).await;
+                    logs.push(read.map_err(|failure| {
+                        Failure::Lost(format!("partition {partition} at {address}: {failure}"))
+                    })?);
+                }
+            }
+            Ok((route.id, logs))
+        });
+        read.map_err(|failure: Failure| anyhow!("unreadable: {topic}: {failure}"))
+    }
+}
+
+async fn read_log(wire: &mut Wire, at: Replica<'_>, end: i64) -> Result<Log, Failure> {
+    let mut log = Log {
+        partition: at.partition,
+        start: wire.offset(at, EARLIEST, false).await?,
+        end,
+        records: Vec::new(),
+    };
+    let mut next = log.start;
+    let mut polls = 0;
+    while next < end {
+        let (records, after) = wire.fetch(at, next).await?;
+        log.records.extend(records);
+        if std::mem::replace(&mut next, after) == after {
+            polls += 1;
+            if polls > POLLS_MAX {
+                return Err(Failure::Lost(format!("a reader does not get past offset {next} of {end}")));
+            }
+            wire.env.sleep(POLL).await;
+        }
+    }
+    Ok(log)
+}
+
+struct Judge<'a> {
+    ledger: &'a Ledger,
+    excuses: &'a Excuses,
+    topic: &'a str,
+    id: TopicId,
+}
+
+impl Judge<'_> {
+    fn check(&self, log: &Log, owed: &[usize]) -> Result<()> {
+        let place = format!("{}-{}", self.topic, log.partition);
+        let mut found = BTreeMap::new();
+        for record in &log.records {
+            let Some(serial) = record.serial() else { continue };
+            let sent = &self.ledger.records[serial];
+            let at = record.offset;
+            let is_same = sent.topic == self.topic
+                && sent.partition == log.partition
+                && sent.key == record.key
+                && sent.value == record.value;
+            ensure!(is_same, "changed: record {serial} at {place}@{at} is not what was sent");
+            let may_repeat =
+                self.covers(Excuse::Repeat, sent) || self.excuses.may_have_lost(self.topic, sent.round);
+            if let Some(other) =
+                found.insert(serial, at).or(sent.offset.filter(|it| *it != at && sent.topic_id == self.id))
+            {
+                ensure!(may_repeat, "repeated: record {serial} is at {place}@{at}, and was at {other}");
+            }
+            let is_aborted = self.ledger.ending(sent) == Ending::Uncommitted
+                && !self.excuses.may_be_torn(self.topic, sent.round);
+            ensure!(
+                !is_aborted,
+                "aborted: record {serial} at {place}@{at} is visible, and was never committed"
+            );
+        }
+        let visible: BTreeSet<usize> =
+            found.keys().filter_map(|serial| self.ledger.records[*serial].transaction).collect();
+        let is_in_visible = |sent: &Sent| {
+            sent.offset.is_some_and(|at| at < log.end)
+                && sent.transaction.is_some_and(|it| visible.contains(&it))
+        };
+        for (serial, sent) in self.ledger.records.iter().enumerate() {
+            let is_here = sent.topic_id == self.id && sent.partition == log.partition;
+            if is_here
+                && !found.contains_key(&serial)
+                && (owed.binary_search(&serial).is_ok() || is_in_visible(sent))
+            {
+                self.check_missing(log, serial, sent, &place)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_missing(&self, log: &Log, serial: usize, sent: &Sent, place: &str) -> Result<()> {
+        let at = sent.offset.unwrap_or_default();
+        let is_excused = self.covers(Excuse::Lose, sent)
+            || sent.transaction.is_some() && self.excuses.may_be_torn(self.topic, sent.round)
+            || !sent.is_sent_by_id && self.covers(Excuse::Delete, sent)
+            || at < log.start
+                && (self.covers(Excuse::Expire, sent) || at < self.excuses.floor(self.topic, log.partition));
+        if is_excused {
+            return Ok(());
+        }
+        if self.covers(Excuse::Compact, sent) {
+            let may_follow = |other: &Sent| {
+                (other.topic_id, other.partition, &other.key) == (self.id, log.partition, &sent.key)
+                    && other.offset.is_none_or(|offset| offset > at)
+                    && self.ledger.ending(other) != Ending::Uncommitted
+            };
+            let latest = log.records.iter().rfind(|record| record.key == sent.key);
+            if self.ledger.records.iter().any(may_follow) || latest.is_some_and(|record| record.offset > at) {
+                return Ok(());
+            }
+            if sent.value.is_none() {
+                let older = latest.filter(|record| record.value.is_some()).map(|record| record.offset);
+                ensure!(
+                    older.is_none(),
+                    "revived: the tombstone at {place}@{at} is gone, and the value at {older:?} is not"
+                );
+                return Ok(());
+            }
+        }
+        bail!(
+            "lost: record {serial} of round {} is not at {place}@{at}; the log has {}..{}",
+            sent.round,
+            log.start,
+            log.end
+        )
+    }
+
+    fn covers(&self, excuse: Excuse, record: &Sent) -> bool {
+        self.excuses.covers(excuse, self.topic, record.round)
+    }
+}

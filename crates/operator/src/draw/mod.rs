@@ -1,0 +1,393 @@
+//! Draws a script: a cluster, topics with features and clients, and rounds of actions.
+//!
+//! Each seed weights the actions anew and leaves many out, so that the rest meet more often (swarm testing: Groce et
+//! al., 2012), and most actions aim at one topic. Each seed also changes its own share of all dynamic keys.
+//!
+//! Drawing sends no request, so a script that is given repeats a drawn one exactly.
+
+mod actions;
+pub(crate) mod keys;
+mod names;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use chronik_admin::text::joined;
+use chronik_config::Key;
+use chronik_types::NodeId;
+
+use crate::dice::Dice;
+use crate::excuses::{CATALOG, OFFSETS, SCHEMAS, SHARE_STATE, TRANSACTIONS};
+use crate::layout::{Layout, Roles};
+use crate::operator::{Length, Operator, SECRET};
+use crate::settings::Level;
+
+/// So many consecutive seeds share all dynamic keys among them.
+const SHARES: u64 = 24;
+const ACTIONS_PER_ROUND: usize = 9;
+pub(crate) const DEAD_LETTERS: &str = "dlq.all";
+pub(crate) const DEAD_LETTER_SETTINGS: &str =
+    "--config errors.deadletterqueue.group.enable=true --config max.message.bytes=4000";
+
+/// The settings that switch a topic's features on and off. Unlike all others they outlast a check.
+pub(crate) const FEATURES: &[&str] = &[
+    "cleanup.policy=compact delete.retention.ms=2000 min.cleanable.dirty.ratio=0.1",
+    "cleanup.policy=compact,delete",
+    "cleanup.policy=delete",
+    "remote.storage.enable=true",
+    "remote.storage.enable=true remote.log.copy.disable=false local.retention.bytes=2500",
+    "remote.storage.enable=true remote.log.copy.disable=false local.retention.ms=2000",
+    "remote.log.copy.disable=true local.retention.bytes=-2 local.retention.ms=-2",
+    "remote.storage.enable=false remote.log.delete.on.disable=true",
+    "remote.storage.enable=false remote.log.delete.on.disable=true",
+    "chronik.value.validation=payload",
+    "chronik.value.validation=off",
+    "retention.ms=8000",
+    "retention.ms=-1 retention.bytes=-1",
+];
+
+/// The settings of a queue that outlast a check.
+pub(crate) const QUEUE_SETTINGS: &[&str] = &[
+    "share.auto.offset.reset=earliest",
+    "share.isolation.level=read_committed",
+    "errors.deadletterqueue.topic.name=dlq.all",
+    "errors.deadletterqueue.copy.record.enable=true",
+];
+
+const LEVELS: &[&str] = &[
+    "share.version=0",
+    "share.version=1",
+    "group.version=0",
+    "streams.version=0",
+    "transaction.version=0",
+    "transaction.version=1",
+    "eligible.leader.replicas.version=0",
+    "metadata.version=4.1",
+];
+
+pub(crate) struct Draw {
+    dice: Dice,
+    seed: u64,
+    length: Length,
+    began: Option<std::time::Duration>,
+    /// Each action as often as its weight says.
+    actions: Vec<String>,
+    /// The topics with clients. The first is aimed at.
+    topics: Vec<String>,
+    /// The keys that this seed has yet to change.
+    keys: Vec<(&'static str, &'static Key)>,
+    /// The steps that are due before the next is drawn.
+    due: VecDeque<String>,
+    /// The changes that wait to be set back.
+    pending: Vec<String>,
+    /// The number of actions in this round so far.
+    count: usize,
+    rounds: u32,
+    has_disaster: bool,
+}
+
+/// The values of the placeholders in one action.
+type Values = BTreeMap<String, String>;
+
+impl Draw {
+    /// Returns the source of a seed's steps, and the line of its cluster.
+    pub(crate) fn new(seed: u64, length: Length) -> (Draw, String) {
+        let mut dice = Dice::new(seed);
+        let cluster = Layout::draw(&mut dice);
+        let draw = Draw {
+            has_disaster: dice.chance(15),
+            dice,
+            seed,
+            length,
+            began: None,
+            actions: Vec::new(),
+            topics: Vec::new(),
+            keys: Vec::new(),
+            due: VecDeque::new(),
+            pending: Vec::new(),
+            count: 0,
+            rounds: 0,
+        };
+        (draw, cluster)
+    }
+
+    pub(crate) fn next(&mut self, operator: &Operator) -> Option<String> {
+        if self.began.is_none() {
+            self.began = Some(operator.now());
+            self.weigh(operator);
+            self.set_up(operator);
+        }
+        while self.due.is_empty() {
+            if self.count < ACTIONS_PER_ROUND {
+                self.count += 1;
+                self.draw_action(operator);
+                continue;
+            }
+            self.count = 0;
+            self.rounds += 1;
+            self.pending.clear();
+            match self.length {
+                Length::Rounds(rounds) if self.rounds >= rounds => return None,
+                Length::Time(time) if operator.now() >= self.began? + time => return None,
+                Length::Time(_) if self.rounds.is_multiple_of(2) => self.weigh(operator),
+                _ => {}
+            }
+            let is_lost = self.has_disaster && self.dice.chance(60);
+            self.has_disaster &= !is_lost;
+            self.due.push_back(if is_lost { "disaster" } else { "check" }.to_owned());
+        }
+        self.due.pop_front()
+    }
+
+    /// Chooses the actions, and the share of the keys.
+    fn weigh(&mut self, operator: &Operator) {
+        let all = actions::all(&operator.commands).expect("a test has shown that every command can be drawn");
+        let (rest, table): (Vec<_>, Vec<_>) = all.into_iter().partition(|(weight, _)| *weight == 0);
+        let rest: Vec<String> = rest.into_iter().map(|(_, steps)| steps).collect();
+        self.actions = (0..6).map(|_| self.dice.pick(&rest)).collect();
+        for (weight, steps) in table {
+            let factor = self.dice.pick(&[0, 0, 0, 1, 1, 1, 2, 8]);
+            self.actions.extend(std::iter::repeat_n(steps, weight * factor));
+        }
+        let share = (self.seed + u64::from(self.rounds / 2)) % SHARES;
+        self.keys.extend(keys::all().into_iter().skip(share as usize).step_by(SHARES as usize));
+        self.dice.shuffle(&mut self.keys);
+    }
+
+    /// Creates the topics and starts their clients. In every other run the first topic has nearly all features.
+    fn set_up(&mut self, operator: &Operator) {
+        let [mut topics, mut groups] = [names::topics(), names::groups()];
+        self.dice.shuffle(&mut topics);
+        self.dice.shuffle(&mut groups);
+        topics.retain(|name| name != "a_b");
+        self.topics = topics[..2].to_vec();
+        let mut steps = vec![
+            format!("chronik topic create {SECRET}"),
+            format!("chronik produce {SECRET} --file $FILES/secret.txt"),
+            format!("chronik topic create {DEAD_LETTERS} {DEAD_LETTER_SETTINGS}"),
+        ];
+        for (at, topic) in self.topics.clone().iter().enumerate() {
+            let percent = if at == 0 && self.seed.is_multiple_of(2) { 85 } else { 40 };
+            let mut features = self.features(operator, percent);
+            if self.dice.chance(percent) {
+                steps.push(format!("chronik schema register {topic}-value $FILES/order1.avsc"));
+                features += " --config chronik.value.validation=payload";
+            }
+            steps.push(format!("chronik topic create {topic} {features}"));
+            let user = if self.dice.chance(percent) { "as app " } else { "" };
+            steps.push(format!("{user}load producer {topic}"));
+            steps.extend(self.dice.chance(percent).then(|| format!("load transactions {topic}")));
+            let kind =
+                if self.dice.chance(percent) { "streams" } else { self.dice.pick(&["reader", "consumer"]) };
+            steps.push(format!("{user}load {kind} {topic} {}", groups[2 * at]));
+            if self.dice.chance(percent + 10) {
+                let group = &groups[2 * at + 1];
+                let settings = QUEUE_SETTINGS.iter().zip([100, 50, 80, 70]);
+                let settings = settings.filter(|(_, percent)| self.dice.chance(*percent)).map(|(it, _)| it);
+                steps.push(format!("chronik group alter {group} --set {}", joined(settings, " --set ")));
+                steps.push(format!("load queue {topic} {group}"));
+            }
+        }
+        steps.extend(
+            self.dice.chance(30).then(|| "chronik quota set producer_byte_rate=300 --user app".to_owned()),
+        );
+        steps.push("wait 4000".to_owned());
+        self.due.extend(steps);
+    }
+
+    /// Returns the options of `topic create`. `percent` is the chance of each feature.
+    fn features(&mut self, operator: &Operator, percent: usize) -> String {
+        let copies = self.dice.pick(&[1, 2, 2, 2, 3, 3]).min(operator.layout.brokers().len());
+        let mut settings = vec!["internal.segment.bytes=2048"];
+        let is_compacted = self.dice.chance(percent * 2 / 3);
+        settings.extend(is_compacted.then_some(FEATURES[0]));
+        if self.dice.chance(percent + 10) {
+            settings.push(self.dice.pick(&FEATURES[3 + usize::from(is_compacted)..6]));
+        }
+        settings.extend(self.dice.chance(50).then_some("retention.ms=-1 retention.bytes=-1"));
+        settings.extend(self.dice.chance(25).then_some("min.insync.replicas=2"));
+        let partitions = self.dice.pick(&[1, 1, 2]);
+        format!("-p {partitions} -r {copies} --config {}", settings.join(" ").replace(' ', " --config "))
+    }
+
+    fn draw_action(&mut self, operator: &Operator) {
+        let action = self.dice.pick(&self.actions);
+        let user = if self.dice.chance(15) { "as alice " } else { "" };
+        if let Some(steps) = self.fill(operator, &action, &mut Values::new()) {
+            for step in steps.split("; ") {
+                let step = step.split_whitespace().collect::<Vec<_>>().join(" ");
+                // The tools for the bucket use its keys, and no login.
+                let has_user =
+                    !["node", "fault", "wait", "pause", "as "].iter().any(|word| step.starts_with(word))
+                        && !step.contains("$STORE");
+                self.due.push_back(format!("{}{step}", if has_user { user } else { "" }));
+            }
+        }
+        if let Some((level, key)) = self.keys.pop() {
+            let steps = self.setting(operator, level, key);
+            self.due.extend(steps);
+        }
+        if self.dice.chance(50) && !self.pending.is_empty() {
+            self.due.push_back(self.pending.remove(0));
+        }
+        if self.dice.chance(50) {
+            self.due.push_back(format!("wait {}", self.dice.pick(&[100, 300, 1000, 2000])));
+        }
+    }
+
+    /// Returns the steps that set a key to its usual value and to an extreme. Another is planned for later.
+    fn setting(&mut self, operator: &Operator, level: &str, key: &Key) -> Vec<String> {
+        let mut values = Values::new();
+        let mut value = |name| self.value(operator, name, &mut values).unwrap_or_else(|| "idle".to_owned());
+        let level = match level {
+            "topic" => Level::Topic(value("topic")),
+            "group" => Level::Group(value("group")),
+            "broker" => {
+                Level::Broker(NodeId(value("replica").parse().unwrap_or(operator.layout.brokers()[0].0)))
+            }
+            "cluster" => Level::Cluster,
+            _ => Level::Subscription,
+        };
+        let step = |value: Option<&str>| {
+            let step = level.step(&vec![(keys::name(key), value.map(String::from))]);
+            if let Level::Broker(id) = level {
+                step.replace("$LISTENERS", &format!("$ENDPOINTS_{id}"))
+            } else {
+                step
+            }
+        };
+        let [first, second] = [(); 2].map(|()| self.dice.pick(&keys::extremes(key)));
+        self.pending.push(step(self.dice.pick(&[None, Some(keys::usual(key)), Some(&second)])));
+        vec![step(Some(keys::usual(key))), step(Some(&first))]
+    }
+
+    /// Fills in the placeholders of an action. Returns `None` if one has no value now.
+    fn fill(&mut self, operator: &Operator, action: &str, values: &mut Values) -> Option<String> {
+        let mut parts = action.split('{');
+        let mut filled = parts.next()?.to_owned();
+        for part in parts {
+            let (name, rest) = part.split_once('}')?;
+            filled = filled + &self.value(operator, name, values)? + rest;
+        }
+        Some(filled)
+    }
+
+    fn value(&mut self, operator: &Operator, name: &str, values: &mut Values) -> Option<String> {
+        if name.contains('|') {
+            return Some(self.dice.pick(&name.split('|').collect::<Vec<_>>()).to_owned());
+        }
+        if !values.contains_key(name) {
+            let choices = self.choices(operator, name, values)?;
+            values.insert(name.to_owned(), choices.get(self.dice.below(choices.len()))?.clone());
+        }
+        values.get(name).cloned()
+    }
+
+    fn choices(&mut self, operator: &Operator, name: &str, values: &mut Values) -> Option<Vec<String>> {
+        let texts = |texts: &[&str]| texts.iter().map(ToString::to_string).collect();
+        let nodes = |is_so: fn(&Roles) -> bool| {
+            operator
+                .layout
+                .nodes
+                .iter()
+                .filter(|(_, roles)| is_so(roles))
+                .map(|(id, _)| id.to_string())
+                .collect()
+        };
+        let jobs =
+            || operator.ledger.lock().clients.iter().map(|client| client.job.clone()).collect::<Vec<_>>();
+        Some(match name {
+            "topic" => match self.dice.below(100) {
+                0..60 => vec![self.topics[0].clone()],
+                60..72 => self.topics.clone(),
+                72..82 => operator.topics.iter().map(|topic| topic.name.clone()).collect(),
+                _ => texts(&[
+                    OFFSETS,
+                    TRANSACTIONS,
+                    SHARE_STATE,
+                    CATALOG,
+                    CATALOG,
+                    SCHEMAS,
+                    "__meta",
+                    SECRET,
+                    DEAD_LETTERS,
+                ]),
+            },
+            "name" if self.dice.chance(25) => [names::topics(), texts(&[".", ".."])].concat(),
+            "name" => names::of_files(&operator.site.file_names()),
+            "partition" | "replica" | "leader" | "follower" | "offset" => {
+                self.of_partition(operator, name, values)?
+            }
+            "features" => vec![self.features(operator, 40)],
+            "feature" => FEATURES
+                .iter()
+                .map(|settings| format!("--set {}", settings.replace(' ', " --set ")))
+                .collect(),
+            "setting" => {
+                let mut all = keys::all();
+                let levels =
+                    self.dice.pick(&[&["topic", "cluster"][..], &["topic"], &["group", "broker", "cluster"]]);
+                all.retain(|(level, key)| {
+                    levels.contains(level) && key.support == chronik_config::Support::Acts
+                });
+                let (level, key) = all[self.dice.below(all.len())];
+                self.setting(operator, level, key).split_off(1)
+            }
+            "file-line" if self.dice.chance(50) => keys::read_only(),
+            "file-line" => {
+                let dynamic = keys::all().into_iter().filter(|(level, _)| *level == "cluster");
+                let lines = |key: &'static Key| {
+                    keys::extremes(key).into_iter().map(|value| format!("{}={value}", key.name))
+                };
+                dynamic.flat_map(|(_, key)| lines(key)).collect()
+            }
+            "group" => jobs().into_iter().map(|job| job.group).filter(|group| !group.is_empty()).collect(),
+            "its-topic" => {
+                let group = self.value(operator, "group", values)?;
+                jobs().into_iter().filter(|job| job.group == group).map(|job| job.topic).collect()
+            }
+            "transactional-id" => {
+                let producers = jobs().into_iter().enumerate().filter(|(_, job)| job.kind == "transactions");
+                producers.map(|(index, _)| format!("client-{index}")).collect()
+            }
+            "node" => nodes(|_| true),
+            "broker" => nodes(|roles| roles.is_broker),
+            "broker-only" => nodes(|roles| !roles.is_controller),
+            "controller" => nodes(|roles| roles.is_controller),
+            "stopped" => operator.stopped.iter().map(ToString::to_string).collect(),
+            "brokers" => {
+                let mut brokers = operator.layout.brokers();
+                self.dice.shuffle(&mut brokers);
+                brokers.truncate(self.dice.pick(&[1, 2, 2, 3, 3, 4]));
+                vec![joined(brokers, ",")]
+            }
+            "level" => texts(LEVELS),
+            "fault" => texts(operator.site.faults()),
+            _ => panic!("an action has the unknown placeholder {name}"),
+        })
+    }
+
+    fn of_partition(&mut self, operator: &Operator, name: &str, values: &mut Values) -> Option<Vec<String>> {
+        let topic = self.value(operator, "topic", values)?;
+        let partitions = &operator.topics.iter().find(|it| it.name == topic)?.partitions;
+        if name == "partition" {
+            return Some(partitions.iter().map(|partition| partition.index.to_string()).collect());
+        }
+        let partition = partitions.get(self.value(operator, "partition", values)?.parse::<usize>().ok()?)?;
+        if name == "offset" {
+            let ledger = operator.ledger.lock();
+            let written =
+                ledger.records.iter().filter(|it| it.topic == topic && it.partition == partition.index);
+            return Some(
+                written
+                    .filter_map(|record| record.offset)
+                    .chain([1])
+                    .map(|offset| offset.to_string())
+                    .collect(),
+            );
+        }
+        let leads = |id: i32| partition.leader == Some(NodeId(id));
+        let replicas =
+            partition.replicas.iter().filter(|id| name == "replica" || leads(**id) == (name == "leader"));
+        Some(replicas.map(ToString::to_string).collect())
+    }
+}

@@ -1,0 +1,141 @@
+//! The cluster that a script begins with: its nodes and their file. The script's first line describes it, such as
+//! `cluster voter+broker voter+broker voter broker dynamic min.insync.replicas=2`.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use anyhow::{Error, Result, bail, ensure};
+use chronik_types::NodeId;
+
+use crate::dice::Dice;
+
+/// What every file has, besides what the site adds for its listeners, directories, registry and store. Intervals are
+/// short, so that everything happens within a round.
+const COMMON: &[(&str, &str)] = &[
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+    ("super.users", "User:ANONYMOUS;User:admin"),
+    ("delegation.token.secret.key", "the operator at random"),
+    ("broker.heartbeat.interval.ms", "1000"),
+    ("broker.session.timeout.ms", "4000"),
+    ("replica.lag.time.max.ms", "3000"),
+    ("leader.imbalance.check.interval.seconds", "10"),
+    ("quota.window.num", "2"),
+    ("log.roll.ms", "3000"),
+    ("log.index.interval.bytes", "256"),
+    ("log.retention.check.interval.ms", "1000"),
+    ("log.segment.delete.delay.ms", "1000"),
+    ("log.cleaner.backoff.ms", "2000"),
+    ("log.cleaner.dedupe.buffer.size", "65536"),
+    ("log.flush.offset.checkpoint.interval.ms", "3000"),
+    ("offsets.topic.num.partitions", "1"),
+    ("transaction.state.log.num.partitions", "1"),
+    ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "1000"),
+    ("share.coordinator.state.topic.num.partitions", "1"),
+    ("share.coordinator.cold.partition.snapshot.interval.ms", "5000"),
+    ("share.coordinator.state.topic.prune.interval.ms", "5000"),
+    ("group.share.initialize.retry.interval.ms", "3000"),
+    ("group.share.min.record.lock.duration.ms", "1000"),
+    ("group.share.record.lock.duration.ms", "3000"),
+    ("group.streams.initial.rebalance.delay.ms", "0"),
+    ("rlmm.config.remote.log.metadata.topic.num.partitions", "1"),
+    ("remote.log.manager.task.interval.ms", "1000"),
+    ("remote.log.manager.task.retry.backoff.ms", "200"),
+    ("remote.log.manager.task.retry.backoff.max.ms", "2000"),
+    ("chronik.tier.settle.ms", "4000"),
+    ("chronik.tier.replace.delay.ms", "4000"),
+    ("chronik.tier.save.interval.ms", "3000"),
+];
+
+/// Settings that half of the clusters have.
+const VARIED: &[&str] = &[
+    "chronik.journal.bytes=32768",
+    "chronik.tier.merge.bytes=4096",
+    "chronik.tier.upload.interval.ms=1500",
+    "metadata.log.max.record.bytes.between.snapshots=5000",
+    "auto.create.topics.enable=false",
+];
+
+/// The roles of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Roles {
+    pub is_broker: bool,
+    pub is_controller: bool,
+    /// Whether it is one of the first voters.
+    pub votes: bool,
+}
+
+/// A cluster to be built.
+#[derive(Clone, Debug)]
+pub struct Layout {
+    pub nodes: BTreeMap<NodeId, Roles>,
+    /// Whether the voters are in the metadata log (KIP-853), and not in the file.
+    pub is_dynamic: bool,
+    /// The lines that the files of all nodes have.
+    pub file: BTreeMap<String, String>,
+}
+
+impl Layout {
+    /// Returns the line of a random cluster of 1 to 7 nodes.
+    pub(crate) fn draw(dice: &mut Dice) -> String {
+        let count = dice.pick(&[1, 2, 3, 3, 3, 4, 4, 4, 5, 6, 7]);
+        let is_dynamic = dice.chance(50);
+        let voters = if count >= 3 && dice.chance(60) { 3 } else { 1 };
+        let is_apart = count > voters + 1 && dice.chance(50);
+        let mut words = vec!["cluster"];
+        words.extend((0..count).map(|at| match (at < voters, is_apart) {
+            (true, true) => "voter",
+            (true, false) => "voter+broker",
+            (false, false) if is_dynamic && dice.chance(40) => "controller+broker",
+            (false, _) => "broker",
+        }));
+        words.extend(is_dynamic.then_some("dynamic"));
+        words.extend(VARIED.iter().filter(|_| dice.chance(50)));
+        words.join(" ")
+    }
+
+    /// The ids of the brokers.
+    pub fn brokers(&self) -> Vec<NodeId> {
+        self.nodes.iter().filter(|(_, roles)| roles.is_broker).map(|(id, _)| *id).collect()
+    }
+}
+
+impl FromStr for Layout {
+    type Err = Error;
+
+    fn from_str(line: &str) -> Result<Layout> {
+        let mut words = line.split_whitespace();
+        ensure!(words.next() == Some("cluster"), "a script begins with `cluster` and the nodes' roles");
+        let file = COMMON.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let mut layout = Layout { nodes: BTreeMap::new(), is_dynamic: false, file };
+        for word in words {
+            if let Some((key, value)) = word.split_once('=') {
+                layout.file.insert(key.to_owned(), value.to_owned());
+            } else if word == "dynamic" {
+                layout.is_dynamic = true;
+            } else if ["voter", "broker", "voter+broker", "controller+broker"].contains(&word) {
+                let roles = Roles {
+                    is_broker: word.ends_with("broker"),
+                    is_controller: word != "broker",
+                    votes: word.starts_with("voter"),
+                };
+                layout.nodes.insert(NodeId(layout.nodes.len() as i32 + 1), roles);
+            } else {
+                bail!("{word} is no role, no setting and not `dynamic`");
+            }
+        }
+        let copies = layout.brokers().len().min(3);
+        for (key, value) in [
+            ("default.replication.factor", copies),
+            ("offsets.topic.replication.factor", copies),
+            ("transaction.state.log.replication.factor", copies),
+            ("share.coordinator.state.topic.replication.factor", copies),
+            ("rlmm.config.remote.log.metadata.topic.replication.factor", copies),
+            ("transaction.state.log.min.isr", copies.div_ceil(2)),
+            ("share.coordinator.state.topic.min.isr", copies.div_ceil(2)),
+            ("rlmm.config.remote.log.metadata.topic.min.isr", copies.div_ceil(2)),
+        ] {
+            layout.file.entry(key.to_owned()).or_insert(value.to_string());
+        }
+        Ok(layout)
+    }
+}

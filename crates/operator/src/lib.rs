@@ -1,0 +1,30 @@
+//! An operator who acts at random on a cluster under load, and the user's model that judges the result. This is a test,
+//! and no part of the binary.
+//!
+//! A run is a script: lines of text, most of them `chronik` commands, which `draw` takes from the tables of keys and
+//! commands. `act` carries a line out, while the clients of `load` record in a `ledger` what they were told. A `check`
+//! ends each round. The same code drives the simulation and real processes, each behind the trait [`Site`].
+//!
+//! docs/design/operator.md has the model, and says how to add a feature.
+
+mod act;
+mod check;
+mod coverage;
+mod dice;
+mod draw;
+mod excuses;
+mod layout;
+mod ledger;
+mod load;
+mod operator;
+mod requests;
+mod settings;
+mod shrink;
+mod site;
+mod terminal;
+
+pub use coverage::Coverage;
+pub use layout::{Layout, Roles};
+pub use operator::{Length, Report, Script, run};
+pub use shrink::shrink;
+pub use site::{LOG_DIRS, PASSWORD, Site, User};

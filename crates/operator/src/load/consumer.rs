@@ -1,0 +1,209 @@
+//! A consumer, alone in its group. A cycle sends a heartbeat, reads what is new in each partition, and commits.
+//!
+//! Each commit carries a number. Before the next one the consumer asks what is committed, and so notices a lost commit.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_admin::Address;
+use chronik_types::{ErrorCode, Name, Offset, PartitionIndex, TopicId};
+use chronik_wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use chronik_wire::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use chronik_wire::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo, Topology};
+use chronik_wire::messages::{
+    ConsumerGroupHeartbeatRequest, OffsetCommitRequest, OffsetFetchRequest, StreamsGroupHeartbeatRequest,
+};
+
+use super::Client;
+use super::read::{EARLIEST, Replica};
+use super::wire::{GROUP, Route, check, only};
+use crate::ledger::{Failure, Feature};
+
+/// The member epochs with which a member joins and leaves.
+pub(super) const JOINS: i32 = 0;
+pub(super) const LEAVES: i32 = -1;
+const REBALANCE_TIMEOUT_MS: i32 = 60_000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Protocol {
+    /// The consumer assigns itself the partitions, and is no member.
+    Assigned,
+    /// KIP-848.
+    Consumer,
+    /// KIP-1071.
+    Streams,
+}
+
+pub(super) struct Consumer {
+    protocol: Protocol,
+    member_epoch: i32,
+    topic_id: TopicId,
+    positions: BTreeMap<i32, i64>,
+    commits: u64,
+    /// The number of the last commit that was acknowledged.
+    acknowledged: Option<u64>,
+    /// The commits without an answer. Each may take effect at any later time.
+    unanswered: BTreeSet<u64>,
+}
+
+impl Consumer {
+    pub(super) fn new(protocol: Protocol) -> Consumer {
+        Consumer {
+            protocol,
+            member_epoch: JOINS,
+            topic_id: TopicId::ZERO,
+            positions: BTreeMap::new(),
+            commits: 0,
+            acknowledged: None,
+            unanswered: BTreeSet::new(),
+        }
+    }
+
+    pub(super) async fn cycle(&mut self, client: &mut Client) -> Result<(), Failure> {
+        let route = client.wire.route(&client.job.topic).await?;
+        if route.id != std::mem::replace(&mut self.topic_id, route.id) {
+            self.positions.clear();
+            self.acknowledged = None;
+        }
+        let coordinator = client.wire.coordinator(GROUP, client.job.group.as_str().into()).await?;
+        let epoch = std::mem::replace(&mut self.member_epoch, JOINS);
+        self.member_epoch = self.heartbeat(client, &coordinator, epoch).await?;
+        for (partition, address) in route.leaders() {
+            self.read(client, Replica { route: &route, partition, address }).await?;
+        }
+        self.commit(client, &coordinator, &route).await
+    }
+
+    pub(super) async fn leave(&mut self, client: &mut Client) -> Result<(), Failure> {
+        if std::mem::replace(&mut self.member_epoch, JOINS) > JOINS {
+            let coordinator = client.wire.coordinator(GROUP, client.job.group.as_str().into()).await?;
+            self.heartbeat(client, &coordinator, LEAVES).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the member's new epoch.
+    async fn heartbeat(&self, client: &mut Client, to: &Address, member_epoch: i32) -> Result<i32, Failure> {
+        let joins = member_epoch == JOINS;
+        let group_id = Name::from(&*client.job.group);
+        let topics = vec![Name::from(&*client.job.topic)];
+        let rebalance_timeout_ms = if joins { REBALANCE_TIMEOUT_MS } else { -1 };
+        match self.protocol {
+            Protocol::Assigned => Ok(LEAVES),
+            Protocol::Consumer => {
+                let request = ConsumerGroupHeartbeatRequest {
+                    group_id,
+                    member_id: client.name(),
+                    member_epoch,
+                    rebalance_timeout_ms,
+                    subscribed_topic_names: joins.then_some(topics),
+                    topic_partitions: Some(Vec::new()),
+                    ..Default::default()
+                };
+                let response = client.wire.call(to, 1, request).await?;
+                check("ConsumerGroupHeartbeat", response.error_code).map(|()| response.member_epoch)
+            }
+            Protocol::Streams => {
+                let changelog =
+                    TopicInfo { name: format!("{}-changelog", client.name()).into(), ..Default::default() };
+                let subtopology = Subtopology {
+                    subtopology_id: "0".into(),
+                    source_topics: topics,
+                    state_changelog_topics: vec![changelog],
+                    ..Default::default()
+                };
+                let request = StreamsGroupHeartbeatRequest {
+                    group_id,
+                    member_id: client.name(),
+                    member_epoch,
+                    rebalance_timeout_ms,
+                    topology: joins.then(|| Topology { epoch: 0, subtopologies: vec![subtopology] }),
+                    active_tasks: Some(Vec::new()),
+                    standby_tasks: Some(Vec::new()),
+                    warmup_tasks: Some(Vec::new()),
+                    process_id: joins.then(|| client.name()),
+                    client_tags: joins.then(Vec::new),
+                    ..Default::default()
+                };
+                let response = client.wire.call(to, 1, request).await?;
+                if response.active_tasks.is_some_and(|tasks| !tasks.is_empty()) {
+                    client.meet(Feature::Streams);
+                }
+                check("StreamsGroupHeartbeat", response.error_code).map(|()| response.member_epoch)
+            }
+        }
+    }
+
+    async fn read(&mut self, client: &mut Client, at: Replica<'_>) -> Result<(), Failure> {
+        let from = match self.positions.get(&at.partition) {
+            Some(position) => *position,
+            None => client.wire.offset(at, EARLIEST, true).await?,
+        };
+        let fetched = client.wire.fetch(at, from).await;
+        if matches!(fetched, Err(Failure::Refused(_, ErrorCode::OffsetOutOfRange))) {
+            self.positions.remove(&at.partition);
+            return Ok(());
+        }
+        let (records, next) = fetched?;
+        self.positions.insert(at.partition, next);
+        let ledger = &mut client.ledger.lock();
+        for (serial, offset) in records.iter().filter_map(|record| Some((record.serial()?, record.offset))) {
+            let sent = &mut ledger.records[serial];
+            if sent.topic_id == at.route.id {
+                sent.offset.get_or_insert(offset);
+                sent.was_read = true;
+            }
+        }
+        Ok(())
+    }
+
+    async fn commit(&mut self, client: &mut Client, to: &Address, route: &Route) -> Result<(), Failure> {
+        let group_id = Name::from(&*client.job.group);
+        let partition_indexes = vec![PartitionIndex(0)];
+        let topic =
+            OffsetFetchRequestTopics { name: route.name.clone(), partition_indexes, ..Default::default() };
+        let group = OffsetFetchRequestGroup {
+            group_id: group_id.clone(),
+            topics: Some(vec![topic]),
+            ..Default::default()
+        };
+        let request = OffsetFetchRequest { groups: vec![group], ..Default::default() };
+        let group = only(client.wire.call(to, 8, request).await?.groups)?;
+        check("OffsetFetch", group.error_code)?;
+        let committed = only(only(group.topics)?.partitions)?;
+        check("OffsetFetch", committed.error_code)?;
+        let found: Option<u64> = committed.metadata.and_then(|number| number.parse().ok());
+
+        self.commits += 1;
+        self.unanswered.insert(self.commits);
+        let partitions = route.leaders().map(|(index, _)| OffsetCommitRequestPartition {
+            partition_index: PartitionIndex(index),
+            committed_offset: Offset(self.positions.get(&index).copied().unwrap_or(0)),
+            committed_metadata: Some(self.commits.to_string().into()),
+            ..Default::default()
+        });
+        let topic = OffsetCommitRequestTopic {
+            name: route.name.clone(),
+            partitions: partitions.collect(),
+            ..Default::default()
+        };
+        let request = OffsetCommitRequest {
+            group_id,
+            generation_id_or_member_epoch: self.member_epoch,
+            member_id: if self.protocol == Protocol::Assigned { "".into() } else { client.name() },
+            topics: vec![topic],
+            ..Default::default()
+        };
+        for answer in only(client.wire.call(to, 9, request).await?.topics)?.partitions {
+            check("OffsetCommit", answer.error_code)?;
+        }
+        self.unanswered.remove(&self.commits);
+        // Only now is it certain that a current coordinator has answered the question.
+        if let Some(expected) = self.acknowledged.replace(self.commits)
+            && !found.is_some_and(|found| found == expected || self.unanswered.contains(&found))
+        {
+            let text = format!("commit {expected} was acknowledged, and then the group had {found:?}");
+            client.ledger.lock().lost_commits.push((client.index, text));
+        }
+        Ok(())
+    }
+}

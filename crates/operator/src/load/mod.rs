@@ -1,0 +1,110 @@
+//! The clients that keep a cluster under load, each a task that repeats one cycle of requests.
+//!
+//! They send the protocol's messages themselves, since a judge must not share the code that it judges. Each records
+//! when a cycle last succeeded, which is how the checks know what is served.
+
+mod consumer;
+mod producer;
+mod queue;
+pub(crate) mod read;
+pub(crate) mod wire;
+
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use chronik_runtime::tasks::Tasks;
+
+use self::consumer::{Consumer, Protocol};
+use self::producer::Producer;
+use self::queue::Worker;
+use self::wire::Wire;
+use crate::dice::Dice;
+use crate::ledger::{Failure, Feature, Job, Shared, Status};
+use crate::site::User;
+use crate::terminal::Terminal;
+
+/// The pause between two cycles is between this and twice as much.
+const PAUSE_MS: usize = 400;
+
+/// What all kinds of clients have.
+struct Client {
+    index: usize,
+    job: Job,
+    wire: Wire,
+    dice: Dice,
+    ledger: Shared,
+}
+
+enum Kind {
+    Producer(Producer),
+    Consumer(Consumer),
+    Worker(Worker),
+}
+
+/// Starts a client, which runs until `tasks` are cancelled.
+pub(crate) fn start(
+    tasks: &std::sync::Arc<Tasks>,
+    terminal: &Terminal,
+    ledger: &Shared,
+    job: Job,
+) -> Result<()> {
+    let kind = match &*job.kind {
+        "producer" => Kind::Producer(Producer::new(false)),
+        "transactions" => Kind::Producer(Producer::new(true)),
+        "reader" => Kind::Consumer(Consumer::new(Protocol::Assigned)),
+        "consumer" => Kind::Consumer(Consumer::new(Protocol::Consumer)),
+        "streams" => Kind::Consumer(Consumer::new(Protocol::Streams)),
+        "queue" => Kind::Worker(Worker::default()),
+        other => bail!("there is no client of the kind {other}"),
+    };
+    let index = ledger.lock().clients.len();
+    let status = Status { job: job.clone(), served: Duration::ZERO, failure: None, is_paused: false };
+    ledger.lock().clients.push(status);
+    let dice = Dice::new(index as u64);
+    tasks.spawn(Client { index, job, wire: Wire::new(terminal), dice, ledger: ledger.clone() }.run(kind));
+    Ok(())
+}
+
+impl Client {
+    async fn run(mut self, mut kind: Kind) {
+        loop {
+            let began = self.wire.env.elapsed();
+            let is_paused = self.ledger.lock().clients[self.index].is_paused;
+            let outcome = match (&mut kind, is_paused) {
+                (Kind::Producer(producer), _) => producer.cycle(&mut self).await,
+                (Kind::Consumer(consumer), false) => consumer.cycle(&mut self).await,
+                (Kind::Consumer(consumer), true) => consumer.leave(&mut self).await,
+                (Kind::Worker(worker), false) => worker.cycle(&mut self).await,
+                (Kind::Worker(worker), true) => worker.leave(&mut self).await,
+            };
+            if outcome.is_err() || self.dice.chance(25) {
+                self.wire.forget_routes();
+            }
+            if !is_paused {
+                self.record(began, outcome);
+            }
+            let pause = Duration::from_millis((PAUSE_MS + self.dice.below(PAUSE_MS)) as u64);
+            self.wire.env.sleep(pause).await;
+        }
+    }
+
+    fn record(&self, began: Duration, outcome: Result<(), Failure>) {
+        if outcome.is_ok() && self.job.user == User::App {
+            self.meet(Feature::Logins);
+        }
+        let status = &mut self.ledger.lock().clients[self.index];
+        match outcome {
+            Ok(()) => status.served = began,
+            Err(failure) => status.failure = Some((began, failure)),
+        }
+    }
+
+    fn meet(&self, feature: Feature) {
+        self.ledger.lock().meet(&self.job.topic, feature);
+    }
+
+    /// The client's member id and transactional id.
+    fn name(&self) -> chronik_types::Name {
+        format!("client-{}", self.index).into()
+    }
+}

@@ -1,0 +1,149 @@
+//! The only member of a share group. A cycle sends a heartbeat, and then fetches and acknowledges in a new session with
+//! each partition's leader.
+//!
+//! It rejects large records and a few others, releases a few once, and accepts the rest.
+
+use std::collections::BTreeMap;
+
+use chronik_admin::Address;
+use chronik_records::batch::BatchIter;
+use chronik_types::{Name, Offset, PartitionIndex};
+use chronik_wire::messages::share_acknowledge_request::{
+    AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
+};
+use chronik_wire::messages::share_fetch_request::{FetchPartition, FetchTopic};
+use chronik_wire::messages::{ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest};
+
+use super::Client;
+use super::consumer::{JOINS, LEAVES};
+use super::producer::LARGE_BYTES;
+use super::read::{Found, Replica, records_of};
+use super::wire::{GROUP, check, only};
+use crate::ledger::{Failure, Feature};
+
+/// The types of acknowledgements.
+const GAP: i8 = 0;
+const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+/// The session epochs that open and close a session.
+const OPENS: i32 = 0;
+const CLOSES: i32 = -1;
+
+#[derive(Default)]
+pub(super) struct Worker {
+    member_epoch: i32,
+    assigned: Vec<i32>,
+}
+
+impl Worker {
+    pub(super) async fn cycle(&mut self, client: &mut Client) -> Result<(), Failure> {
+        let route = client.wire.route(&client.job.topic).await?;
+        let epoch = std::mem::replace(&mut self.member_epoch, JOINS);
+        self.heartbeat(client, epoch).await?;
+        for (partition, address) in route.leaders().filter(|(index, _)| self.assigned.contains(index)) {
+            work(client, Replica { route: &route, partition, address }).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn leave(&mut self, client: &mut Client) -> Result<(), Failure> {
+        if self.member_epoch > JOINS {
+            self.heartbeat(client, LEAVES).await?;
+        }
+        *self = Worker::default();
+        Ok(())
+    }
+
+    async fn heartbeat(&mut self, client: &mut Client, member_epoch: i32) -> Result<(), Failure> {
+        let group_id = Name::from(&*client.job.group);
+        let coordinator: Address = client.wire.coordinator(GROUP, group_id.clone()).await?;
+        let request = ShareGroupHeartbeatRequest {
+            group_id,
+            member_id: client.name(),
+            member_epoch,
+            rack_id: None,
+            subscribed_topic_names: (member_epoch == JOINS).then(|| vec![client.job.topic.as_str().into()]),
+        };
+        let response = client.wire.call(&coordinator, 1, request).await?;
+        check("ShareGroupHeartbeat", response.error_code)?;
+        self.member_epoch = response.member_epoch;
+        if let Some(assignment) = response.assignment {
+            let partitions = assignment.topic_partitions.into_iter().flat_map(|topic| topic.partitions);
+            self.assigned = partitions.map(|index| index.0).collect();
+        }
+        Ok(())
+    }
+}
+
+async fn work(client: &mut Client, at: Replica<'_>) -> Result<(), Failure> {
+    let group = client.job.group.clone();
+    let partition_index = PartitionIndex(at.partition);
+    let partitions = vec![FetchPartition { partition_index, acknowledgement_batches: Vec::new() }];
+    let request = ShareFetchRequest {
+        group_id: Some(group.as_str().into()),
+        member_id: Some(client.name()),
+        share_session_epoch: OPENS,
+        max_wait_ms: 100,
+        min_bytes: 1,
+        max_records: 500,
+        batch_size: 500,
+        topics: vec![FetchTopic { topic_id: at.route.id, partitions }],
+        ..Default::default()
+    };
+    let response = client.wire.call(at.address, 1, request).await.inspect_err(|_| {
+        let ledger = &mut *client.ledger.lock();
+        *ledger.queues.entry(group.clone()).or_default().lost_fetches.entry(ledger.round).or_default() += 1;
+    })?;
+    check("ShareFetch", response.error_code)?;
+    let Some(answer) = response.responses.into_iter().flat_map(|topic| topic.partitions).next() else {
+        return Ok(());
+    };
+    check("ShareFetch", answer.error_code)?;
+    let batches = BatchIter::new(&answer.records).map_while(Result::ok);
+    let records = batches.filter(|batch| !batch.header().is_control()).flat_map(records_of);
+    let records: BTreeMap<i64, Found> = records.map(|record| (record.offset, record)).collect();
+    let mut verdicts = BTreeMap::new();
+    for range in &answer.acquired_records {
+        for offset in range.first_offset.0..=range.last_offset.0 {
+            let record = records.get(&offset);
+            verdicts.insert(offset, record.map_or(GAP, |record| verdict(record, range.delivery_count)));
+            let ledger = &mut client.ledger.lock();
+            ledger.queues.entry(group.clone()).or_default().delivered.extend(record.and_then(Found::serial));
+        }
+    }
+    if verdicts.is_empty() {
+        return Ok(());
+    }
+    client.meet(Feature::Queues);
+    let batches = verdicts.iter().map(|(offset, verdict)| AcknowledgementBatch {
+        first_offset: Offset(*offset),
+        last_offset: Offset(*offset),
+        acknowledge_types: vec![*verdict],
+    });
+    let partitions =
+        vec![AcknowledgePartition { partition_index, acknowledgement_batches: batches.collect() }];
+    let request = ShareAcknowledgeRequest {
+        group_id: Some(group.as_str().into()),
+        member_id: Some(client.name()),
+        share_session_epoch: CLOSES,
+        is_renew_ack: false,
+        topics: vec![AcknowledgeTopic { topic_id: at.route.id, partitions }],
+    };
+    let response = client.wire.call(at.address, 1, request).await?;
+    check("ShareAcknowledge", response.error_code)?;
+    check("ShareAcknowledge", only(only(response.responses)?.partitions)?.error_code)?;
+    let rejected = verdicts.iter().filter(|(_, verdict)| **verdict == REJECT);
+    let rejected = rejected.map(|(offset, _)| (at.partition, *offset));
+    client.ledger.lock().queues.entry(group).or_default().rejected.extend(rejected);
+    Ok(())
+}
+
+fn verdict(record: &Found, delivery_count: i16) -> i8 {
+    match record.serial().map(|serial| serial % 13) {
+        Some(_) if record.value.as_ref().is_some_and(|value| value.len() > LARGE_BYTES) => REJECT,
+        Some(3) => REJECT,
+        Some(5) if delivery_count == 1 => RELEASE,
+        _ => ACCEPT,
+    }
+}

@@ -1,0 +1,118 @@
+//! Reads a partition as a `read_committed` consumer does, from any replica.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_admin::Address;
+use chronik_records::batch::{Batch, BatchIter, ControlType, Records, decompress};
+use chronik_types::{NodeId, Offset, PartitionIndex};
+use chronik_wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use chronik_wire::messages::{FetchRequest, ListOffsetsRequest};
+
+use super::wire::{Route, Wire, check, only};
+use crate::ledger::{Failure, SERIAL};
+
+/// The timestamps with which ListOffsets asks for an end of the log.
+pub(crate) const LATEST: i64 = -1;
+pub(crate) const EARLIEST: i64 = -2;
+pub(crate) const EARLIEST_LOCAL: i64 = -4;
+pub(crate) const LATEST_TIERED: i64 = -5;
+/// The replica id with which a follower answers ListOffsets too.
+const DEBUGGING: NodeId = NodeId(-2);
+
+/// A record that was read.
+pub(crate) struct Found {
+    pub(crate) offset: i64,
+    pub(crate) key: Vec<u8>,
+    pub(crate) value: Option<Vec<u8>>,
+    pub(crate) headers: BTreeMap<String, String>,
+}
+
+impl Found {
+    /// Returns the record's index in the ledger. A record that a command or a broker has written has none.
+    pub(crate) fn serial(&self) -> Option<usize> {
+        self.headers.get(SERIAL)?.parse().ok()
+    }
+}
+
+/// One replica of a partition.
+#[derive(Clone, Copy)]
+pub(crate) struct Replica<'a> {
+    pub(crate) route: &'a Route,
+    pub(crate) partition: i32,
+    pub(crate) address: &'a Address,
+}
+
+impl Wire {
+    /// Returns an offset of a replica. With `is_leader`, it fails unless that replica leads.
+    pub(crate) async fn offset(
+        &mut self,
+        at: Replica<'_>,
+        timestamp: i64,
+        is_leader: bool,
+    ) -> Result<i64, Failure> {
+        let partition_index = PartitionIndex(at.partition);
+        let partitions = vec![ListOffsetsPartition { partition_index, timestamp, ..Default::default() }];
+        let request = ListOffsetsRequest {
+            replica_id: if is_leader { NodeId(-1) } else { DEBUGGING },
+            topics: vec![ListOffsetsTopic { name: at.route.name.clone(), partitions }],
+            ..Default::default()
+        };
+        let answer = only(only(self.call(at.address, 9, request).await?.topics)?.partitions)?;
+        check("ListOffsets", answer.error_code).map(|()| answer.offset.0)
+    }
+
+    /// Fetches the committed records from `from` on. Returns them, and the offset of the next fetch.
+    pub(crate) async fn fetch(&mut self, at: Replica<'_>, from: i64) -> Result<(Vec<Found>, i64), Failure> {
+        let partitions = vec![FetchPartition {
+            partition: PartitionIndex(at.partition),
+            fetch_offset: Offset(from),
+            partition_max_bytes: 1 << 16,
+            ..Default::default()
+        }];
+        let topics = vec![FetchTopic { topic_id: at.route.id, partitions, ..Default::default() }];
+        let request = FetchRequest { isolation_level: 1, topics, ..Default::default() };
+        let answer = only(only(self.call(at.address, 13, request).await?.responses)?.partitions)?;
+        check("Fetch", answer.error_code)?;
+        let aborted = answer.aborted_transactions.iter().flatten();
+        let mut aborted: BTreeSet<_> = aborted.map(|one| (one.first_offset, one.producer_id)).collect();
+        let mut aborting = BTreeSet::new();
+        let mut found = Vec::new();
+        let mut next = from;
+        for batch in BatchIter::new(answer.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
+            let header = batch.header();
+            next = next.max(header.next_offset().0);
+            let begun = aborted.extract_if(.., |(first, _)| *first <= header.last_offset());
+            aborting.extend(begun.map(|(_, producer)| producer));
+            if header.is_control() {
+                let marker = Records::new(header, batch.body()).next().and_then(Result::ok);
+                if marker.is_some_and(|marker| ControlType::of(&marker) == Ok(Some(ControlType::Abort))) {
+                    aborting.remove(&header.producer_id());
+                }
+            } else if !header.is_transactional() || !aborting.contains(&header.producer_id()) {
+                found.extend(records_of(batch).into_iter().filter(|record| record.offset >= from));
+            }
+        }
+        Ok((found, next))
+    }
+}
+
+/// Returns the records of a batch that is no control batch.
+pub(super) fn records_of(batch: Batch<'_>) -> Vec<Found> {
+    batch.verify_crc().expect("damaged: a broker serves no damaged batch");
+    let body = decompress(batch, usize::MAX).expect("damaged: a broker serves no damaged batch");
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let records = Records::new(batch.header(), &body).map(|record| {
+        let record = record.expect("damaged: a broker serves no damaged batch");
+        let headers = record.headers.iter();
+        Found {
+            offset: record.offset.0,
+            key: record.key.unwrap_or_default().to_vec(),
+            value: record.value.map(<[u8]>::to_vec),
+            headers: headers
+                .map(|header| (text(header.key), text(header.value.unwrap_or_default())))
+                .collect(),
+        }
+    });
+    records.collect()
+}

@@ -1,0 +1,223 @@
+//! A run: builds the cluster, carries out a script, and reports the first violation.
+
+use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow};
+use chronik_admin::{Client, Topic};
+use chronik_runtime::tasks::Tasks;
+use chronik_types::NodeId;
+
+use crate::coverage::Coverage;
+use crate::draw::Draw;
+use crate::excuses::Excuses;
+use crate::layout::Layout;
+use crate::ledger::Shared;
+use crate::load::wire::Wire;
+use crate::settings::Settings;
+use crate::site::{Site, User};
+use crate::terminal::{self, Apis, Terminal};
+
+/// The topic that [`User::Alice`] is denied.
+pub(crate) const SECRET: &str = "secret";
+/// How long the cluster may take to serve, once nothing is in its way.
+pub(crate) const BOUND: Duration = Duration::from_mins(1);
+
+/// Where the steps of a run come from.
+pub enum Script {
+    /// They are drawn from a seed.
+    Drawn { seed: u64, length: Length },
+    /// They are given, without empty lines and comments. A check follows the last.
+    Given(Vec<String>),
+}
+
+/// When a drawn script ends.
+#[derive(Clone, Copy)]
+pub enum Length {
+    Rounds(u32),
+    /// With the round in which this time has passed.
+    Time(Duration),
+}
+
+/// The result of a run.
+#[derive(Debug, Default)]
+pub struct Report {
+    /// The lines that were carried out. As [`Script::Given`] they repeat the run.
+    pub script: Vec<String>,
+    /// Its kind, a colon, and the details.
+    pub violation: Option<String>,
+    pub coverage: Coverage,
+}
+
+pub(crate) struct Operator {
+    pub(crate) site: Box<dyn Site>,
+    pub(crate) layout: Layout,
+    pub(crate) terminals: BTreeMap<User, Terminal>,
+    pub(crate) commands: clap::Command,
+    /// The super user's connections.
+    pub(crate) client: Client,
+    pub(crate) wire: Wire,
+    /// The owner of the load.
+    pub(crate) tasks: Arc<Tasks>,
+    pub(crate) ledger: Shared,
+    pub(crate) coverage: Coverage,
+    pub(crate) settings: Settings,
+    pub(crate) excuses: Excuses,
+    pub(crate) round: Round,
+    /// The cluster's topics, as of the last step.
+    pub(crate) topics: Vec<Topic>,
+    /// The nodes that the operator has stopped.
+    pub(crate) stopped: BTreeSet<NodeId>,
+    /// The ids of the directories that each node has lost with only copies in them.
+    pub(crate) lost_dirs: BTreeMap<NodeId, Vec<String>>,
+    /// The topics whose syncs were ever relaxed.
+    pub(crate) relaxed: BTreeSet<String>,
+    /// The file of each registered schema, by id.
+    pub(crate) schemas: BTreeMap<i64, String>,
+}
+
+/// What the next check must know, besides the settings and the excuses.
+#[derive(Default)]
+pub(crate) struct Round {
+    /// The steps that undo changes other than settings.
+    pub(crate) undo: Vec<String>,
+    /// The lines that were added to each node's file.
+    pub(crate) files: BTreeMap<NodeId, BTreeMap<String, String>>,
+    pub(crate) has_faults: bool,
+    pub(crate) faulty_disks: BTreeSet<NodeId>,
+    /// Whether ACLs or quotas may keep [`User::App`] from working.
+    pub(crate) restricts_app: bool,
+    /// Whether a broker or a disk was given up, so that a partition may need an unclean election.
+    pub(crate) gives_up_replicas: bool,
+    /// The topics whose tiering may have been switched off.
+    pub(crate) untiered: BTreeSet<String>,
+}
+
+/// Runs a script on the site that `build` makes for its first line. A panic, also of a simulated node, is a violation.
+pub fn run(script: Script, build: impl FnOnce(&Layout) -> Result<Box<dyn Site>>) -> Report {
+    let mut report = Report::default();
+    let outcome = catch_unwind(AssertUnwindSafe(|| carry_out(script, build, &mut report)));
+    let outcome = outcome.unwrap_or_else(|panic| Err(anyhow!("{}", text_of(&*panic))));
+    Report { violation: outcome.err().map(|error| format!("{error:#}")), ..report }
+}
+
+fn text_of(panic: &(dyn Any + Send)) -> &str {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic")
+}
+
+fn carry_out(
+    script: Script,
+    build: impl FnOnce(&Layout) -> Result<Box<dyn Site>>,
+    report: &mut Report,
+) -> Result<()> {
+    let (mut draw, given) = match script {
+        Script::Drawn { seed, length } => {
+            let (draw, cluster) = Draw::new(seed, length);
+            (Some(draw), vec![cluster])
+        }
+        Script::Given(lines) => (None, lines),
+    };
+    let mut given = given.into_iter();
+    let cluster = given.next().context("the script is empty")?;
+    let layout: Layout = cluster.parse()?;
+    report.script.push(cluster);
+    let mut operator = Operator::new(build(&layout)?, layout);
+    operator.begin()?;
+    while let Some(line) = given.next().or_else(|| draw.as_mut()?.next(&operator)) {
+        report.script.push(line.clone());
+        operator.step(&line)?;
+    }
+    operator.check(true)?;
+    operator.coverage.apis = operator.terminals[&User::Admin].apis.lock().clone();
+    let ledger = operator.ledger.lock();
+    operator.coverage.records = ledger.records.iter().filter(|record| record.offset.is_some()).count() as u64;
+    report.coverage = operator.coverage.clone();
+    Ok(())
+}
+
+impl Operator {
+    fn new(site: Box<dyn Site>, layout: Layout) -> Operator {
+        let apis = Apis::default();
+        let terminal = |user| Terminal {
+            platform: site.platform(user),
+            servers: site.servers(user),
+            apis: apis.clone(),
+        };
+        let terminals =
+            BTreeMap::from([User::Admin, User::App, User::Alice].map(|user| (user, terminal(user))));
+        let admin = &terminals[&User::Admin];
+        Operator {
+            client: admin.client(),
+            wire: Wire::new(admin),
+            tasks: Tasks::new(admin.platform.env()),
+            stopped: layout.nodes.keys().copied().collect(),
+            commands: terminal::commands(),
+            ledger: Shared::default(),
+            coverage: Coverage::default(),
+            settings: Settings::default(),
+            excuses: Excuses::default(),
+            round: Round::default(),
+            topics: Vec::new(),
+            lost_dirs: BTreeMap::new(),
+            relaxed: BTreeSet::new(),
+            schemas: BTreeMap::new(),
+            site,
+            layout,
+            terminals,
+        }
+    }
+
+    /// Starts the nodes of a new cluster, and gives the users their rights.
+    pub(crate) fn begin(&mut self) -> Result<()> {
+        for node in self.layout.nodes.keys().copied().collect::<Vec<_>>() {
+            self.start(node).map_err(|reason| anyhow!("the first file is refused: {reason}"))?;
+        }
+        let brokers = self.layout.brokers().len();
+        self.within(BOUND, |operator| {
+            let joined = operator.client.brokers()?.len();
+            (joined == brokers)
+                .then_some(())
+                .with_context(|| format!("not served: {joined} brokers have joined"))
+        })?;
+        let rights = ["app", "alice"].into_iter().flat_map(|user| {
+            ["topic", "group", "transactional-id"].map(|kind| format!("acl add {user} all {kind}:*"))
+        });
+        for line in rights.chain([format!("acl add alice all topic:{SECRET} --deny")]) {
+            self.within(BOUND, |operator| operator.command(User::Admin, &line).result)?;
+        }
+        self.settings.checked = self.within(BOUND, Operator::overrides)?;
+        Ok(())
+    }
+
+    /// Repeats `attempt` until it succeeds, or returns its last error after `bound`.
+    pub(crate) fn within<T>(
+        &mut self,
+        bound: Duration,
+        mut attempt: impl FnMut(&mut Operator) -> Result<T>,
+    ) -> Result<T> {
+        let began = self.now();
+        loop {
+            self.check_ends()?;
+            let outcome = attempt(self);
+            let waited = self.now().saturating_sub(began);
+            if outcome.is_ok() || waited > bound {
+                return outcome;
+            }
+            self.client.sleep(Duration::from_millis(300) + waited / 8);
+        }
+    }
+
+    pub(crate) fn now(&self) -> Duration {
+        self.wire.env.elapsed()
+    }
+}
+
+impl Drop for Operator {
+    fn drop(&mut self) {
+        self.tasks.cancel();
+    }
+}

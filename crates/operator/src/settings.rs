@@ -1,0 +1,98 @@
+//! The values that settings may have had in this round: those of the last check, and all that were asked for since.
+//!
+//! A change without an answer may have taken effect, and brokers learn of one at different times. So the model never
+//! asks which value is in force, only which values are possible.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_admin::Changes;
+use chronik_types::NodeId;
+
+/// Where a setting is stored.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Level {
+    Topic(String),
+    Group(String),
+    Broker(NodeId),
+    Cluster,
+    File(NodeId),
+    Subscription,
+}
+
+pub(crate) type Overrides = BTreeMap<Level, BTreeMap<String, String>>;
+
+impl Level {
+    pub(crate) fn word(&self) -> &'static str {
+        match self {
+            Level::Topic(_) => "topic",
+            Level::Group(_) => "group",
+            Level::Broker(_) => "broker",
+            Level::Cluster => "cluster",
+            Level::File(_) => "file",
+            Level::Subscription => "subscription",
+        }
+    }
+
+    /// Returns the step that makes `changes`.
+    pub(crate) fn step(&self, changes: &Changes) -> String {
+        let (start, set) = match self {
+            Level::Topic(name) => (format!("chronik topic alter {name}"), "--set "),
+            Level::Group(name) => (format!("chronik group alter {name}"), "--set "),
+            Level::Broker(id) => (format!("chronik config set --broker {id}"), ""),
+            Level::Cluster => ("chronik config set".to_owned(), ""),
+            Level::File(id) => (format!("node {id} restart"), ""),
+            Level::Subscription => ("subscription".to_owned(), ""),
+        };
+        changes.iter().fold(start, |line, (key, value)| match value {
+            Some(value) => format!("{line} {set}{key}={value}"),
+            None => format!("{line} --unset {key}"),
+        })
+    }
+}
+
+/// Returns the changes in the words of a step: `KEY=VALUE`, and `--unset KEY`.
+pub(crate) fn changes_in(words: &[&str]) -> Changes {
+    let set = words.iter().filter_map(|word| word.split_once('='));
+    let set = set.map(|(key, value)| (key.to_owned(), Some(value.to_owned())));
+    let unset = words.windows(2).filter(|pair| pair[0] == "--unset").map(|pair| (pair[1].to_owned(), None));
+    set.chain(unset).collect()
+}
+
+#[derive(Default)]
+pub(crate) struct Settings {
+    /// What the last check found.
+    pub(crate) checked: Overrides,
+    /// What was asked for since.
+    pub(crate) asked: BTreeMap<Level, BTreeSet<(String, Option<String>)>>,
+    /// The levels whose overrides may all have been removed since.
+    pub(crate) cleared: BTreeSet<Level>,
+}
+
+impl Settings {
+    pub(crate) fn ask(&mut self, level: Level, changes: Changes) {
+        self.asked.entry(level).or_default().extend(changes);
+    }
+
+    /// Returns the possible overrides of a key. `None` stands for having none.
+    pub(crate) fn values(&self, level: &Level, key: &str) -> BTreeSet<Option<&str>> {
+        let checked = self.checked.get(level).and_then(|all| all.get(key)).map(String::as_str);
+        let asked = self.asked.get(level).into_iter().flatten().filter(|(name, _)| name == key);
+        let asked = asked.map(|(_, value)| value.as_deref());
+        asked.chain([checked]).chain(self.cleared.contains(level).then_some(None)).collect()
+    }
+
+    /// Whether some broker may have had a value of a key for which `is_so` holds.
+    pub(crate) fn may_default(&self, key: &str, is_so: fn(&str) -> bool) -> bool {
+        let levels = self.checked.keys().chain(self.asked.keys());
+        let mut levels =
+            levels.filter(|level| matches!(level, Level::Broker(_) | Level::Cluster | Level::File(_)));
+        levels.any(|level| self.values(level, key).into_iter().flatten().any(is_so))
+    }
+
+    /// Whether a topic may have had such a value. `keys` are the topic's key, and the broker's.
+    pub(crate) fn may(&self, topic: &str, keys: [&str; 2], is_so: fn(&str) -> bool) -> bool {
+        let own = self.values(&Level::Topic(topic.to_owned()), keys[0]);
+        own.iter().flatten().any(|value| is_so(value))
+            || own.contains(&None) && self.may_default(keys[1], is_so)
+    }
+}

@@ -1,0 +1,87 @@
+//! The cluster under test: what the operator does to its machines, and not through its protocol.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use chronik_admin::platform::Platform;
+use chronik_client::Address;
+use chronik_types::NodeId;
+
+/// The number of log directories of a broker. The first also holds the metadata log.
+pub const LOG_DIRS: usize = 2;
+/// The password of each [`User`] that logs in.
+pub const PASSWORD: &str = "secret";
+
+/// Who sends a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum User {
+    /// A super user, who needs no login.
+    Admin,
+    /// An application, whose ACLs and quotas the operator changes.
+    App,
+    /// A user with all rights on `topic:*`, `group:*` and `transactional-id:*`, except on one topic.
+    Alice,
+}
+
+impl User {
+    /// The name with which the user logs in with PLAIN.
+    pub fn name(self) -> &'static str {
+        match self {
+            User::Admin => "admin",
+            User::App => "app",
+            User::Alice => "alice",
+        }
+    }
+}
+
+/// A cluster with the nodes and the settings of a [`crate::Layout`], an object store and a schema registry. Its brokers
+/// have one listener without a login, and one with it. At first no node runs.
+pub trait Site {
+    /// Returns what a user's tools and clients run on. Its connections are logged in, whatever a command asks for.
+    fn platform(&self, user: User) -> Arc<dyn Platform>;
+
+    /// Returns the addresses of the brokers' listeners for a user.
+    fn servers(&self, user: User) -> Vec<Address>;
+
+    /// Returns the values of the variables in a script: `$STORE` (a URL), `$LISTENER` (the one with a login, in lower
+    /// case), `$PROTOCOLS` (`listener.security.protocol.map`), and for each node, here 3, `$DIR1_3`, `$DIR2_3`,
+    /// `$ENDPOINTS_3` (its `listeners`) and `$CONTROLLER_3` (an address).
+    fn variables(&self) -> BTreeMap<String, String>;
+
+    /// Starts a stopped node, with `extra` lines in its file. Does not wait for it to join.
+    ///
+    /// # Errors
+    /// The file is refused, with this reason. The node stays stopped.
+    fn start(&mut self, node: NodeId, extra: &BTreeMap<String, String>) -> Result<(), String>;
+
+    /// Stops or kills a node, and waits until it has ended. It stays stopped until it is started.
+    fn stop(&mut self, node: NodeId, is_clean: bool);
+
+    /// Empties the log directories of a stopped node from the one with the index `first` on. Returns their former ids.
+    fn wipe(&mut self, node: NodeId, first: usize) -> Vec<String>;
+
+    /// Destroys all nodes and their disks. The store stays, and the nodes belong to a new cluster once they start.
+    fn lose_cluster(&mut self);
+
+    /// Returns the names of the faults that can be injected. Those that may end a node begin with `disk-`.
+    fn faults(&self) -> &'static [&'static str];
+
+    /// Injects a fault at a node, or at the store.
+    fn inject(&mut self, fault: &str, node: NodeId);
+
+    /// Ends all faults. Nodes that the operator has stopped stay stopped.
+    fn heal(&mut self);
+
+    /// Returns the nodes that have ended by themselves since the last call, each with its reason. They are started
+    /// again, as a supervisor would.
+    fn take_ends(&mut self) -> Vec<(NodeId, String)>;
+
+    /// Returns the metrics pages of the nodes that run.
+    fn metrics(&self) -> Vec<String>;
+
+    /// Returns the names of the files and folders in the log directories and in the store.
+    fn file_names(&self) -> BTreeSet<String>;
+
+    /// Adds a line to the history of the run.
+    fn note(&self, line: &str);
+}

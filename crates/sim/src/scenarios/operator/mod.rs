@@ -1,0 +1,48 @@
+//! The operator at random, with all features at once. `chronik_operator` has the steps and the model, and this is the
+//! cluster that they run on.
+
+mod platform;
+mod site;
+
+use anyhow::Result;
+use chronik_operator::{Length, Report, Script};
+use chronik_runtime::PlantedFault;
+
+use self::site::SimSite;
+use crate::cluster::Tally;
+use crate::journal;
+use crate::world::World;
+
+const ROUNDS: u32 = 2;
+
+/// Runs the script that the seed draws.
+///
+/// # Errors
+/// None: a violation is returned as such.
+pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
+    let report = run_in(world, planted, drawn(world.seed()));
+    tally.operator = report.coverage;
+    Ok(report.violation.into_iter().collect())
+}
+
+/// Runs a script: a step on each line, and comments that begin with `#`. The seed decides the timing.
+pub fn replay(text: &str, seed: u64, planted: Option<PlantedFault>, echo: bool) -> Report {
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    journal::begin(echo);
+    run_in(&World::new(seed), planted, Script::Given(lines.map(String::from).collect()))
+}
+
+/// Returns the shortest script that was found to fail as the seed does.
+pub fn shrink(seed: u64, planted: Option<PlantedFault>) -> Report {
+    journal::begin(false);
+    let failed = run_in(&World::new(seed), planted, drawn(seed));
+    chronik_operator::shrink(failed, |lines| replay(&lines.join("\n"), seed, planted, false))
+}
+
+fn drawn(seed: u64) -> Script {
+    Script::Drawn { seed, length: Length::Rounds(ROUNDS) }
+}
+
+fn run_in(world: &World, planted: Option<PlantedFault>, script: Script) -> Report {
+    chronik_operator::run(script, |layout| Ok(Box::new(SimSite::new(world, layout, planted)?)))
+}
