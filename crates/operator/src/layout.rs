@@ -25,7 +25,6 @@ const COMMON: &[(&str, &str)] = &[
     ("log.retention.check.interval.ms", "1000"),
     ("log.segment.delete.delay.ms", "1000"),
     ("log.cleaner.backoff.ms", "2000"),
-    ("log.cleaner.dedupe.buffer.size", "65536"),
     ("log.flush.offset.checkpoint.interval.ms", "3000"),
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 /// Returns names that a topic may have.
 pub(super) fn topics() -> Vec<String> {
     let names = [
-        "orders", "-", "_", "...", "a.b", "a_b", "0", "a-0", "a-1-", "A", "a.tmp", "a-delete", "a-future",
+        "orders", "a-", "_", "...", "a.b", "a_b", "0", "a-0", "a-1-", "A", "a.tmp", "a-delete", "a-future",
         "a-stray",
     ];
     let id = "0123456789abcdef0123456789abcdef";
