@@ -131,6 +131,15 @@ def chronik_binary():
 
 
 @functools.cache
+def operator():
+    """Returns CHRONIK_OPERATOR_BIN, or builds the operator at random in the working profile."""
+    if os.environ.get("CHRONIK_OPERATOR_BIN"):
+        return pathlib.Path(os.environ["CHRONIK_OPERATOR_BIN"]).resolve()
+    subprocess.run(["cargo", "build", "--quiet", "--package", "chronik-operator"], cwd=ROOT, check=True)
+    return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / "debug/chronik-operator"
+
+
+@functools.cache
 def example(package, name):
     """Builds an example program of a crate in the working profile. `cargo test` has usually built it already."""
     subprocess.run(["cargo", "build", "--quiet", "--package", package, "--example", name], cwd=ROOT, check=True)

@@ -63,7 +63,7 @@ impl Operator {
         match *words {
             ["load", kind, topic, ref group @ ..] => {
                 let job = Job { kind: kind.into(), topic: topic.into(), group: group.concat(), user };
-                load::start(&self.tasks, &self.terminals[&user], &self.ledger, job)?;
+                load::start(&mut *self.site, &self.tasks, &self.terminals[&user], &self.ledger, job)?;
             }
             ["pause", group] => {
                 let clients = &mut self.ledger.lock().clients;

@@ -1,7 +1,7 @@
 //! What the runs have done, and what they have yet to do: each dynamic key changed at each of its levels, each API
 //! called, and each pair of features at work on one topic in one round.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use chronik_wire::ApiKey;
@@ -76,6 +76,8 @@ pub struct Coverage {
     pub(crate) keys: BTreeSet<(&'static str, &'static str)>,
     pub(crate) apis: BTreeSet<i16>,
     pub(crate) pairs: BTreeSet<(Feature, Feature)>,
+    /// As in the ledger.
+    pub(crate) by_libraries: BTreeMap<String, u64>,
 }
 
 impl Coverage {
@@ -89,6 +91,9 @@ impl Coverage {
         self.keys.extend(&other.keys);
         self.apis.extend(&other.apis);
         self.pairs.extend(&other.pairs);
+        for (kind, count) in &other.by_libraries {
+            *self.by_libraries.entry(kind.clone()).or_default() += count;
+        }
     }
 
     /// Describes each thing that never occurred, and is not excused.
@@ -131,6 +136,7 @@ impl fmt::Display for Coverage {
             wanted_apis().count(),
             self.pairs.len(),
             pairs(&Feature::ALL).count(),
-        )
+        )?;
+        self.by_libraries.iter().try_for_each(|(kind, count)| write!(f, ", {kind} {count} records"))
     }
 }

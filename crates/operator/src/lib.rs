@@ -27,4 +27,4 @@ pub use coverage::Coverage;
 pub use layout::{Layout, Roles};
 pub use operator::{Length, Report, Script, run};
 pub use shrink::shrink;
-pub use site::{LOG_DIRS, PASSWORD, Site, User};
+pub use site::{LOG_DIRS, PASSWORD, Program, Site, User};

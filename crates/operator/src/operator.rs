@@ -32,6 +32,8 @@ pub enum Script {
     Drawn { seed: u64, length: Length },
     /// They are given, without empty lines and comments. A check follows the last.
     Given(Vec<String>),
+    /// The first are given, at least the cluster's line, and the rest is drawn.
+    Continued { lines: Vec<String>, seed: u64, length: Length },
 }
 
 /// When a drawn script ends.
@@ -120,6 +122,7 @@ fn carry_out(
             (Some(draw), vec![cluster])
         }
         Script::Given(lines) => (None, lines),
+        Script::Continued { lines, seed, length } => (Some(Draw::new(seed, length).0), lines),
     };
     let mut given = given.into_iter();
     let cluster = given.next().context("the script is empty")?;
@@ -135,6 +138,7 @@ fn carry_out(
     operator.coverage.apis = operator.terminals[&User::Admin].apis.lock().clone();
     let ledger = operator.ledger.lock();
     operator.coverage.records = ledger.records.iter().filter(|record| record.offset.is_some()).count() as u64;
+    operator.coverage.by_libraries = ledger.by_libraries.clone();
     report.coverage = operator.coverage.clone();
     Ok(())
 }

@@ -84,4 +84,26 @@ pub trait Site {
 
     /// Adds a line to the history of the run.
     fn note(&self, line: &str);
+
+    /// Returns the names of the real client libraries that it has programs for.
+    fn libraries(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Starts a library's program, which connects as `user` and ends with the site. `None` if there is no such library.
+    ///
+    /// # Errors
+    /// The program cannot be started.
+    fn start_program(&mut self, _library: &str, _user: User) -> anyhow::Result<Option<Arc<dyn Program>>> {
+        Ok(None)
+    }
+}
+
+/// A process with a real client library, which answers each line with one line. `load/library.rs` describes them.
+pub trait Program: Send + Sync {
+    /// Sends a request, and blocks until its answer has come.
+    ///
+    /// # Errors
+    /// The process has ended.
+    fn ask(&self, request: &str) -> std::io::Result<String>;
 }

@@ -18,6 +18,7 @@ use chronik_types::NodeId;
 use crate::dice::Dice;
 use crate::excuses::{CATALOG, OFFSETS, SCHEMAS, SHARE_STATE, TRANSACTIONS};
 use crate::layout::{Layout, Roles};
+use crate::load::library::ROLES;
 use crate::operator::{Length, Operator, SECRET};
 use crate::settings::Level;
 
@@ -187,11 +188,26 @@ impl Draw {
                 steps.push(format!("load queue {topic} {group}"));
             }
         }
+        steps.extend(self.library_clients(operator, &groups[4..]));
         steps.extend(
             self.dice.chance(30).then(|| "chronik quota set producer_byte_rate=300 --user app".to_owned()),
         );
         steps.push("wait 4000".to_owned());
         self.due.extend(steps);
+    }
+
+    /// Returns the steps that start each kind of client of each real library, most of them on the first topic.
+    fn library_clients(&mut self, operator: &Operator, groups: &[String]) -> Vec<String> {
+        let mut steps = Vec::new();
+        for (library, group) in operator.site.libraries().iter().zip(groups) {
+            for role in ROLES {
+                let user = if self.dice.chance(70) { "as app " } else { "" };
+                let topic = &self.topics[usize::from(self.dice.chance(20))];
+                let group = if role == "consumer" { group } else { "" };
+                steps.push(format!("{user}load {library}-{role} {topic} {group}").trim_end().to_owned());
+            }
+        }
+        steps
     }
 
     /// Returns the options of `topic create`. `percent` is the chance of each feature.
@@ -346,7 +362,8 @@ impl Draw {
                 jobs().into_iter().filter(|job| job.group == group).map(|job| job.topic).collect()
             }
             "transactional-id" => {
-                let producers = jobs().into_iter().enumerate().filter(|(_, job)| job.kind == "transactions");
+                let producers =
+                    jobs().into_iter().enumerate().filter(|(_, job)| job.kind.ends_with("transactions"));
                 producers.map(|(index, _)| format!("client-{index}")).collect()
             }
             "node" => nodes(|_| true),

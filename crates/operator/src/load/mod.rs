@@ -2,8 +2,12 @@
 //!
 //! They send the protocol's messages themselves, since a judge must not share the code that it judges. Each records
 //! when a cycle last succeeded, which is how the checks know what is served.
+//!
+//! A kind such as `java-producer` is a real library's client. Where the site lacks that library, the built-in client
+//! takes its place, so that the simulation can run a script of real processes.
 
 mod consumer;
+pub(crate) mod library;
 mod producer;
 mod queue;
 pub(crate) mod read;
@@ -15,12 +19,13 @@ use anyhow::{Result, bail};
 use chronik_runtime::tasks::Tasks;
 
 use self::consumer::{Consumer, Protocol};
+use self::library::{Library, ROLES};
 use self::producer::Producer;
 use self::queue::Worker;
 use self::wire::Wire;
 use crate::dice::Dice;
 use crate::ledger::{Failure, Feature, Job, Shared, Status};
-use crate::site::User;
+use crate::site::{Site, User};
 use crate::terminal::Terminal;
 
 /// The pause between two cycles is between this and twice as much.
@@ -39,16 +44,24 @@ enum Kind {
     Producer(Producer),
     Consumer(Consumer),
     Worker(Worker),
+    Library(Library),
 }
 
 /// Starts a client, which runs until `tasks` are cancelled.
 pub(crate) fn start(
+    site: &mut dyn Site,
     tasks: &std::sync::Arc<Tasks>,
     terminal: &Terminal,
     ledger: &Shared,
     job: Job,
 ) -> Result<()> {
-    let kind = match &*job.kind {
+    let (library, role) = job.kind.rsplit_once('-').unwrap_or(("", &job.kind));
+    let kind = match role {
+        _ if ROLES.contains(&role)
+            && let Some(program) = site.start_program(library, job.user)? =>
+        {
+            Kind::Library(Library::new(program, role))
+        }
         "producer" => Kind::Producer(Producer::new(false)),
         "transactions" => Kind::Producer(Producer::new(true)),
         "reader" => Kind::Consumer(Consumer::new(Protocol::Assigned)),
@@ -76,6 +89,8 @@ impl Client {
                 (Kind::Consumer(consumer), true) => consumer.leave(&mut self).await,
                 (Kind::Worker(worker), false) => worker.cycle(&mut self).await,
                 (Kind::Worker(worker), true) => worker.leave(&mut self).await,
+                (Kind::Library(library), false) => library.cycle(&mut self).await,
+                (Kind::Library(library), true) => library.leave(&mut self).await,
             };
             if outcome.is_err() || self.dice.chance(25) {
                 self.wire.forget_routes();

@@ -212,39 +212,64 @@ impl Producer {
             batch = batch.transactional();
         }
         *sequence += count as i32;
-        let ledger = &mut *client.ledger.lock();
-        let schema_id = ledger.schema_ids.get(&format!("{}-value", client.job.topic)).copied();
-        let serials = ledger.records.len()..ledger.records.len() + count;
-        for serial in serials.clone() {
-            self.count += 1;
-            // Each key is written a few times, and then never again.
-            let key = format!("k{}", self.count / 12 + self.count % 3).into_bytes();
-            let padding = if is_large && serial == serials.start { LARGE_BYTES } else { 40 };
-            let text = format!("record {serial} of {:.40}.{}", client.job.topic, "x".repeat(padding));
-            let value = (!client.dice.chance(15)).then(|| frame(schema_id, &text));
+        let is_sent_by_id = !session.adds_partitions;
+        let to = Destination { topic_id: session.topic_id, is_sent_by_id, partition, transaction };
+        let serials = enter_records(client, &mut self.count, to, count, is_large);
+        for (serial, sent) in serials.clone().zip(&client.ledger.lock().records[serials.clone()]) {
             let number = serial.to_string();
             let headers = &[(SERIAL.as_bytes(), Some(number.as_bytes()))];
             batch.push(NewRecord {
                 timestamp: client.wire.env.now(),
-                key: Some(&key),
-                value: value.as_deref(),
+                key: Some(&sent.key),
+                value: sent.value.as_deref(),
                 headers,
-            });
-            ledger.records.push(Sent {
-                topic: client.job.topic.clone(),
-                topic_id: session.topic_id,
-                is_sent_by_id: !session.adds_partitions,
-                partition,
-                key,
-                value,
-                round: ledger.round,
-                offset: None,
-                transaction,
-                was_read: false,
             });
         }
         (batch.build(), serials)
     }
+}
+
+/// Where a batch goes. The fields are those of [`Sent`].
+#[derive(Clone, Copy)]
+pub(super) struct Destination {
+    pub(super) topic_id: TopicId,
+    pub(super) is_sent_by_id: bool,
+    pub(super) partition: i32,
+    pub(super) transaction: Option<usize>,
+}
+
+/// Makes `count` records, enters them in the ledger, and returns their serial numbers. `made` counts the producer's
+/// records.
+pub(super) fn enter_records(
+    client: &mut Client,
+    made: &mut usize,
+    to: Destination,
+    count: usize,
+    is_large: bool,
+) -> Range<usize> {
+    let ledger = &mut *client.ledger.lock();
+    let schema_id = ledger.schema_ids.get(&format!("{}-value", client.job.topic)).copied();
+    let serials = ledger.records.len()..ledger.records.len() + count;
+    for serial in serials.clone() {
+        *made += 1;
+        // Each key is written a few times, and then never again.
+        let key = format!("k{}", *made / 12 + *made % 3).into_bytes();
+        let padding = if is_large && serial == serials.start { LARGE_BYTES } else { 40 };
+        let text = format!("record {serial} of {:.40}.{}", client.job.topic, "x".repeat(padding));
+        ledger.records.push(Sent {
+            topic: client.job.topic.clone(),
+            topic_id: to.topic_id,
+            is_sent_by_id: to.is_sent_by_id,
+            partition: to.partition,
+            key,
+            value: (!client.dice.chance(15)).then(|| frame(schema_id, &text)),
+            round: ledger.round,
+            offset: None,
+            transaction: to.transaction,
+            was_read: false,
+        });
+    }
+    serials
 }
 
 /// Returns `text` as an Avro record with one string behind a schema id, or as it is without one.

@@ -1,0 +1,29 @@
+//! Child processes that never outlive the run.
+
+use std::ffi::OsStr;
+use std::fs::{File, OpenOptions};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use anyhow::{Context, Result};
+
+/// Returns the command for a child that the kernel kills when the thread that spawns it ends, however that happens.
+pub(super) fn command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new("setpriv");
+    command.args(["--pdeathsig", "KILL"]).arg(program).stdin(Stdio::null());
+    command
+}
+
+/// Opens a child's log, to which each of its lives appends.
+pub(super) fn log(path: &Path) -> Result<File> {
+    OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(path)
+        .with_context(|| format!("open {}", path.display()))
+}
+
+/// Sends SIGKILL, and waits for the end.
+pub(super) fn kill(child: &mut Child) {
+    child.kill().and_then(|()| child.wait()).expect("a process may kill its child");
+}
