@@ -100,6 +100,21 @@ impl Shares {
         queue.counts()
     }
 
+    /// Lets the locks of a group, or of all groups, time out now. Returns the number of records that were held.
+    pub fn expire_locks(&self, group: Option<&str>) -> u64 {
+        let queues: Vec<Arc<Queue>> = self.queues.lock().values().cloned().collect();
+        let expire = |queue: &Arc<Queue>| {
+            queue.change(|state, _| {
+                let machine = state.machine.as_mut()?;
+                let held = machine.counts().acquired;
+                machine.expire(Duration::MAX);
+                Some(held)
+            })
+        };
+        let of_group = queues.iter().filter(|queue| group.is_none_or(|group| *queue.key.group == *group));
+        of_group.filter_map(expire).sum()
+    }
+
     fn cluster(&self) -> &Arc<Cluster> {
         &self.coordinators.cluster
     }

@@ -180,6 +180,11 @@ impl Node {
         self.shared.connection_from(address)
     }
 
+    /// Lets the record locks of a share group, or of all, time out now, for `chronik dev`. Returns their number.
+    pub fn expire_share_locks(&self, group: Option<&str>) -> u64 {
+        self.shared.shares.expire_locks(group)
+    }
+
     /// Waits until the node has the metadata, and so the ACLs, that were committed before its start.
     pub async fn caught_up(&self) {
         self.shared.cluster.caught_up().await;
