@@ -27,6 +27,8 @@ enum Command {
     Start(start::Arguments),
     /// Run a whole cluster in one process, for development and tests; its data is deleted when it stops
     Dev(dev::Arguments),
+    /// Ask a running `chronik dev` for one fault, now or at a client's next request
+    Chaos(dev::chaos::ask::Arguments),
     /// Check whether Chronik can replace a Kafka node, and show the commands to migrate and to roll back; changes
     /// nothing
     Adopt(adopt::Arguments),
@@ -85,6 +87,7 @@ fn run(cli: Cli) -> Result<ExitCode> {
     let mut printer = Printer::stdout(cli.output);
     match cli.command {
         Command::Start(_) | Command::Dev(_) => {}
+        Command::Chaos(arguments) => dev::chaos::ask::run(&arguments, &mut printer)?,
         Command::Adopt(arguments) => adopt::run(&arguments, &mut printer)?,
         Command::Format(arguments) => format::run(&arguments, &mut printer)?,
         Command::RandomUuid => format::random_uuid(&mut printer)?,

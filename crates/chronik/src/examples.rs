@@ -6,6 +6,7 @@ use clap::Command;
 const EXAMPLES: &[(&str, &str)] = &[
     ("start", "chronik start --config server.properties"),
     ("dev", "chronik dev -- pytest"),
+    ("chaos", "chronik chaos lose-response --topic orders"),
     ("adopt", "chronik adopt --config /etc/kafka/server.properties"),
     ("format", "chronik format --config server.properties --cluster-id 4L6g3nShT-eMCtK--X86sw"),
     ("random-uuid", "chronik random-uuid"),

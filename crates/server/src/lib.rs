@@ -35,8 +35,10 @@ use listener::{Acceptor, BoundListener, registry_listener};
 use process::descriptors::Descriptors;
 use process::memory;
 
+pub use http::calls::{Answer, serve_calls};
+pub use listener::intercept::{Interceptor, Tap};
 pub use listener::{Held, hold};
-pub use many_nodes::run as run_several;
+pub use many_nodes::{Nodes, Shutdown, run as run_several};
 pub use process::descriptors::prepare_descriptors;
 pub use process::notify::Supervisor;
 
@@ -91,7 +93,7 @@ pub fn run(launch: Launch, supervisor: &Supervisor) -> anyhow::Result<()> {
                     &mut rand::random,
                 )?;
             }
-            start(env, launch, in_force, descriptors).await
+            start(env, launch, in_force, descriptors, None).await
         });
         let started = tokio::select! {
             biased;
@@ -161,6 +163,7 @@ async fn start(
     launch: Launch,
     in_force: Arc<ArcSwap<BrokerConfig>>,
     descriptors: Descriptors,
+    interceptor: Option<Arc<dyn Interceptor>>,
 ) -> anyhow::Result<Arc<Node>> {
     let began = Instant::now();
     let Launch { mut config, file, mut held, .. } = launch;
@@ -206,7 +209,7 @@ async fn start(
     }
     node.tasks().spawn(warn_until_serving(Arc::clone(&node)));
     // Serve the controller listeners first: the quorum may need this node before it can join the cluster as a broker.
-    let acceptor = Acceptor::new(Arc::clone(&node), descriptors.quorum);
+    let acceptor = Acceptor::new(Arc::clone(&node), descriptors.quorum, None);
     for bound in listeners.of(Listener::Controller) {
         let rules = node.options().authorizer.as_ref();
         let is_early = rules.is_none_or(|rules| rules.starts_early(&bound.endpoint().listener));
@@ -227,7 +230,7 @@ async fn start(
         node.tasks().spawn(serving);
     }
     node.join().await?;
-    let acceptor = Acceptor::new(Arc::clone(&node), descriptors.clients);
+    let acceptor = Acceptor::new(Arc::clone(&node), descriptors.clients, interceptor);
     BrokerListeners::start(Arc::clone(&node), Arc::clone(&acceptor), listeners).await;
     if let Some(bound) = registry {
         let Endpoint { listener, protocol, host, port } = bound.endpoint();

@@ -1,21 +1,67 @@
 //! Runs several nodes in one process, each with its own environment, listeners and directories. They communicate over
 //! sockets, like nodes in separate processes, and share only the runtime.
 //!
-//! The nodes stop together, so there is no leadership handover, but their logs are closed cleanly.
+//! One node can be stopped and started again. At the end the nodes stop together, so there is no leadership handover,
+//! but their logs are closed cleanly.
 
+use std::collections::BTreeMap;
+use std::io;
+use std::net::Ipv4Addr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use chronik_broker::{Node, in_force};
+use chronik_types::NodeId;
+use parking_lot::Mutex;
+use socket2::Socket;
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
-use tracing::{Instrument, Span};
+use tracing::Instrument;
 
 use super::env::audit::AuditLog;
-use super::{Descriptors, Launch, TokioEnv, install_panic_hook, runtime, start, stop_signal};
+use super::env::lane::WeakLane;
+use super::listener::{bind_socket, listen_on};
+use super::{
+    Descriptors, Held, Interceptor, Launch, TokioEnv, install_panic_hook, on_worker, runtime, start,
+    stop_signal,
+};
+
+/// How long the threads of a stopped node may take to finish their jobs.
+const END_MAX: Duration = Duration::from_secs(20);
+const END_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Completes when the process is asked to stop.
 pub(crate) type Stop<'a> = Pin<&'a mut (dyn Future<Output = Result<()>> + 'a)>;
+
+/// How a node stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shutdown {
+    /// It hands over its partitions and closes its logs, as at SIGTERM.
+    Clean,
+    /// Its tasks end where they are, and nothing is closed. As after SIGKILL, it loses what it has in memory, and keeps
+    /// what it has written.
+    Crash,
+}
+
+/// The nodes of this process.
+pub struct Nodes {
+    runtime: Handle,
+    descriptors: Descriptors,
+    interceptor: Arc<dyn Interceptor>,
+    /// Each holds the listeners of its node's HTTP ports. They stay open while the node is down, so that its clients
+    /// wait: they know no other address.
+    launches: BTreeMap<NodeId, Launch>,
+    running: Mutex<BTreeMap<NodeId, Running>>,
+    /// The sockets that keep the other ports of stopped nodes, and refuse connections.
+    reserved: Mutex<BTreeMap<NodeId, Vec<(u16, Socket)>>>,
+}
+
+struct Running {
+    node: Arc<Node>,
+    lanes: [WeakLane; 5],
+}
 
 /// Starts the nodes, runs `meanwhile` once all of them serve clients, and then stops them. Returns the result of
 /// `meanwhile`, or `None` if a stop signal arrived during startup.
@@ -23,62 +69,144 @@ pub(crate) type Stop<'a> = Pin<&'a mut (dyn Future<Output = Result<()>> + 'a)>;
 /// # Errors
 /// A node cannot be started, or `meanwhile` fails.
 pub fn run<T>(
-    launches: Vec<Launch>,
-    meanwhile: impl AsyncFnOnce(&[Arc<Node>], Stop<'_>) -> Result<T>,
+    mut launches: Vec<Launch>,
+    interceptor: Arc<dyn Interceptor>,
+    meanwhile: impl AsyncFnOnce(&Arc<Nodes>, Stop<'_>) -> Result<T>,
 ) -> Result<Option<T>> {
     install_panic_hook();
-    let descriptors = Descriptors::claim(launches.len());
     let runtime = runtime()?;
-    let (nodes, result) = runtime.block_on(async {
+    let take_listeners = |launch: &mut Launch| {
+        let ports = kafka_ports(launch);
+        (launch.config.node_id, launch.held.extract_if(|port, _| ports.contains(port)).collect())
+    };
+    let listeners: Vec<(NodeId, Held)> = launches.iter_mut().map(take_listeners).collect();
+    let nodes = Arc::new(Nodes {
+        runtime: runtime.handle().clone(),
+        descriptors: Descriptors::claim(launches.len()),
+        interceptor,
+        launches: launches.into_iter().map(|launch| (launch.config.node_id, launch)).collect(),
+        running: Mutex::default(),
+        reserved: Mutex::default(),
+    });
+    let result = runtime.block_on(async {
         let stop = stop_signal()?;
         tokio::pin!(stop);
         let mut starting = JoinSet::new();
-        for launch in launches {
-            let span = launch.span.clone();
-            let in_force = in_force(&launch.file);
-            let audit = launch.config.audit_log.as_deref().map(AuditLog::open).transpose()?;
-            let env = TokioEnv::new(
-                runtime.handle().clone(),
-                &launch.config,
-                Arc::clone(&in_force),
-                audit,
-                span.clone(),
-            )?;
-            let own = span.clone();
-            let started = async move { (own, start(env, launch, in_force, descriptors).await) };
-            starting.spawn(started.instrument(span));
+        for (id, held) in listeners {
+            starting.spawn(nodes.launch(id, held)?);
         }
-        let nodes = tokio::select! {
+        let running = tokio::select! {
             biased;
-            stopped = &mut stop => {
-                stopped?;
-                return Ok((Vec::new(), None));
-            }
-            nodes = all(&mut starting) => nodes?,
+            stopped = &mut stop => return stopped.map(|()| None),
+            running = all(&mut starting) => running?,
         };
-        let plain: Vec<Arc<Node>> = nodes.iter().map(|(_, node)| Arc::clone(node)).collect();
-        let result = meanwhile(&plain, stop.as_mut()).await?;
-        anyhow::Ok((nodes, Some(result)))
+        *nodes.running.lock() = running;
+        meanwhile(&nodes, stop.as_mut()).await.map(Some)
     })?;
+    let running = nodes.running();
     // Cancel all nodes at once. Otherwise a node that still runs would take over from one whose listeners have closed.
-    for (_, node) in &nodes {
+    for node in &running {
         node.tasks().cancel();
     }
-    for (span, node) in &nodes {
-        runtime.block_on(node.stop().instrument(span.clone()));
+    for node in &running {
+        runtime.block_on(node.stop().instrument(nodes.launches[&node.id()].span.clone()));
     }
     runtime.shutdown_background();
-    tracing::info!(nodes = nodes.len(), "stopped cleanly");
+    tracing::info!(nodes = running.len(), "stopped cleanly");
     Ok(result)
 }
 
-/// Waits for all nodes to start, and returns them sorted by id. Fails as soon as one of them fails.
-async fn all(starting: &mut JoinSet<(Span, Result<Arc<Node>>)>) -> Result<Vec<(Span, Arc<Node>)>> {
-    let mut nodes = Vec::new();
-    while let Some(joined) = starting.join_next().await {
-        let (span, started) = joined.context("a node panicked at start")?;
-        nodes.push((span, started?));
+impl Nodes {
+    /// Returns the nodes that are running, sorted by id.
+    pub fn running(&self) -> Vec<Arc<Node>> {
+        self.running.lock().values().map(|running| Arc::clone(&running.node)).collect()
     }
-    nodes.sort_unstable_by_key(|(_, node)| node.id());
+
+    /// Stops a node. Blocks until nothing of it is left, so the caller must not hold the [`Node`].
+    ///
+    /// # Errors
+    /// No such node is running, or it does not end.
+    pub fn stop(&self, id: NodeId, shutdown: Shutdown) -> Result<()> {
+        let running = self.running.lock().remove(&id);
+        let Running { node, lanes } = running.with_context(|| format!("there is no node {id}"))?;
+        let launch = &self.launches[&id];
+        let network = node.config().network.clone();
+        let stopping = async move {
+            if shutdown == Shutdown::Crash {
+                return node.tasks().end().await;
+            }
+            node.leave().await;
+            node.stop().await;
+        };
+        let stopped = self.runtime.block_on(on_worker(stopping.instrument(launch.span.clone())));
+        stopped.context("the node panicked while stopping")?;
+        let reserve = |port: u16| {
+            let socket = bind_socket((Ipv4Addr::LOCALHOST, port).into(), &network)?;
+            // Otherwise another process could bind the port as long as this socket does not listen.
+            socket.set_reuse_address(false)?;
+            Ok((port, socket))
+        };
+        let sockets: io::Result<_> = kafka_ports(launch).into_iter().map(reserve).collect();
+        self.reserved.lock().insert(id, sockets.with_context(|| format!("keep the ports of node {id}"))?);
+        let deadline = Instant::now() + END_MAX;
+        while !lanes.iter().all(WeakLane::has_ended) {
+            ensure!(Instant::now() < deadline, "node {id} has not ended within {END_MAX:?}");
+            std::thread::sleep(END_POLL_INTERVAL);
+        }
+        Ok(())
+    }
+
+    /// Starts a node that was stopped. Blocks until it serves clients.
+    ///
+    /// # Errors
+    /// The node is not stopped, or cannot be started.
+    pub fn start(&self, id: NodeId) -> Result<()> {
+        let sockets =
+            self.reserved.lock().remove(&id).with_context(|| format!("node {id} is not stopped"))?;
+        let config = in_force(&self.launches[&id].file).load_full();
+        let mut held = Held::new();
+        for (port, socket) in sockets {
+            socket.set_reuse_address(true)?;
+            held.insert(port, listen_on(socket, &config.network)?);
+        }
+        let started = self.runtime.block_on(on_worker(self.launch(id, held)?));
+        let running = started.context("the node panicked at start")??;
+        self.running.lock().insert(id, running);
+        Ok(())
+    }
+
+    /// Creates a node's environment, and returns the future that starts the node on the listeners in `held`.
+    fn launch(
+        &self,
+        id: NodeId,
+        mut held: Held,
+    ) -> Result<impl Future<Output = Result<Running>> + Send + use<>> {
+        let Launch { config, file, held: http, span } = &self.launches[&id];
+        for (port, listener) in http {
+            held.insert(*port, listener.try_clone()?);
+        }
+        let in_force = in_force(file);
+        let audit = config.audit_log.as_deref().map(AuditLog::open).transpose()?;
+        let env = TokioEnv::new(self.runtime.clone(), config, Arc::clone(&in_force), audit, span.clone())?;
+        let lanes = env.lanes();
+        let launch = Launch { config: config.clone(), file: file.clone(), held, span: span.clone() };
+        let started = start(env, launch, in_force, self.descriptors, Some(Arc::clone(&self.interceptor)));
+        Ok(async move { Ok(Running { node: started.await?, lanes }) }.instrument(span.clone()))
+    }
+}
+
+/// Returns the ports of a node's broker and controller listeners.
+fn kafka_ports(launch: &Launch) -> Vec<u16> {
+    let listeners = &launch.config.listeners;
+    listeners.broker.iter().chain(&listeners.controller).map(|endpoint| endpoint.port).collect()
+}
+
+/// Waits for all nodes to start. Fails as soon as one of them fails.
+async fn all(starting: &mut JoinSet<Result<Running>>) -> Result<BTreeMap<NodeId, Running>> {
+    let mut nodes = BTreeMap::new();
+    while let Some(joined) = starting.join_next().await {
+        let running = joined.context("a node panicked at start")??;
+        nodes.insert(running.node.id(), running);
+    }
     Ok(nodes)
 }

@@ -5,7 +5,9 @@
 //! environment is ignored, so that the cluster is the same on every machine.
 //!
 //! If a command is given, the cluster runs until the command exits, and only the command writes to stdout.
+//! [`chaos`] injects faults, at random or on request.
 
+pub mod chaos;
 mod command;
 mod secure;
 
@@ -19,6 +21,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
 use chronik_admin::text::{counted, joined};
+use chronik_admin::{Address, ClientOptions, Security};
 use chronik_broker::Node;
 use chronik_broker::storage::{Format, InitialVoters, format_directories, new_id};
 use chronik_commands::Printer;
@@ -33,6 +36,7 @@ use chronik_state::cluster::InitialLevels;
 use chronik_types::uuid_to_text;
 use serde_json::json;
 
+use chaos::Chaos;
 use secure::Secured;
 
 /// The first port tried for brokers.
@@ -41,6 +45,8 @@ const PORT: u16 = 9092;
 const CONSOLE_PORT: u16 = 9404;
 /// The first port tried for the schema registry.
 const REGISTRY_PORT: u16 = 8081;
+/// The first port tried for `chronik chaos`.
+const CHAOS_PORT: u16 = 9504;
 /// How many ports are tried.
 const PORTS_TRIED: u16 = 1000;
 /// The replication factor, if there are that many nodes. It is the usual one in production.
@@ -90,6 +96,11 @@ pub struct Arguments {
     /// Enable TLS and SASL, with one user, whose --command-config file is printed at startup
     #[arg(long)]
     secure: bool,
+    /// Inject faults while clients work: move leaders and coordinators, restart nodes, cut connections, force
+    /// rebalances, let locks expire, and lose responses. The same seed makes the same choices [default: a random seed]
+    #[arg(long, value_name = "SEED", require_equals = true)]
+    #[allow(clippy::option_option, reason = "clap's form of an option whose value may be left out")]
+    chaos: Option<Option<u32>>,
     /// A server.properties setting for every node (may be repeated)
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
@@ -120,6 +131,8 @@ struct ClusterInfo {
     console: Option<u16>,
     /// The URL of the first node's schema registry.
     registry: String,
+    /// The URL that takes requests for faults.
+    chaos: String,
     /// The client properties file with the credentials, for `--secure`.
     client_file: Option<PathBuf>,
     began: Instant,
@@ -188,15 +201,36 @@ pub fn run(arguments: &Arguments, output: Output) -> Result<ExitCode> {
     }
     let client_file = secured.as_ref().map(Secured::client_file);
     let registry = format!("{}://localhost:{registry}", if arguments.secure { "https" } else { "http" });
-    let place =
-        ClusterInfo { root, is_temporary: temporary.is_some(), ports, console, registry, client_file, began };
-    let code = server::run_several(launches, async |nodes, stop| {
-        if arguments.command.is_empty() {
-            announce(&place, nodes, output)?;
-            stop.await?;
-            return Ok(ExitCode::SUCCESS);
+    let calls = hold_free(arguments.command.is_empty() && arguments.port != Some(0), CHAOS_PORT)?;
+    // Faults need no login, so in a secure cluster their address is a secret.
+    let path = if arguments.secure { format!("/{}", secure::password()) } else { String::new() };
+    let place = ClusterInfo {
+        root,
+        is_temporary: temporary.is_some(),
+        ports,
+        console,
+        registry,
+        chaos: format!("http://localhost:{}{path}", calls.local_addr()?.port()),
+        client_file,
+        began,
+    };
+    let seed = arguments.chaos.map(|seed| seed.unwrap_or_else(rand::random));
+    let chaos = Chaos::new(seed, arguments.nodes, output);
+    let code = server::run_several(launches, Arc::<Chaos>::clone(&chaos), async |nodes, stop| {
+        let _injector = chaos.start(Arc::clone(nodes), place.client_options()?)?;
+        let work = async {
+            if arguments.command.is_empty() {
+                announce(&place, &nodes.running(), output)?;
+                return stop.await.map(|()| ExitCode::SUCCESS);
+            }
+            command::run(&arguments.command, &place.environment()).await
+        };
+        let called = Arc::clone(&chaos);
+        tokio::select! {
+            biased;
+            code = work => code,
+            Err(error) = server::serve_calls(calls, path, move |body| Arc::clone(&called).call(body)) => Err(error),
         }
-        command::run(&arguments.command, &place.environment()).await
     })?;
     if let Some(temporary) = temporary {
         let path = temporary.path().to_owned();
@@ -270,14 +304,20 @@ fn hold_ports(arguments: &Arguments, held: &mut Vec<Held>) -> Result<Vec<Ports>>
 
 /// Reserves a port for the console or the registry: the first free one from `first`.
 fn hold_http(arguments: &Arguments, first: u16, held: &mut Held) -> Result<u16> {
-    let network = BrokerConfig::resolve(&Layers::none()).network;
-    let listener = match arguments.port {
-        Some(0) => hold(0, &network)?,
-        _ => first_free(&mut (first..first.saturating_add(PORTS_TRIED)), &network)?,
-    };
+    let listener = hold_free(arguments.port != Some(0), first)?;
     let port = listener.local_addr()?.port();
     held.insert(port, listener);
     Ok(port)
+}
+
+/// Reserves the first free port from `first` if the port must be `predictable`, and otherwise any.
+fn hold_free(predictable: bool, first: u16) -> Result<std::net::TcpListener> {
+    let network = BrokerConfig::resolve(&Layers::none()).network;
+    if predictable {
+        first_free(&mut (first..first.saturating_add(PORTS_TRIED)), &network)
+    } else {
+        hold(0, &network)
+    }
 }
 
 fn first_free(ports: &mut Range<u16>, network: &NetworkConfig) -> Result<std::net::TcpListener> {
@@ -334,12 +374,24 @@ impl ClusterInfo {
         joined(self.ports.iter().map(|node| format!("localhost:{}", node.broker)), ",")
     }
 
+    /// Returns the options of a client that may do everything.
+    fn client_options(&self) -> Result<ClientOptions> {
+        let address = |node: &Ports| Address { host: "localhost".to_owned(), port: node.broker };
+        let security = self.client_file.as_ref().map(|file| Security::of_file(&file.to_string_lossy()));
+        Ok(ClientOptions {
+            bootstrap: self.ports.iter().map(address).collect(),
+            timeout: chaos::TIMEOUT,
+            security: security.transpose()?,
+        })
+    }
+
     /// Returns the environment variables through which the command finds the cluster. `None` unsets a variable that
     /// would point to another cluster.
     fn environment(&self) -> Vec<(&'static str, Option<OsString>)> {
         let servers = OsString::from(self.bootstrap());
         let mut environment: Vec<_> = SERVERS.iter().map(|name| (*name, Some(servers.clone()))).collect();
         environment.push(("SCHEMA_REGISTRY_URL", Some(self.registry.clone().into())));
+        environment.push((chaos::ask::URL_VARIABLE, Some(self.chaos.clone().into())));
         environment.push(("CHRONIK_COMMAND_CONFIG", self.client_file.as_ref().map(OsString::from)));
         environment.push(("CHRONIK_PROFILE", None));
         environment
@@ -365,6 +417,7 @@ fn announce(place: &ClusterInfo, nodes: &[Arc<Node>], output: Output) -> Result<
         "nodes": each.collect::<Vec<_>>(),
         "console": place.console.map(|port| format!("http://localhost:{port}")),
         "schemaRegistry": place.registry,
+        "chaosUrl": place.chaos,
         "dataDir": place.root,
         "commandConfig": place.client_file,
         "temporary": place.is_temporary,
@@ -378,6 +431,7 @@ fn announce(place: &ClusterInfo, nodes: &[Arc<Node>], output: Output) -> Result<
     if let Some(port) = place.console {
         printer.line(format!("console: http://localhost:{port}"))?;
     }
+    printer.line(format!("faults on request: {}", place.chaos))?;
     if let Some(file) = &place.client_file {
         let file = file.display();
         printer.line(format!("log in as {} with -b {bootstrap} --command-config {file}", secure::USER))?;

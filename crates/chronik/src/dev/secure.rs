@@ -125,6 +125,7 @@ impl Secured {
     }
 }
 
-fn password() -> String {
+/// Returns a random password, which may also be a part of a URL.
+pub fn password() -> String {
     URL_SAFE_NO_PAD.encode(rand::random::<[u8; PASSWORD_BYTES]>())
 }

@@ -12,7 +12,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
@@ -40,6 +40,16 @@ pub(crate) struct Limits {
 /// jobs and exit.
 pub(crate) struct Lane {
     shared: Arc<Shared>,
+}
+
+/// Observes a lane without keeping it alive.
+pub(crate) struct WeakLane(Weak<Shared>);
+
+impl WeakLane {
+    /// Whether the lane was dropped and its threads have finished all jobs.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.0.strong_count() == 0
+    }
 }
 
 struct Shared {
@@ -88,6 +98,10 @@ impl Lane {
         });
         shared.add_thread(&mut shared.queue.lock()).with_context(|| format!("start a thread {name}"))?;
         Ok(Lane { shared })
+    }
+
+    pub(crate) fn downgrade(&self) -> WeakLane {
+        WeakLane(Arc::downgrade(&self.shared))
     }
 
     /// Queues a job. A panic in the job aborts the process.

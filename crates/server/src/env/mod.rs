@@ -8,7 +8,7 @@
 
 pub(crate) mod audit;
 mod fair_queue;
-mod lane;
+pub(crate) mod lane;
 mod link;
 
 use std::collections::BTreeMap;
@@ -34,7 +34,7 @@ use tokio::runtime::Handle;
 use tracing::{Instrument, Span};
 
 use audit::AuditLog;
-use lane::{Lane, Limits};
+use lane::{Lane, Limits, WeakLane};
 use link::Connector;
 
 use crate::logging;
@@ -114,6 +114,12 @@ impl TokioEnv {
                 .transpose()?,
             span,
         }))
+    }
+
+    /// Returns the thread pools, which end once nothing of the node is left.
+    pub(crate) fn lanes(&self) -> [WeakLane; 5] {
+        [&self.control, &self.background, &self.read_ahead, &self.maintenance, &self.heavy]
+            .map(Lane::downgrade)
     }
 
     /// Runs a blocking read on another thread.

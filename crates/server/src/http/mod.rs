@@ -6,6 +6,7 @@
 //! `http_access.rs` allows them.
 
 pub(crate) mod broker_state;
+pub(crate) mod calls;
 pub(crate) mod console;
 mod http_access;
 mod kafka_names;

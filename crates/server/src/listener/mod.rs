@@ -13,6 +13,7 @@
 mod connection;
 pub(crate) mod guard;
 pub(crate) mod in_process;
+pub(crate) mod intercept;
 pub(crate) mod listeners;
 mod low_water;
 mod new_connections;
@@ -45,6 +46,7 @@ use tokio::time::Instant;
 
 use connection::{ConnectionLimits, Ended, serve};
 use guard::{Admitted, Guard};
+use intercept::{Intercepted, Interceptor};
 use new_connections::{NewConnection, NewConnections};
 use registry_listener::Stream;
 
@@ -177,6 +179,11 @@ fn advice(error: &io::Error) -> &'static str {
 }
 
 fn listen(address: SocketAddr, network: &NetworkConfig) -> io::Result<std::net::TcpListener> {
+    listen_on(bind_socket(address, network)?, network)
+}
+
+/// Binds a socket that refuses connections until [`listen_on`] is called.
+pub(crate) fn bind_socket(address: SocketAddr, network: &NetworkConfig) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.ip() == Ipv6Addr::UNSPECIFIED {
         // Whether it includes IPv4 is otherwise a setting of the machine.
@@ -191,6 +198,10 @@ fn listen(address: SocketAddr, network: &NetworkConfig) -> io::Result<std::net::
         socket.set_send_buffer_size(bytes as usize)?;
     }
     socket.bind(&address.into())?;
+    Ok(socket)
+}
+
+pub(crate) fn listen_on(socket: Socket, network: &NetworkConfig) -> io::Result<std::net::TcpListener> {
     socket.listen(i32::try_from(network.listen_backlog).unwrap_or(i32::MAX))?;
     Ok(socket.into())
 }
@@ -243,6 +254,8 @@ pub(crate) struct Acceptor {
     node: Arc<Node>,
     /// Serves the connections to the registry's port.
     http: Option<Arc<chronik_rest::Service>>,
+    /// Sees the frames of every connection. Only the nodes of `chronik dev` have one.
+    interceptor: Option<Arc<dyn Interceptor>>,
     /// The file descriptor budget for connections.
     descriptors: usize,
     /// The part of that budget that only the inter-broker listener may use.
@@ -264,10 +277,15 @@ pub(crate) struct Acceptor {
 
 impl Acceptor {
     /// Creates an acceptor for a running node, with a budget of `descriptors` connections.
-    pub(crate) fn new(node: Arc<Node>, descriptors: usize) -> Arc<Acceptor> {
+    pub(crate) fn new(
+        node: Arc<Node>,
+        descriptors: usize,
+        interceptor: Option<Arc<dyn Interceptor>>,
+    ) -> Arc<Acceptor> {
         Arc::new(Acceptor {
             http: chronik_rest::Service::new(&node),
             node,
+            interceptor,
             descriptors,
             reserved: AtomicUsize::new(0),
             has_warned: AtomicBool::new(false),
@@ -540,9 +558,16 @@ impl CountedConnection {
             // Boxed, so that the tasks of Kafka's clients do not grow by its size.
             return Box::pin(http.serve(stream, peer(known), Box::new(limits.eviction_entry))).await;
         }
-        let ended = match admitted {
-            Admitted::Plain(stream, known) => serve(stream, node, peer(known), limits).await,
-            Admitted::Tls(tls, known) => serve(*tls, node, peer(known), limits).await,
+        let ended = match (admitted, &self.acceptor.interceptor) {
+            (Admitted::Plain(stream, known), None) => serve(stream, node, peer(known), limits).await,
+            (Admitted::Tls(tls, known), None) => serve(*tls, node, peer(known), limits).await,
+            (admitted, Some(interceptor)) => {
+                let (Admitted::Plain(_, known) | Admitted::Tls(_, known)) = &admitted;
+                let peer = peer(known.clone());
+                let tap = Arc::clone(interceptor).connect(Arc::clone(&node));
+                let transport = Intercepted::new(admitted, tap, config.network.request_bytes_max as usize);
+                Box::pin(serve(transport, node, peer, limits)).await
+            }
         };
         match ended {
             Ended::Refused(reason) => {

@@ -1,0 +1,229 @@
+//! Injects the faults of a real cluster into `chronik dev`: at random with `--chaos`, and one by one on request.
+//!
+//! A [`tap`] on each connection shows the clients' requests. A request meets a fault that was asked for, or one that
+//! the [`schedule`] draws. The tap loses responses itself. For any other fault it holds the request, while one thread
+//! [`inject`]s the faults one after the other, so at most one node is down.
+
+pub mod ask;
+mod fault;
+mod inject;
+mod schedule;
+mod tap;
+
+use std::collections::VecDeque;
+use std::io::Write;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, mpsc};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use bytes::Bytes;
+use chronik_admin::ClientOptions;
+use chronik_admin::text::{counted, format_error, time};
+use chronik_commands::output::print::{Output, printable};
+use chronik_server::{Answer, Nodes};
+use parking_lot::{Condvar, Mutex};
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
+
+use fault::{Fault, Kind, Request, Trigger};
+use schedule::Schedule;
+
+/// The longest that one step of a fault takes, and that a request is held.
+pub const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The faults of one cluster.
+pub struct Chaos {
+    /// `None` if there are only faults on request.
+    seed: Option<u32>,
+    output: Output,
+    state: Mutex<State>,
+    /// Notified for a new job, and at the end.
+    changed: Condvar,
+    injected: AtomicU64,
+}
+
+#[derive(Default)]
+struct State {
+    schedule: Option<Schedule>,
+    /// The faults that wait for a request, oldest first.
+    armed: Vec<Fault>,
+    jobs: VecDeque<Job>,
+    /// The connections of clients, each with its node. Dropping the sender cuts one.
+    clients: Vec<(i32, oneshot::Sender<()>)>,
+    /// The node whose responses to other nodes are lost, because it is about to crash.
+    isolated: Option<i32>,
+    is_over: bool,
+}
+
+/// A fault that has met its request, or needs none.
+struct Occasion {
+    fault: Fault,
+    request: Option<Request>,
+    /// The request's number in its stream, if the schedule drew the fault.
+    number: Option<u64>,
+}
+
+/// A fault that waits for its turn.
+struct Job {
+    occasion: Occasion,
+    waiter: Waiter,
+}
+
+enum Waiter {
+    /// An HTTP call, which gets the outcome.
+    Call(oneshot::Sender<Result<String>>),
+    Tap(Release),
+}
+
+/// Makes a tap hold its request until this is used or dropped. A sender that the tap gets through it is told when the
+/// node has responded.
+type Release = oneshot::Sender<mpsc::Sender<()>>;
+
+/// The thread that injects faults. Dropping it waits until the nodes are left alone.
+pub struct Injector {
+    chaos: Arc<Chaos>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Chaos {
+    pub fn new(seed: Option<u32>, nodes: u16, output: Output) -> Arc<Chaos> {
+        let state = State { schedule: seed.map(|seed| Schedule::new(seed, nodes)), ..State::default() };
+        let injected = AtomicU64::new(0);
+        Arc::new(Chaos { seed, output, state: Mutex::new(state), changed: Condvar::new(), injected })
+    }
+
+    /// Begins to inject faults into `nodes`, as the client that `client` describes.
+    pub fn start(self: &Arc<Self>, nodes: Arc<Nodes>, client: ClientOptions) -> Result<Injector> {
+        if let Some(seed) = self.seed {
+            self.print(json!({ "seed": seed }), &format!("seed {seed}"));
+        }
+        let cluster = inject::Cluster { chaos: Arc::clone(self), nodes, client };
+        let thread = thread::Builder::new().name("chronik-chaos".to_owned()).spawn(move || {
+            while let Some(job) = cluster.chaos.next_job() {
+                cluster.run(job);
+            }
+        });
+        Ok(Injector { chaos: Arc::clone(self), thread: Some(thread.context("start a thread for faults")?) })
+    }
+
+    /// Answers an HTTP call, whose body is a [`Fault`].
+    pub async fn call(self: Arc<Self>, body: Bytes) -> Answer {
+        let mut fault: Fault = match serde_json::from_slice(&body) {
+            Ok(fault) => fault,
+            Err(error) => return Answer::Invalid(format!("the body is not a fault: {error}")),
+        };
+        fault.at = fault.at.or((fault.kind == Kind::LoseResponse).then_some(Trigger::Produce));
+        if let Some(trigger) = fault.at {
+            self.state.lock().armed.push(fault);
+            return Answer::Done(
+                json!({ "message": format!("the fault waits for the next {trigger} request") }),
+            );
+        }
+        let (sender, outcome) = oneshot::channel();
+        self.submit(Occasion { fault, request: None, number: None }, Waiter::Call(sender));
+        match outcome.await.context("the cluster is stopping").flatten() {
+            Ok(message) => Answer::Done(json!({ "message": message })),
+            Err(error) => Answer::Failed(format_error(&error)),
+        }
+    }
+
+    /// Whether any request can meet a fault at the moment.
+    fn is_active(&self) -> bool {
+        self.seed.is_some() || !self.state.lock().armed.is_empty()
+    }
+
+    /// Returns the fault that a request meets, if any.
+    fn meet(&self, request: Request) -> Option<Occasion> {
+        let mut state = self.state.lock();
+        if let Some(at) = state.armed.iter().position(|fault| fault.waits_for(&request)) {
+            let fault = state.armed.remove(at).aimed_at(&request);
+            return Some(Occasion { fault, request: Some(request), number: None });
+        }
+        let (number, kind) = state.schedule.as_mut()?.count(request.trigger, request.subject()?)?;
+        let kind =
+            if kind == Kind::LoseResponse && !request.has_response() { Kind::Disconnect } else { kind };
+        let fault = Fault::at(kind, request.trigger).aimed_at(&request);
+        Some(Occasion { fault, request: Some(request), number: Some(number) })
+    }
+
+    /// Lets a fault wait for the retry of a request that it could not be applied to, which may go to another node.
+    fn postpone(&self, occasion: Occasion) {
+        self.state.lock().armed.insert(0, Fault { node: None, ..occasion.fault });
+    }
+
+    fn submit(&self, occasion: Occasion, waiter: Waiter) {
+        self.state.lock().jobs.push_back(Job { occasion, waiter });
+        self.changed.notify_all();
+    }
+
+    /// Waits for the next job. Returns `None` at the end.
+    fn next_job(&self) -> Option<Job> {
+        let mut state = self.state.lock();
+        self.changed.wait_while(&mut state, |state| state.jobs.is_empty() && !state.is_over);
+        if state.is_over { None } else { state.jobs.pop_front() }
+    }
+
+    /// Waits for `duration`. Returns false, at once, if the cluster is stopping.
+    fn pause(&self, duration: Duration) -> bool {
+        let mut state = self.state.lock();
+        self.changed.wait_while_for(&mut state, |state| !state.is_over, duration);
+        !state.is_over
+    }
+
+    /// Prints what a fault has done, or why it was left out.
+    fn report(&self, occasion: &Occasion, outcome: &Result<String>) {
+        let Occasion { fault, request, number } = occasion;
+        self.injected.fetch_add(outcome.is_ok().into(), Ordering::Relaxed);
+        let subject = request.as_ref().and_then(Request::subject);
+        let cause = match (fault.at.zip(subject.as_ref()), number) {
+            (Some((trigger, subject)), Some(number)) => format!("at {trigger} {number} of {subject}"),
+            (Some((trigger, subject)), None) => format!("at the next {trigger} of {subject}"),
+            (None, _) => "on request".to_owned(),
+        };
+        let message = match outcome {
+            Ok(message) => message.clone(),
+            Err(error) => format!("no fault: {}", format_error(error)),
+        };
+        let document = json!({
+            "fault": fault.kind,
+            "at": fault.at,
+            "number": number,
+            "subject": subject,
+            "injected": outcome.is_ok(),
+            "message": message,
+        });
+        self.print(document, &format!("{cause}: {message}"));
+    }
+
+    /// Writes a line with the time to stderr, as `document` or as `text`.
+    fn print(&self, mut document: Value, text: &str) {
+        let now = time::format(chronik_net::clock::now());
+        let line = match self.output {
+            Output::Text => format!("{now} chaos: {text}"),
+            Output::Json => {
+                document["time"] = now.into();
+                json!({ "chaos": document }).to_string()
+            }
+        };
+        // One write, because the command writes there too. A closed stderr is no reason to stop.
+        let _ = std::io::stderr().write_all(format!("{}\n", printable(&line)).as_bytes());
+    }
+}
+
+impl Drop for Injector {
+    fn drop(&mut self) {
+        let chaos = &self.chaos;
+        chaos.state.lock().is_over = true;
+        chaos.changed.notify_all();
+        // A panic of the thread is already in the log.
+        drop(self.thread.take().map(JoinHandle::join));
+        if let Some(seed) = chaos.seed {
+            let faults = chaos.injected.load(Ordering::Relaxed);
+            let text =
+                format!("{}; --chaos={seed} makes the same choices", counted(faults as usize, "fault"));
+            chaos.print(json!({ "seed": seed, "faults": faults }), &text);
+        }
+    }
+}
