@@ -20,7 +20,7 @@ from harness.options import options, sized  # noqa: E402
 
 # Parallel runs start these suites first, so that no worker ends long after the others.
 SLOWEST_FIRST = ["franz-go", "console", "kafka-tools", "transactions", "security", "chaos", "streams", "takeover",
-                 "origins", "security-cluster", "groups", "testing", "quickstart", "replication"]
+                 "dev-chaos", "origins", "security-cluster", "groups", "testing", "quickstart", "replication"]
 SECONDS = collections.defaultdict(lambda: [0.0, 0.0])
 CPU_MARK = pytest.StashKey[float]()
 
