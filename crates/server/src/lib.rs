@@ -225,7 +225,7 @@ async fn start(
             if !is_early {
                 here.caught_up().await;
             }
-            acceptor.serve(bound, true, Arc::clone(here.tasks())).await;
+            acceptor.serve(bound, false, Arc::clone(here.tasks())).await;
         };
         node.tasks().spawn(serving);
     }

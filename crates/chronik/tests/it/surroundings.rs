@@ -288,7 +288,8 @@ fn clients_cannot_shut_out_other_nodes() {
     assert!(is_served(&mut first, TIMEOUT));
     assert!(!is_served(&mut second, Duration::from_millis(50)), "it waits for the first to leave");
     assert!(is_served(&mut connect(brokers), TIMEOUT));
-    assert!(is_served(&mut connect(controllers), TIMEOUT));
+    let mut of_quorum = [controllers; 3].map(connect);
+    assert!(of_quorum.iter_mut().all(|stream| is_served(stream, TIMEOUT)));
     drop(first);
     assert!(is_served(&mut second, TIMEOUT));
 }

@@ -3,9 +3,9 @@
 //!
 //! `max.connections`, `max.connections.per.ip` (with overrides) and `max.connection.creation.rate` are enforced here.
 //! As in Kafka, new connections wait in the backlog at a node-wide limit, and are closed immediately above their
-//! address's limit. To keep clients from locking out other nodes, controller listeners are counted separately, and a
-//! dedicated inter-broker listener is exempt from the node-wide limits. A listener's own limits, such as
-//! `listener.name.NAME.max.connections`, always apply.
+//! address's limit. To keep clients from locking out other nodes, controller listeners are counted separately, and
+//! they and a dedicated inter-broker listener are exempt from the node-wide limits. Without a quorum, nobody could raise
+//! such a limit again. A listener's own limits, such as `listener.name.NAME.max.connections`, always apply.
 //!
 //! When the file descriptors for connections run out, a connection that has sent no request yet, or has not logged in,
 //! is closed to make room ([`NewConnections`]). If there is none, the new connection is closed immediately.
