@@ -4,6 +4,9 @@
 //! An object is written to `KEY.partial`, synced and renamed, and then the folders above it are synced. Deleting a key
 //! deletes that file too, so a broken-off upload leaves nothing behind. The root is never created: if a network file
 //! system is not mounted, segments must not end up on one broker's disk.
+//!
+//! A topic's name and id together may be too long for a folder's name. Such a part of a key becomes several folders, one
+//! inside the other, of which all but the last end with `+`.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -23,6 +26,10 @@ use super::limits::{check_key, time_for};
 use super::threads::{Threads, joined};
 
 const PARTIAL: &str = ".partial";
+/// The longest name that file systems take, and how much of a longer one goes into each folder.
+const NAME_BYTES_MAX: usize = 255;
+const PIECE_BYTES: usize = 250;
+const CONTINUED: &str = "+/";
 /// How many file operations run at a time, and so how many threads a hung file system can hold.
 const JOBS_MAX: usize = 16;
 /// An operation gets the time of a request of this size, since a sync may have to write a whole segment.
@@ -66,7 +73,7 @@ impl Folder {
         })
     }
 
-    /// Runs blocking `work` on the root. `verb` and `key` describe it in errors.
+    /// Runs blocking `work` on the root and the path of `key` below it. `verb` and `key` describe it in errors.
     fn job<T: Send + 'static>(
         &self,
         verb: &'static str,
@@ -82,7 +89,7 @@ impl Folder {
             if verb != "list" {
                 check_key(&key)?;
             }
-            work(&root, &key).map_err(|error| match error.kind() {
+            work(&root, &path_of(&key)).map_err(|error| match error.kind() {
                 _ if !root.is_dir() => StoreError::Refused(format!("{action}: the store's folder is gone")),
                 ErrorKind::NotFound if verb == "read" => StoreError::NotFound(key),
                 ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
@@ -135,7 +142,8 @@ impl Store for Folder {
     }
 
     fn list(&self, prefix: &str) -> Pending<'static, Vec<Object>> {
-        self.job("list", prefix, list)
+        let wanted = prefix.to_owned();
+        self.job("list", prefix, move |root, _| list(root, &wanted))
     }
 }
 
@@ -233,10 +241,12 @@ fn list(root: &Path, prefix: &str) -> io::Result<Vec<Object>> {
         let entries = if folder.is_empty() { Some(entries?) } else { unless_gone(entries)? };
         for entry in entries.into_iter().flatten() {
             let entry = entry?;
-            let key = format!("{folder}{}", entry.file_name().to_string_lossy());
+            let path = format!("{folder}{}", entry.file_name().to_string_lossy());
+            let key = key_of(&path);
             if entry.file_type()?.is_dir() {
-                let inner = key + "/";
-                let is_wanted = inner.starts_with(prefix) || prefix.starts_with(&inner);
+                let inner = path + "/";
+                let start = key_of(&inner);
+                let is_wanted = start.starts_with(prefix) || prefix.starts_with(&start);
                 // Only root may read that folder of a file system.
                 folders.extend((is_wanted && inner != "lost+found/").then_some(inner));
             } else if key.starts_with(prefix)
@@ -249,6 +259,28 @@ fn list(root: &Path, prefix: &str) -> io::Result<Vec<Object>> {
         }
     }
     Ok(objects)
+}
+
+/// Returns where below the root the object with this key is.
+fn path_of(key: &str) -> String {
+    let mut path = String::new();
+    for mut part in key.split_inclusive('/') {
+        while part.trim_end_matches('/').len() > NAME_BYTES_MAX {
+            let (piece, rest) = part.split_at(part.ceil_char_boundary(PIECE_BYTES));
+            path.extend([piece, CONTINUED]);
+            part = rest;
+        }
+        path.push_str(part);
+    }
+    path
+}
+
+/// The inverse of [`path_of`].
+fn key_of(path: &str) -> String {
+    let parts = path.split_inclusive('/');
+    parts
+        .map(|part| part.strip_suffix(CONTINUED).filter(|piece| piece.len() >= PIECE_BYTES).unwrap_or(part))
+        .collect()
 }
 
 fn sync(folder: &Path) -> io::Result<()> {

@@ -74,6 +74,24 @@ async fn a_folder_holds_whole_objects_and_nothing_else() {
     assert!(put(&*store, "a/b", &[]).await.is_err() && !dir.path().exists());
 }
 
+#[tokio::test]
+async fn a_folder_takes_the_longest_names_of_topics() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = store(&format!("file://{}", dir.path().display()), "", "");
+    let all = [255, 256, 272, 600].map(|length| format!("a+/{}/0/x", "y".repeat(length)));
+    for key in &all {
+        put(&*store, key, &[b"hello"]).await.unwrap();
+        assert_eq!(store.get(key, None).await.unwrap(), "hello");
+        assert_eq!(keys(&*store, key.trim_end_matches('x')).await, [key.as_str()]);
+    }
+    assert!(dir.path().join(&all[0]).exists(), "a name that fits is where Kafka's plugins have it");
+    assert_eq!(keys(&*store, "a+/y").await, all);
+    for key in &all {
+        store.delete(key).await.unwrap();
+    }
+    fs::remove_dir(dir.path()).expect("it is empty");
+}
+
 /// A request that the fake server got.
 struct Seen {
     /// The method and the target.
