@@ -43,7 +43,9 @@ class SeaweedFs:
             install.seaweedfs(), "server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", f"-dir={home}", "-s3",
             f"-s3.config={home}/s3.json", "-s3.port.iceberg=0", "-master.telemetry=false", "-volume.max=100",
             "-master.volumeSizeLimitMB=1024", "-volume.minFreeSpace=0",
-            *(f"-{name}={port}" for name, port in named.items())], cwd=home)
+            *(f"-{name}={port}" for name, port in named.items())], cwd=home,
+            # As in Amazon's S3, only the length of a whole key is limited.
+            env={"WEED_FILER_OPTIONS_MAX_FILE_NAME_LENGTH": 1024})
         proc.eventually(lambda: _http("POST", f"{self._filer}/buckets/tier/"), retry_on=OSError)
         proc.eventually(lambda: socket.create_connection(("127.0.0.1", self.port)).close(), retry_on=OSError)
 

@@ -54,6 +54,10 @@ impl Operator {
     fn expect_service_or_alarms(&mut self) -> Result<()> {
         let since = self.now();
         let mut pages = Vec::new();
+        // Like a quota, a limit on connections is the operator's own word that clients are to wait.
+        self.round.restricts_app |= ["max.connections", "max.connection.creation.rate"]
+            .iter()
+            .any(|key| self.settings.may_default(key, |value| value == "1"));
         self.within(BOUND, |operator| {
             let is_exempt = |client: &Status| client.job.user == User::App && operator.round.restricts_app;
             let waiting = operator

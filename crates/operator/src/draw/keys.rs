@@ -45,6 +45,8 @@ pub(super) fn extremes(key: &Key) -> Vec<String> {
         values.iter().filter(|value| (least..=most).contains(value)).map(ToString::to_string).collect()
     };
     match (key.kind, key.valid) {
+        // Fewer lock out real nodes and their operator, who share one address. docs/operate/running.md has the way back.
+        _ if key.name == "max.connections.per.ip" => texts(&["0", "1000", "2147483647"]),
         (Kind::Boolean, _) => texts(&["true", "false"]),
         (_, Valid::OneOf(all) | Valid::OneOfAnyCase(all)) => texts(all),
         (_, Valid::ListOf(all) | Valid::ListOfOrEmpty(all)) => texts(&[all, &[&all.join(","), ""]].concat()),
