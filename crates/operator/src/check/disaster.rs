@@ -22,6 +22,12 @@ impl Operator {
         if self.topics.iter().all(|topic| topic.name != CATALOG) {
             return Ok(());
         }
+        // Java's producer would create its topic in the new cluster, so real libraries wait for the restore.
+        self.ledger
+            .lock()
+            .clients
+            .iter_mut()
+            .for_each(|client| client.is_paused = client.job.kind.contains('-'));
         self.client.sleep(SAVING_TIME);
         let uploaded = self.within(BOUND, Operator::uploaded)?;
         let former = self.topics.clone();
