@@ -28,7 +28,7 @@ use crate::excuses::{ALL, Excuse, SCHEMAS};
 use crate::ledger::Job;
 use crate::load::read::{EARLIEST_LOCAL, Replica};
 use crate::operator::{BOUND, Operator, SECRET};
-use crate::settings::{Level, changes_in};
+use crate::settings::{Level, TIERING, changes_in};
 use crate::site::User;
 use crate::terminal::Outcome;
 use crate::{load, requests};
@@ -37,7 +37,6 @@ use crate::{load, requests};
 const PATIENCE: Duration = Duration::from_secs(5);
 /// How long the operator waits for other replicas to take over from a node whose disk he replaces.
 const TAKEOVER: Duration = Duration::from_secs(8);
-const TIERING: &str = "remote.storage.enable";
 
 impl Operator {
     /// Carries out a line of the script.

@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_admin::Changes;
 use chronik_types::NodeId;
 
+pub(crate) const TIERING: &str = "remote.storage.enable";
+
 /// Where a setting is stored.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Level {

@@ -1,13 +1,16 @@
 //! Takes back what the operator has changed in a round, and applies the documented remedies for what he has broken.
 
-use anyhow::{Context, Result};
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result, ensure};
 use chronik_admin::{Changes, Owner, Source};
 use chronik_state::cluster::InternalTopic;
 
-use crate::draw::{DEAD_LETTER_SETTINGS, DEAD_LETTERS, FEATURES};
+use crate::draw::{DEAD_LETTER_SETTINGS, DEAD_LETTERS, FEATURES, QUEUE_SETTINGS};
 use crate::excuses::{CATALOG, Excuse, SCHEMAS};
 use crate::operator::{BOUND, Operator};
-use crate::settings::{Level, Overrides};
+use crate::requests::moving;
+use crate::settings::{Level, Overrides, TIERING};
 use crate::site::User;
 
 impl Operator {
@@ -24,14 +27,14 @@ impl Operator {
         }
         let undo_all = |operator: &mut Operator| {
             operator.restart_for_disks()?;
-            crate::requests::moving(&mut operator.client)?;
+            moving(&mut operator.client)?;
             for line in std::mem::take(&mut operator.round.undo) {
                 // What has nothing to undo is refused too, so only a cluster that does not answer is asked again.
-                if !operator.act(&line)? && crate::requests::moving(&mut operator.client).is_err() {
+                if !operator.act(&line)? && moving(&mut operator.client).is_err() {
                     operator.round.undo.push(line);
                 }
             }
-            anyhow::ensure!(operator.round.undo.is_empty(), "{:?} fail", operator.round.undo);
+            ensure!(operator.round.undo.is_empty(), "{:?} fail", operator.round.undo);
             operator.undo_settings()
         };
         self.within(BOUND, undo_all).context("cannot be undone")
@@ -55,7 +58,7 @@ impl Operator {
                 );
             }
         }
-        anyhow::ensure!(failed.is_empty(), "{failed:?} cannot be set back");
+        ensure!(failed.is_empty(), "{failed:?} cannot be set back");
         if self.excuses.has(Excuse::Delete, DEAD_LETTERS) {
             self.act(&format!("chronik topic create {DEAD_LETTERS} --if-not-exists"))?;
             self.act(&format!(
@@ -67,27 +70,29 @@ impl Operator {
     }
 
     /// Returns the changes that take a level from its overrides `now` back to those of the last check.
-    fn to_undo(&self, level: &Level, now: &std::collections::BTreeMap<String, String>) -> Changes {
+    fn to_undo(&self, level: &Level, now: &BTreeMap<String, String>) -> Changes {
         let before = self.settings.checked.get(level);
         let topic = if let Level::Topic(name) = level { Some(name.as_str()) } else { None };
-        let is_internal = topic.is_some_and(|name| InternalTopic::find(name, Some(SCHEMAS)).is_some());
+        let internal = topic.and_then(|name| InternalTopic::find(name, Some(SCHEMAS)));
         // What brokers and commands create has settings that nobody has asked for.
-        let is_new =
-            topic.is_some() && (before.is_none() || self.settings.cleared.contains(level) && is_internal);
-        let was_asked = |key: &String| {
-            self.settings.asked.get(level).is_some_and(|all| all.iter().any(|(it, _)| it == key))
-        };
-        let lasts = |key: &String| {
+        let is_recreated = internal.is_some() && self.settings.cleared.contains(level);
+        let is_new = topic.is_some() && (before.is_none() || is_recreated);
+        let was_asked =
+            |key: &str| self.settings.asked.get(level).is_some_and(|all| all.iter().any(|(it, _)| it == key));
+        let lasts = |key: &str| {
             let setting = format!("{key}={}", now.get(key).map_or("", String::as_str));
-            let is_feature = FEATURES.iter().flat_map(|settings| settings.split(' ')).any(|it| it == setting);
-            let is_setup =
-                matches!(level, Level::Group(_)) && crate::draw::QUEUE_SETTINGS.contains(&&*setting);
-            is_setup
-                || topic.is_some() && key == "remote.storage.enable"
-                || is_feature && topic.is_some_and(|name| name != DEAD_LETTERS) && !is_internal
+            match (internal, topic) {
+                (Some(internal), _) => {
+                    internal.pinned.iter().any(|(pinned, _)| *pinned == key) || key == TIERING
+                }
+                (None, Some(DEAD_LETTERS)) => key == TIERING,
+                (None, Some(_)) => {
+                    key == TIERING || FEATURES.iter().flat_map(|all| all.split(' ')).any(|it| it == setting)
+                }
+                (None, None) => QUEUE_SETTINGS.contains(&&*setting),
+            }
         };
-        let keys: std::collections::BTreeSet<&String> =
-            now.keys().chain(before.into_iter().flat_map(|all| all.keys())).collect();
+        let keys: BTreeSet<&String> = now.keys().chain(before.into_iter().flat_map(BTreeMap::keys)).collect();
         let changes = keys.into_iter().filter(|key| !lasts(key) && (!is_new || was_asked(key)));
         let changes = changes.map(|key| (key.clone(), before.and_then(|all| all.get(key)).cloned()));
         changes.filter(|(key, value)| now.get(key) != value.as_ref()).collect()
@@ -100,8 +105,7 @@ impl Operator {
         for name in self.topics.iter().map(|topic| &topic.name) {
             levels.push((Level::Topic(name.clone()), Owner::Topic(name.clone()), Source::Topic));
         }
-        let mut groups: std::collections::BTreeSet<String> =
-            self.client.configured_groups()?.into_iter().collect();
+        let mut groups: BTreeSet<String> = self.client.configured_groups()?.into_iter().collect();
         groups.extend(
             self.settings
                 .checked

@@ -59,10 +59,7 @@ const ACTIONS: &[(usize, &str)] = &[
     (1, "chronik schema check {topic}-value $FILES/order1.avsc --topic {topic}"),
     (1, "chronik schema {get|diff} {topic}-value"),
     (1, "chronik schema config {topic}-value --compatibility {NONE|FULL_TRANSITIVE}"),
-    (
-        1,
-        "chronik schema delete {topic}-value --force; chronik schema delete {topic}-value {--permanent|--force}",
-    ),
+    (1, "chronik schema delete {topic}-value; chronik schema delete {topic}-value --permanent {|--force}"),
     (
         1,
         "chronik acl add app {read|write|describe} topic:{topic} --deny; chronik acl why app read topic:{topic}",
