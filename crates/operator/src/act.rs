@@ -194,6 +194,10 @@ impl Operator {
             | ["group", "copy-offsets", _, group, ..] => {
                 self.excuses.give(Excuse::Move, group);
             }
+            // It writes records again as they were, also those of aborted transactions.
+            ["group", "redrive", ..] => {
+                [Excuse::Repeat, Excuse::Tear].into_iter().for_each(|it| self.excuses.give(it, ALL))
+            }
             ["elect", "unclean", topic] if !requests::was_not_needed(&outcome.result) => {
                 self.excuses.give(Excuse::Lose, topic);
             }

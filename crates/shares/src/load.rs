@@ -6,25 +6,33 @@
 //! After an unclean election the state may refer to records that this log lacks, and whose offsets it gives to others.
 //! The state then goes back to where the logs diverge, as a consumer's position does (KIP-320).
 //!
+//! A partition is assigned only after its state was initialized. If an assigned one has none, the share coordinator's
+//! topic was deleted or has lost records, and the group coordinator will not initialize it again. So the leader does.
+//!
 //! A coordinator that is away is waited for, and fetches come back empty meanwhile: Java's consumer treats a
 //! coordinator's error codes in a partition of a ShareFetch response as fatal.
 
 use std::time::Duration;
 
+use chronik_client::peers::Purpose;
 use chronik_config::OffsetReset;
 use chronik_coordinator::share_state::{Initialize, Read, StoredState};
+use chronik_host::coordinators::topics::CoordinatorTopic;
 use chronik_log::TimestampQuery;
 use chronik_replica::share::{Refusal, SharePartition, StateChange};
 use chronik_runtime::owner::Owner;
 use chronik_tier::reader::Client;
 use chronik_types::share::DeliveryState;
 use chronik_types::{ErrorCode, Millis, Offset};
+use chronik_wire::messages::ShareGroupDescribeRequest;
 
 use super::queue::{Closure, Queue};
 use super::{refusal, rules};
 
 /// The pause after a call to the share coordinator has failed, its own retries included.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 const NOT_INITIALIZED: Refusal = Refusal {
     code: ErrorCode::UnknownServerError,
@@ -108,7 +116,10 @@ impl Queue {
     }
 
     async fn read_or_initialize(&self, chosen: &mut Option<Offset>) -> Result<StoredState, ErrorCode> {
-        let stored = self.read_state().await?;
+        let stored = match self.read_state().await {
+            Err(ErrorCode::InvalidRequest) if self.is_assigned().await => self.replace_lost_state().await?,
+            read => read?,
+        };
         if stored.start_offset >= Offset::ZERO {
             return self.undo_divergence(stored).await;
         }
@@ -119,6 +130,38 @@ impl Queue {
         let change = StateChange { start_offset, delivery_complete_count: 0, batches: Vec::new() };
         self.submit(None, stored.state_epoch, change).await?;
         Ok(StoredState { start_offset, ..stored })
+    }
+
+    /// Whether the group coordinator says that a member has this partition.
+    async fn is_assigned(&self) -> bool {
+        let cluster = &self.coordinators.cluster;
+        let coordinator = CoordinatorTopic::GROUPS.leader(&cluster.image().state, &self.key.group);
+        let Some(channel) =
+            coordinator.and_then(|id| cluster.channel_to(id, Purpose::TopicRequests("share groups")))
+        else {
+            return false;
+        };
+        let request =
+            ShareGroupDescribeRequest { group_ids: vec![self.key.group.clone()], ..Default::default() };
+        let groups = channel
+            .ask(DESCRIBE_TIMEOUT, |_| request)
+            .await
+            .map(|response| response.groups)
+            .unwrap_or_default();
+        let members = groups.iter().flat_map(|group| &group.members);
+        let mut topics = members.flat_map(|member| &member.assignment.topic_partitions);
+        topics.any(|topic| topic.topic_id == self.key.topic && topic.partitions.contains(&self.key.partition))
+    }
+
+    /// Stores a state without a start offset. Its epoch is the lowest, so it replaces no other.
+    async fn replace_lost_state(&self) -> Result<StoredState, ErrorCode> {
+        tracing::warn!(
+            group = &*self.key.group, partition = %self.source.name,
+            "__share_group_state has lost the state of a share partition: it begins again at share.auto.offset.reset"
+        );
+        let initialize = Initialize { state_epoch: 0, start_offset: Offset::NONE };
+        self.coordinators.ask_share_state(None, self.key.clone(), initialize).await?;
+        self.read_state().await
     }
 
     /// Removes from the stored state what it says about records that this log does not have.

@@ -49,8 +49,7 @@ impl Operator {
         for record in &mut self.ledger.lock().records {
             let last = uploaded.get(&(record.topic.clone(), record.partition));
             if id_in(&former, &record.topic) == Some(record.topic_id)
-                && record.offset.is_some()
-                && record.offset <= last.copied()
+                && last.is_some_and(|last| record.offset <= Some(*last))
             {
                 record.topic_id = id_in(&self.topics, &record.topic)
                     .with_context(|| format!("restore: {} is missing", record.topic))?;

@@ -13,9 +13,11 @@ mod queue;
 pub(crate) mod read;
 pub(crate) mod wire;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use chronik_admin::platform::Platform;
 use chronik_runtime::tasks::Tasks;
 
 use self::consumer::{Consumer, Protocol};
@@ -35,6 +37,7 @@ const PAUSE_MS: usize = 400;
 struct Client {
     index: usize,
     job: Job,
+    platform: Arc<dyn Platform>,
     wire: Wire,
     dice: Dice,
     ledger: Shared,
@@ -50,7 +53,7 @@ enum Kind {
 /// Starts a client, which runs until `tasks` are cancelled.
 pub(crate) fn start(
     site: &mut dyn Site,
-    tasks: &std::sync::Arc<Tasks>,
+    tasks: &Arc<Tasks>,
     terminal: &Terminal,
     ledger: &Shared,
     job: Job,
@@ -74,7 +77,17 @@ pub(crate) fn start(
     let status = Status { job: job.clone(), served: Duration::ZERO, failure: None, is_paused: false };
     ledger.lock().clients.push(status);
     let dice = Dice::new(index as u64);
-    tasks.spawn(Client { index, job, wire: Wire::new(terminal), dice, ledger: ledger.clone() }.run(kind));
+    tasks.spawn(
+        Client {
+            index,
+            job,
+            platform: terminal.platform.clone(),
+            wire: Wire::new(terminal),
+            dice,
+            ledger: ledger.clone(),
+        }
+        .run(kind),
+    );
     Ok(())
 }
 
@@ -110,7 +123,12 @@ impl Client {
         let status = &mut self.ledger.lock().clients[self.index];
         match outcome {
             Ok(()) => status.served = began,
-            Err(failure) => status.failure = Some((began, failure)),
+            Err(failure) => {
+                if status.failure.as_ref().is_none_or(|(at, last)| *at < status.served || *last != failure) {
+                    self.platform.note(&format!("{} fails: {failure}", self.job));
+                }
+                status.failure = Some((began, failure));
+            }
         }
     }
 

@@ -262,3 +262,14 @@ impl Site for SimSite {
         journal::note(line);
     }
 }
+
+impl Drop for SimSite {
+    /// Tasks and the world hold each other, so a run's memory is freed only once all its lives have ended.
+    fn drop(&mut self) {
+        let mut cluster = self.tools.cluster();
+        if !std::thread::panicking() {
+            cluster.nodes.values_mut().for_each(|node| node.die(Death::Killed));
+            cluster.world.end(CLIENTS);
+        }
+    }
+}
