@@ -6,6 +6,7 @@
 //!
 //! The ledger does no I/O. The engine appends the batches from [`Ledger::appends`] at exactly their offsets.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
@@ -87,6 +88,8 @@ pub struct Ledger<S: State, T, R> {
     /// An undo entry for each record that is not appended yet, oldest first.
     unwritten: VecDeque<Undo<S::Change>>,
     appends: Vec<Append>,
+    /// Whether a decision was refused for its size, since the engine last asked.
+    was_too_large: Cell<bool>,
 }
 
 impl<S: State, T, R> Ledger<S, T, R> {
@@ -101,7 +104,18 @@ impl<S: State, T, R> Ledger<S, T, R> {
             waiting: VecDeque::new(),
             unwritten: VecDeque::new(),
             appends: Vec::new(),
+            was_too_large: Cell::new(false),
         }
+    }
+
+    /// Notes that a decision is refused because its batch would exceed the log's limit.
+    pub fn note_too_large(&self) {
+        self.was_too_large.set(true);
+    }
+
+    /// Returns whether that was noted since the last call.
+    pub(crate) fn take_too_large(&self) -> bool {
+        self.was_too_large.take()
     }
 
     /// Returns the speculative machine, which includes uncommitted changes.

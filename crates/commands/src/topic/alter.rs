@@ -1,8 +1,8 @@
 //! `chronik topic alter`: adds partitions to a topic and changes its configs.
 
 use anyhow::{Result, bail};
-use chronik_admin::Owner;
 use chronik_admin::text::setting;
+use chronik_admin::{Error, Owner};
 use serde_json::json;
 
 use crate::Printer;
@@ -36,6 +36,10 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         bail!("nothing to change: give --partitions, --set or --unset");
     }
     let mut client = connect.client();
+    // The controller's answer for a missing topic counts as transient, and would be retried until the timeout.
+    if let Err(missing @ Error::MissingTopic { .. }) = client.existing_topics(&[name]) {
+        bail!(missing);
+    }
     // Change the configs first: they can be reverted, while added partitions cannot.
     let changes = settings::changes(set, unset);
     let owner = Owner::Topic(name.clone());

@@ -47,6 +47,8 @@ pub struct Shard<C: Coordinator> {
     tasks: Arc<Tasks>,
     /// Whether the latest attempt to load the partition failed because of its log.
     pub(super) is_unloadable: AtomicBool,
+    /// When a change was last refused for its size, on the wall clock.
+    pub(super) too_large_at: Mutex<Option<Millis>>,
 }
 
 enum State<C: Coordinator> {
@@ -94,6 +96,7 @@ impl<C: Coordinator> Shard<C> {
             driver: AtomicWaker::new(),
             tasks: owner.child(),
             is_unloadable: AtomicBool::new(false),
+            too_large_at: Mutex::default(),
         })
     }
 
@@ -357,6 +360,9 @@ impl<C: Coordinator> Shard<C> {
         let Ok(serving) = state.serving() else { return false };
         match serving.advance(&self.partition, at, now) {
             Ok(wants_sync) => {
+                if serving.coordinator.ledger().take_too_large() {
+                    *self.too_large_at.lock() = Some(now);
+                }
                 serving.timeouts.expire(at.clock);
                 let due = serving.next_deadline();
                 if !serving.actions.is_empty()
@@ -475,6 +481,9 @@ impl<C: Coordinator> Serving<C> {
     /// are fenced and not retry.
     fn roll_back(&mut self, partition: &Partition, at: &EventContext<'_>, refusal: &Refusal) {
         let code = coordinator_error(refusal.code());
+        if matches!(refusal.code(), ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) {
+            self.coordinator.ledger().note_too_large();
+        }
         let is_senders_fault = !code.is_retriable() && self.pending[0].kind != BatchKind::Plain;
         if !is_senders_fault && !std::mem::replace(&mut self.is_refused, true) {
             tracing::warn!(

@@ -9,13 +9,16 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 
 use chronik_runtime::backoff::Backoff;
-use chronik_types::{ErrorCode, LeaderEpoch, Name, PartitionIndex, TopicId, TopicPartition};
+use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, PartitionIndex, TopicId, TopicPartition};
 use futures_util::task::AtomicWaker;
 use parking_lot::{Mutex, RwLock};
 
 use chronik_runtime::tasks::Tasks;
 
 use super::{Coordinator, Host, Shard, load};
+
+/// For how long a refusal is reported. Clients retry much sooner.
+const RECENT_MS: u64 = 10_000;
 
 /// The pause before a shard is reloaded after a failed load or append.
 const BACKOFF: Backoff = Backoff::from_millis(100, 5000);
@@ -63,6 +66,7 @@ trait AnyShards: Any + Send + Sync {
     fn order(&self, order: Order);
     fn resign_all(&self);
     fn unloadable(&self) -> Vec<TopicPartition>;
+    fn too_small(&self, now: Millis) -> Vec<TopicPartition>;
 }
 
 impl Engine {
@@ -108,6 +112,11 @@ impl Engine {
         self.coordinators.iter().flat_map(|(_, shards)| shards.unloadable()).collect()
     }
 
+    /// Returns the partitions whose coordinator has just refused a change, because the log takes no batch of its size.
+    pub fn too_small(&self, now: Millis) -> Vec<TopicPartition> {
+        self.coordinators.iter().flat_map(|(_, shards)| shards.too_small(now)).collect()
+    }
+
     /// Ends the tasks of all shards, then refuses the requests that still wait.
     pub async fn stop(&self) {
         self.tasks.end().await;
@@ -143,6 +152,13 @@ impl<C: Coordinator> AnyShards for Shards<C> {
     fn unloadable(&self) -> Vec<TopicPartition> {
         let failed = self.all().into_iter().filter(|shard| shard.is_unloadable.load(Ordering::Relaxed));
         failed.map(|shard| shard.partition().name.clone()).collect()
+    }
+
+    fn too_small(&self, now: Millis) -> Vec<TopicPartition> {
+        let is_recent = |at: Millis| at.0.abs_diff(now.0) < RECENT_MS;
+        let refusing =
+            self.all().into_iter().filter(|shard| shard.too_large_at.lock().is_some_and(is_recent));
+        refusing.map(|shard| shard.partition().name.clone()).collect()
     }
 }
 

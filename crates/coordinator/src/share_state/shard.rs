@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use chronik_config::{BrokerConfig, ShareStateConfig};
-use chronik_types::{Millis, Name, Offset, TopicId};
+use chronik_types::{ErrorCode, Millis, Name, Offset, TopicId};
 
 use super::decide::Context;
 use super::state::{Change, ShareState, Snapshot, bytes_max};
@@ -135,7 +135,12 @@ impl Coordinator for ShareStates {
         }
         match context.decide(&request.call) {
             Ok((change, reply)) => self.ledger.write(change.as_slice(), Some((token, Ok(reply)))),
-            Err(code) => self.ledger.write(&[], Some((token, Err(code)))),
+            Err(code) => {
+                if code == ErrorCode::UnknownServerError {
+                    self.ledger.note_too_large();
+                }
+                self.ledger.write(&[], Some((token, Err(code))));
+            }
         }
     }
 

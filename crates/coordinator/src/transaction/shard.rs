@@ -215,6 +215,7 @@ impl<T> Transactions<T> {
         let changes: Vec<Change> = steps.into_iter().map(change).collect();
         let bytes: usize = changes.iter().map(|change| TransactionState::encode(change).bytes()).sum();
         if bytes + BATCH_OVERHEAD > self.batch_bytes_max {
+            self.ledger.note_too_large();
             return Err(caller.map(|(token, _)| token));
         }
         self.ledger.write(&changes, caller);

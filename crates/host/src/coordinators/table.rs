@@ -8,6 +8,7 @@ use chronik_coordinator::engine::{self, Engine};
 use chronik_coordinator::group::Groups;
 use chronik_coordinator::share_state::ShareStates;
 use chronik_coordinator::transaction::TransactionShard;
+use chronik_runtime::metrics::Family;
 use chronik_runtime::tasks::Tasks;
 use futures_util::future::BoxFuture;
 
@@ -51,7 +52,11 @@ impl Service for Coordinators {
         self.measure_share_state();
         self.replicas.metrics.set_group_counts(self.count_groups());
         self.replicas.metrics.streams_rebalances.inc_by(self.take_streams_rebalances());
-        String::new()
+        let mut page = String::new();
+        let help = "Partitions of the coordinators' topics that have just refused a change for its size";
+        let count = self.engine.too_small(self.cluster.env.now()).len();
+        Family::new(&mut page, "chronik_coordinator_partitions_too_small", help).sample(&[], &count);
+        page
     }
 }
 

@@ -24,6 +24,10 @@ impl Replicas {
         for leader in leaders {
             add(format!("replicas have stopped fetching from broker {leader}"), "its log has the reason");
         }
+        for partition in self.coordinators.too_small(self.cluster.env.now()) {
+            let text = format!("its coordinator refuses changes that are too large for {partition}");
+            add(text, "raise max.message.bytes of that topic, and segment.bytes if that is lower");
+        }
         if self.cluster.quorum.waits_for_room() {
             add("its metadata log waits for room on a full disk".to_owned(), "free disk space");
         }

@@ -185,7 +185,7 @@ impl Judge<'_> {
         }
         if self.covers(Excuse::Compact, sent) {
             let may_follow = |other: &Sent| {
-                (other.topic_id, other.partition, &other.key) == (self.id, log.partition, &sent.key)
+                (&other.topic, other.partition, &other.key) == (&sent.topic, log.partition, &sent.key)
                     && other.offset.is_none_or(|offset| offset > at)
                     && self.ledger.ending(other) != Ending::Uncommitted
             };
@@ -202,12 +202,9 @@ impl Judge<'_> {
                 return Ok(());
             }
         }
-        bail!(
-            "lost: record {serial} of round {} is not at {place}@{at}; the log has {}..{}",
-            sent.round,
-            log.start,
-            log.end
-        )
+        let what =
+            format!("record {serial} of round {} ({})", sent.round, String::from_utf8_lossy(&sent.key));
+        bail!("lost: {what} is not at {place}@{at}; the log has {}..{}", log.start, log.end)
     }
 
     fn covers(&self, excuse: Excuse, record: &Sent) -> bool {

@@ -13,7 +13,7 @@ const ACTIONS: &[(usize, &str)] = &[
     (1, "chronik topic delete {topic} --execute"),
     (2, "chronik topic delete {topic} --execute; chronik topic create {topic} {features}"),
     (
-        4,
+        2,
         "chronik topic create {name} {features}; chronik produce {name} --file $FILES/lines.txt --key-separator :",
     ),
     (2, "chronik produce {topic} --file $FILES/lines.txt --key-separator : {|--skip-schema-check}"),

@@ -238,6 +238,12 @@ impl Draw {
                 self.due.push_back(format!("{}{step}", if has_user { user } else { "" }));
             }
         }
+        if self.count == 1 {
+            let names = names::of_files(&operator.site.file_names());
+            let name = &names[(2 * self.seed as usize + self.rounds as usize) % names.len()];
+            self.due.push_back(format!("chronik topic create {name}"));
+            self.due.push_back(format!("chronik produce {name} --file $FILES/lines.txt -p 0"));
+        }
         if let Some((level, key)) = self.keys.pop() {
             let steps = self.setting(operator, level, key);
             self.due.extend(steps);

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use chronik_admin::Address;
 use chronik_records::batch::BatchIter;
 use chronik_types::{Name, Offset, PartitionIndex};
+use chronik_wire::client::api_versions_request;
 use chronik_wire::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
@@ -91,6 +92,10 @@ async fn work(client: &mut Client, at: Replica<'_>) -> Result<(), Failure> {
         topics: vec![FetchTopic { topic_id: at.route.id, partitions }],
         ..Default::default()
     };
+    // Only a broker that could be reached may have acquired records.
+    if !client.wire.is_connected(at.address) {
+        client.wire.call(at.address, 3, api_versions_request()).await?;
+    }
     let response = client.wire.call(at.address, 1, request).await.inspect_err(|_| {
         let ledger = &mut *client.ledger.lock();
         *ledger.queues.entry(group.clone()).or_default().lost_fetches.entry(ledger.round).or_default() += 1;

@@ -73,6 +73,10 @@ impl Wire {
         self.coordinator = None;
     }
 
+    pub(crate) fn is_connected(&self, to: &Address) -> bool {
+        self.links.contains_key(&to.to_string())
+    }
+
     pub(crate) async fn call<R: RequestMessage>(
         &mut self,
         to: &Address,

@@ -119,6 +119,13 @@ groups:
         annotations:
           summary: "{{ $value }} brokers are registered and away"
           todo: "chronik cluster status"
+      - alert: ChronikCoordinatorRefusesChanges
+        expr: chronik_coordinator_partitions_too_small > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "Groups or transactions on {{ $labels.instance }} stand still: their changes exceed the limit of their internal topic"
+          todo: "chronik doctor names the topic; raise its max.message.bytes"
       - alert: ChronikUncleanable
         expr: chronik_cleaner_uncleanable_partitions > 0
         for: 10m

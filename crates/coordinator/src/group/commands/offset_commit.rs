@@ -52,6 +52,7 @@ impl<T> GroupShard<T> {
                 self.write_many(changes);
                 return errors;
             }
+            self.ledger.note_too_large();
             return vec![ErrorCode::InvalidCommitOffsetSize; count];
         }
         assert_eq!(

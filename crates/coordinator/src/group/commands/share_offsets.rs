@@ -209,7 +209,7 @@ impl<T> GroupShard<T> {
     }
 
     fn check_size(&self, plan: Plan) -> Result<Plan, GroupError> {
-        if self.fits(&plan.changes) { Ok(plan) } else { Err(GroupError::too_large()) }
+        if self.admits(&plan.changes) { Ok(plan) } else { Err(GroupError::too_large()) }
     }
 
     fn run_plan(&mut self, name: &Name, plan: Plan, token: T) {

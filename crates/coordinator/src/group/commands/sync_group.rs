@@ -67,7 +67,7 @@ impl<T> GroupShard<T> {
             member.assignment = assignments.remove(id).unwrap_or_default();
         }
         let record = group.record(name);
-        if !self.fits(std::slice::from_ref(&record)) {
+        if !self.admits(std::slice::from_ref(&record)) {
             // Kafka's error for a record that is too large for the log (`appendGroupMetadataErrorToResponseError`).
             self.propagate(at, name, Err(ErrorCode::UnknownServerError));
             return self.rebalance_or_complete(at, name);

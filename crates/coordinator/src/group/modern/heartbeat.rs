@@ -159,7 +159,7 @@ impl<T> GroupShard<T> {
         if after != *member {
             draft.set_current(id, &after);
         }
-        if !self.fits(&draft.changes) {
+        if !self.admits(&draft.changes) {
             return Err(GroupError::too_large());
         }
         Ok(StepOutcome { changes: draft.changes, id: id.clone(), before, after })

@@ -288,6 +288,15 @@ impl<T> GroupShard<T> {
         }
     }
 
+    /// Whether these changes fit in one batch. If not, the caller refuses them, and the operator is told.
+    pub(super) fn admits(&self, changes: &[Change]) -> bool {
+        let fits = self.fits(changes);
+        if !fits {
+            self.ledger.note_too_large();
+        }
+        fits
+    }
+
     /// Whether these changes fit in one batch.
     pub(super) fn fits(&self, changes: &[Change]) -> bool {
         let bytes: usize = changes.iter().map(|change| change.encode().bytes()).sum();

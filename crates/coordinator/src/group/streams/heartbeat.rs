@@ -215,7 +215,7 @@ impl<T> GroupShard<T> {
         if let Some(offered) = &request.topology {
             let offered = topology::from_request(offered)?;
             let change = [Change::StreamsTopology(draft.key(), Some(offered.clone()))];
-            if !self.fits(&change) {
+            if !self.admits(&change) {
                 let message = "The topology is larger than a batch of __consumer_offsets may be.";
                 return Err(GroupError::with_message(ErrorCode::StreamsInvalidTopology, message));
             }
