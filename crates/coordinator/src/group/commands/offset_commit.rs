@@ -52,7 +52,6 @@ impl<T> GroupShard<T> {
                 self.write_many(changes);
                 return errors;
             }
-            self.ledger.note_too_large();
             return vec![ErrorCode::InvalidCommitOffsetSize; count];
         }
         assert_eq!(
