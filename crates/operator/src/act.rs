@@ -224,6 +224,7 @@ impl Operator {
                 self.round.restricts_app = true;
                 self.round.undo.push(format!("chronik acl delete {}", words[2..].join(" ")));
             }
+            ["quota", "delete", ..] => self.ledger.lock().deleted_quotas += 1,
             ["quota", "set", _, ref whom @ ..] => {
                 self.round.restricts_app = true;
                 self.round.undo.push(format!("chronik quota delete {}", whom.join(" ")));

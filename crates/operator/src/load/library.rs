@@ -38,11 +38,13 @@ pub(super) struct Library {
     route: Option<Route>,
     /// How many records it has made.
     count: usize,
+    /// As in the ledger, when its last cycle began.
+    deleted_quotas: u32,
 }
 
 impl Library {
     pub(super) fn new(program: Arc<dyn Program>, role: &str) -> Library {
-        Library { program, role: role.to_owned(), route: None, count: 0 }
+        Library { program, role: role.to_owned(), route: None, count: 0, deleted_quotas: 0 }
     }
 
     pub(super) async fn cycle(&mut self, client: &mut Client) -> Result<(), Failure> {
@@ -54,7 +56,11 @@ impl Library {
             }
             route => route?,
         };
-        if self.route.replace(route.clone()).is_some_and(|former| former.id != route.id) {
+        let is_recreated = self.route.replace(route.clone()).is_some_and(|former| former.id != route.id);
+        // A library waits out the throttle time that it was told, which may be hours, even if the quota is gone.
+        let deleted_quotas = client.ledger.lock().deleted_quotas;
+        let is_freed = std::mem::replace(&mut self.deleted_quotas, deleted_quotas) != deleted_quotas;
+        if is_recreated || is_freed {
             self.leave(client).await?;
         }
         match &*self.role {
