@@ -2,7 +2,8 @@
 //!
 //! Each resource's changes succeed or fail together, independently of other resources. An unchanged value writes no
 //! record. While eligible leader replicas (ELR) are enabled, `min.insync.replicas` cannot be set per broker or removed
-//! from the cluster defaults. Changing it clears the ELR, because eligibility was decided with the old value.
+//! from the cluster defaults. Changing it clears the ELR, because eligibility was decided with the old value. A
+//! partition without a leader keeps it.
 
 use chronik_config::{AlterOp, Altered, ConfigError, Resource, alter, check_change, check_supported};
 use chronik_types::{ErrorCode, NodeId};
@@ -14,7 +15,7 @@ use super::{
 use super::{each_once, too_old};
 use crate::cluster::configuration;
 use crate::cluster::{ConfigResource, ELIGIBLE_LEADER_REPLICAS_VERSION, ResourceKind, check_topic_name};
-use crate::records::{ClearElrRecord, ConfigRecord, Name};
+use crate::records::{ClearElrRecord, ConfigRecord, Name, PartitionChangeRecord};
 
 /// The maximum length of a value in bytes: the most that a string can hold in older protocol versions.
 const VALUE_MAX: usize = 32_767;
@@ -113,7 +114,10 @@ pub(super) fn accept(
     let clears_elr = check_min_insync_replicas(context, resource, &altered)?;
     let mut changes: Vec<Change> =
         altered.into_iter().map(|(key, value)| record(resource, &key, value)).collect();
-    changes.extend(clears_elr);
+    if let Some(clear) = clears_elr {
+        changes.push(clear);
+        changes.extend(keep_elr_of_leaderless(context, resource));
+    }
     Ok(changes)
 }
 
@@ -155,6 +159,24 @@ fn check_min_insync_replicas(
         }
         _ => Ok(None),
     }
+}
+
+/// Returns the records that give the leaderless partitions their ELRs back. Nothing is committed without a leader, so
+/// those replicas stay complete whatever the new value is. With the ISR empty, no other could ever be elected cleanly.
+fn keep_elr_of_leaderless(context: &Context<'_>, resource: &ConfigResource) -> Vec<Change> {
+    let cleared = context.state.leaderless().filter(|(topic, _, partition)| {
+        (resource.kind != ResourceKind::Topic || topic.name == resource.name)
+            && !(partition.rare.elr.is_empty() && partition.rare.last_known_elr.is_empty())
+    });
+    let restored = cleared.map(|(topic, index, partition)| PartitionChangeRecord {
+        partition_id: index,
+        topic_id: topic.id,
+        eligible_leader_replicas: Some(partition.rare.elr.to_vec()),
+        last_known_elr: Some(partition.rare.last_known_elr.to_vec()),
+        ..Default::default()
+    });
+    let version = context.state.metadata_version().partition_change_record();
+    restored.map(|record| Change::versioned(record, version)).collect()
 }
 
 pub(super) fn refused(error: ConfigError) -> CommandError {
