@@ -16,6 +16,7 @@ use chronik_coordinator::TransactionResult;
 use chronik_coordinator::engine::{Shard, marker_batch};
 use chronik_coordinator::group::{GroupCall, Groups};
 use chronik_coordinator::transaction::{Markers, TransactionRequest, TransactionShard};
+use chronik_log::ProducerSummary;
 use chronik_records::batch::{EndTxnMarker, Origin};
 use chronik_replica::partition::{AppendOptions, Partition, make_durable_together};
 use chronik_runtime::backoff::Backoff;
@@ -161,9 +162,18 @@ fn append(
 ) -> Result<Option<Arc<Wait>>, ErrorCode> {
     let partition =
         coordinators.replicas.led_partition(&coordinators.cluster.image(), &at.topic, at.partition)?;
-    // A coordinator's transaction has no records in a read-only topic, and its marker would take an offset that
-    // belongs to the other cluster. Only a restore, which is no coordinator, ends transactions there.
-    if ending.marker.coordinator_epoch >= 0 && partition.settings().topic.writer != Writer::Clients {
+    // In a read-only topic a coordinator's marker would take an offset that belongs to the other cluster. Only a restore,
+    // which is no coordinator, ends transactions there. But a topic that was writable may have open ones of its own.
+    let is_open = || {
+        let of_producer = |it: ProducerSummary| {
+            it.producer_id == ending.producer.id && it.current_txn_start_offset.is_some()
+        };
+        partition.with_log(|log, _| log.producers().any(of_producer)).unwrap_or(true)
+    };
+    if ending.marker.coordinator_epoch >= 0
+        && partition.settings().topic.writer != Writer::Clients
+        && !is_open()
+    {
         return Ok(None);
     }
     let now = coordinators.cluster.clocks.now(&*coordinators.cluster.env);
