@@ -70,6 +70,8 @@ struct Serving<C: Coordinator> {
     is_refused: bool,
     /// The coordinator's settings.
     config: Arc<BrokerConfig>,
+    /// The limit that the coordinator was last given.
+    batch_bytes_max: usize,
     /// When writes became blocked, if they are.
     writes_blocked_since: Option<Millis>,
     timeouts: Timeouts<C::Reply>,
@@ -135,7 +137,8 @@ impl<C: Coordinator> Shard<C> {
         let committed = if in_flight.is_some() { Offset::ZERO } else { end };
         let image = broker.image();
         let log = Log { epoch: self.epoch, end, committed };
-        let coordinator = C::lead(&config, self.batch_bytes_max(), machine, log, &at(broker, &image));
+        let batch_bytes_max = self.batch_bytes_max();
+        let coordinator = C::lead(&config, batch_bytes_max, machine, log, &at(broker, &image));
         #[cfg(debug_assertions)]
         let coordinator = {
             let mut coordinator = coordinator;
@@ -150,6 +153,7 @@ impl<C: Coordinator> Shard<C> {
             codec: append::codec(C::settings(&config).codec),
             is_refused: false,
             config,
+            batch_bytes_max,
             writes_blocked_since: None,
             timeouts: Timeouts::new(),
             alarm: None,
@@ -188,9 +192,11 @@ impl<C: Coordinator> Shard<C> {
             }
         }
         let config = broker.config();
-        if !Arc::ptr_eq(&config, &serving.config) {
-            serving.coordinator.reconfigure(&config, self.batch_bytes_max());
+        let batch_bytes_max = self.batch_bytes_max();
+        if !Arc::ptr_eq(&config, &serving.config) || batch_bytes_max != serving.batch_bytes_max {
+            serving.coordinator.reconfigure(&config, batch_bytes_max);
             serving.config = config;
+            serving.batch_bytes_max = batch_bytes_max;
         }
         C::admit(&self.partition, &request)?;
         let pending = PendingReply::new();
