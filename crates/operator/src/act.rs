@@ -239,7 +239,7 @@ impl Operator {
         self.round.untiered.insert(topic.to_owned());
         let is_moving = !requests::moving(&mut self.client).is_ok_and(|moving| moving.is_empty());
         let wire = &mut self.wire;
-        wire.forget_routes();
+        wire.reset();
         let starts = self.client.block_on(async {
             let route = wire.route(topic).await.ok()?;
             let mut starts = Vec::new();

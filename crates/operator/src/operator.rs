@@ -208,8 +208,11 @@ impl Operator {
             self.check_ends()?;
             let outcome = attempt(self);
             let waited = self.now().saturating_sub(began);
-            if outcome.is_ok() || waited > bound {
-                return outcome;
+            match outcome {
+                Err(error) if waited <= bound => {
+                    self.site.note(&format!("  not yet: {:.300}", format!("{error:#}")))
+                }
+                outcome => return outcome,
             }
             self.client.sleep(Duration::from_millis(300) + waited / 8);
         }

@@ -78,8 +78,8 @@ pub(crate) fn moving(client: &mut Client) -> Result<Vec<String>, Error> {
 }
 
 fn elect(client: &mut Client, topic: &str, is_unclean: bool) -> Result<(), Error> {
-    let partitions =
-        client.topic(topic, false)?.partitions.iter().map(|it| PartitionIndex(it.index)).collect();
+    let found = client.existing_topics(&[topic])?;
+    let partitions = found[0].partitions.iter().map(|it| PartitionIndex(it.index)).collect();
     let request = ElectLeadersRequest {
         election_type: is_unclean.into(),
         topic_partitions: Some(vec![TopicPartitions { topic: topic.into(), partitions }]),

@@ -286,8 +286,9 @@ fn run_seed(name: &str, scenario: Scenario, seed: u64, options: &Arguments) -> (
         std::panic::catch_unwind(run).unwrap_or_else(|panic| broken(&panic))
     };
     let mut outcome = once();
-    if seed.is_multiple_of(TWICE) && once() != outcome {
-        outcome.violations.push("run twice, two different runs".to_owned());
+    if let Some(again) = seed.is_multiple_of(TWICE).then(once).filter(|again| *again != outcome) {
+        let [first, second] = [&outcome, &again].map(|it| format!("{:016x} with {}", it.trace, it.tally));
+        outcome.violations.push(format!("run twice, two different runs: {first}; and {second}"));
     }
     if !outcome.violations.is_empty() {
         eprintln!("{}", outcome.history.join("\n"));

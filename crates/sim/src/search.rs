@@ -11,7 +11,7 @@ use crate::scenarios::{self, Scenario};
 pub const SEEDS_MAX: u64 = 300;
 
 /// Each fault, the scenario that detects it, and text that the violation must contain. Only faults that at least about
-/// one seed in thirty detects are listed.
+/// one seed in fifty detects are listed.
 pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::FollowersPropose, scenarios::cluster::run, "Failed to propose"),
     (PlantedFault::SkipPersist, scenarios::cluster::run, "epochs go up"),
@@ -60,8 +60,18 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
 ];
 
 /// The faults that take many long seeds to find. CI leaves them to the long run.
-pub const SLOW: [PlantedFault; 3] =
-    [PlantedFault::TrustDamagedLog, PlantedFault::TrustUploadedOffset, PlantedFault::KeepLeaderlessObjects];
+pub const SLOW: [PlantedFault; 10] = [
+    PlantedFault::TrustDamagedLog,
+    PlantedFault::TrustUploadedOffset,
+    PlantedFault::KeepLeaderlessObjects,
+    PlantedFault::NameReserveLikePartitions,
+    PlantedFault::WaitForUnscheduledSync,
+    PlantedFault::RestoreWithoutSchemas,
+    PlantedFault::UntierFromOwnFiles,
+    PlantedFault::ExposeCatalog,
+    PlantedFault::KeepSharePositionAfterDivergence,
+    PlantedFault::TrustWildcardOnInternalTopics,
+];
 
 /// Returns the first seed in which `fault` causes a violation whose text contains `words`.
 pub fn first_seed(fault: PlantedFault, scenario: Scenario, words: &str) -> Option<u64> {

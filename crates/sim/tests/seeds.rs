@@ -145,6 +145,17 @@ fn tier_restore_brings_a_lost_cluster_back() {
 }
 
 #[test]
+fn the_faults_that_the_operator_has_found_stay_mended() {
+    quiet_halts();
+    journal::collect_log_lines();
+    for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scripts")).unwrap() {
+        let path = entry.unwrap().path();
+        let report = scenarios::operator::replay(&std::fs::read_to_string(&path).unwrap(), 0, None, false);
+        assert_eq!(report.violation, None, "{}\n{}", path.display(), journal::lines().join("\n"));
+    }
+}
+
+#[test]
 fn a_brokers_failure_costs_the_controller_a_record_for_each_of_its_replicas() {
     let size = Size { brokers: 10, topics: 10, idle: Duration::from_secs(2) };
     let mut costs = Vec::new();

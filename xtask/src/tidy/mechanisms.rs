@@ -1,7 +1,7 @@
 //! One mechanism for each job: only the client builds requests for records, and only `Backoff` doubles a pause.
 //!
-//! The quorum and the replica fetcher have protocols of their own. The simulation, the benchmark and tests must not
-//! share the code that they judge.
+//! The quorum and the replica fetcher have protocols of their own. The simulation, its operator, the benchmark and tests
+//! must not share the code that they judge.
 
 use anyhow::Result;
 
@@ -12,8 +12,9 @@ use crate::repo::Repo;
 
 const REQUESTS: [&str; 3] = ["FetchRequest", "ProduceRequest", "ListOffsetsRequest"];
 /// Who may build them. `wire` does so when it decodes one.
-const BUILDERS: [&str; 6] = [
+const BUILDERS: [&str; 7] = [
     "crates/client/",
+    "crates/operator/",
     "crates/quorum/",
     "crates/raft/",
     "crates/sim/",

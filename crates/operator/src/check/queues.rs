@@ -8,7 +8,7 @@ use chronik_admin::group::share;
 use super::records::Log;
 use crate::draw::DEAD_LETTERS;
 use crate::excuses::{Excuse, OFFSETS, SHARE_STATE};
-use crate::ledger::{Feature, Job};
+use crate::ledger::{Feature, Job, Sent};
 use crate::operator::{BOUND, Operator};
 use crate::settings::Level;
 
@@ -21,8 +21,13 @@ impl Operator {
         let jobs: Vec<Job> = self.ledger.lock().clients.iter().map(|client| client.job.clone()).collect();
         for job in jobs.iter().filter(|job| job.kind == "queue") {
             let rejected = self.ledger.lock().queues.entry(job.group.clone()).or_default().rejected.clone();
-            let (_, logs) = self.within(BOUND, |operator| operator.read_topic(&job.topic, false))?;
+            let (_, mut logs) = self.within(BOUND, |operator| operator.read_topic(&job.topic, false))?;
             self.within(BOUND, |operator| operator.check_finished(job, &logs))?;
+            // The cleaner or retention may have removed a record before the queue got to it.
+            let (_, later) = self.within(BOUND, |operator| operator.read_topic(&job.topic, false))?;
+            for (log, later) in logs.iter_mut().zip(later) {
+                log.records.retain(|record| later.records.iter().any(|it| it.offset == record.offset));
+            }
             self.check_delivered(job, &logs)?;
             self.check_letters(job, rejected)?;
         }
@@ -67,9 +72,10 @@ impl Operator {
             for (serial, offset) in
                 log.records.iter().filter_map(|record| Some((record.serial()?, record.offset)))
             {
-                let round = ledger.records[serial].round;
-                let is_fine =
-                    queue.delivered.contains(&serial) || self.excuses.covers(Excuse::Move, &job.group, round);
+                let Sent { round, transaction, .. } = ledger.records[serial];
+                let is_fine = queue.delivered.contains(&serial)
+                    || self.excuses.covers(Excuse::Move, &job.group, round)
+                    || transaction.is_some() && self.excuses.may_be_torn(&job.topic, round);
                 ensure!(
                     is_fine,
                     "not delivered: {job} has passed offset {offset} of partition {}",

@@ -69,7 +69,7 @@ impl Operator {
     pub(super) fn read_topic(&mut self, topic: &str, reads_followers: bool) -> Result<(TopicId, Vec<Log>)> {
         let wire = &mut self.wire;
         let ledger = &self.ledger;
-        wire.forget_routes();
+        wire.reset();
         let read = self.client.block_on(async {
             let route: Route = match wire.route(topic).await {
                 Err(Failure::Refused(_, ErrorCode::UnknownTopicOrPartition)) => {
@@ -190,7 +190,11 @@ impl Judge<'_> {
                     && self.ledger.ending(other) != Ending::Uncommitted
             };
             let latest = log.records.iter().rfind(|record| record.key == sent.key);
-            if self.ledger.records.iter().any(may_follow) || latest.is_some_and(|record| record.offset > at) {
+            // A copy of an older tombstone may have followed it too.
+            if self.covers(Excuse::Repeat, sent)
+                || self.ledger.records.iter().any(may_follow)
+                || latest.is_some_and(|record| record.offset > at)
+            {
                 return Ok(());
             }
             if sent.value.is_none() {
@@ -202,8 +206,9 @@ impl Judge<'_> {
                 return Ok(());
             }
         }
+        let key = String::from_utf8_lossy(&sent.key);
         let what =
-            format!("record {serial} of round {} ({})", sent.round, String::from_utf8_lossy(&sent.key));
+            format!("record {serial} (round {}, key {key}, transaction {:?})", sent.round, sent.transaction);
         bail!("lost: {what} is not at {place}@{at}; the log has {}..{}", log.start, log.end)
     }
 

@@ -73,6 +73,12 @@ impl Wire {
         self.coordinator = None;
     }
 
+    /// Forgets the connections too, which a restart may have closed since their last use.
+    pub(crate) fn reset(&mut self) {
+        self.forget_routes();
+        self.links.clear();
+    }
+
     pub(crate) fn is_connected(&self, to: &Address) -> bool {
         self.links.contains_key(&to.to_string())
     }
