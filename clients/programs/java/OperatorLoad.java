@@ -14,6 +14,7 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import org.apache.kafka.clients.consumer.CommitFailedException;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
@@ -141,7 +142,11 @@ public class OperatorLoad {
             }
             if (!ends.keySet().equals(consumer.assignment())) ends = consumer.endOffsets(consumer.assignment());
         } while (ends.isEmpty() || ends.entrySet().stream().anyMatch(end -> consumer.position(end.getKey()) < end.getValue()));
-        consumer.commitSync();
+        // The commit names no leader epochs. It may reach a topic that has just been created again, and every later
+        // member of the group would then wait for a leader with the former topic's epoch.
+        var offsets = new HashMap<TopicPartition, OffsetAndMetadata>();
+        for (var partition : ends.keySet()) offsets.put(partition, new OffsetAndMetadata(consumer.position(partition)));
+        consumer.commitSync(offsets);
     }
 
     static void close() {
