@@ -57,8 +57,10 @@ impl Operator {
         for record in
             owed.iter().map(|serial| &ledger.records[*serial]).filter(|record| record.topic_id != id)
         {
+            // A client that sends by name may notice a deletion only rounds later.
+            let round = if record.is_sent_by_id { record.round } else { 0 };
             ensure!(
-                self.excuses.covers(Excuse::Delete, topic, record.round),
+                self.excuses.covers(Excuse::Delete, topic, round),
                 "lost: {topic} is gone, and was not deleted"
             );
         }
