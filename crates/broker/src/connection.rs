@@ -85,6 +85,7 @@ struct InProgress {
     busy: Duration,
 }
 
+#[expect(clippy::large_enum_variant, reason = "a box would cost every request an allocation")]
 enum Stage {
     /// Not started yet, because of earlier requests or a throttle.
     Waiting(Box<Arrived>),

@@ -59,6 +59,7 @@ impl From<GroupError> for Refused {
 }
 
 /// A request that has been started.
+#[expect(clippy::large_enum_variant, reason = "a box would cost every request an allocation")]
 pub(crate) enum Started {
     /// The request has not taken effect yet, so later ones must not start.
     Preparing(Pin<Box<dyn Future<Output = Started> + Send>>),

@@ -22,6 +22,7 @@ struct Cli {
 }
 
 #[derive(Subcommand)]
+#[expect(clippy::large_enum_variant, reason = "a process has one")]
 enum Command {
     /// Run a node; without configuration, a broker on localhost:9092 with its data in ./chronik-data
     Start(start::Arguments),

@@ -196,7 +196,8 @@ impl Operator {
             }
             // It writes records again as they were, also those of aborted transactions.
             ["group", "redrive", ..] => {
-                [Excuse::Repeat, Excuse::Tear].into_iter().for_each(|it| self.excuses.give(it, ALL))
+                self.excuses.give(Excuse::Repeat, ALL);
+                self.excuses.give(Excuse::Tear, ALL);
             }
             ["elect", "unclean", topic] if !requests::was_not_needed(&outcome.result) => {
                 self.excuses.give(Excuse::Lose, topic);
@@ -255,7 +256,9 @@ impl Operator {
         });
         match starts.filter(|_| !is_moving) {
             Some(starts) => {
-                starts.into_iter().for_each(|(partition, start)| self.excuses.trim(topic, partition, start))
+                for (partition, start) in starts {
+                    self.excuses.trim(topic, partition, start);
+                }
             }
             None => self.excuses.give(Excuse::Expire, topic),
         }
@@ -334,7 +337,9 @@ impl Operator {
                 self.lost_dirs.entry(node).or_default().extend(ids);
                 self.round.gives_up_replicas = true;
             }
-            dependent.iter().for_each(|topic| self.excuses.give(Excuse::Lose, topic));
+            for topic in dependent {
+                self.excuses.give(Excuse::Lose, topic);
+            }
         }
         self.at_node(node, "start", &[]).map(|_| dependent.is_some())
     }

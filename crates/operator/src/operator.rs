@@ -135,7 +135,7 @@ fn carry_out(
         operator.step(&line)?;
     }
     operator.check(true)?;
-    operator.coverage.apis = operator.terminals[&User::Admin].apis.lock().clone();
+    operator.coverage.apis.clone_from(&operator.terminals[&User::Admin].apis.lock());
     let ledger = operator.ledger.lock();
     operator.coverage.records = ledger.records.iter().filter(|record| record.offset.is_some()).count() as u64;
     operator.coverage.by_libraries = ledger.by_libraries.clone();
@@ -210,7 +210,7 @@ impl Operator {
             let waited = self.now().saturating_sub(began);
             match outcome {
                 Err(error) if waited <= bound => {
-                    self.site.note(&format!("  not yet: {:.300}", format!("{error:#}")))
+                    self.site.note(&format!("  not yet: {:.300}", format!("{error:#}")));
                 }
                 outcome => return outcome,
             }

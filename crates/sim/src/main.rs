@@ -273,7 +273,7 @@ fn run_seeds(name: &str, scenario: Scenario, options: &Arguments) -> Result<bool
             writeln!(out, "{}", report.script.join("\n"))?;
         }
         Some(seed) if count > 1 => {
-            writeln!(out, "{name}: `--from {seed} --seeds 1` prints the steps that matter")?
+            writeln!(out, "{name}: `--from {seed} --seeds 1` prints the steps that matter")?;
         }
         _ => {}
     }

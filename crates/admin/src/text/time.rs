@@ -117,9 +117,9 @@ mod tests {
     fn a_moment_is_a_date_or_a_time_ago() {
         assert_eq!(moment("2026-03-01"), Ok(Millis(1_772_323_200_000)));
         assert_eq!(moment("@1772323200000"), Ok(Millis(1_772_323_200_000)));
-        let before = platform::now();
+        let before = crate::platform::now();
         let found = moment("-1h").unwrap();
-        let after = platform::now();
+        let after = crate::platform::now();
         assert!((before.0..=after.0).contains(&(found.0 + 3_600_000)));
         for bad in ["", "-", "-10", "--1h", "1h", "@", "@-1"] {
             assert!(moment(bad).is_err(), "{bad}");

@@ -127,7 +127,9 @@ impl Nodes {
             "crash" | "blackout" => {
                 let hit: Vec<_> =
                     state.nodes.keys().copied().filter(|it| *it == id || fault == "blackout").collect();
-                hit.iter().for_each(|id| state.kill(*id));
+                for id in &hit {
+                    state.kill(*id);
+                }
                 hit.into_iter().map(Repair::Start).collect()
             }
             "freeze" => {

@@ -113,7 +113,9 @@ impl Transport for Intercepted {
         while !outgoing.is_empty() {
             outgoing.drain_into(|slices, _| {
                 let before = responses.len();
-                slices.iter().for_each(|slice| responses.put_slice(slice));
+                for slice in slices {
+                    responses.put_slice(slice);
+                }
                 Ok(responses.len() - before)
             })?;
         }
