@@ -39,6 +39,8 @@ impl Operator {
         self.begin()?;
         self.within(BOUND, |operator| operator.command(User::Admin, "tier restore --url $STORE").result)
             .context("restore")?;
+        // A broker may describe a topic as read-only for a moment longer.
+        self.client.sleep(Duration::from_secs(1));
         self.settings.checked = self.within(BOUND, Operator::overrides)?;
         for excuse in [Excuse::Delete, Excuse::Tear, Excuse::Move] {
             self.excuses.give(excuse, ALL);

@@ -20,7 +20,8 @@ impl Operator {
     pub(super) fn check_queues(&mut self) -> Result<()> {
         let jobs: Vec<Job> = self.ledger.lock().clients.iter().map(|client| client.job.clone()).collect();
         for job in jobs.iter().filter(|job| job.kind == "queue") {
-            let rejected = self.ledger.lock().queues.entry(job.group.clone()).or_default().rejected.clone();
+            let mut rejected =
+                self.ledger.lock().queues.entry(job.group.clone()).or_default().rejected.clone();
             let (_, mut logs) = self.within(BOUND, |operator| operator.read_topic(&job.topic, false))?;
             self.within(BOUND, |operator| operator.check_finished(job, &logs))?;
             // The cleaner or retention may have removed a record before the queue got to it.
@@ -29,6 +30,13 @@ impl Operator {
                 log.records.retain(|record| later.records.iter().any(|it| it.offset == record.offset));
             }
             self.check_delivered(job, &logs)?;
+            if self.excuses.has(Excuse::Compact, &job.topic) {
+                // A record that is compacted away while its letter waits gets none.
+                let has = |log: &Log, offset| log.records.iter().any(|record| record.offset == offset);
+                rejected.retain(|(partition, offset)| {
+                    logs.iter().any(|log| log.partition == *partition && has(log, *offset))
+                });
+            }
             self.check_letters(job, rejected)?;
         }
         Ok(())

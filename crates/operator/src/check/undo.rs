@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result, ensure};
 use chronik_admin::{Changes, Owner, Source};
 use chronik_state::cluster::InternalTopic;
+use chronik_types::ErrorCode;
 
 use crate::draw::{DEAD_LETTER_SETTINGS, DEAD_LETTERS, FEATURES, QUEUE_SETTINGS};
 use crate::excuses::{CATALOG, Excuse, SCHEMAS};
+use crate::ledger::{Failure, Status};
 use crate::operator::{BOUND, Operator};
 use crate::requests::moving;
 use crate::settings::{Level, Overrides, TIERING};
@@ -152,6 +154,15 @@ impl Operator {
                 && topic.partitions.iter().any(|partition| partition.leader.is_none())
             {
                 self.act(&format!("elect unclean {}", topic.name))?;
+            }
+        }
+        // Offsets that are committed after a share group's deletion make a consumer group of that name.
+        let is_displaced = |client: &&Status| matches!(client.failure, Some((at, Failure::Refused(_, ErrorCode::GroupIdNotFound))) if at > client.served);
+        let displaced: Vec<_> =
+            self.ledger.lock().clients.iter().filter(is_displaced).map(|it| it.job.group.clone()).collect();
+        for group in displaced {
+            if self.excuses.has(Excuse::Move, &group) {
+                self.act(&format!("chronik group delete {group}"))?;
             }
         }
         if self.excuses.has(Excuse::Lose, CATALOG) {
