@@ -144,7 +144,10 @@ impl Why {
                 if let Some(partition) = &mut after {
                     partition.merge(record);
                 }
-                self.note(place, Cause::Unknown, after);
+                // A partition without a leader gets its ELR back in the batch that clears it.
+                let is_cleared =
+                    self.pending.last().is_some_and(|step| step.cause == Cause::EligibilityCleared);
+                self.note(place, if is_cleared { Cause::EligibilityCleared } else { Cause::Unknown }, after);
             }
             Record::ClearElr(record) if record.topic_name.is_empty() || record.topic_name == self.topic => {
                 self.clear_elr(place);

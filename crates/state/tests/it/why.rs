@@ -134,7 +134,8 @@ fn a_history_lists_each_change_with_its_cause() {
          45 reassignment completed: leader=4 isr=[4] replicas=[4]
          48 broker 4 was unregistered (offset 49): leader=-1 isr=[] replicas=[4]
          51 min.insync.replicas changed: leader=-1 isr=[] replicas=[4]
-         52 topic deleted
+         52 min.insync.replicas changed: leader=-1 isr=[] replicas=[4]
+         53 topic deleted
         leader -1 since 48
     "#]]
     .assert_eq(&render(&recorder.why(0)));
