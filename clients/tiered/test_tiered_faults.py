@@ -24,9 +24,11 @@ def test_a_topic_that_cannot_be_uploaded_holds_up_no_other(servers):
     broker = servers.broker(ROLLING | folder(servers) | {
         "remote.log.manager.task.retry.backoff.ms": 600_000, "remote.log.manager.task.retry.backoff.max.ms": 600_000})
     command = commands(broker.start())
-    # With the topic's id, the name is too long for a folder.
-    long = client.create_topic(broker.bootstrap, "x" * 232, 12, config=TIERED)
-    client.produce(broker.bootstrap, long, [{"partition": index, "value": b"x"} for index in range(12)])
+    blocked = client.create_topic(broker.bootstrap, "blocked", 12, config=TIERED)
+    # A file stands where the topic's folder should be.
+    [described] = json.loads(command(f"topic describe {blocked} -o json"))
+    (servers.directory / "bucket" / f"{blocked}-{described['id']}").touch()
+    client.produce(broker.bootstrap, blocked, [{"partition": index, "value": b"x"} for index in range(12)])
     proc.wait_until("all of its uploads have failed",
                     lambda: json.loads(command("tier status -o json"))["brokers"][0]["failures"] >= 12)
     for topic in ("locked", "orders"):
