@@ -46,6 +46,9 @@ pub(crate) const FEATURES: &[&str] = &[
     "retention.ms=-1 retention.bytes=-1",
 ];
 
+/// Those of them that switch a feature off.
+const OFF: [&str; 3] = [FEATURES[2], FEATURES[7], FEATURES[10]];
+
 /// The settings of a queue that outlast a check.
 pub(crate) const QUEUE_SETTINGS: &[&str] = &[
     "share.auto.offset.reset=earliest",
@@ -84,6 +87,7 @@ pub(crate) struct Draw {
     count: usize,
     rounds: u32,
     has_disaster: bool,
+    has_ended: bool,
 }
 
 /// The values of the placeholders in one action.
@@ -107,6 +111,7 @@ impl Draw {
             pending: Vec::new(),
             count: 0,
             rounds: 0,
+            has_ended: false,
         };
         (draw, cluster)
     }
@@ -117,7 +122,7 @@ impl Draw {
             self.weigh(operator);
             self.set_up(operator);
         }
-        while self.due.is_empty() {
+        while self.due.is_empty() && !self.has_ended {
             if self.count < ACTIONS_PER_ROUND {
                 self.count += 1;
                 self.draw_action(operator);
@@ -127,14 +132,24 @@ impl Draw {
             self.rounds += 1;
             self.pending.clear();
             match self.length {
-                Length::Rounds(rounds) if self.rounds >= rounds => return None,
-                Length::Time(time) if operator.now() >= self.began? + time => return None,
+                Length::Rounds(rounds) if self.rounds >= rounds => return self.end(),
+                Length::Time(time) if operator.now() >= self.began? + time => return self.end(),
                 Length::Time(_) if self.rounds.is_multiple_of(2) => self.weigh(operator),
                 _ => {}
             }
             let is_lost = self.has_disaster && self.dice.chance(60);
             self.has_disaster &= !is_lost;
             self.due.push_back(if is_lost { "disaster" } else { "check" }.to_owned());
+        }
+        self.due.pop_front()
+    }
+
+    /// Returns the first of the last steps. They switch features off, which so meets all that has happened to a topic.
+    fn end(&mut self) -> Option<String> {
+        self.has_ended = true;
+        for (topic, off) in self.topics.iter().flat_map(|topic| OFF.map(|off| (topic, off))) {
+            let step = format!("chronik topic alter {topic} --set {}", off.replace(' ', " --set "));
+            self.due.extend(self.dice.chance(50).then_some(step));
         }
         self.due.pop_front()
     }
