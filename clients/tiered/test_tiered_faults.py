@@ -25,9 +25,9 @@ def test_a_topic_that_cannot_be_uploaded_holds_up_no_other(servers):
         "remote.log.manager.task.retry.backoff.ms": 600_000, "remote.log.manager.task.retry.backoff.max.ms": 600_000})
     command = commands(broker.start())
     blocked = client.create_topic(broker.bootstrap, "blocked", 12, config=TIERED)
-    # A file stands where the topic's folder should be.
+    # A dangling link stands where the topic's folder should be.
     [described] = json.loads(command(f"topic describe {blocked} -o json"))
-    (servers.directory / "bucket" / f"{blocked}-{described['id']}").touch()
+    (servers.directory / "bucket" / f"{blocked}-{described['id']}").symlink_to("nowhere")
     client.produce(broker.bootstrap, blocked, [{"partition": index, "value": b"x"} for index in range(12)])
     proc.wait_until("all of its uploads have failed",
                     lambda: json.loads(command("tier status -o json"))["brokers"][0]["failures"] >= 12)
