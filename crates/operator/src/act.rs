@@ -191,7 +191,8 @@ impl Operator {
                 self.excuses.trim(topic, partition.parse()?, offset.parse()?);
             }
             ["group", "reset" | "delete" | "delete-offsets", group, ..]
-            | ["group", "copy-offsets", _, group, ..] => {
+            | ["group", "copy-offsets", _, group, ..]
+            | ["delete-share-offsets", group, ..] => {
                 self.excuses.give(Excuse::Move, group);
             }
             // It writes records again as they were, also those of aborted transactions.

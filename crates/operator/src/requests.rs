@@ -7,6 +7,7 @@
 //! | `move-replica TOPIC PARTITION BROKER DIRECTORY` | AlterReplicaLogDirs |
 //! | `replace-settings TOPIC KEY=VALUE...` | AlterConfigs, which removes all other overrides |
 //! | `subscription KEY=VALUE`, `subscription --unset KEY` | IncrementalAlterConfigs, for client metrics |
+//! | `delete-share-offsets GROUP TOPIC` | DeleteShareGroupOffsets |
 //! | `token` | creates, describes, renews and expires a delegation token |
 //! | `describe-partitions TOPIC` | DescribeTopicPartitions |
 
@@ -16,13 +17,15 @@ use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 use chronik_wire::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
+use chronik_wire::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use chronik_wire::messages::describe_topic_partitions_request::TopicRequest;
 use chronik_wire::messages::elect_leaders_request::TopicPartitions;
 use chronik_wire::messages::{
     AlterConfigsRequest, AlterPartitionReassignmentsRequest, CreateDelegationTokenRequest,
-    DescribeDelegationTokenRequest, DescribeTopicPartitionsRequest, ElectLeadersRequest,
-    ExpireDelegationTokenRequest, IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest,
-    RenewDelegationTokenRequest, alter_configs_request, incremental_alter_configs_request,
+    DeleteShareGroupOffsetsRequest, DescribeDelegationTokenRequest, DescribeTopicPartitionsRequest,
+    ElectLeadersRequest, ExpireDelegationTokenRequest, IncrementalAlterConfigsRequest,
+    ListPartitionReassignmentsRequest, RenewDelegationTokenRequest, alter_configs_request,
+    incremental_alter_configs_request,
 };
 
 use crate::settings::changes_in;
@@ -52,6 +55,7 @@ pub(crate) fn send(client: &mut Client, words: &[&str]) -> Result<Result<(), Err
         }
         ["replace-settings", topic, ..] => replace_settings(client, topic, words),
         ["subscription", ..] => alter_subscription(client, words),
+        ["delete-share-offsets", group, topic] => delete_share_offsets(client, group, topic),
         ["token"] => use_token(client),
         ["describe-partitions", topic] => {
             let topics = vec![TopicRequest { name: topic.into() }];
@@ -144,6 +148,19 @@ fn alter_subscription(client: &mut Client, words: &[&str]) -> Result<(), Error> 
         .responses
         .iter()
         .try_for_each(|it| Error::check("subscription", it.error_code, it.error_message.as_deref()))
+}
+
+/// Asks every broker, of which all but the coordinator refuse.
+fn delete_share_offsets(client: &mut Client, group: &str, topic: &str) -> Result<(), Error> {
+    let topics = vec![DeleteShareGroupOffsetsRequestTopic { topic_name: topic.into() }];
+    let request = DeleteShareGroupOffsetsRequest { group_id: group.into(), topics };
+    for broker in client.brokers()? {
+        let response = client.call_node(broker, NEWEST, |_| request.clone())?;
+        if response.error_code != ErrorCode::NotCoordinator {
+            return Error::check(group, response.error_code, response.error_message.as_deref());
+        }
+    }
+    Error::check(group, ErrorCode::NotCoordinator, None)
 }
 
 fn use_token(client: &mut Client) -> Result<(), Error> {

@@ -36,7 +36,7 @@ const ACTIONS: &[(usize, &str)] = &[
     (1, "chronik cluster remove-voter {controller}"),
     (1, "chronik cluster add-voter {controller} --address $CONTROLLER_{controller}"),
     (1, "node {broker} stop; chronik cluster unregister {broker} {|--force}"),
-    (1, "chronik cluster unregister {controller} --controller"),
+    (1, "chronik cluster remove-voter {controller}; chronik cluster unregister {controller} --controller"),
     (1, "chronik cluster features --downgrade {level} --execute"),
     (2, "chronik tier recall {topic} {|--disable|--cancel}"),
     (1, "chronik tier {verify|rebuild} --url $STORE"),
@@ -46,7 +46,11 @@ const ACTIONS: &[(usize, &str)] = &[
         1,
         "pause {group}; wait 1000; chronik group reset {group} --topic {its-topic} {--to-earliest|--to-latest} --execute",
     ),
-    (1, "pause {group}; wait 1000; chronik group delete-offsets {group} --topic {its-topic}"),
+    (
+        1,
+        "pause {group}; wait 1000; chronik group delete-offsets {group} --topic {its-topic}; \
+         delete-share-offsets {group} {its-topic}",
+    ),
     (1, "pause {group}; wait 1000; chronik group delete {group}"),
     (1, "chronik group copy-offsets {group} copied --overwrite"),
     (1, "chronik group describe {group}; chronik group lag"),

@@ -294,7 +294,16 @@ impl Draw {
         };
         let [first, second] = [(); 2].map(|()| self.dice.pick(&keys::extremes(key)));
         self.pending.push(step(self.dice.pick(&[None, Some(keys::usual(key)), Some(&second)])));
-        vec![step(Some(keys::usual(key))), step(Some(&first))]
+        let mut steps = vec![step(Some(keys::usual(key))), step(Some(&first))];
+        if matches!(level, Level::Broker(_)) && key.name == "min.insync.replicas" {
+            // One broker may have a value of its own only without eligible leader replicas.
+            steps.insert(
+                0,
+                "chronik cluster features --downgrade eligible.leader.replicas.version=0 --execute"
+                    .to_owned(),
+            );
+        }
+        steps
     }
 
     /// Fills in the placeholders of an action. Returns `None` if one has no value now.
@@ -367,7 +376,7 @@ impl Draw {
                     levels.contains(level) && key.support == chronik_config::Support::Acts
                 });
                 let (level, key) = all[self.dice.below(all.len())];
-                self.setting(operator, level, key).split_off(1)
+                self.setting(operator, level, key).pop().into_iter().collect()
             }
             "file-line" if self.dice.chance(50) => keys::read_only(),
             "file-line" => {
