@@ -40,7 +40,7 @@ const SIMULATIONS: [(&str, &str, &str); 9] = [
     ("transactions", "--scenario transactions --seeds 8", "--scenario transactions --seeds 100"),
     ("share", "--scenario share --seeds 8", "--scenario share --seeds 1000"),
     ("tiered", "--scenario tiered --seeds 6", "--scenario tiered --seeds 1000"),
-    ("operator", "--scenario operator --seeds 96 --cover", "--scenario operator --seeds 1000"),
+    ("operator", "--scenario operator --seeds 240 --cover", "--scenario operator --seeds 1000"),
     ("scenarios", "--seeds 2 --from 500", "--seeds 30 --from 500"),
     ("planted", "--find-planted --skip-slow", "--find-planted"),
 ];
