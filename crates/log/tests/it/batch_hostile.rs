@@ -14,6 +14,8 @@ use crate::every_way::{NOW, forge_checksum, read_in_every_way};
 
 /// The limit on live memory: the input, the decompressed and recompressed records, and the codecs' state.
 const HELD_MAX: u64 = 3 * 1024 * 1024;
+/// What a thread may keep from batch to batch: the buffer of the LZ4 decoder.
+const KEPT_MAX: i64 = 256 * 1024;
 
 fn originals() -> Vec<Vec<u8>> {
     let mut originals = Vec::new();
@@ -77,11 +79,13 @@ fn damaged_batches_neither_panic_nor_hold_memory() {
     let originals = originals();
     let mut random = ChaCha8Rng::seed_from_u64(1);
     let mut accepted = 0;
+    let mut kept = 0;
     for round in 0..rounds {
         let mut bytes = originals[round as usize % originals.len()].clone();
         damage(&mut bytes, &mut random);
         let memory = allocation_counter::measure(|| accepted += read_in_every_way(&bytes.clone().into()));
-        assert_eq!(memory.bytes_current, 0, "round {round} keeps memory");
+        kept += memory.bytes_current;
+        assert!(kept <= KEPT_MAX, "{kept} bytes are kept after round {round}");
         assert!(memory.bytes_max < HELD_MAX, "round {round} held {} bytes", memory.bytes_max);
     }
     assert!(accepted > 0, "some damage is harmless, or the test reaches nothing");

@@ -10,6 +10,8 @@ use chronik_types::{Millis, Offset};
 
 use super::{BatchError, Header, TimestampType, varint};
 
+pub(super) const CUT: &str = "it ends within a field";
+
 /// One record. Slices borrow from the body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
@@ -67,8 +69,10 @@ impl<'a> RecordHeaders<'a> {
         self.bytes
     }
 
-    /// Checks that `bytes`, the rest of a record, holds exactly `count` well-formed headers.
-    fn parse(count: i32, bytes: &'a [u8]) -> Result<RecordHeaders<'a>, &'static str> {
+    /// Checks that `bytes`, the rest of a record, holds a count and exactly that many well-formed headers.
+    #[inline(never)]
+    fn parse(mut bytes: &'a [u8]) -> Result<RecordHeaders<'a>, &'static str> {
+        let count = varint::read_i32(&mut bytes).ok_or(CUT)?;
         let count = usize::try_from(count).map_err(|_| "negative header count")?;
         let mut rest = bytes;
         for _ in 0..count {
@@ -107,21 +111,51 @@ impl<'a> Iterator for RecordHeaderIter<'a> {
     }
 }
 
+#[inline(always)]
 fn read_header<'a>(bytes: &mut &'a [u8]) -> Result<RecordHeader<'a>, &'static str> {
     let key = read_bytes(bytes)?.ok_or("header key is null")?;
     Ok(RecordHeader { key, value: read_bytes(bytes)? })
 }
 
+#[inline(always)]
 fn read_bytes<'a>(bytes: &mut &'a [u8]) -> Result<Option<&'a [u8]>, &'static str> {
-    const CUT: &str = "it ends within a field";
-    let len = varint::read_i32(bytes).ok_or(CUT)?;
-    if len == -1 {
-        return Ok(None);
+    let zigzag = varint::read_zigzag(bytes).ok_or(CUT)?;
+    if zigzag & 1 == 1 {
+        return if zigzag == 1 { Ok(None) } else { Err("negative length") };
     }
-    let len = usize::try_from(len).map_err(|_| "negative length")?;
-    let (field, rest) = bytes.split_at_checked(len).ok_or(CUT)?;
-    *bytes = rest;
-    Ok(Some(field))
+    bytes.split_off(..zigzag >> 1).map(Some).ok_or(CUT)
+}
+
+/// A record as it is encoded, with its offset and timestamp relative to those of the batch.
+pub(super) struct Encoded<'a> {
+    /// The record's bytes after its length field.
+    pub(super) length: usize,
+    pub(super) timestamp_delta: i64,
+    pub(super) offset_delta: i32,
+    pub(super) key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+    headers: RecordHeaders<'a>,
+}
+
+impl<'a> Encoded<'a> {
+    /// Parses the record at the front of `bytes`. Returns it and the bytes after it.
+    #[inline(always)]
+    pub(super) fn split(mut bytes: &'a [u8]) -> Result<(Encoded<'a>, &'a [u8]), &'static str> {
+        let zigzag = varint::read_zigzag(&mut bytes).ok_or("the batch ends before it")?;
+        if zigzag & 1 == 1 {
+            return Err("negative length");
+        }
+        let length = zigzag >> 1;
+        let (record, rest) = bytes.split_at_checked(length).ok_or("the batch ends within it")?;
+        let (_attributes, mut fields) = record.split_first().ok_or(CUT)?;
+        let timestamp_delta = varint::read_i64(&mut fields).ok_or(CUT)?;
+        let offset_delta = varint::read_i32(&mut fields).ok_or(CUT)?;
+        let key = read_bytes(&mut fields)?;
+        let value = read_bytes(&mut fields)?;
+        let headers =
+            if matches!(fields, [0]) { RecordHeaders::default() } else { RecordHeaders::parse(fields)? };
+        Ok((Encoded { length, timestamp_delta, offset_delta, key, value, headers }, rest))
+    }
 }
 
 /// Iterates over the records of a batch. Yields exactly as many as the header declares, or ends with an error. Trailing
@@ -158,19 +192,9 @@ impl<'a> Records<'a> {
     }
 
     fn read(&mut self) -> Result<Record<'a>, &'static str> {
-        const CUT: &str = "it ends within a field";
-        let len = varint::read_i32(&mut self.rest).ok_or("the batch ends before it")?;
-        let len = usize::try_from(len).map_err(|_| "negative length")?;
-        let (mut record, rest) = self.rest.split_at_checked(len).ok_or("the batch ends within it")?;
+        let (Encoded { timestamp_delta, offset_delta, key, value, headers, .. }, rest) =
+            Encoded::split(self.rest)?;
         self.rest = rest;
-        let (_attributes, fields) = record.split_first().ok_or(CUT)?;
-        record = fields;
-        let timestamp_delta = varint::read_i64(&mut record).ok_or(CUT)?;
-        let offset_delta = varint::read_i32(&mut record).ok_or(CUT)?;
-        let key = read_bytes(&mut record)?;
-        let value = read_bytes(&mut record)?;
-        let header_count = varint::read_i32(&mut record).ok_or(CUT)?;
-        let headers = RecordHeaders::parse(header_count, record)?;
         // Offset and timestamp wrap on overflow, as in Java, so a bogus base value does not fail the read.
         let timestamp = Millis(self.base_timestamp.0.wrapping_add(timestamp_delta));
         Ok(Record {

@@ -5,12 +5,13 @@
 //! stored, and that the header's max timestamp, which retention uses, matches the records.
 
 use std::io::BufRead;
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use chronik_types::{ErrorCode, Millis, Offset};
 
 use super::compression::{compress, read_through};
-use super::walk::{RecordSummary, walk};
+use super::walk::walk;
 use super::{
     Batch, BatchError, BatchIter, Codec, Compression, HEADER_LEN, Header, RecordError, TimestampType,
     Validated, decompress,
@@ -97,7 +98,15 @@ impl ValidateOptions {
 ///
 /// As in Kafka, a partial batch after the first is ignored, and the header's max timestamp is corrected.
 pub fn validate(bytes: Bytes, options: &ValidateOptions) -> Result<Validated, BatchError> {
-    let batch = single(&bytes)?;
+    validate_single(&bytes, single(&bytes)?, options)
+}
+
+/// Validates `batch`, which is the start of `bytes`.
+fn validate_single(
+    bytes: &Bytes,
+    batch: Batch<'_>,
+    options: &ValidateOptions,
+) -> Result<Validated, BatchError> {
     let header = batch.header();
     let is_client = options.origin == Origin::Client;
     if is_client && header.base_offset() != Offset::ZERO {
@@ -137,7 +146,8 @@ pub fn validate(bytes: Bytes, options: &ValidateOptions) -> Result<Validated, Ba
 
 /// Like [`validate`], but returns `None` if validation is expensive and should run on a background thread.
 pub fn validate_if_quick(bytes: &Bytes, options: &ValidateOptions) -> Result<Option<Validated>, BatchError> {
-    let codec = single(bytes)?.header().codec()?;
+    let batch = single(bytes)?;
+    let codec = batch.header().codec()?;
     let is_recoded =
         matches!(options.compression, TopicCompression::Fixed(target) if target.codec() != codec);
     if is_recoded && bytes.len() > RECODED_BYTES_MAX {
@@ -145,7 +155,7 @@ pub fn validate_if_quick(bytes: &Bytes, options: &ValidateOptions) -> Result<Opt
     }
     let quick = (QUICK_BYTES + bytes.len().saturating_mul(QUICK_RATIO)).min(QUICK_BYTES_MAX);
     let decompressed_bytes_max = options.decompressed_bytes_max.min(quick);
-    match validate(bytes.clone(), &ValidateOptions { decompressed_bytes_max, ..*options }) {
+    match validate_single(bytes, batch, &ValidateOptions { decompressed_bytes_max, ..*options }) {
         Err(BatchError::DecompressedTooLarge { .. }) if quick < options.decompressed_bytes_max => Ok(None),
         other => other.map(Some),
     }
@@ -192,10 +202,13 @@ fn check_client_header(header: Header<'_>) -> Result<(), BatchError> {
     Ok(())
 }
 
-/// The first and last allowed create time.
-fn timestamp_range(options: &ValidateOptions) -> (i64, i64) {
+/// The timestamps that a client may give its records.
+fn allowed_timestamps(options: &ValidateOptions) -> RangeInclusive<i64> {
+    if options.origin != Origin::Client || options.timestamp_type != TimestampType::CreateTime {
+        return i64::MIN..=i64::MAX;
+    }
     let now = options.now.0;
-    (now.saturating_sub(options.timestamp_before_max_ms), now.saturating_add(options.timestamp_after_max_ms))
+    now.saturating_sub(options.timestamp_before_max_ms)..=now.saturating_add(options.timestamp_after_max_ms)
 }
 
 /// Checks every record, and returns the largest timestamp.
@@ -204,21 +217,34 @@ fn check_records(
     plain: &mut dyn BufRead,
     options: &ValidateOptions,
 ) -> Result<Millis, BatchError> {
+    let is_client = options.origin == Origin::Client;
+    let needs_key = is_client && options.keys_required;
+    let (earliest, latest) = allowed_timestamps(options).into_inner();
+    let base = header.base_timestamp();
+    let common = (header.timestamp_type() == TimestampType::LogAppendTime).then(|| header.max_timestamp());
     let mut faults = RecordErrors::default();
     let mut newest = Millis::NONE;
     let mut longest = 0;
-    let is_log_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
-    walk(header.record_count(), plain, |seen| {
-        // Wrap on overflow, as Java does, so a bogus base timestamp does not panic.
-        let own = Millis(header.base_timestamp().0.wrapping_add(seen.timestamp_delta));
-        let timestamp = if is_log_append_time { header.max_timestamp() } else { own };
-        if options.origin == Origin::Client {
-            faults.check(seen, timestamp, options);
+    walk(
+        header.record_count(),
+        plain,
+        #[inline(always)]
+        |seen| {
+            // Wrap on overflow, as Java does, so a bogus base timestamp does not panic.
+            let timestamp = common.unwrap_or(Millis(base.0.wrapping_add(seen.timestamp_delta)));
+            if needs_key && !seen.has_key {
+                faults.add(seen.index, || "the topic is compacted, so each record needs a key".to_owned());
+            } else if !(earliest..=latest).contains(&timestamp.0) && timestamp != Millis::NONE {
+                faults.is_timestamp = true;
+                faults.add(seen.index, move || {
+                    format!("the topic takes timestamps from {earliest} to {latest}, but not {timestamp}")
+                });
+            }
             longest = longest.max(seen.length);
-        }
-        newest = newest.max(timestamp);
-    })?;
-    if longest > options.record_bytes_max && header.codec()? != Codec::None {
+            newest = newest.max(timestamp);
+        },
+    )?;
+    if is_client && longest > options.record_bytes_max && header.codec()? != Codec::None {
         let max = options.record_bytes_max;
         let message = format!("A record of {longest} bytes exceeds max.decompressed.message.bytes ({max})");
         return Err(BatchError::Records { code: ErrorCode::InvalidRecord, message, errors: Vec::new() });
@@ -237,28 +263,11 @@ struct RecordErrors {
 }
 
 impl RecordErrors {
-    #[inline]
-    fn check(&mut self, seen: RecordSummary, timestamp: Millis, options: &ValidateOptions) {
-        let (earliest, latest) = timestamp_range(options);
-        let batch_index = seen.index as i32;
-        if options.keys_required && !seen.has_key {
-            self.add(batch_index, || "the topic is compacted, so each record needs a key".to_owned());
-        } else if options.timestamp_type == TimestampType::CreateTime
-            && timestamp != Millis::NONE
-            && !(earliest..=latest).contains(&timestamp.0)
-        {
-            self.is_timestamp = true;
-            self.add(batch_index, || {
-                format!("the topic takes timestamps from {earliest} to {latest}, but not {timestamp}")
-            });
-        }
-    }
-
     #[cold]
-    fn add(&mut self, batch_index: i32, message: impl FnOnce() -> String) {
+    fn add(&mut self, index: usize, message: impl FnOnce() -> String) {
         self.total += 1;
         if self.errors.len() < ERRORS_MAX {
-            self.errors.push(RecordError { batch_index, message: message() });
+            self.errors.push(RecordError { batch_index: index as i32, message: message() });
         }
     }
 

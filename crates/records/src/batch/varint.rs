@@ -1,38 +1,45 @@
 //! Zigzag varints as records use them (`ByteUtils.readVarint`): seven bits a byte, least significant first.
 
 /// Reads an i32 (at most five bytes) from the front of `bytes`; `None` if it is cut short or too long.
-#[inline]
+#[inline(always)]
 pub(super) fn read_i32(bytes: &mut &[u8]) -> Option<i32> {
     let raw = u32::try_from(read_u64(bytes, 5)?).ok()?;
     Some((raw >> 1) as i32 ^ -((raw & 1) as i32))
 }
 
 /// Reads an i64 (at most ten bytes) from the front of `bytes`; `None` if it is cut short or too long.
-#[inline]
+#[inline(always)]
 pub(super) fn read_i64(bytes: &mut &[u8]) -> Option<i64> {
     let raw = read_u64(bytes, 10)?;
     Some((raw >> 1) as i64 ^ -((raw & 1) as i64))
 }
 
-#[inline]
-fn read_u64(bytes: &mut &[u8], len_max: usize) -> Option<u64> {
-    // Most numbers of a record are one byte long.
-    match bytes.split_first() {
-        Some((&byte, rest)) if byte < 0x80 => {
-            *bytes = rest;
-            Some(byte.into())
-        }
-        _ => read_long(bytes, len_max),
-    }
+/// Reads a number of at most five bytes and leaves it in zigzag form: twice its value, or odd if it is negative.
+#[inline(always)]
+pub(super) fn read_zigzag(bytes: &mut &[u8]) -> Option<usize> {
+    usize::try_from(read_u64(bytes, 5)?).ok()
 }
 
-fn read_long(bytes: &mut &[u8], len_max: usize) -> Option<u64> {
+#[inline(always)]
+fn read_u64(bytes: &mut &[u8], len_max: usize) -> Option<u64> {
+    // Most numbers of a record have one or two bytes.
+    let value;
+    (value, *bytes) = match *bytes {
+        [low @ ..0x80, rest @ ..] => (u64::from(*low), rest),
+        [low, high @ ..0x80, rest @ ..] => (u64::from(low & 0x7f) | u64::from(*high) << 7, rest),
+        long => read_long(long, len_max)?,
+    };
+    Some(value)
+}
+
+/// Returns the number and the bytes after it. The slice is passed by value, so that callers keep theirs in registers.
+#[cold]
+fn read_long(bytes: &[u8], len_max: usize) -> Option<(u64, &[u8])> {
     let mut value = 0u64;
     for (index, &byte) in bytes.iter().take(len_max).enumerate() {
         value |= u64::from(byte & 0x7f) << (7 * index);
         if byte < 0x80 {
-            *bytes = &bytes[index + 1..];
-            return Some(value);
+            return Some((value, &bytes[index + 1..]));
         }
     }
     None

@@ -4,8 +4,7 @@
 use std::io::BufRead;
 
 use super::BatchError;
-
-const CUT: &str = "it ends within a field";
+use super::records::{CUT, Encoded};
 
 /// The fields of one record that validation needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,9 +23,9 @@ pub(super) struct RecordSummary {
 /// `source` must end after the last.
 ///
 /// Errors: `Record` for offsets that are not consecutive, and for input that [`Records`](super::Records) would reject.
-pub(super) fn walk<R: BufRead + ?Sized>(
+pub(super) fn walk(
     count: i32,
-    source: &mut R,
+    source: &mut dyn BufRead,
     mut each: impl FnMut(RecordSummary),
 ) -> Result<(), BatchError> {
     let count = usize::try_from(count).unwrap_or(0);
@@ -35,13 +34,16 @@ pub(super) fn walk<R: BufRead + ?Sized>(
         // Fast path: parse the records that are complete in the source's buffer directly from the slice.
         let mut rest = buffer(source).map_err(|reason| BatchError::Record { index, reason })?;
         let len = rest.len();
-        let mut walked = 0;
         while index < count
-            && let Ok(seen) = Fields::record(&mut rest, index)
+            && let Ok((Encoded { length, timestamp_delta, offset_delta, key, .. }, after)) =
+                Encoded::split(rest)
+            && offset_delta == index as i32
         {
-            each(seen);
-            (index, walked) = (index + 1, len - rest.len());
+            each(RecordSummary { index, timestamp_delta, has_key: key.is_some(), length });
+            index += 1;
+            rest = after;
         }
+        let walked = len - rest.len();
         source.consume(walked);
         if index < count {
             each(Fields::record(source, index).map_err(|reason| BatchError::Record { index, reason })?);
@@ -55,20 +57,19 @@ pub(super) fn walk<R: BufRead + ?Sized>(
     }
 }
 
-fn buffer<R: BufRead + ?Sized>(source: &mut R) -> Result<&[u8], &'static str> {
+fn buffer(source: &mut dyn BufRead) -> Result<&[u8], &'static str> {
     source.fill_buf().map_err(|_| "the compressed data is damaged")
 }
 
-/// Reads the fields of one record in order.
-struct Fields<'a, R: ?Sized> {
-    source: &'a mut R,
+/// Reads the fields of one record in order, for a record that is malformed or does not end in the source's buffer.
+struct Fields<'a> {
+    source: &'a mut dyn BufRead,
     /// Bytes of the record that were not read yet.
     left: usize,
 }
 
-impl<R: BufRead + ?Sized> Fields<'_, R> {
-    #[inline(always)]
-    fn record(source: &mut R, index: usize) -> Result<RecordSummary, &'static str> {
+impl Fields<'_> {
+    fn record(source: &mut dyn BufRead, index: usize) -> Result<RecordSummary, &'static str> {
         // The length is read as a separate field, and limits the others.
         let mut fields = Fields { source, left: 5 };
         let length = fields.int().map_err(|_| "the batch ends before it")?;
@@ -94,7 +95,6 @@ impl<R: BufRead + ?Sized> Fields<'_, R> {
     }
 
     /// A zigzag varint of at most `LEN` bytes.
-    #[inline(always)]
     fn number<const LEN: usize>(&mut self) -> Result<i64, &'static str> {
         let mut value = 0u64;
         for index in 0..LEN.min(self.left) {
@@ -109,13 +109,11 @@ impl<R: BufRead + ?Sized> Fields<'_, R> {
         Err(CUT)
     }
 
-    #[inline(always)]
     fn int(&mut self) -> Result<i32, &'static str> {
         i32::try_from(self.number::<5>()?).map_err(|_| "a number is too large")
     }
 
     /// Skips a length-prefixed byte string. Returns false if it is null.
-    #[inline(always)]
     fn skip_bytes(&mut self) -> Result<bool, &'static str> {
         let length = self.int()?;
         if length == -1 {
@@ -125,7 +123,6 @@ impl<R: BufRead + ?Sized> Fields<'_, R> {
         Ok(true)
     }
 
-    #[inline(always)]
     fn skip(&mut self, length: usize) -> Result<(), &'static str> {
         self.left = self.left.checked_sub(length).ok_or(CUT)?;
         let mut rest = length;

@@ -1,62 +1,72 @@
 //! The LZ4 frame format: magic, flags, block size, blocks with little-endian lengths, end mark.
 //!
-//! The decoder accepts only what Java consumers can read with Kafka's `Lz4BlockInputStream` and the C library beneath
-//! it: one frame (trailing bytes are ignored) of independent blocks, with correct header and block checksums, whose
-//! blocks obey LZ4's end-of-block rules. Many libraries write linked blocks by default; those are rejected.
+//! The decoder accepts only what Java consumers can read with Kafka's `Lz4BlockInputStream`: one frame (trailing bytes
+//! are ignored) of independent blocks, with correct header and block checksums. Many libraries write linked blocks by
+//! default; those are rejected. Blocks are decoded by the C library that those consumers use too, which enforces LZ4's
+//! end-of-block rules.
 //!
-//! Blocks are decoded straight into the output, so a frame header that declares 4 MiB blocks costs no memory.
+//! The buffer for a block is bounded by the block's compressed length, so a frame header that declares 4 MiB blocks
+//! costs no memory.
 
-use std::io::{self, BufRead, Read, Write};
+use std::cell::Cell;
+use std::io::{self, BufRead, Read};
 use std::ops::Range;
 
-use lz4_flex::block::decompress_into;
-use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
+use lz4::block::{compress_bound, compress_to_buffer, decompress_to_buffer};
 use xxhash_rust::xxh32::xxh32;
 
 use super::{Fault, take, take_slice};
 
 const MAGIC: u32 = 0x184D_2204;
+/// The descriptor of the frames that we write: version 1, independent blocks of [`BLOCK_LEN`], and its checksum.
+const DESCRIPTOR: [u8; 3] = [0x60, 0x40, 0x82];
+const BLOCK_LEN: usize = 64 << 10;
+/// The bit of a block's length that says that it is not compressed.
+const STORED: u32 = 1 << 31;
 /// LZ4's maximum compression ratio is 255:1, since one byte extends a match by 255.
 const RATIO_MAX: usize = 255;
-/// The last bytes of a full block are literals (`LASTLITERALS`), and no match begins near its end (`MFLIMIT`).
-const LAST_LITERALS: usize = 5;
-const MATCH_LIMIT: usize = 12;
+/// The largest buffer that a thread keeps between frames.
+const SPARE_LEN_MAX: usize = 256 << 10;
 
-pub(super) fn compress(plain: &[u8], out: &mut Vec<u8>) {
-    let info = FrameInfo::new().block_size(BlockSize::Max64KB).block_mode(BlockMode::Independent);
-    let mut encoder = FrameEncoder::with_frame_info(info, &mut *out);
-    let written = encoder.write_all(plain).and_then(|()| encoder.flush());
-    written.and_then(|()| Ok(encoder.finish()?)).expect("writing to memory cannot fail");
+thread_local! {
+    /// The buffer of this thread's last [`Reader`]. A new one has to be zeroed, at the largest size that a block may have.
+    static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-pub(super) fn decompress(mut body: &[u8], bytes_max: usize) -> Result<Vec<u8>, Fault> {
-    let flags = Flags::read(&mut body)?;
-    decode_blocks(flags, body, bytes_max)
+pub(super) fn compress(plain: &[u8], out: &mut Vec<u8>) {
+    out.extend_from_slice(&MAGIC.to_le_bytes());
+    out.extend_from_slice(&DESCRIPTOR);
+    let mut buffer = vec![0; compress_bound(plain.len().min(BLOCK_LEN)).expect("a block is small")];
+    for block in plain.chunks(BLOCK_LEN) {
+        let len = compress_to_buffer(block, None, false, &mut buffer)
+            .expect("the output has room for the worst case");
+        let (bytes, flag) = if len < block.len() { (&buffer[..len], 0) } else { (block, STORED) };
+        out.extend_from_slice(&(bytes.len() as u32 | flag).to_le_bytes());
+        out.extend_from_slice(bytes);
+    }
+    out.extend_from_slice(&[0; 4]);
+}
+
+pub(super) fn decompress(body: &[u8], bytes_max: usize) -> Result<Vec<u8>, Fault> {
+    Reader::new(body, bytes_max)?.into_vec()
 }
 
 /// Like [`decompress`], but ignores the frame header's checksum, which Kafka computed wrongly in format 0 (KIP-57).
 pub(super) fn decompress_format_0(mut body: &[u8], bytes_max: usize) -> Result<Vec<u8>, Fault> {
     let (flags, _) = Flags::read_unchecked(&mut body)?;
-    decode_blocks(flags, body, bytes_max)
+    Reader::of_blocks(flags, body, bytes_max).into_vec()
 }
 
-fn decode_blocks(flags: Flags, mut rest: &[u8], bytes_max: usize) -> Result<Vec<u8>, Fault> {
-    let mut plain = Vec::new();
-    let mut len = 0;
-    while let Some(more) = decode_block(flags, &mut rest, bytes_max - len, &mut plain, len)? {
-        len += more;
-    }
-    plain.truncate(len);
-    Ok(plain)
-}
-
-/// A streaming version of [`decompress`] that decodes one block at a time into a reused buffer.
+/// Decodes a frame one block at a time.
 pub(super) struct Reader<'a> {
     flags: Flags,
     rest: &'a [u8],
     /// The number of decompressed bytes still allowed.
     room: usize,
+    /// The current block, if it is not compressed. Otherwise it is at the start of `buffer`.
+    stored: Option<&'a [u8]>,
     buffer: Vec<u8>,
+    /// The part of the current block that has not been read.
     unread: Range<usize>,
     /// The outcome, once the end of the frame or an error has been reached.
     end: Option<Result<(), Fault>>,
@@ -65,23 +75,70 @@ pub(super) struct Reader<'a> {
 impl<'a> Reader<'a> {
     pub(super) fn new(mut body: &'a [u8], bytes_max: usize) -> Result<Reader<'a>, Fault> {
         let flags = Flags::read(&mut body)?;
-        Ok(Reader { flags, rest: body, room: bytes_max, buffer: Vec::new(), unread: 0..0, end: None })
+        Ok(Reader::of_blocks(flags, body, bytes_max))
     }
 
-    /// Decodes the unread rest of the frame. Fails exactly when [`decompress`] would.
+    fn of_blocks(flags: Flags, rest: &'a [u8], room: usize) -> Reader<'a> {
+        Reader { flags, rest, room, stored: None, buffer: SPARE.take(), unread: 0..0, end: None }
+    }
+
+    /// Decodes the unread rest of the frame, and returns whether all of it is valid.
     pub(super) fn finish(mut self) -> Result<(), Fault> {
-        loop {
+        let end = loop {
             match self.end {
-                Some(end) => return end,
+                Some(end) => break end,
                 None => self.next_block(),
             }
+        };
+        if self.buffer.len() <= SPARE_LEN_MAX {
+            SPARE.set(self.buffer);
         }
+        end
+    }
+
+    fn into_vec(mut self) -> Result<Vec<u8>, Fault> {
+        let mut plain = Vec::new();
+        while let Ok(block @ [_, ..]) = self.fill_buf() {
+            plain.extend_from_slice(block);
+            self.unread = 0..0;
+        }
+        self.finish().map(|()| plain)
     }
 
     fn next_block(&mut self) {
-        match decode_block(self.flags, &mut self.rest, self.room, &mut self.buffer, 0) {
+        match self.decode_block() {
             Ok(Some(len)) => (self.room, self.unread) = (self.room - len, 0..len),
             ended => self.end = Some(ended.map(drop)),
+        }
+    }
+
+    /// Makes the next block the current one. Returns its decoded length, or `None` at the end mark.
+    fn decode_block(&mut self) -> Result<Option<usize>, Fault> {
+        let length = u32::from_le_bytes(take(&mut self.rest)?);
+        let block = take_slice(&mut self.rest, (length & !STORED) as usize)?;
+        if block.is_empty() {
+            return Ok(None);
+        }
+        if block.len() > self.flags.block_len_max {
+            return Err(Fault::Malformed("block is larger than its frame allows"));
+        }
+        if self.flags.block_checksum && u32::from_le_bytes(take(&mut self.rest)?) != xxh32(block, 0) {
+            return Err(Fault::Malformed("a block's checksum is wrong"));
+        }
+        self.stored = (length & STORED != 0).then_some(block);
+        if self.stored.is_some() {
+            return if block.len() > self.room { Err(Fault::TooLarge) } else { Ok(Some(block.len())) };
+        }
+        let possible = self.flags.block_len_max.min(block.len() * RATIO_MAX);
+        let len_max = possible.min(self.room);
+        if self.buffer.len() < len_max {
+            self.buffer = vec![0; len_max];
+        }
+        match decompress_to_buffer(block, Some(len_max as i32), &mut self.buffer) {
+            Ok(len) => Ok(Some(len)),
+            // The library does not say whether the block is damaged or needs more room.
+            Err(_) if len_max < possible => Err(Fault::TooLarge),
+            Err(_) => Err(Fault::Malformed("damaged block")),
         }
     }
 }
@@ -95,7 +152,7 @@ impl BufRead for Reader<'_> {
                 Some(Err(_)) => return Err(io::ErrorKind::InvalidData.into()),
             }
         }
-        Ok(&self.buffer[self.unread.clone()])
+        Ok(&self.stored.unwrap_or(&self.buffer)[self.unread.clone()])
     }
 
     fn consume(&mut self, count: usize) {
@@ -155,95 +212,31 @@ impl Flags {
     }
 }
 
-/// Decodes one block into `plain[at..]`, growing `plain` as needed and producing at most `room` bytes. Returns the
-/// decoded length, or `None` at the end mark.
-fn decode_block(
-    flags: Flags,
-    rest: &mut &[u8],
-    room: usize,
-    plain: &mut Vec<u8>,
-    at: usize,
-) -> Result<Option<usize>, Fault> {
-    let length = u32::from_le_bytes(take(rest)?);
-    let is_stored = length >> 31 == 1;
-    let length = (length & 0x7fff_ffff) as usize;
-    if length == 0 {
-        return Ok(None);
-    }
-    let block = take_slice(rest, length)?;
-    if block.len() > flags.block_len_max {
-        return Err(Fault::Malformed("block is larger than its frame allows"));
-    }
-    if flags.block_checksum && u32::from_le_bytes(take(rest)?) != xxh32(block, 0) {
-        return Err(Fault::Malformed("a block's checksum is wrong"));
-    }
-    if is_stored {
-        if block.len() > room {
-            return Err(Fault::TooLarge);
-        }
-        plain.truncate(at);
-        plain.extend_from_slice(block);
-        return Ok(Some(block.len()));
-    }
-    if !has_valid_ending(block, flags.block_len_max) {
-        return Err(Fault::Malformed("a block does not end as LZ4's do"));
-    }
-    let possible = flags.block_len_max.min(block.len().saturating_mul(RATIO_MAX));
-    let end = at + possible.min(room);
-    plain.resize(end.max(plain.len()), 0);
-    match decompress_into(block, &mut plain[at..end]) {
-        Ok(len) => Ok(Some(len)),
-        Err(lz4_flex::block::DecompressError::OutputTooSmall { .. }) if room < possible => {
-            Err(Fault::TooLarge)
-        }
-        Err(_) => Err(Fault::Malformed("damaged block")),
-    }
-}
-
-/// Whether the block obeys LZ4's end-of-block rules, as the C decoder checks them when it has room for a full block.
-/// That decoder copies several bytes at a time and relies on these rules.
-fn has_valid_ending(block: &[u8], len_max: usize) -> bool {
-    let mut at = 0;
-    let mut len = 0;
-    loop {
-        let Some(&token) = block.get(at) else { return false };
-        at += 1;
-        let Some(literals) = read_length(block, &mut at, token >> 4) else { return false };
-        at += literals;
-        len += literals;
-        if len + MATCH_LIMIT > len_max || at + 3 + LAST_LITERALS > block.len() {
-            return at == block.len() && len <= len_max;
-        }
-        at += 2;
-        let Some(matched) = read_length(block, &mut at, token & 0xf) else { return false };
-        len += matched + 4;
-        if len + LAST_LITERALS > len_max {
-            return false;
-        }
-    }
-}
-
-/// Reads a literal or match length: `first` is the four bits from the token, which extension bytes may follow.
-fn read_length(block: &[u8], at: &mut usize, first: u8) -> Option<usize> {
-    let mut length = usize::from(first);
-    let mut is_longer = first == 0xf;
-    while is_longer {
-        let more = *block.get(*at)?;
-        *at += 1;
-        length += usize::from(more);
-        is_longer = more == 0xff;
-    }
-    Some(length)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::io::Write;
+
+    use lz4::{BlockMode, BlockSize, EncoderBuilder};
+
     use super::*;
 
-    fn frame(info: FrameInfo, plain: &[u8]) -> Vec<u8> {
-        let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
+    /// Returns the library's own frame, with checksums of the blocks and of the content.
+    fn frame(mode: BlockMode, size: BlockSize, plain: &[u8]) -> Vec<u8> {
+        let mut builder = EncoderBuilder::new();
+        builder.block_mode(mode).block_size(size).content_size(plain.len() as u64);
+        let mut encoder = builder.build(Vec::new()).unwrap();
         encoder.write_all(plain).unwrap();
-        encoder.finish().unwrap()
+        let (body, result) = encoder.finish();
+        result.map(|()| body).unwrap()
+    }
+
+    fn independent(plain: &[u8]) -> Vec<u8> {
+        frame(BlockMode::Independent, BlockSize::Max64KB, plain)
+    }
+
+    /// Returns a frame of one compressed block.
+    fn framed(block: &[u8]) -> Vec<u8> {
+        [&MAGIC.to_le_bytes()[..], &DESCRIPTOR, &(block.len() as u32).to_le_bytes(), block, &[0; 4]].concat()
     }
 
     fn numbers() -> Vec<u8> {
@@ -251,36 +244,26 @@ mod tests {
     }
 
     fn is_refused(body: &[u8]) -> bool {
-        let read =
-            Reader::new(body, usize::MAX).map(|mut reader| io::copy(&mut reader, &mut io::sink()).is_err());
-        let is_refused = matches!(decompress(body, usize::MAX), Err(Fault::Malformed(_)));
-        assert_eq!(read.unwrap_or(true), is_refused, "a piece at a time is the same");
-        is_refused
+        matches!(decompress(body, usize::MAX), Err(Fault::Malformed(_)))
     }
 
     #[test]
     fn independent_blocks_of_all_sizes_are_read_and_linked_ones_refused() {
         let plain = numbers();
         for size in [BlockSize::Max64KB, BlockSize::Max256KB, BlockSize::Max4MB] {
-            let info = FrameInfo::new()
-                .block_size(size)
-                .block_checksums(true)
-                .content_checksum(true)
-                .content_size(Some(plain.len() as u64));
-            let body = frame(info.clone().block_mode(BlockMode::Independent), &plain);
+            let body = frame(BlockMode::Independent, size.clone(), &plain);
             assert!(matches!(decompress(&body, plain.len()), Ok(back) if back == plain), "{size:?}");
-            assert!(is_refused(&frame(info.block_mode(BlockMode::Linked), &plain)), "{size:?}");
+            assert!(is_refused(&frame(BlockMode::Linked, size.clone(), &plain)), "{size:?}");
         }
     }
 
     #[test]
     fn wrong_checksums_are_refused_but_that_of_the_content() {
-        let info = FrameInfo::new().block_checksums(true).content_checksum(true);
-        let body = frame(info, &numbers());
+        let body = independent(&numbers());
         assert!(!is_refused(&body));
         // Corrupt the header checksum, the first block's data, and the content checksum at the very end. Kafka does not
         // verify the last.
-        for (at, expected) in [(6, true), (40, true), (body.len() - 1, false)] {
+        for (at, expected) in [(14, true), (40, true), (body.len() - 1, false)] {
             let mut damaged = body.clone();
             damaged[at] ^= 1;
             assert_eq!(is_refused(&damaged), expected, "at {at}");
@@ -289,7 +272,7 @@ mod tests {
 
     #[test]
     fn only_the_first_frame_counts() {
-        let body = [frame(FrameInfo::new(), b"one "), frame(FrameInfo::new(), b"two")].concat();
+        let body = [independent(b"one "), independent(b"two")].concat();
         assert!(matches!(decompress(&body, 7), Ok(plain) if plain == b"one "));
     }
 
@@ -297,15 +280,20 @@ mod tests {
     fn a_block_ends_with_literals() {
         // One literal, a match of 18 more at distance 1, then the last literals.
         let ending = |literals: usize| {
-            let last = [&[(literals as u8) << 4][..], &vec![b'b'; literals]].concat();
-            [&[0x1e, b'a', 1, 0][..], &last].concat()
+            framed(&[&[0x1e, b'a', 1, 0, (literals as u8) << 4][..], &vec![b'b'; literals]].concat())
         };
-        assert!(has_valid_ending(&ending(5), 1 << 16) && !has_valid_ending(&ending(4), 1 << 16));
-        assert!(has_valid_ending(&ending(5), 24) && !has_valid_ending(&ending(5), 23), "it fits, or not");
-        assert!(
-            !has_valid_ending(&[], 10)
-                && !has_valid_ending(&[0xf0, 0xff], 10)
-                && !has_valid_ending(&[0x50, b'a'], 10)
-        );
+        assert!(!is_refused(&ending(5)) && is_refused(&ending(4)));
+        assert!(is_refused(&framed(&[0xf0, 0xff])) && is_refused(&framed(&[0x50, b'a'])));
+    }
+
+    #[test]
+    fn a_block_cannot_read_what_an_earlier_frame_left_in_the_buffer() {
+        // A match at distance 0 names bytes that have not been written yet.
+        let body = framed(&[&[0x1f, b'a', 0, 0, 100, 0x50][..], b"bbbbb"].concat());
+        let expected = [&b"a"[..], &[0; 119], b"bbbbb"].concat();
+        for bytes_max in [expected.len(), usize::MAX] {
+            assert!(decompress(&independent(&[b'x'; 10_000]), usize::MAX).is_ok());
+            assert!(matches!(decompress(&body, bytes_max), Ok(plain) if plain == expected));
+        }
     }
 }

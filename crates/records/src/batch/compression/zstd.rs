@@ -4,6 +4,8 @@
 //! the window that the frame header claims, up to 128 MiB for a frame of twenty bytes. A window above 128 MiB is
 //! refused, since Kafka's consumers decode by streaming.
 
+use std::cell::RefCell;
+
 use zstd::zstd_safe::{CCtx, CParameter, DCtx};
 
 use super::{Fault, take, take_slice};
@@ -16,6 +18,12 @@ const BLOCK_LEN_MAX: usize = 128 * 1024;
 const WINDOW_LEN_MAX: u64 = (1 << 27) + 1;
 /// `ZSTD_error_dstSize_tooSmall`; the library returns codes negated.
 const DESTINATION_TOO_SMALL: usize = 70usize.wrapping_neg();
+
+thread_local! {
+    /// Creating a context executes `cpuid`, which in a virtual machine can take longer than decoding a batch. One-shot
+    /// decoding resets the context for each frame, and never makes it grow.
+    static DECODER: RefCell<DCtx<'static>> = RefCell::new(DCtx::create());
+}
 
 pub(super) fn compress(plain: &[u8], level: i32, out: &mut Vec<u8>) {
     let mut context = CCtx::create();
@@ -30,7 +38,7 @@ pub(super) fn compress(plain: &[u8], level: i32, out: &mut Vec<u8>) {
 pub(super) fn decompress(body: &[u8], bytes_max: usize) -> Result<Vec<u8>, Fault> {
     let bound = decompressed_len_bound(body)?;
     let mut plain = Vec::with_capacity(bound.min(bytes_max));
-    match DCtx::create().decompress(&mut plain, body) {
+    match DECODER.with_borrow_mut(|decoder| decoder.decompress(&mut plain, body)) {
         Ok(_) if plain.len() > bytes_max => Err(Fault::TooLarge),
         Ok(_) => Ok(plain),
         Err(DESTINATION_TOO_SMALL) if bound > bytes_max => Err(Fault::TooLarge),
