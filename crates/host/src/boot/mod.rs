@@ -114,6 +114,7 @@ impl Host {
             settings: IndexMap::default(),
             plain: Settings::new(TopicConfig::resolve(&NoOverrides, &layers), expiration_ms),
             image: None,
+            is_configured: false,
             has_begun: false,
             is_beginning: false,
             deleted: std::collections::BTreeSet::new(),

@@ -79,6 +79,8 @@ pub(crate) struct Reconcile {
     pub(crate) plain: Arc<Settings>,
     /// The last image that was applied.
     pub(crate) image: Option<Arc<MetadataImage>>,
+    /// Whether the dynamic settings of the snapshot that the node started from have been applied.
+    pub(crate) is_configured: bool,
     pub(crate) has_begun: bool,
     /// Whether [`Reconcile::begin`] is running, so that the scan of the directories is recent.
     pub(crate) is_beginning: bool,
@@ -105,7 +107,12 @@ impl Reconcile {
         let delta = &published.delta;
         self.metrics.metadata_offset.set(image.end.0);
         let ours = [ConfigResource::broker(self.node), ConfigResource::all_brokers()];
-        if ours.iter().any(|resource| delta.configs.contains(resource)) {
+        // No delta names the settings in the snapshot that the node started from. They apply once the quorum has
+        // committed more, because outdated credentials or keys could keep the node from reaching it.
+        let is_first = published.before.end < image.end && !std::mem::replace(&mut self.is_configured, true);
+        let is_new =
+            |resource| delta.configs.contains(resource) || is_first && image.state.config(resource).is_some();
+        if ours.iter().any(is_new) {
             self.reconfigure_broker(image);
         }
         let former = self.image.replace(Arc::clone(image));
