@@ -110,7 +110,7 @@ pub(super) fn read_batches(
         ReadError::Log(error) => error,
         out_of_range @ ReadError::OffsetOutOfRange { .. } => corrupt(log.dir(), &out_of_range),
     })?;
-    let bytes = slice.load().map_err(|error| corrupt(&log.file_of(from), &error))?;
+    let bytes = slice.load().map_err(|error| LogError::io("read", &log.file_of(from), error))?;
     if bytes.is_empty() {
         return Err(corrupt(
             &log.file_of(from),

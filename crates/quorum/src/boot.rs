@@ -1,7 +1,8 @@
 //! Loads the latest snapshot and the metadata log before the raft machine starts.
 //!
-//! The snapshot provides the initial image. The log is scanned once for the epochs and control records that raft keeps
-//! in memory. No log record is applied here, because only raft knows which are committed.
+//! The snapshot provides the initial image, and raft's log begins at it: older records are neither verified nor
+//! replicated, and a follower that lacks them gets the snapshot. The rest is scanned for the epochs and control records
+//! that raft keeps in memory. No log record is applied here, because only raft knows which are committed.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -107,9 +108,9 @@ impl Found {
     }
 
     fn walk(&mut self, log: &Log) -> Result<(), LogError> {
-        self.state.start = log.start_offset();
+        self.state.start = log.start_offset().max(self.state.snapshot.unwrap_or_default().offset);
         self.state.end = log.end_offset();
-        let mut at = log.start_offset();
+        let mut at = self.state.start;
         while at < log.end_offset() {
             let bytes = read_batches(log, at, log.end_offset(), READ_BYTES)?;
             for batch in BatchIter::new(&bytes) {
@@ -162,3 +163,6 @@ fn bootstrap_records(files: &Files, dir: &Path) -> Result<Vec<Change>, LogError>
     }
     Ok(records)
 }
+
+#[cfg(test)]
+mod tests;

@@ -4,7 +4,8 @@
 //! same code. A long stretch is applied in pieces. Each yields an image, except during the replay after a start:
 //! nothing uses those images, and the state is copy-on-write, so each would cost a copy of what changes next.
 
-use chronik_log::LogError;
+use bytes::Bytes;
+use chronik_log::{Log, LogError};
 use chronik_records::batch::BatchIter;
 use chronik_state::cluster::{META_TOPIC, Partition};
 use chronik_state::image::Published;
@@ -104,7 +105,8 @@ impl Quorum {
 
 impl Quorum {
     /// Returns committed records starting at `from` (or the log start, if later), and the offset to continue from. May
-    /// stop before `end`, but reads at least one batch if any is committed in that range.
+    /// stop before `end`, but reads at least one batch if any is committed in that range. Damage that a snapshot covers
+    /// is skipped, with the records up to that snapshot.
     ///
     /// Errors: the log cannot be read.
     pub fn committed_from(&self, from: Offset, end: Offset) -> Result<(Vec<Committed>, Offset), LogError> {
@@ -114,7 +116,10 @@ impl Quorum {
         if from >= end {
             return Ok((Vec::new(), end));
         }
-        let bytes = read_batches(&state.log, from, end, PIECE_BYTES)?;
+        let covered = state.store.latest_id().unwrap_or_default().offset.min(end);
+        let Some(bytes) = read_unless_lost(&state.log, from, covered, end)? else {
+            return Ok((Vec::new(), covered));
+        };
         let dir = state.log.dir().to_owned();
         drop(state);
         let mut found = Vec::new();
@@ -135,6 +140,26 @@ impl Quorum {
             next = after;
         }
         Ok((found, next))
+    }
+}
+
+/// Reads a piece of the log. Returns `None` for damage below `covered`, the end of a snapshot: no start repairs that.
+pub(super) fn read_unless_lost(
+    log: &Log,
+    from: Offset,
+    covered: Offset,
+    end: Offset,
+) -> Result<Option<Bytes>, LogError> {
+    let is_covered = from < covered;
+    match read_batches(log, from, if is_covered { covered } else { end }, PIECE_BYTES) {
+        Err(damage @ LogError::Corrupt { .. }) if is_covered => {
+            tracing::error!(
+                %damage, %from, until = %covered,
+                "old records of the metadata log are damaged, and the change feed leaves them out: check the disk"
+            );
+            Ok(None)
+        }
+        read => read.map(Some),
     }
 }
 

@@ -1,9 +1,10 @@
 //! Recovery from damaged metadata. A voter that has lost acknowledged records must not vote.
 //!
-//! At startup the whole metadata log is verified against its checksums, and a single flipped bit is repaired. If the
-//! log still ends below its recorded end offset, it is truncated, and the node stays out of elections until it has
-//! fetched all committed records from the other voters (`has_lost_log` in raft). A marker file next to the log keeps
-//! that state across restarts. A damaged snapshot is set aside and the previous one is used.
+//! At startup the metadata log is verified from the latest snapshot on, even after a clean shutdown. If anything is
+//! wrong, all of it is verified, and a single flipped bit is repaired. If the log still ends below its recorded end
+//! offset, it is truncated, and the node stays out of elections until it has fetched all committed records from the
+//! other voters (`has_lost_log` in raft). A marker file next to the log keeps that state across restarts. A damaged
+//! snapshot is set aside and the previous one is used.
 //!
 //! A sole voter has no one to fetch from and refuses to start: only an operator may decide to lose cluster metadata.
 
@@ -43,8 +44,8 @@ pub(super) fn latest_snapshot(
     Ok((None, lost))
 }
 
-/// Opens and fully verifies the metadata log. Also returns whether acknowledged records were lost. If a damaged
-/// snapshot ended at `lost`, the log must cover everything from the remaining snapshot up to that offset.
+/// Opens and verifies the metadata log. Also returns whether acknowledged records were lost. If a damaged snapshot
+/// ended at `lost`, the log must cover everything from the remaining snapshot up to that offset.
 pub(super) fn open_log(
     boot: &Boot,
     store: &Store,
@@ -60,7 +61,10 @@ pub(super) fn open_log(
         open.on_damage = OnDamage::Truncate;
         return Ok((Log::open(&boot.files, open)?.0, false));
     }
-    let opened = Log::open(&boot.files, open.clone());
+    let opened = match open_from_snapshot(boot, &open, found.snapshot.unwrap_or_default())? {
+        Some(log) => Ok((log, Recovery::default())),
+        None => Log::open(&boot.files, open.clone()),
+    };
     let covered = found.snapshot.map_or(Offset::ZERO, |id| id.offset);
     let damage = match opened {
         Ok((log, recovery)) if log.start_offset() <= covered || lost == Offset::ZERO => {
@@ -97,6 +101,26 @@ pub(super) fn open_log(
     Ok((log, boot.raft.can_vote && voters.len() > 1))
 }
 
+/// Opens the log without verifying what `snapshot` covers. Returns `None` if the whole log has to be verified.
+fn open_from_snapshot(boot: &Boot, whole: &Open, snapshot: SnapshotId) -> Result<Option<Log>, LogError> {
+    // The indexes and epochs on disk are complete only up to the checkpointed recovery point.
+    let recovery_point = snapshot.offset.min(boot.recovery_point).min(whole.known_durable);
+    if recovery_point <= Offset::ZERO {
+        return Ok(None);
+    }
+    let open = Open { recovery_point, on_damage: OnDamage::Refuse, ..whole.clone() };
+    let (log, recovery) = match Log::open(&boot.files, open) {
+        Err(LogError::Damaged { .. } | LogError::Corrupt { .. }) => return Ok(None),
+        opened => opened?,
+    };
+    log_recovery(&recovery);
+    // Epochs that had to be rebuilt come from batches that were not verified.
+    let has_epochs = recovery.repairs.is_empty()
+        && (log.start_offset() >= snapshot.offset
+            || log.epoch_at(snapshot.offset.plus(-1)) == Some(snapshot.epoch));
+    Ok(has_epochs.then_some(log))
+}
+
 /// Truncates the log's last epoch if it is above the one in `quorum-state`, unless there is only one voter. Such an
 /// epoch can only be damage, since the checksum does not cover a batch's epoch. Returns whether this node must catch up
 /// before it votes.
@@ -131,13 +155,13 @@ pub(super) fn caught_up(store: &Store) -> Result<(), LogError> {
     store.remove(CATCHING_UP_MARKER)
 }
 
+/// Returns the parameters that verify the whole log.
 fn open(boot: &Boot, known_durable: Offset) -> Open {
     Open {
         dir: boot.dir.clone(),
         topic_id: TopicId::METADATA,
         options: boot.log.clone(),
         start_offset: Offset::ZERO,
-        // Verify the whole log, even after a clean shutdown.
         recovery_point: Offset::ZERO,
         clean: false,
         cleaned_to: None,

@@ -40,12 +40,12 @@ impl Quorum {
         Inspection { role: Role::Unattached, epoch, leader, voted, ..seen }
     }
 
-    /// Returns the metadata log's batches from the one containing `from`, or from the log start if that is later.
+    /// Returns the metadata log's batches from the one containing `from`, or from raft's log start if that is later.
     ///
     /// Errors: the log cannot be read.
     pub fn batches(&self, from: Offset) -> Result<Vec<MetadataBatch>, LogError> {
         let state = self.state.lock();
-        let mut at = from.max(state.log.start_offset());
+        let mut at = from.max(state.raft.inspect().log_start);
         let mut found = Vec::new();
         while at < state.log.end_offset() {
             let bytes = read_batches(&state.log, at, state.log.end_offset(), READ_BYTES)?;

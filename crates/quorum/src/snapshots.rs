@@ -31,6 +31,8 @@ pub(super) struct Snapshots {
     pub(super) last_timestamp: Millis,
     last_at: Duration,
     is_busy: bool,
+    /// The last snapshot that [`Quorum::take_checkpoint_request`] has seen.
+    checkpointed: Option<SnapshotId>,
     /// The snapshot that is being fetched, as far as it has arrived.
     pub(super) fetched: Option<SnapshotReader>,
 }
@@ -43,6 +45,7 @@ impl Snapshots {
             last_timestamp: Millis(0),
             last_at: Duration::ZERO,
             is_busy: false,
+            checkpointed: None,
             fetched: None,
         }
     }
@@ -82,6 +85,15 @@ pub(super) fn encode<'a>(
 }
 
 impl Quorum {
+    /// Returns true once for each snapshot beyond the log's recovery point. Until the log is checkpointed, a start
+    /// after a crash reads records that the snapshot covers.
+    pub fn take_checkpoint_request(&self) -> bool {
+        let mut state = self.state.lock();
+        let Some(latest) = state.store.latest_id() else { return false };
+        state.snapshots.checkpointed.replace(latest) != Some(latest)
+            && latest.offset > state.log.recovery_point()
+    }
+
     /// Takes a snapshot in the background if one is due, by the bytes applied or the time passed since the last one.
     pub(super) fn maybe_snapshot(&self, state: &mut State) {
         let now = self.env.elapsed();

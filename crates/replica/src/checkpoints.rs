@@ -129,6 +129,16 @@ impl Checkpoints {
         self.write();
     }
 
+    /// Like [`Checkpoints::take`], for the metadata log alone.
+    pub fn take_of_metadata(&self) {
+        let Some(_turn) = self.checkpoint_lock.try_lock() else { return };
+        if !self.is_closing.load(Ordering::Acquire) && !self.dirs[self.metadata_dir].data.is_unusable() {
+            self.metadata.checkpoint();
+            // The error has been reported to the directory, and the next round retries.
+            let _ = self.write_in(self.metadata_dir);
+        }
+    }
+
     /// Writes the summaries of the bare logs that have changed, if the node keeps logs bare. Call this after a journal
     /// was emptied, because a replay changes the logs that it covers. Blocks.
     pub fn summarize(&self) {

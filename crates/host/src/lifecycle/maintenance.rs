@@ -215,6 +215,8 @@ fn flush(replicas: &Arc<Replicas>) {
     sync_together(due, &replicas.cluster.env);
     if replicas.dirs.iter().any(|dir| dir.data.needs_early_checkpoint()) {
         replicas.checkpoints.take();
+    } else if replicas.cluster.quorum.take_checkpoint_request() {
+        replicas.checkpoints.take_of_metadata();
     }
 }
 

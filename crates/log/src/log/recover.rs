@@ -13,7 +13,7 @@
 use std::io::{self, IoSlice};
 use std::ops::Range;
 
-use chronik_types::{LeaderEpoch, Millis, Offset};
+use chronik_types::{LeaderEpoch, Millis, Offset, TopicId};
 
 use super::opening::{Listing, Open, Recovery, TruncatedTail};
 use super::{Context, Log};
@@ -343,7 +343,8 @@ impl Log {
     /// Applies the batches in `[from, to)` to the producers.
     fn replay(&mut self, from: Offset, to: Offset) -> Result<(), LogError> {
         let files = self.files.clone();
-        if from >= to {
+        // The metadata log has no producers.
+        if from >= to || self.topic_id == TopicId::METADATA {
             return Ok(());
         }
         let first = self.segments.partition_point(|segment| segment.base() <= from).saturating_sub(1);

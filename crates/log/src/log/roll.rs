@@ -39,8 +39,11 @@ impl Log {
         if full || !offsets_fit {
             return Ok(true);
         }
-        let first = segment.first_timestamp(files);
-        let first = first.map_err(|error| LogError::io("read", &segment.files.path(Kind::Log), error))?;
+        let first = match segment.first_timestamp(files) {
+            // Damage is left to whoever reads that batch: it must not stop appends.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => return Ok(true),
+            first => first.map_err(|error| LogError::io("read", &segment.files.path(Kind::Log), error))?,
+        };
         let waited = match first.filter(|first| first.0 >= 0) {
             Some(first) => extent.timestamp.0.saturating_sub(first.0),
             None => now.0.saturating_sub(segment.begun.0),
