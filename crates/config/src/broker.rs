@@ -107,7 +107,7 @@ settings! { Reader, Broker;
         pub dedupe_buffer_bytes: u64 = "log.cleaner.dedupe.buffer.size",
         /// How full the key table may get.
         pub load_factor: f64 = "log.cleaner.io.buffer.load.factor",
-        /// The size of one read.
+        /// The least I/O of one step.
         pub io_buffer_bytes: u64 = "log.cleaner.io.buffer.size",
         /// Limits reads and writes combined.
         pub io_bytes_per_second: f64 = "log.cleaner.io.max.bytes.per.second",

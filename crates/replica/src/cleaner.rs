@@ -169,7 +169,7 @@ impl Cleaner {
         let Job { partition, mut cleaning } = job;
         loop {
             let config = self.config.load().cleaner.clone();
-            let bytes = config.io_buffer_bytes.max(64 << 10);
+            let bytes = step_bytes(&config);
             let (step, back) =
                 blocking::run_as(&*self.env, Urgency::Maintenance, move || (cleaning.step(bytes), cleaning))
                     .await;
@@ -291,7 +291,11 @@ fn begin(
     let config = cleaner.config.load().cleaner.clone();
     partition.leave_journal(log_to_clean.first_uncleanable);
     let bytes = config.dedupe_buffer_bytes / u64::from(config.threads.max(1));
-    let map = OffsetMap::new(usize::try_from(bytes).unwrap_or(usize::MAX), config.load_factor);
+    let map = OffsetMap::new(
+        usize::try_from(bytes).unwrap_or(usize::MAX),
+        config.load_factor,
+        cleaner.env.random(),
+    );
     let mut cleaning = partition.with_log(|log, _| log.begin_cleaning(log_to_clean, map, now)).flatten()?;
     let lag_max = Duration::from_millis(cleaner.config.load().replication.lag_max_ms);
     if let Some(offset) = partition.lowest_fetch_offset(cleaner.env.elapsed(), lag_max) {
@@ -317,6 +321,11 @@ fn swap_in(
         }
         Err(cleaned) => cleaned.discard().map(|()| false),
     }
+}
+
+/// The I/O of one step: what the throttle allows in 10 ms, within limits. Each step costs two changes of thread.
+fn step_bytes(config: &CleanerConfig) -> u64 {
+    ((config.io_bytes_per_second / 100.0) as u64).clamp(64 << 10, 4 << 20).max(config.io_buffer_bytes)
 }
 
 /// How long the throttle delays a cleaner that has read and written this much.

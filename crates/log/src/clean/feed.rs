@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use chronik_types::{LeaderEpoch, Offset};
 
-use super::filter::DECOMPRESSED_MAX;
+use super::filter::{DECOMPRESSED_MAX, verify};
 use crate::error::LogError;
 use crate::index::{AbortedTxn, txn};
 use chronik_records::batch::{BatchError, Entry, HEADER_LEN, HeaderMut};
@@ -81,11 +81,8 @@ impl Feed {
                 header.set_leader_epoch_from(&input.epochs);
             }
             let entry = Entry::parse(whole).map_err(invalid)?;
-            entry.verify_crc().map_err(invalid)?;
+            verify(entry, *next..input.bounds.end, at == 0).map_err(invalid)?;
             let end = entry.next_offset();
-            if end <= *next || end > input.bounds.end || (at > 0 && entry.stored_offset() < *next) {
-                return Err(bad(format!("a batch at offset {} is out of place", entry.stored_offset())));
-            }
             if input.wanted.contains(&end.plus(-1)) {
                 take(entry).map_err(invalid)?;
             }

@@ -9,21 +9,23 @@
 //! derive the epochs from the batches. If an epoch appeared to start later, a former leader would keep uncommitted
 //! records at those offsets.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::Bytes;
 use chronik_types::{Millis, Offset, ProducerId};
 
-use super::OffsetMap;
+use super::offset_map::{KeyHash, OffsetMap};
 use super::transactions::Transactions;
 use crate::producers::LastRecord;
 use chronik_records::batch::{
-    Batch, BatchBuilder, BatchError, Codec, Compression, Header, Record, Records, decompress,
+    Batch, BatchBuilder, BatchError, Codec, Compression, Entry, Header, Record, Records, decompress,
 };
 
 /// Cap for the decompression of one batch, in bytes.
 pub(super) const DECOMPRESSED_MAX: usize = 256 << 20;
+/// How many records have their slots of the offset map prefetched together.
+const PREFETCHED_RECORDS: usize = 64;
 
 /// The parameters of one compaction pass.
 #[derive(Debug)]
@@ -68,17 +70,19 @@ impl Rules {
         let is_control = header.is_control();
         let is_over = if is_control { transactions.on_control(batch)? } else { transactions.on_data(header) };
         let drops_records = is_over && (!is_control || self.may_drop_deletes(header));
-        if drops_records {
+        if drops_records || (!is_control && map.supersedes(header.base_offset(), header.last_offset())) {
             return Ok(self.without_records(header, map.latest()));
         }
         let body = decompress(batch, DECOMPRESSED_MAX)?;
         let mut tombstones = false;
         let mut kept: Vec<Record<'_>> = Vec::new();
-        for record in Records::new(header, &body) {
-            let record = record?;
-            if is_control || self.keeps(&record, header, map) {
-                tombstones |= record.value.is_none();
-                kept.push(record);
+        let mut records = HashedRecords::new(header, &body);
+        while let Some(group) = records.next_group(map)? {
+            for (record, hash) in group {
+                if is_control || self.keeps(record, *hash, header, map) {
+                    tombstones |= record.value.is_none();
+                    kept.push(*record);
+                }
             }
         }
         if kept.is_empty() {
@@ -117,13 +121,13 @@ impl Rules {
     }
 
     /// Whether a record must be retained (`Cleaner.shouldRetainRecord`).
-    fn keeps(&self, record: &Record<'_>, header: Header<'_>, map: &OffsetMap) -> bool {
+    fn keeps(&self, record: &Record<'_>, hash: Option<KeyHash>, header: Header<'_>, map: &OffsetMap) -> bool {
         if record.offset > map.latest() {
             return true;
         }
         // A record without a key means nothing in a compacted log.
-        let Some(key) = record.key else { return false };
-        if record.offset < map.get(key) {
+        let Some(hash) = hash else { return false };
+        if record.offset < map.get(hash) {
             return false;
         }
         record.value.is_some() || !self.may_drop_deletes(header)
@@ -151,21 +155,66 @@ impl Rules {
     }
 }
 
-/// Calls `take` with the key and offset of each record of a data batch. Stops and returns false when `take` does.
+/// Checks an entry's checksum, and that it lies within the `offsets` that are left of its segment: no checksum covers a
+/// base offset. The first entry of a segment may begin before them.
+pub(super) fn verify(entry: Entry<'_>, offsets: Range<Offset>, is_first: bool) -> Result<(), BatchError> {
+    entry.verify_crc()?;
+    let end = entry.next_offset();
+    if end <= offsets.start || end > offsets.end || (!is_first && entry.stored_offset() < offsets.start) {
+        return Err(BatchError::Header("its offsets are out of place"));
+    }
+    Ok(())
+}
+
+/// Enters the keys that a data batch has from `first_dirty` on into the map. Returns false if the map is full.
 ///
 /// Errors: the batch's content is malformed.
-pub(super) fn for_each_key(
+pub(super) fn map_batch(
     batch: Batch<'_>,
-    mut take: impl FnMut(&[u8], Offset) -> bool,
+    first_dirty: Offset,
+    map: &mut OffsetMap,
 ) -> Result<bool, BatchError> {
-    let body: Cow<'_, [u8]> = decompress(batch, DECOMPRESSED_MAX)?;
-    for record in Records::new(batch.header(), &body) {
-        let record = record?;
-        if let Some(key) = record.key
-            && !take(key, record.offset)
-        {
-            return Ok(false);
+    let header = batch.header();
+    let offsets = header.base_offset()..=header.last_offset();
+    let body = decompress(batch, DECOMPRESSED_MAX)?;
+    let mut records = HashedRecords::new(header, &body);
+    while let Some(group) = records.next_group(map)? {
+        for (record, hash) in group {
+            if !offsets.contains(&record.offset) {
+                return Err(BatchError::Header("a record lies outside the batch's offsets"));
+            }
+            if let Some(hash) = *hash
+                && record.offset >= first_dirty
+                && !map.put(hash, record.offset)
+            {
+                return Ok(false);
+            }
         }
     }
     Ok(true)
+}
+
+/// A record, and the hash of its key if it has one.
+type Hashed<'a> = (Record<'a>, Option<KeyHash>);
+
+/// Reads the records of a batch in groups, and prefetches the offset map's slots for each group.
+struct HashedRecords<'a> {
+    records: Records<'a>,
+    group: Vec<Hashed<'a>>,
+}
+
+impl<'a> HashedRecords<'a> {
+    fn new(header: Header<'_>, body: &'a [u8]) -> HashedRecords<'a> {
+        HashedRecords { records: Records::new(header, body), group: Vec::with_capacity(PREFETCHED_RECORDS) }
+    }
+
+    fn next_group(&mut self, map: &OffsetMap) -> Result<Option<&[Hashed<'a>]>, BatchError> {
+        self.group.clear();
+        for record in self.records.by_ref().take(PREFETCHED_RECORDS) {
+            let record = record?;
+            self.group.push((record, record.key.map(|key| map.hash(key))));
+        }
+        map.prefetch(self.group.iter().filter_map(|&(_, hash)| hash));
+        Ok((!self.group.is_empty()).then_some(&self.group))
+    }
 }

@@ -44,9 +44,12 @@ pub(crate) use filter::Rules;
 pub(crate) use output::CLEANED;
 pub(crate) use upgrade::Upgrade;
 
-use filter::{DECOMPRESSED_MAX, for_each_key};
+use filter::{DECOMPRESSED_MAX, map_batch, verify};
 use output::Output;
 use transactions::Transactions;
+
+/// How much a scan reads at a time. It stays in the processor's cache, and little is read beyond the end of a step.
+const CHUNK_BYTES: usize = 128 << 10;
 
 /// An input segment of the compaction.
 #[derive(Debug)]
@@ -83,15 +86,23 @@ pub(crate) enum Phase {
     /// The aborted transactions have yet to be read. Mapping begins with source `at`, whose base offset is `base`.
     Starting { at: usize, base: Offset, aborted: AbortedSearch },
     /// The offset map is being built.
-    Mapping { at: usize, position: u32, transactions: Transactions },
+    Mapping { at: usize, cursor: Cursor, transactions: Transactions },
     /// Segment groups are being copied. The first group is in progress if `output` is set.
     Copying {
         groups: VecDeque<Range<usize>>,
         at: usize,
-        position: u32,
+        cursor: Cursor,
         transactions: Transactions,
         output: Option<Box<Output>>,
     },
+}
+
+/// How far a source has been scanned.
+#[derive(Debug, Default)]
+pub(crate) struct Cursor {
+    position: u32,
+    /// The offset after the last batch, if there was one.
+    next: Option<Offset>,
 }
 
 /// The result of one [`Cleaning::step`].
@@ -134,7 +145,7 @@ impl Cleaning {
         if let Phase::Starting { at, base, aborted } = &self.phase {
             self.aborted = aborted.run().context("read the transaction indexes of", &self.dir)?;
             let transactions = Transactions::ending_from(&self.aborted, *base);
-            self.phase = Phase::Mapping { at: *at, position: 0, transactions };
+            self.phase = Phase::Mapping { at: *at, cursor: Cursor::default(), transactions };
         }
         if matches!(self.phase, Phase::Mapping { .. }) {
             self.map_keys(until)?;
@@ -162,13 +173,13 @@ impl Cleaning {
     }
 
     fn map_keys(&mut self, until: u64) -> Result<(), LogError> {
-        let Phase::Mapping { at, position, transactions } = &mut self.phase else { return Ok(()) };
+        let Phase::Mapping { at, cursor, transactions } = &mut self.phase else { return Ok(()) };
         let map = &mut self.map;
         let rules = &mut self.rules;
         let first_dirty = self.first_dirty;
         let mut is_full = false;
         while let Some(source) = self.sources.get(*at) {
-            let scan = Scan { files: &self.files, source, position, io_bytes: &mut self.io_bytes, until };
+            let scan = Scan { files: &self.files, source, cursor, io_bytes: &mut self.io_bytes, until };
             let pause = scan.run(|entry| {
                 is_full = !map_entry(entry, first_dirty, rules, map, transactions)?;
                 Ok(!is_full)
@@ -182,12 +193,13 @@ impl Cleaning {
             // Count any offset gap that an earlier compaction left before the next segment as mapped: nothing can be
             // appended there.
             map.reached(source.next.plus(-1));
-            (*at, *position) = (*at + 1, 0);
+            (*at, *cursor) = (*at + 1, Cursor::default());
         }
+        map.finish(first_dirty);
         self.phase = Phase::Copying {
             groups: self.groups()?,
             at: 0,
-            position: 0,
+            cursor: Cursor::default(),
             transactions: Transactions::new(std::mem::take(&mut self.aborted)),
             output: None,
         };
@@ -234,14 +246,14 @@ impl Cleaning {
     }
 
     fn copy(&mut self, until: u64) -> Result<Step, LogError> {
-        let Phase::Copying { groups, at, position, transactions, output } = &mut self.phase else {
+        let Phase::Copying { groups, at, cursor, transactions, output } = &mut self.phase else {
             return Ok(Step::More);
         };
         let Some(group) = groups.front().cloned() else { return Ok(Step::Done(self.map.latest().next())) };
         let out = match output {
             Some(output) => output,
             None => {
-                (*at, *position) = (group.start, 0);
+                (*at, *cursor) = (group.start, Cursor::default());
                 self.upgrade
                     .begin(self.sources[group.clone()].iter().map(|source| u64::from(source.size)).sum());
                 let first = &self.sources[group.start];
@@ -252,7 +264,7 @@ impl Cleaning {
         };
         while *at < group.end {
             let source = &self.sources[*at];
-            let scan = Scan { files: &self.files, source, position, io_bytes: &mut self.io_bytes, until };
+            let scan = Scan { files: &self.files, source, cursor, io_bytes: &mut self.io_bytes, until };
             let map = &self.map;
             let rules = &self.rules;
             let upgrade = &mut self.upgrade;
@@ -266,7 +278,7 @@ impl Cleaning {
             if matches!(pause, Pause::Budget) {
                 return Ok(Step::More);
             }
-            (*at, *position) = (*at + 1, 0);
+            (*at, *cursor) = (*at + 1, Cursor::default());
         }
         groups.pop_front();
         let Some(finished) = output.take() else { return Ok(Step::More) };
@@ -301,7 +313,7 @@ fn map_entry(
     if header.last_offset() < first_dirty {
         return Ok(true);
     }
-    if !is_aborted && !for_each_key(batch, |key, offset| offset < first_dirty || map.put(key, offset))? {
+    if !is_aborted && !map_batch(batch, first_dirty, map)? {
         return Ok(false);
     }
     map.reached(header.last_offset());
@@ -315,13 +327,13 @@ fn map_entry(
 struct Scan<'a> {
     files: &'a Files,
     source: &'a Source,
-    position: &'a mut u32,
+    cursor: &'a mut Cursor,
     io_bytes: &'a mut u64,
     until: u64,
 }
 
 impl Scan<'_> {
-    /// Verifies each batch's checksum and passes it to `take`, until `take` returns false, the segment ends or the
+    /// Verifies each batch and passes it to `take`, until `take` returns false, the segment ends or the
     /// budget is used up.
     fn run(self, mut take: impl FnMut(Entry<'_>) -> Result<bool, BatchError>) -> Result<Pause, LogError> {
         let path = self.source.files.path(Kind::Log);
@@ -329,7 +341,8 @@ impl Scan<'_> {
             LogError::corrupt(&path, format!("at position {position}: {error}"))
         };
         let log = self.source.files.log(self.files).context("open", &path)?;
-        let mut scan = BatchScan::new(&*log, *self.position, self.source.size);
+        let mut scan =
+            BatchScan::new(&*log, self.cursor.position, self.source.size).in_chunks_of(CHUNK_BYTES);
         loop {
             let (position, batch) = match scan.next() {
                 Ok(Some(next)) => next,
@@ -338,9 +351,11 @@ impl Scan<'_> {
                 Err(ScanError::Io(error)) => return Err(LogError::io("read", &path, error)),
             };
             let size = batch.as_bytes().len();
-            let taken =
-                batch.verify_crc().and_then(|()| take(batch)).map_err(|error| bad(position, &error))?;
-            *self.position = position + size as u32;
+            let offsets = self.cursor.next.unwrap_or(self.source.files.base())..self.source.next;
+            let taken = verify(batch, offsets, position == 0)
+                .and_then(|()| take(batch))
+                .map_err(|error| bad(position, &error))?;
+            *self.cursor = Cursor { position: position + size as u32, next: Some(batch.next_offset()) };
             *self.io_bytes += size as u64;
             if !taken {
                 return Ok(Pause::End);

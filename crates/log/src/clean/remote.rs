@@ -84,6 +84,7 @@ impl RemoteCleaning {
         if !self.is_full {
             self.map.reached(self.rules.upper.plus(-1));
         }
+        self.map.finish(self.first_dirty);
         self.transactions = Transactions::new(std::mem::take(&mut self.aborted));
         self.map.latest().next()
     }

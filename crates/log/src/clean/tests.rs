@@ -65,7 +65,7 @@ fn log_to_clean(log: &mut Log, now: i64) -> LogToClean {
 
 fn begin(log: &mut Log, now: i64, keys: usize) -> Option<Cleaning> {
     let log_to_clean = log_to_clean(log, now);
-    log.begin_cleaning(&log_to_clean, OffsetMap::new((keys + 2) * 24, 0.95), Millis(now))
+    log.begin_cleaning(&log_to_clean, OffsetMap::new((keys + 2) * 24, 0.95, 1), Millis(now))
 }
 
 fn clean(log: &mut Log, now: i64, keys: usize) -> Offset {
@@ -327,6 +327,24 @@ fn a_bad_batch_makes_a_log_uncleanable_and_nothing_else() {
     cleaning.abandon().unwrap();
     put(&mut log, 3, &[("a", Some("2"))]);
     assert!(!log.is_poisoned());
+}
+
+#[test]
+fn a_damaged_base_offset_makes_a_log_uncleanable() {
+    // The second batch is at offset 1. It is moved onto the first, onto the third, and beyond the segment.
+    for offset in [0_i64, 2, 3] {
+        let disk = MemoryDisk::new(1);
+        let mut log = open(&disk, options());
+        put(&mut log, 1, &[("a", Some("1"))]);
+        let position = log.read(Offset(0), 1000, Offset(1), true).unwrap().load().unwrap().len() as u64;
+        put(&mut log, 1, &[("b", Some("1"))]);
+        put(&mut log, 1, &[("a", Some("2"))]);
+        seal(&mut log, 1);
+        let file = disk.open(&Path::new(DIR).join("00000000000000000000.log"), Mode::Write).unwrap();
+        file.write_all_at(&mut [io::IoSlice::new(&offset.to_be_bytes())], position).unwrap();
+        let error = begin(&mut log, 2, 10).unwrap().step(1000).unwrap_err();
+        assert!(error.to_string().contains("out of place"), "{offset}: {error}");
+    }
 }
 
 #[test]

@@ -173,7 +173,7 @@ fn clean(log: &mut Log) {
     log.roll(NOW).unwrap();
     log.sync().unwrap();
     let dirty = log.log_to_clean(log.end_offset(), NOW).unwrap();
-    let mut cleaning = log.begin_cleaning(&dirty, OffsetMap::new(1 << 16, 0.9), NOW).unwrap();
+    let mut cleaning = log.begin_cleaning(&dirty, OffsetMap::new(1 << 16, 0.9, 1), NOW).unwrap();
     loop {
         match cleaning.step(100).unwrap() {
             Step::More => {}

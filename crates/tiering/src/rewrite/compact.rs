@@ -65,7 +65,11 @@ impl Job {
             return Ok(());
         };
         let bytes = cleaner.dedupe_buffer_bytes / u64::from(cleaner.threads.max(1));
-        let map = OffsetMap::new(usize::try_from(bytes).unwrap_or(usize::MAX), cleaner.load_factor);
+        let map = OffsetMap::new(
+            usize::try_from(bytes).unwrap_or(usize::MAX),
+            cleaner.load_factor,
+            tiering.env().random(),
+        );
         let now = tiering.cluster.clocks.now(tiering.env());
         let dirty = first_dirty..cleanable[cleanable.len() - 1].end;
         let delay_ms = i64::try_from(tiering.setting(|tier| tier.replace_delay_ms)).unwrap_or(i64::MAX);

@@ -145,7 +145,8 @@ fn a_recall_survives_a_power_failure_at_every_step() {
 /// Compacts each object on its own, and returns the offsets of the records that are left.
 fn compact(log: &Log, objects: &mut [Object], now: i64) -> Vec<i64> {
     let dirty = Offset(0)..objects[objects.len() - 1].0.end;
-    let mut cleaning = log.begin_remote_cleaning(dirty.clone(), OffsetMap::new(1000, 0.9), Millis(now), 500);
+    let mut cleaning =
+        log.begin_remote_cleaning(dirty.clone(), OffsetMap::new(1000, 0.9, 1), Millis(now), 500);
     for object in objects.iter() {
         cleaning.add_aborted(&input(object), &object.2).unwrap();
     }

@@ -67,7 +67,7 @@ impl Rig {
 
     fn compact(&mut self) {
         let range = self.log.log_to_clean(self.log.end_offset(), NOW).unwrap();
-        let Some(mut cleaning) = self.log.begin_cleaning(&range, OffsetMap::new(1024, 0.9), NOW) else {
+        let Some(mut cleaning) = self.log.begin_cleaning(&range, OffsetMap::new(1024, 0.9, 1), NOW) else {
             return;
         };
         loop {

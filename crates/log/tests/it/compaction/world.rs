@@ -316,7 +316,7 @@ impl World {
         // Treat all durable records as committed: neither they nor the markers that made them cleanable are ever
         // truncated.
         self.settled = self.settled.max(end.min(self.log().durable_offset()));
-        let map = OffsetMap::new((keys + 2) * 24, 0.9);
+        let map = OffsetMap::new((keys + 2) * 24, 0.9, 1);
         let Some(mut cleaning) = self.log().begin_cleaning(&log_to_clean, map, now) else { return };
         if !whole {
             // Appends continue during the cleaning.

@@ -29,7 +29,7 @@ const RATIO_MAX: usize = 255;
 const SPARE_LEN_MAX: usize = 256 << 10;
 
 thread_local! {
-    /// The buffer of this thread's last [`Reader`]. A new one has to be zeroed, at the largest size that a block may have.
+    /// The buffer of this thread's last [`Reader`]. A new one has to be zeroed up to a block's largest size.
     static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
