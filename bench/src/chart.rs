@@ -9,18 +9,19 @@ use plotters::prelude::{
 };
 use plotters::style::{BLACK, Color, IntoFont};
 
-use super::load::{ROWS, Work};
 use super::peer::Peer;
 use super::report::{Report, median};
+use super::rows::{ROWS, Row, Work};
 
 const SIZE: (u32, u32) = (820, 420);
-const COLOURS: [RGBColor; 6] = [
+const COLOURS: [RGBColor; 7] = [
     RGBColor(0, 114, 178),
     RGBColor(86, 180, 233),
     RGBColor(213, 94, 0),
     RGBColor(230, 159, 0),
     RGBColor(120, 120, 120),
     RGBColor(0, 158, 115),
+    RGBColor(204, 121, 167),
 ];
 /// The records per second of the charted rows.
 const RATE: u64 = 5000;
@@ -72,9 +73,9 @@ pub fn draw(report: &Report, peers: &[Peer], file: &Path) -> Result<()> {
 
 /// Returns a peer's points as (partitions, milliseconds).
 fn line(report: &Report, peer: Peer) -> Vec<(f64, f64)> {
-    let point = |row: &super::load::Row| {
+    let point = |row: &Row| {
         let Work::Latency { rate: RATE, acks: -1, partitions, .. } = row.work else { return None };
-        let p50: Vec<f64> = report.of(row.name, peer).iter().filter_map(|run| run.p50).collect();
+        let p50: Vec<f64> = report.of(row.name, peer).iter().filter_map(|run| run.latencies.p50).collect();
         (!p50.is_empty()).then(|| (f64::from(partitions), median(p50) / 1e3))
     };
     ROWS.iter().filter_map(point).collect()

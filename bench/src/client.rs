@@ -1,6 +1,6 @@
 //! A minimal client for the few requests that the benchmark sends itself, in old versions that every peer supports:
-//! ApiVersions 0, Metadata 4, CreateTopics 2, Produce 7, ListOffsets 1 and FindCoordinator 0. They time the startup,
-//! and check that a peer holds what it acknowledged. Most of the load comes from librdkafka.
+//! ApiVersions 0, Metadata 4, CreateTopics 2, DeleteTopics 1, IncrementalAlterConfigs 0, Produce 7, ListOffsets 1 and
+//! FindCoordinator 0. They time the startup, manage the rows' topics, and check that a peer holds what it acknowledged.
 
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
@@ -8,13 +8,17 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use super::batch::Values;
+
 pub const PRODUCE: i16 = 0;
 pub const FETCH: i16 = 1;
 const LIST_OFFSETS: i16 = 2;
 const METADATA: i16 = 3;
-pub const FIND_COORDINATOR: i16 = 10;
-const API_VERSIONS: i16 = 18;
+const FIND_COORDINATOR: i16 = 10;
+pub const API_VERSIONS: i16 = 18;
 const CREATE_TOPICS: i16 = 19;
+const DELETE_TOPICS: i16 = 20;
+const INCREMENTAL_ALTER_CONFIGS: i16 = 44;
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 const LATEST: i64 = -1;
 
@@ -63,25 +67,9 @@ impl Client {
     }
 
     pub fn api_versions(&mut self) -> Result<()> {
-        self.announced().map(|_| ())
-    }
-
-    /// Returns whether the broker lists the API `key` in ApiVersions.
-    pub fn announces(&mut self, key: i16) -> Result<bool> {
-        Ok(self.announced()?.contains(&key))
-    }
-
-    fn announced(&mut self) -> Result<Vec<i16>> {
-        let mut answer = self.call(API_VERSIONS, 0, &[])?;
-        let error = answer.i16()?;
+        let error = self.call(API_VERSIONS, 0, &[])?.i16()?;
         ensure!(error == 0, "ApiVersions: error {error}");
-        let mut keys = Vec::new();
-        for _ in 0..answer.i32()? {
-            keys.push(answer.i16()?);
-            answer.i16()?;
-            answer.i16()?;
-        }
-        Ok(keys)
+        Ok(())
     }
 
     /// Creates a topic. Fails if it already exists.
@@ -100,6 +88,36 @@ impl Client {
         answer.string()?;
         let error = answer.i16()?;
         ensure!(error == 0, "CreateTopics {topic}: error {error}");
+        Ok(())
+    }
+
+    pub fn delete_topic(&mut self, topic: &str) -> Result<()> {
+        let mut body = 1_i32.to_be_bytes().to_vec();
+        put_string(&mut body, topic);
+        body.extend(30_000_i32.to_be_bytes());
+        let mut answer = self.call(DELETE_TOPICS, 1, &body)?;
+        answer.i32()?; // throttle time
+        answer.i32()?; // one topic
+        answer.string()?;
+        let error = answer.i16()?;
+        ensure!(error == 0, "DeleteTopics {topic}: error {error}");
+        Ok(())
+    }
+
+    /// Sets one config of a topic.
+    pub fn configure(&mut self, topic: &str, key: &str, value: &str) -> Result<()> {
+        let mut body = vec![0, 0, 0, 1, 2]; // one resource, a topic
+        put_string(&mut body, topic);
+        body.extend(1_i32.to_be_bytes());
+        put_string(&mut body, key);
+        body.push(0); // set
+        put_string(&mut body, value);
+        body.push(0); // not only validate
+        let mut answer = self.call(INCREMENTAL_ALTER_CONFIGS, 0, &body)?;
+        answer.i32()?; // throttle time
+        answer.i32()?; // one resource
+        let error = answer.i16()?;
+        ensure!(error == 0, "IncrementalAlterConfigs {topic}, {key}={value}: error {error}");
         Ok(())
     }
 
@@ -142,7 +160,7 @@ impl Client {
     /// code, or 0 if all succeed.
     pub fn produce_one(&mut self, topic: &str, partitions: i32) -> Result<i16> {
         let indexes: Vec<i32> = (0..partitions).collect();
-        self.call(PRODUCE, 7, &produce_body(topic, &indexes, &batch(1, 1)))?.produce_error()
+        self.call(PRODUCE, 7, &produce_body(topic, &indexes, &Values::Random(1).batch(1)))?.produce_error()
     }
 
     /// Sends FindCoordinator, which makes the broker create the offsets topic if necessary.
@@ -201,50 +219,6 @@ pub fn produce_body(topic: &str, partitions: &[i32], batch: &[u8]) -> Vec<u8> {
         body.extend(batch);
     }
     body
-}
-
-/// Appends a number as the signed varint of records.
-fn put_varint(out: &mut Vec<u8>, number: usize) {
-    let mut rest = number << 1;
-    while rest >= 0x80 {
-        out.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest as u8);
-}
-
-/// Encodes a v2 batch of records that have no key and a value of `value_bytes`.
-pub fn batch(count: usize, value_bytes: usize) -> Vec<u8> {
-    let value: Vec<u8> = (0..value_bytes).map(|at| (at * at / 7) as u8).collect();
-    let mut checked = 0_i16.to_be_bytes().to_vec(); // attributes
-    checked.extend((count as i32 - 1).to_be_bytes()); // last offset delta
-    let now = std::time::SystemTime::now()
-        .duration_since(std::time::UNIX_EPOCH)
-        .map_or(0, |d| d.as_millis() as i64);
-    checked.extend(now.to_be_bytes());
-    checked.extend(now.to_be_bytes());
-    checked.extend((-1_i64).to_be_bytes()); // producer id
-    checked.extend((-1_i16).to_be_bytes());
-    checked.extend((-1_i32).to_be_bytes());
-    checked.extend((count as i32).to_be_bytes());
-    for offset_delta in 0..count {
-        let mut record = vec![0, 0]; // attributes, timestamp delta
-        put_varint(&mut record, offset_delta);
-        record.push(1); // no key
-        put_varint(&mut record, value_bytes);
-        record.extend(&value);
-        record.push(0); // no headers
-        put_varint(&mut checked, record.len());
-        checked.extend(record);
-    }
-    let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, &checked) as u32;
-    let mut batch = 0_i64.to_be_bytes().to_vec();
-    batch.extend((4 + 1 + 4 + checked.len() as i32).to_be_bytes());
-    batch.extend((-1_i32).to_be_bytes()); // leader epoch
-    batch.push(2);
-    batch.extend(crc.to_be_bytes());
-    batch.extend(checked);
-    batch
 }
 
 pub fn put_string(out: &mut Vec<u8>, text: &str) {

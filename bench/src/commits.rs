@@ -47,7 +47,6 @@ pub fn run(port: u16, topic: &str, partitions: i32, groups: usize, lasting: Dura
         count += answered;
         latencies.extend(delays);
     }
-    latencies.sort_by(f64::total_cmp);
     let request_bytes = request(topic, 0).len() as u64;
     Ok(Commits { count, request_bytes, elapsed, latencies })
 }

@@ -1,9 +1,9 @@
 //! A minimal broker that does only what this load requires: parse the request, verify each batch's checksum, assign
-//! offsets, write to one file per partition (optionally syncing it), and respond.
+//! offsets, write to one file per partition (optionally making it durable), and respond. It does not decompress.
 //!
-//! It shows the limit of the machine, as a baseline for real brokers. It has no recovery, no configuration, and no error
-//! handling beyond closing the connection. It supports only the request versions that librdkafka picks when a broker
-//! offers no newer ones.
+//! It shows the limit of the machine, as a baseline for real brokers. It has no recovery, no configuration, and no
+//! error handling beyond closing the connection. It supports only the request versions that librdkafka picks when a
+//! broker offers no newer ones.
 //!
 //! Each of the first connections has a thread. The others share one, which answers all that are ready after one sync.
 
@@ -23,6 +23,7 @@ use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, EventData, EventFlags};
 
 use super::client::put_string;
+use super::journal::{Blocks, Journal, sync_file_system};
 
 /// Serve as the floor broker (started by `bench`)
 #[derive(clap::Args)]
@@ -31,7 +32,7 @@ pub struct Options {
     port: u16,
     #[arg(long)]
     directory: PathBuf,
-    /// Sync the partitions' files before a produce request is answered
+    /// Make the batches durable before a produce request is answered
     #[arg(long)]
     sync: bool,
 }
@@ -40,12 +41,16 @@ const READ_BYTES: usize = 4 << 20;
 /// The most connections that have a thread of their own, and the read buffer of each of the others.
 const THREADS_MAX: usize = 32;
 const SHARED_READ_BYTES: usize = 4 << 10;
-/// Up to this many files are synced one by one. One `syncfs` is cheaper for more.
+/// Up to this many files are synced one by one. For more, the journal or one `syncfs` is cheaper.
 const SINGLY_MAX: usize = 3;
+/// The largest batch for which writing it twice is cheaper than a `syncfs`.
+const JOURNALED_BYTES_MAX: usize = 32 << 10;
+/// How often a connection reads what else has arrived before it syncs.
+const READS_MAX: usize = 16;
 /// The API key and its oldest and newest version. FindCoordinator (10) is listed only because librdkafka otherwise
 /// assumes that the broker is too old for lz4.
-const VERSIONS: [(i16, i16, i16); 8] =
-    [(0, 3, 7), (1, 4, 4), (2, 1, 1), (3, 0, 4), (10, 0, 0), (18, 0, 0), (19, 2, 2), (22, 0, 0)];
+const VERSIONS: [(i16, i16, i16); 9] =
+    [(0, 3, 7), (1, 4, 4), (2, 1, 1), (3, 0, 4), (10, 0, 0), (18, 0, 0), (19, 2, 2), (20, 1, 1), (22, 0, 0)];
 const CRC_AT: usize = 17;
 const LAST_DELTA_AT: usize = 23;
 
@@ -54,6 +59,17 @@ struct Broker {
     directory: PathBuf,
     sync: bool,
     topics: Mutex<BTreeMap<String, Vec<Arc<Partition>>>>,
+    /// Created when it is first needed.
+    journal: Mutex<Option<Journal>>,
+}
+
+/// What a thread has appended since its last sync.
+#[derive(Default)]
+struct Round {
+    dirty: Vec<Arc<Partition>>,
+    /// A copy of the batches, unless `has_large` is set.
+    batches: Blocks,
+    has_large: bool,
 }
 
 struct Partition {
@@ -86,6 +102,7 @@ pub fn run(options: Options) -> Result<()> {
         directory: options.directory,
         sync: options.sync,
         topics: Mutex::default(),
+        journal: Mutex::default(),
     });
     let shared = Arc::new(Shared::new()?);
     let threads = Arc::new(AtomicUsize::new(0));
@@ -126,16 +143,21 @@ impl Connection {
 
     /// Processes all complete requests that have arrived, syncs once for all of them, and then responds.
     fn serve(mut self, broker: &Broker) -> io::Result<()> {
+        let mut round = Round::default();
         loop {
-            let mut dirty = Vec::new();
-            self.read(broker, &mut dirty)?;
-            settle(broker, &dirty)?;
+            for _ in 0..READS_MAX {
+                self.read(broker, &mut round)?;
+                if !broker.sync || rustix::io::ioctl_fionread(&self.stream)? == 0 {
+                    break;
+                }
+            }
+            settle(broker, &mut round)?;
             self.respond()?;
         }
     }
 
     /// Reads once, and processes the complete requests. The end of the stream is an error.
-    fn read(&mut self, broker: &Broker, dirty: &mut Vec<Arc<Partition>>) -> io::Result<()> {
+    fn read(&mut self, broker: &Broker, round: &mut Round) -> io::Result<()> {
         let Connection { stream, buffer, low, high, out } = self;
         match stream.read(&mut buffer[*high..])? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -149,7 +171,7 @@ impl Connection {
                 }
                 break;
             }
-            answer(broker, &mut buffer[*low + 4..*low + 4 + size], out, dirty)?;
+            answer(broker, &mut buffer[*low + 4..*low + 4 + size], out, round)?;
             *low += 4 + size;
         }
         if low == high {
@@ -187,6 +209,7 @@ impl Shared {
 
     fn serve(&self, broker: &Broker) -> io::Result<()> {
         let mut ready = Vec::with_capacity(1024);
+        let mut round = Round::default();
         loop {
             ready.clear();
             rustix::io::retry_on_intr(|| epoll::wait(&self.epoll, spare_capacity(&mut ready), None))?;
@@ -198,26 +221,36 @@ impl Shared {
                     }
                 }
             };
-            let mut dirty = Vec::new();
-            each(&mut |connection| connection.read(broker, &mut dirty));
-            settle(broker, &dirty)?;
+            each(&mut |connection| connection.read(broker, &mut round));
+            settle(broker, &mut round)?;
             each(&mut Connection::respond);
         }
     }
 }
 
-fn settle(broker: &Broker, dirty: &[Arc<Partition>]) -> io::Result<()> {
-    if broker.sync && dirty.len() > SINGLY_MAX {
-        rustix::fs::syncfs(&dirty[0].file)?;
-        // On ext4 without a journal, `syncfs` leaves the last inodes in the disk's cache.
-        dirty[0].file.sync_data()?;
-    } else if broker.sync {
-        dirty.iter().try_for_each(|partition| partition.file.sync_data())?;
+fn settle(broker: &Broker, round: &mut Round) -> io::Result<()> {
+    if broker.sync {
+        sync(broker, round)?;
     }
-    for partition in dirty.iter().filter(|partition| lock(&partition.log).is_awaited) {
+    for partition in round.dirty.drain(..).filter(|partition| lock(&partition.log).is_awaited) {
         partition.grown.notify_all();
     }
+    round.batches.clear();
+    round.has_large = false;
     Ok(())
+}
+
+fn sync(broker: &Broker, round: &mut Round) -> io::Result<()> {
+    if round.dirty.len() <= SINGLY_MAX {
+        return round.dirty.iter().try_for_each(|partition| partition.file.sync_data());
+    }
+    if round.has_large {
+        return sync_file_system(&round.dirty[0].file);
+    }
+    match &mut *lock(&broker.journal) {
+        Some(journal) => journal.write(&mut round.batches),
+        none => none.insert(Journal::create(&broker.directory.join("journal"))?).write(&mut round.batches),
+    }
 }
 
 fn send(stream: &mut TcpStream, pieces: Vec<Piece>) -> io::Result<()> {
@@ -242,12 +275,7 @@ fn send(stream: &mut TcpStream, pieces: Vec<Piece>) -> io::Result<()> {
     stream.write_all(&bytes)
 }
 
-fn answer(
-    broker: &Broker,
-    request: &mut [u8],
-    out: &mut Vec<Piece>,
-    dirty: &mut Vec<Arc<Partition>>,
-) -> io::Result<()> {
+fn answer(broker: &Broker, request: &mut [u8], out: &mut Vec<Piece>, round: &mut Round) -> io::Result<()> {
     let mut reader = Reader { bytes: request, at: 0 };
     let key = reader.i16()?;
     let version = reader.i16()?;
@@ -258,6 +286,7 @@ fn answer(
         18 => api_versions(version, &mut body),
         3 => metadata(broker, &mut reader, version, &mut body)?,
         19 => create_topics(broker, &mut reader, &mut body)?,
+        20 => delete_topics(broker, &mut reader, &mut body)?,
         22 => put(
             &mut body,
             &[&0_i32.to_be_bytes(), &0_i16.to_be_bytes(), &1_i64.to_be_bytes(), &0_i16.to_be_bytes()],
@@ -265,7 +294,7 @@ fn answer(
         2 => list_offsets(broker, &mut reader, &mut body)?,
         1 => return fetch(broker, &mut reader, &body, out),
         0 => {
-            if !produce(broker, &mut reader, version, &mut body, dirty)? {
+            if !produce(broker, &mut reader, version, &mut body, round)? {
                 return Ok(());
             }
         }
@@ -338,13 +367,26 @@ fn create_topics(broker: &Broker, reader: &mut Reader, body: &mut Vec<u8>) -> io
     Ok(())
 }
 
+fn delete_topics(broker: &Broker, reader: &mut Reader, body: &mut Vec<u8>) -> io::Result<()> {
+    let count = reader.i32()?;
+    put(body, &[&0_i32.to_be_bytes(), &count.to_be_bytes()]);
+    for _ in 0..count {
+        let name = reader.string()?;
+        let partitions = lock(&broker.topics).remove(name).unwrap_or_default();
+        (0..partitions.len()).try_for_each(|number| std::fs::remove_file(broker.path(name, number)))?;
+        put_string(body, name);
+        body.extend(0_i16.to_be_bytes());
+    }
+    Ok(())
+}
+
 /// Handles Produce. Returns whether the client expects a response.
 fn produce(
     broker: &Broker,
     reader: &mut Reader,
     version: i16,
     body: &mut Vec<u8>,
-    dirty: &mut Vec<Arc<Partition>>,
+    round: &mut Round,
 ) -> io::Result<bool> {
     reader.string()?; // transactional id
     let acks = reader.i16()?;
@@ -359,7 +401,11 @@ fn produce(
         for _ in 0..count {
             let number = reader.i32()?;
             let partition = broker.partition(&name, number)?;
-            let base = append(&partition, reader.bytes()?)?;
+            let batch = reader.bytes()?;
+            let base = append(&partition, batch)?;
+            if broker.sync && !round.has_large {
+                round.has_large = batch.len() > JOURNALED_BYTES_MAX || !round.batches.push(batch);
+            }
             put(
                 body,
                 &[&number.to_be_bytes(), &0_i16.to_be_bytes(), &base.to_be_bytes(), &(-1_i64).to_be_bytes()],
@@ -367,8 +413,8 @@ fn produce(
             if version >= 5 {
                 body.extend(0_i64.to_be_bytes());
             }
-            if !dirty.iter().any(|d| Arc::ptr_eq(d, &partition)) {
-                dirty.push(partition);
+            if !round.dirty.iter().any(|d| Arc::ptr_eq(d, &partition)) {
+                round.dirty.push(partition);
             }
         }
     }
@@ -503,12 +549,16 @@ impl Broker {
         }
         let mut made = Vec::new();
         for number in 0..partitions {
-            let path = self.directory.join(format!("{name}-{number}.log"));
+            let path = self.path(name, number);
             let file = File::options().create(true).truncate(true).read(true).write(true).open(path)?;
             made.push(Arc::new(Partition { file, log: Mutex::default(), grown: Condvar::new() }));
         }
         topics.insert(name.to_owned(), made.clone());
         Ok(made)
+    }
+
+    fn path(&self, topic: &str, partition: usize) -> PathBuf {
+        self.directory.join(format!("{topic}-{partition}.log"))
     }
 
     fn partition(&self, name: &str, number: i32) -> io::Result<Arc<Partition>> {

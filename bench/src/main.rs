@@ -1,41 +1,49 @@
 //! `cargo xtask bench`: compares Chronik with other brokers on this machine, under the same load from a third-party
 //! client, in one table.
 //!
-//! To keep the results meaningful, every peer is started repeatedly, in a rotating order. Memory is touched first,
-//! because fresh pages are slow on virtual machines. A run waits for a quiet machine, and is repeated, up to a limit, if
-//! other processes used too much of it. The broker's end offsets must match the client's count. The table shows medians
-//! and ranges, never a best run.
+//! A shared machine's speed varies more than most code changes affect it. So all peers are up at once, and take turns
+//! at each row, back to back and in a rotating order. A run waits for a quiet machine, and is repeated, up to a limit,
+//! if other processes used too much of it. The broker's end offsets must match the client's count. The table shows
+//! medians and ranges, never a best run.
 
 #![allow(unreachable_pub, reason = "in a binary, `pub` means: for the other modules")]
 #![expect(clippy::print_stdout, reason = "a report on the terminal is what this command is for")]
 
-mod against;
+mod batch;
 mod chart;
 mod client;
 mod commits;
+mod compaction;
 mod floor;
+mod java;
+mod journal;
 mod load;
 mod peer;
 mod prepare;
 mod proc;
+mod program;
 mod quiet;
 mod raw;
 mod report;
+mod rows;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, Subcommand, ValueEnum};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use load::{Loader, ROWS, Row, Run, Scale, Work};
+use load::{Loader, Run, Scale};
 use peer::{Peer, Running};
 use prepare::Tools;
 use report::{Idle, Report, Restart};
+use rows::{FILL, ROWS, Row, START};
 
 /// Compare Chronik with its peers under the same load, in one table
+///
+/// Chronik is built from this tree, unless the environment variable CHRONIK_BIN names a binary.
 #[derive(Parser)]
 #[command(name = "cargo xtask bench", bin_name = "cargo xtask bench")]
 struct Arguments {
@@ -57,16 +65,17 @@ pub struct Options {
     /// Minutes instead of an hour: one repetition, a tenth of the records
     #[arg(long)]
     quick: bool,
-    /// Number of repetitions for each peer [default: 5, quick: 1, with --against: 21]
+    /// Number of repetitions for each peer [default: 5, quick: 1]
     #[arg(long)]
     repeat: Option<usize>,
-    /// The brokers to compare [default: all; in a cluster all but the floors, which do not replicate]
+    /// The brokers to compare [default: all; with --against: chronik]
     #[arg(long, value_delimiter = ',')]
     peers: Vec<Peer>,
     /// Three nodes instead of one, topics with a replica on each, min.insync.replicas=2, acks=all
     #[arg(long)]
     cluster: bool,
-    /// Only rows whose name contains this; may be given several times
+    /// Only rows whose name contains this; may be given several times. "start" times the start and
+    /// watches the idle broker, and "fill" also times a start after `kill -9` with 10 GB [default: all but "fill"]
     #[arg(long)]
     rows: Vec<String>,
     /// Repeat a run in which other processes used more than this share of the machine
@@ -80,8 +89,8 @@ pub struct Options {
     /// Draw how latency grows with the number of partitions into this SVG file
     #[arg(long)]
     chart: Option<PathBuf>,
-    /// Compare with this other build of Chronik instead of the peers, in pairs of runs
-    #[arg(long, value_name = "BINARY", conflicts_with_all = ["peers", "output", "chart", "foreign_percent_max"])]
+    /// Add this build of Chronik to the peers, as "other"
+    #[arg(long, value_name = "BINARY")]
     against: Option<PathBuf>,
 }
 
@@ -98,17 +107,29 @@ impl Options {
         }
     }
 
-    fn rows(&self) -> impl Iterator<Item = &'static Row> {
-        let is_named = |row: &&Row| {
-            self.rows.is_empty() && row.name != load::FILL
-                || self.rows.iter().any(|part| row.name.contains(part.as_str()))
-        };
-        ROWS.iter().filter(is_named).filter(|row| !self.cluster || row.is_for_clusters())
+    fn names(&self, row: &str) -> bool {
+        self.rows.iter().any(|part| row.contains(part.as_str()))
+    }
+
+    fn chooses(&self, row: &str) -> bool {
+        self.rows.is_empty() || self.names(row)
     }
 
     fn peers(&self) -> Vec<Peer> {
-        let chosen = if self.peers.is_empty() { Peer::value_variants() } else { &self.peers };
-        chosen.iter().copied().filter(|peer| !self.cluster || !peer.is_floor()).collect()
+        let default = if self.against.is_some() { &[Peer::Chronik] } else { Peer::value_variants() };
+        let mut peers = if self.peers.is_empty() { default.to_vec() } else { self.peers.clone() };
+        peers.extend(self.against.as_ref().map(|_| Peer::Other));
+        peers.sort();
+        peers.dedup();
+        peers
+    }
+
+    /// Returns the turns of `count` peers, as the repetition and the peer's index. Each repetition begins with the next
+    /// peer.
+    fn turns(&self, count: usize) -> impl Iterator<Item = (usize, usize)> {
+        let repetitions = 0..self.repeat.unwrap_or(if self.quick { 1 } else { 5 });
+        repetitions
+            .flat_map(move |repetition| (0..count).map(move |at| (repetition, (repetition + at) % count)))
     }
 }
 
@@ -120,7 +141,9 @@ enum Output {
 
 /// How many attempts a noisy run gets before the least noisy one is kept and marked.
 const TRIES: usize = 3;
-const TOUCH_MIB: usize = 4096;
+/// The brokers that run the rows do without these delays, so that no run has to wait for one.
+const NO_DELAYS: &str = "log.initial.task.delay.ms=0\nlog.segment.delete.delay.ms=100\nlog.cleaner.backoff.ms=200\n\
+                         group.initial.rebalance.delay.ms=0\n";
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
@@ -133,7 +156,7 @@ fn main() -> Result<()> {
 fn run(options: &Options) -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the workspace's folder")?;
     let peers = options.peers();
-    let tools = prepare::tools(root)?;
+    let tools = prepare::tools(root, options.against.as_deref())?;
     let home = options
         .directory
         .clone()
@@ -142,23 +165,15 @@ fn run(options: &Options) -> Result<()> {
     // A thousand connections exceed the usual soft limit, here and in the floor broker.
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
-    touch_memory(if options.quick { TOUCH_MIB / 4 } else { TOUCH_MIB });
-    if let Some(other) = &options.against {
-        println!("{}\n\n{}", machine(), against::compare(options, &tools, other, &home)?);
-        return if options.directory.is_none() { Ok(fs::remove_dir_all(&home)?) } else { Ok(()) };
-    }
     let mut report = Report { machine: machine(), nodes: options.nodes(), ..Report::default() };
-    for repetition in 0..options.repeat.unwrap_or(if options.quick { 1 } else { 5 }) {
-        let mut turn = peers.clone();
-        turn.rotate_left(repetition % peers.len().max(1));
-        for peer in turn {
-            progress(&format!("repetition {}: {}", repetition + 1, peer.name()));
-            if let Err(error) = one_turn(options, &tools, &home, peer, repetition, &mut report) {
-                report.failures.push(format!("{}: {error:#}", peer.name()));
-                progress(&format!("FAILED {}: {error:#}", peer.name()));
+    if options.chooses(START) || options.names(FILL.name) {
+        for (repetition, at) in options.turns(peers.len()) {
+            if let Err(error) = time_starts(options, &tools, &home, peers[at], repetition, &mut report) {
+                fail(&mut report, START, peers[at], &error);
             }
         }
     }
+    run_rows(options, &tools, &home, &mut report);
     if options.directory.is_none() && report.failures.is_empty() {
         fs::remove_dir_all(&home)?;
     }
@@ -178,9 +193,9 @@ fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Starts the broker, measures it while it is idle, warms it up, and runs the chosen rows on it. Then times a restart
-/// after `kill -9`, unless it is a floor broker.
-fn one_turn(
+/// Starts the peer, and measures it while it is idle. If [`FILL`] is named, runs it and times a restart after `kill
+/// -9`.
+fn time_starts(
     options: &Options,
     tools: &Tools,
     home: &Path,
@@ -188,44 +203,58 @@ fn one_turn(
     repetition: usize,
     report: &mut Report,
 ) -> Result<()> {
+    progress(&format!("{START}: {}", peer.name()));
     wait_for_quiet(options);
-    let mut broker = peer::start(peer, tools, home, options.nodes())?;
+    let mut broker = peer::start(peer, tools, home, options.nodes(), "")?;
     report.idle.push(idle(&broker, options.quick));
-    let scale = options.scale();
-    let mut loader = Loader::new(tools, home, Scale { divide: 10, disk_wait_max: Duration::ZERO, ..scale });
-    // Warm up with a tenth of a produce row that is not measured: a JIT compiler needs work before it reaches full
-    // speed.
-    loader.run(&broker, &ROWS[1], repetition).context("warm up")?;
-    for row in options.rows().filter(|row| matches!(row.work, Work::Read | Work::Crowd { .. })) {
-        loader.run(&broker, row, repetition).context("warm up")?;
+    // The floor broker has no recovery, so there is no restart to measure.
+    if options.names(FILL.name) && !peer.is_floor() {
+        report.runs.push(Loader::new(tools, home, options.scale()).run_and_keep(&broker, &FILL, repetition)?);
+        let gb = broker.gb_on_disk()?;
+        let ms = broker.restart(tools, home).context("start after kill -9")?.as_secs_f64() * 1e3;
+        progress(&format!("  after kill -9, with {gb:.1} GB: {ms:.0} ms to the first ack"));
+        report.restarts.push(Restart { peer, gb, to_first_ack_ms: ms });
     }
-    loader.scale = scale;
-    for row in options.rows() {
-        match quiet_run(options, &mut loader, &broker, row, repetition) {
-            Ok(run) => {
-                progress(&format!("  {}: {}", row.name, brief(&run)));
-                report.runs.push(run);
+    Ok(())
+}
+
+/// Starts every peer that a chosen row suits, and lets them take turns at each row.
+fn run_rows(options: &Options, tools: &Tools, home: &Path, report: &mut Report) {
+    let nodes = options.nodes();
+    let rows = || ROWS.iter().filter(|row| options.chooses(row.name));
+    let mut brokers = Vec::new();
+    for peer in options.peers().into_iter().filter(|&peer| rows().any(|row| row.suits(peer, nodes))) {
+        match peer::start(peer, tools, home, nodes, NO_DELAYS) {
+            Ok(broker) => brokers.push(broker),
+            Err(error) => fail(report, "start", peer, &error),
+        }
+    }
+    let mut loader = Loader::new(tools, home, options.scale());
+    for row in rows() {
+        let brokers: Vec<&Running> = brokers.iter().filter(|broker| row.suits(broker.peer, nodes)).collect();
+        // A JIT compiler needs work before it reaches full speed, so Kafka gets a run that is not measured.
+        for broker in brokers.iter().filter(|broker| broker.peer.is_kafka()) {
+            if let Err(error) = loader.run(broker, row, 0) {
+                fail(report, row.name, broker.peer, &error.context("warm up"));
             }
-            Err(error) if error.is::<load::NoGroups>() => {
-                report.notes.push(format!("left out: {error:#}"));
-            }
-            Err(error) => {
-                progress(&format!("  FAILED {error:#}"));
-                report.failures.push(format!("{error:#}"));
+        }
+        for (repetition, at) in options.turns(brokers.len()) {
+            let peer = brokers[at].peer;
+            match quiet_run(options, &mut loader, brokers[at], row, repetition) {
+                Ok(run) => {
+                    progress(&format!("{}, {}: {}", row.name, peer.name(), brief(&run)));
+                    report.runs.push(run);
+                }
+                Err(error) => fail(report, row.name, peer, &error),
             }
         }
     }
-    // The floor broker has no recovery, so there is no restart to measure.
-    if !peer.is_floor() {
-        let gb = broker.gb_on_disk()?;
-        let partitions = loader.partitions;
-        let ms = broker.restart(tools, home).context("start after kill -9")?.as_secs_f64() * 1e3;
-        progress(&format!(
-            "  after kill -9, with {gb:.1} GB in {partitions} partitions: {ms:.0} ms to the first ack"
-        ));
-        report.restarts.push(Restart { peer, gb, partitions, to_first_ack_ms: ms });
-    }
-    Ok(())
+}
+
+fn fail(report: &mut Report, row: &str, peer: Peer, error: &anyhow::Error) {
+    let failure = format!("{row} on {}: {error:#}", peer.name());
+    progress(&format!("FAILED {failure}"));
+    report.failures.push(failure);
 }
 
 fn quiet_run(
@@ -238,17 +267,15 @@ fn quiet_run(
     let mut tries = Vec::new();
     for _ in 0..TRIES {
         wait_for_quiet(options);
-        let before = loader.last.clone();
         let run = loader.run(broker, row, repetition)?;
         if run.foreign_percent <= options.foreign_percent_max {
             return Ok(run);
         }
-        if matches!(row.work, Work::Consume { .. }) {
-            loader.last = before;
-        }
         progress(&format!(
-            "  {}: noisy, {:.0} % of the machine went to others",
-            row.name, run.foreign_percent
+            "{}, {}: noisy, {:.0} % of the machine went to others",
+            row.name,
+            broker.peer.name(),
+            run.foreign_percent
         ));
         tries.push(run);
     }
@@ -265,7 +292,7 @@ fn wait_for_quiet(options: &Options) {
 
 fn idle(broker: &Running, quick: bool) -> Idle {
     let (settle_max, watch) = if quick { (2, 2) } else { (10, 10) };
-    settle(broker, Duration::from_secs(settle_max));
+    broker.settle(Duration::from_secs(settle_max));
     let before = broker.cpu_seconds();
     // This sleep is the interval over which the idle cost is measured.
     std::thread::sleep(Duration::from_secs(watch));
@@ -277,29 +304,6 @@ fn idle(broker: &Running, quick: bool) -> Idle {
         idle_rss_mib: broker.memory_mib("VmRSS"),
         idle_cpu_percent: 100.0 * used / watch as f64,
     }
-}
-
-/// Waits until startup work (JIT compilation, page faults) has finished, that is, until the broker uses at most one
-/// clock tick of CPU in a quarter of a second. A broker that never becomes idle is measured anyway.
-fn settle(broker: &Running, longest: Duration) {
-    let begin = Instant::now();
-    while begin.elapsed() < longest {
-        let before = broker.cpu_seconds();
-        std::thread::sleep(Duration::from_millis(250));
-        if broker.cpu_seconds() - before < 0.015 {
-            return;
-        }
-    }
-}
-
-/// Touches `mib` MiB so that the hypervisor backs them now, and no peer pays for first-touch page faults.
-fn touch_memory(mib: usize) {
-    progress(&format!("touching {mib} MiB of memory"));
-    let mut block = vec![0_u8; mib << 20];
-    for byte in block.iter_mut().step_by(4096) {
-        *byte = 1;
-    }
-    std::hint::black_box(&block);
 }
 
 fn machine() -> String {
@@ -316,10 +320,10 @@ fn machine() -> String {
 
 fn brief(run: &Run) -> String {
     let speed = format!(
-        "{:.0} MB/s, {:.2} CPU s/GB, {:.1} CPU us/record",
-        run.mb_per_s, run.broker_cpu_s_per_gb, run.broker_cpu_us_per_record
+        "{:.0} MB/s, {:.2} CPU s/GB, {:.1} CPU us/record, {:.0} % to others",
+        run.mb_per_s, run.broker_cpu_s_per_gb, run.broker_cpu_us_per_record, run.foreign_percent
     );
-    match run.p50.zip(run.p99) {
+    match run.latencies.p50.zip(run.latencies.p99) {
         Some((p50, p99)) => format!("p50 {p50:.0} us, p99 {p99:.0} us, {speed}"),
         None => speed,
     }

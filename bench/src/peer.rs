@@ -16,13 +16,16 @@ use serde::Serialize;
 
 use super::client::Client;
 use super::prepare::Tools;
-use super::proc;
+use super::{proc, quiet};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Peer {
     /// Chronik with its defaults: an ack means on disk
     Chronik,
+    /// The build of Chronik that `--against` names, with its defaults
+    #[value(skip)]
+    Other,
     /// Chronik with Kafka's flush setting: an ack means in the page cache
     ChronikPage,
     /// Apache Kafka with its defaults: an ack means in the page cache
@@ -37,13 +40,13 @@ pub enum Peer {
 
 impl Peer {
     pub fn name(self) -> String {
-        self.to_possible_value().map_or_else(String::new, |v| v.get_name().to_owned())
+        self.to_possible_value().map_or_else(|| "other".into(), |v| v.get_name().to_owned())
     }
 
     /// Describes where the data is when acks=all is acknowledged. In a cluster, this holds for every in-sync replica.
     pub fn ack_means(self) -> &'static str {
         match self {
-            Self::Chronik | Self::KafkaSync | Self::FloorSync => "on disk (fdatasync)",
+            Self::Chronik | Self::Other | Self::KafkaSync | Self::FloorSync => "on disk (fdatasync)",
             Self::ChronikPage | Self::Kafka | Self::FloorPage => "in the page cache",
         }
     }
@@ -51,7 +54,7 @@ impl Peer {
     /// Returns the floor variant with the same durability guarantee.
     pub fn floor(self) -> Self {
         match self {
-            Self::Chronik | Self::KafkaSync | Self::FloorSync => Self::FloorSync,
+            Self::Chronik | Self::Other | Self::KafkaSync | Self::FloorSync => Self::FloorSync,
             Self::ChronikPage | Self::Kafka | Self::FloorPage => Self::FloorPage,
         }
     }
@@ -60,7 +63,7 @@ impl Peer {
         matches!(self, Self::FloorPage | Self::FloorSync)
     }
 
-    fn is_kafka(self) -> bool {
+    pub fn is_kafka(self) -> bool {
         matches!(self, Self::Kafka | Self::KafkaSync)
     }
 }
@@ -85,10 +88,13 @@ struct Node {
 const READY_MAX: Duration = Duration::from_secs(90);
 /// The name of the config file in each node's directory.
 const CONFIG: &str = "server.properties";
+/// The name of the log directory in each node's directory.
+const DATA: &str = "data";
 const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAQ";
 
-/// Starts the peer in empty folders and times it. Its topics have a replica on each of the `nodes`.
-pub fn start(peer: Peer, tools: &Tools, home: &Path, nodes: usize) -> Result<Running> {
+/// Starts the peer in empty folders and times it. Its topics have a replica on each of the `nodes`. `settings` are
+/// further lines for their config files.
+pub fn start(peer: Peer, tools: &Tools, home: &Path, nodes: usize, settings: &str) -> Result<Running> {
     let directory = home.join(peer.name());
     let _ = fs::remove_dir_all(&directory);
     for at in 1..=nodes {
@@ -98,7 +104,7 @@ pub fn start(peer: Peer, tools: &Tools, home: &Path, nodes: usize) -> Result<Run
     let nodes = ports.chunks(2).map(|two| Node { port: two[0], controller: two[1], child: None }).collect();
     let mut running =
         Running { peer, to_api_versions: Duration::ZERO, to_first_ack: Duration::ZERO, nodes, directory };
-    (0..running.nodes.len()).try_for_each(|at| running.prepare(tools, at))?;
+    (0..running.nodes.len()).try_for_each(|at| running.prepare(tools, at, settings))?;
     let begin = running.launch(tools, home)?;
     running.to_api_versions = running.poll(begin, "answer ApiVersions", |running| {
         running.nodes.iter().try_for_each(|node| Client::connect(node.port)?.api_versions())
@@ -191,6 +197,19 @@ impl Running {
         self.pids().map(proc::cpu_seconds).sum()
     }
 
+    /// Waits until background work (JIT compilation, page faults) has finished, that is, until the broker uses at most
+    /// one clock tick of CPU in a quarter of a second, but no longer than `longest`.
+    pub fn settle(&self, longest: Duration) {
+        let begin = Instant::now();
+        while begin.elapsed() < longest {
+            let before = self.cpu_seconds();
+            std::thread::sleep(Duration::from_millis(250));
+            if self.cpu_seconds() - before < 0.015 {
+                return;
+            }
+        }
+    }
+
     /// Returns the total memory of all processes: current (`VmRSS`) or each one's peak (`VmHWM`).
     pub fn memory_mib(&self, key: &str) -> f64 {
         self.pids().map(|pid| proc::memory_mib(pid, key)).sum()
@@ -208,9 +227,34 @@ impl Running {
         Ok(kib * 1024.0 / 1e9)
     }
 
-    /// Returns the folder with the data of all nodes.
-    pub fn directory(&self) -> &Path {
-        &self.directory
+    pub fn node_count(&self) -> usize {
+        self.nodes.len()
+    }
+
+    /// Returns the segment files of a topic on all nodes.
+    pub fn segments(&self, topic: &str) -> Result<Vec<PathBuf>> {
+        let mut paths = Vec::new();
+        for log in self.logs(topic)? {
+            if log.is_dir() {
+                paths.extend(fs::read_dir(log)?.flatten().map(|entry| entry.path()));
+            } else {
+                paths.push(log);
+            }
+        }
+        paths.retain(|path| path.extension().is_some_and(|it| it == "log"));
+        Ok(paths)
+    }
+
+    /// Returns the topic's partitions on all nodes: folders, or files in the case of a floor.
+    fn logs(&self, topic: &str) -> Result<Vec<PathBuf>> {
+        let prefix = format!("{topic}-");
+        let mut paths = Vec::new();
+        for at in 0..self.nodes.len() {
+            let entries = fs::read_dir(self.node_directory(at).join(DATA))?.flatten();
+            let named = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix));
+            paths.extend(named.map(|entry| entry.path()));
+        }
+        Ok(paths)
     }
 
     /// Returns the first node's port.
@@ -225,7 +269,9 @@ impl Running {
 
     /// Creates a topic with a replica on every node, and waits until every node knows its leaders.
     pub fn create_topic(&self, topic: &str, partitions: i32) -> Result<()> {
-        self.client()?.create_topic(topic, partitions, i16::try_from(self.nodes.len())?)?;
+        for node in self.clusters() {
+            Client::connect(node.port)?.create_topic(topic, partitions, i16::try_from(self.nodes.len())?)?;
+        }
         let begin = Instant::now();
         for node in &self.nodes {
             let mut client = Client::connect(node.port)?;
@@ -235,6 +281,30 @@ impl Running {
             }
         }
         Ok(())
+    }
+
+    /// Deletes a topic, and waits until its files are gone.
+    pub fn delete_topic(&self, topic: &str) -> Result<()> {
+        self.clusters().iter().try_for_each(|node| Client::connect(node.port)?.delete_topic(topic))?;
+        quiet::until("the files of a deleted topic are gone", || Ok(self.logs(topic)?.is_empty()))
+    }
+
+    /// Returns one node of each cluster. Floor brokers know nothing of each other, so each is a cluster of its own.
+    fn clusters(&self) -> &[Node] {
+        if self.peer.is_floor() { &self.nodes } else { &self.nodes[..1] }
+    }
+
+    /// Returns the port of each node that leads partitions of the topic, and those partitions.
+    pub fn leaders(&self, topic: &str, partitions: i32) -> Result<Vec<(u16, Vec<i32>)>> {
+        let mut leaders = Vec::new();
+        for node in &self.nodes {
+            let answer = Client::connect(node.port)?.latest(topic, partitions)?;
+            let led: Vec<i32> = (0..partitions).filter(|&index| answer[index as usize].is_ok()).collect();
+            if !led.is_empty() {
+                leaders.push((node.port, led));
+            }
+        }
+        Ok(leaders)
     }
 
     /// Returns the sum of the topic's end offsets, each as reported by its leader.
@@ -248,14 +318,14 @@ impl Running {
     }
 
     /// Creates a node's directory and config file, and formats it if it is Kafka.
-    fn prepare(&self, tools: &Tools, at: usize) -> Result<()> {
+    fn prepare(&self, tools: &Tools, at: usize, settings: &str) -> Result<()> {
         let directory = self.node_directory(at);
         fs::create_dir_all(&directory)?;
         if self.peer.is_floor() {
             return Ok(());
         }
         let config = directory.join(CONFIG);
-        fs::write(&config, self.properties(at, &directory))?;
+        fs::write(&config, self.properties(at, &directory) + settings)?;
         if self.peer.is_kafka() { format_kafka(tools, &config) } else { Ok(()) }
     }
 
@@ -271,7 +341,7 @@ impl Running {
         if self.peer.is_floor() {
             command = killed_with_parent(&tools.floor);
             let port = self.nodes[at].port.to_string();
-            command.args(["floor", "--port", &port, "--directory"]).arg(&directory);
+            command.args(["floor", "--port", &port, "--directory"]).arg(directory.join(DATA));
             if self.peer == Peer::FloorSync {
                 command.arg("--sync");
             }
@@ -284,7 +354,8 @@ impl Running {
             );
             command.arg(&config);
         } else {
-            command = killed_with_parent(&tools.chronik);
+            let other = tools.other.as_ref().filter(|_| self.peer == Peer::Other);
+            command = killed_with_parent(other.unwrap_or(&tools.chronik));
             command.arg("start").arg("--config").arg(&config);
         }
         command.current_dir(directory);
@@ -300,7 +371,7 @@ impl Running {
             "process.roles=broker,controller\nnode.id={}\n\
              listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}\n\
              advertised.listeners=PLAINTEXT://127.0.0.1:{port}\ncontroller.listener.names=CONTROLLER\n\
-             controller.quorum.voters={voters}\nlog.dirs={}/data\n\
+             controller.quorum.voters={voters}\nlog.dirs={}/{DATA}\n\
              offsets.topic.replication.factor=1\nmin.insync.replicas={}\n",
             at + 1,
             directory.display(),
@@ -333,7 +404,7 @@ fn free_ports(count: usize) -> Result<Vec<u16>> {
 }
 
 /// Wraps the program in `setpriv`, so that the kernel kills it if this process dies.
-fn killed_with_parent(program: &Path) -> Command {
+pub fn killed_with_parent(program: &Path) -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL", "--"]).arg(program);
     command

@@ -6,9 +6,10 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-#[derive(Clone)]
 pub struct Tools {
     pub chronik: PathBuf,
+    /// The build of Chronik that `--against` names.
+    pub other: Option<PathBuf>,
     pub kafka: PathBuf,
     /// librdkafka's `rdkafka_performance`, which generates the load.
     pub performance: PathBuf,
@@ -18,8 +19,11 @@ pub struct Tools {
     pub floor: PathBuf,
 }
 
-/// Builds Chronik in release mode, and fetches Kafka and librdkafka into the clients' cache.
-pub fn tools(root: &Path) -> Result<Tools> {
+/// Builds Chronik in release mode unless `CHRONIK_BIN` is set, and fetches Kafka and librdkafka into the clients'
+/// cache.
+pub fn tools(root: &Path, other: Option<&Path>) -> Result<Tools> {
+    let other = other.map(|path| path.canonicalize().with_context(|| format!("find {}", path.display())));
+    let other = other.transpose()?;
     let names = ["chronik", "kafka", "rdkafka_performance", "paced"];
     let mut prepare = Command::new(root.join("clients/run"));
     let out = prepare.current_dir(root).arg("--prepare").args(names).stderr(Stdio::inherit()).output();
@@ -33,6 +37,7 @@ pub fn tools(root: &Path) -> Result<Tools> {
     };
     Ok(Tools {
         chronik: path("chronik")?,
+        other,
         kafka: path("kafka")?,
         performance: path("rdkafka_performance")?,
         paced: path("paced")?,

@@ -1,10 +1,13 @@
 //! What `/proc` reports about a process and the machine: CPU time, resident memory, and other load.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// Linux reports CPU times to user space in hundredths of a second on every architecture.
 const TICKS_PER_SECOND: f64 = 100.0;
+/// `PF_KTHREAD` among the flags of a process.
+const KERNEL_THREAD: u64 = 0x0020_0000;
 
 /// CPU seconds (user and system, all threads) that a process has used; 0 when it is gone.
 pub fn cpu_seconds(pid: u32) -> f64 {
@@ -18,8 +21,28 @@ pub fn children_cpu_seconds() -> f64 {
         .map_or(0.0, |f| (field(&f, 16) + field(&f, 17)) / TICKS_PER_SECOND)
 }
 
+/// CPU seconds of the machine since boot, without ours, our children's and those of the kernel's threads, which write
+/// back what a broker has left in the page cache.
+pub fn others_cpu_seconds() -> f64 {
+    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let ticks: f64 = processes
+        .filter_map(|entry| stat_fields(&entry.path().join("stat")))
+        .filter(|f| field(f, 4) as u32 == std::process::id() || field(f, 9) as u64 & KERNEL_THREAD != 0)
+        .map(|f| field(&f, 14) + field(&f, 15))
+        .sum();
+    machine_busy_seconds() - own_cpu_seconds() - children_cpu_seconds() - ticks / TICKS_PER_SECOND
+}
+
+/// Bytes that anybody has written to the block device of `folder`, or `None` if it is not on one.
+pub fn device_bytes_written(folder: &Path) -> Option<u64> {
+    let device = fs::metadata(folder).ok()?.dev();
+    let path = format!("/sys/dev/block/{}:{}/stat", rustix::fs::major(device), rustix::fs::minor(device));
+    let sectors: u64 = fs::read_to_string(path).ok()?.split_whitespace().nth(6)?.parse().ok()?;
+    Some(sectors * 512)
+}
+
 /// Our own CPU seconds, without children.
-pub fn own_cpu_seconds() -> f64 {
+fn own_cpu_seconds() -> f64 {
     cpu_seconds(std::process::id())
 }
 

@@ -6,22 +6,42 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use anyhow::{Result, ensure};
+
 use super::proc;
 
 /// The disk is quiet once no sync has taken longer than `STALL` for `QUIET_FOR`. Linux reports freed memory to the
 /// hypervisor every two seconds, so that must be longer.
 const STALL: Duration = Duration::from_millis(15);
 const QUIET_FOR: Duration = Duration::from_millis(2500);
+/// The interval over which the processors' load is sampled.
+const SAMPLE: Duration = Duration::from_millis(200);
+/// The share of the processors that the peers may use while they wait for their turns.
+const IDLE_PEERS_PERCENT: f64 = 15.0;
+/// The timeout of [`until`].
+const WAIT_MAX: Duration = Duration::from_mins(3);
 
-/// Waits up to `longest` until other processes use less than `percent_max` of the processors.
+/// Waits until `holds` returns true. `what` names the condition in the error after a timeout.
+pub fn until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
+    let begin = Instant::now();
+    while !holds()? {
+        ensure!(begin.elapsed() < WAIT_MAX, "waited for {WAIT_MAX:?} in vain until {what}");
+        // Sleep between polls so as not to take a processor from the broker or the client.
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    Ok(())
+}
+
+/// Waits up to `longest` until the peers are idle, and other processes use less than `percent_max` of the processors.
 pub fn processors(percent_max: f64, longest: Duration) {
     let begin = Instant::now();
     let cores = std::thread::available_parallelism().map_or(1.0, |n| n.get() as f64);
     while begin.elapsed() < longest {
         let busy = proc::machine_busy_seconds();
-        // This sleep is the sampling interval.
-        std::thread::sleep(Duration::from_millis(500));
-        if proc::machine_busy_seconds() - busy < 0.5 * cores * percent_max / 100.0 {
+        std::thread::sleep(SAMPLE);
+        if proc::machine_busy_seconds() - busy
+            < SAMPLE.as_secs_f64() * cores * (percent_max + IDLE_PEERS_PERCENT) / 100.0
+        {
             return;
         }
     }

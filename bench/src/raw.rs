@@ -1,50 +1,95 @@
 //! Loads of prebuilt requests, for the rows in which a client library would be the limit.
 
-use std::fs::{self, File};
-use std::path::Path;
+use std::fs::File;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use rustix::fs::{Advice, fadvise};
 
-use super::client::{Client, FETCH, PRODUCE, batch, frame, produce_body, put_string};
+use super::batch::Values;
+use super::client::{API_VERSIONS, Client, FETCH, PRODUCE, frame, produce_body, put_string};
+use super::peer::Running;
 
-/// The size of the records of [`flood`], and how many of them a request holds: together just below 1 MB.
-pub const RECORD_BYTES: u64 = 1024;
-pub const RECORDS_PER_REQUEST: u64 = 960;
-/// The size of the records of [`crowd`].
-pub const SMALL_BYTES: u64 = 100;
-/// Over how many partitions a request is spread at most, which makes batches of 16 KB.
-const WIDTH_MAX: i32 = 60;
-const IN_FLIGHT: u64 = 5;
-const PRODUCE_VERSION: i16 = 7;
-
-/// Sends so many requests with acks=all, to the topic's partitions in turn.
-pub fn flood(port: u16, topic: &str, partitions: i32, requests: u64) -> Result<()> {
-    let width = partitions.min(WIDTH_MAX);
-    let batch = batch(RECORDS_PER_REQUEST as usize / width as usize, RECORD_BYTES as usize);
-    let request = |first: i32| {
-        let indexes: Vec<i32> = (first..first + width).map(|index| index % partitions).collect();
-        frame(PRODUCE, PRODUCE_VERSION, 0, &produce_body(topic, &indexes, &batch))
-    };
-    let frames: Vec<Vec<u8>> = (0..partitions).step_by(width as usize).map(request).collect();
-    let mut client = Client::connect(port)?;
-    for (number, frame) in (0..requests + IN_FLIGHT).zip(frames.iter().cycle()) {
-        if number < requests {
-            client.send(frame)?;
-        }
-        if number >= IN_FLIGHT {
-            acknowledged(&mut client)?;
-        }
-    }
-    Ok(())
+/// Writes of equal batches to all partitions of a topic in turn, as fast as the brokers acknowledge them.
+#[derive(Clone, Copy, Debug)]
+pub struct Flood {
+    pub partitions: i32,
+    pub values: Values,
+    /// The records of a batch.
+    pub records: usize,
+    /// About how many batches a request holds, each for another partition.
+    pub width: usize,
+    /// How much a full run writes to a single node.
+    pub megabytes: u64,
 }
 
-/// Reads a partition that [`flood`] has written, one batch at a time.
-pub fn drain(port: u16, topic: &str, batches: u64) -> Result<()> {
+/// Batches of just below 1 MB in one partition, which is what [`drain`] reads.
+pub const BACKLOG: Flood =
+    Flood { partitions: 1, values: Values::Random(1024), records: 960, width: 1, megabytes: 1500 };
+/// The size of the records of [`crowd`].
+pub const SMALL_BYTES: u64 = 100;
+const IN_FLIGHT: usize = 5;
+
+/// What a flood has written.
+pub struct Written {
+    pub records: u64,
+    /// The size of the batches, each counted once however many replicas it has.
+    pub bytes: u64,
+    pub elapsed: Duration,
+}
+
+impl Flood {
+    /// Writes about so many bytes with acks=all, on one connection to each leader.
+    ///
+    /// Floor brokers do not replicate: each claims to lead every partition, and so gets all batches from the client. It
+    /// then has as many requests in flight as the leaders of a real cluster have together.
+    pub fn write(self, broker: &Running, topic: &str, bytes: u64) -> Result<Written> {
+        let batch = self.values.batch(self.records);
+        let rounds = bytes.div_ceil(batch.len() as u64 * self.partitions as u64);
+        let leaders = broker.leaders(topic, self.partitions)?;
+        let copies = leaders.iter().map(|(_, led)| led.len()).sum::<usize>() / self.partitions as usize;
+        ensure!(copies > 0, "some partitions of {topic} have no leader");
+        let begin = Instant::now();
+        std::thread::scope(|scope| {
+            let mut writers = Vec::new();
+            for (port, led) in &leaders {
+                let requests = ((led.len() + self.width / 2) / self.width).max(1);
+                let parts = led.chunks(led.len().div_ceil(requests));
+                let frames: Vec<_> = parts.map(|part| produce(topic, part, &batch)).collect();
+                writers.push(scope.spawn(move || pipeline(*port, &frames, rounds, IN_FLIGHT * copies)));
+            }
+            writers.into_iter().try_for_each(|writer| writer.join().expect("a writer does not panic"))
+        })?;
+        let elapsed = begin.elapsed();
+        let batches = rounds * self.partitions as u64;
+        Ok(Written { records: batches * self.records as u64, bytes: batches * batch.len() as u64, elapsed })
+    }
+}
+
+/// Encodes a Produce request with the same batch for each partition.
+pub fn produce(topic: &str, partitions: &[i32], batch: &[u8]) -> Vec<u8> {
+    frame(PRODUCE, 7, 0, &produce_body(topic, partitions, batch))
+}
+
+/// Sends the Produce requests `rounds` times over, with at most `in_flight` of them unacknowledged.
+pub fn pipeline(port: u16, frames: &[Vec<u8>], rounds: u64, in_flight: usize) -> Result<()> {
+    let mut client = Client::connect(port)?;
+    let count = frames.len() * rounds as usize;
+    for (sent, frame) in frames.iter().cycle().take(count).enumerate() {
+        if sent >= in_flight {
+            acknowledged(&mut client)?;
+        }
+        client.send(frame)?;
+    }
+    (0..count.min(in_flight)).try_for_each(|_| acknowledged(&mut client))
+}
+
+/// Reads a partition that holds so many `records` of [`BACKLOG`], one batch at a time. Returns the bytes read.
+pub fn drain(port: u16, topic: &str, records: u64) -> Result<u64> {
     let mut client = Client::connect(port)?;
     let mut response = Vec::new();
-    for offset in (0..batches).map(|number| number * RECORDS_PER_REQUEST) {
+    let mut bytes = 0;
+    for offset in (0..records).step_by(BACKLOG.records) {
         // A consumer, no wait, at least one byte, at most 1 MiB; then read_uncommitted, and one topic.
         let mut body = [-1_i32, 0, 1, 1 << 20].map(i32::to_be_bytes).concat();
         body.extend([0, 0, 0, 0, 1]);
@@ -54,9 +99,10 @@ pub fn drain(port: u16, topic: &str, batches: u64) -> Result<()> {
         body.extend((1_i32 << 20).to_be_bytes());
         client.send(&frame(FETCH, 4, 0, &body))?;
         client.receive_into(&mut response)?;
-        ensure!(response.len() as u64 > RECORDS_PER_REQUEST * RECORD_BYTES, "no batch at offset {offset}");
+        ensure!(response.len() > BACKLOG.records * 1024, "no batch at offset {offset}");
+        bytes += response.len() as u64;
     }
-    Ok(())
+    Ok(bytes)
 }
 
 /// Keeps one request with one record in flight on each of many connections. Returns how many were acknowledged, and in
@@ -68,10 +114,16 @@ pub fn crowd(
     producers: usize,
     lasting: Duration,
 ) -> Result<(u64, Duration)> {
-    let batch = batch(1, SMALL_BYTES as usize);
-    let request = |index: i32| frame(PRODUCE, PRODUCE_VERSION, 0, &produce_body(topic, &[index], &batch));
-    let frames: Vec<Vec<u8>> = (0..partitions).map(request).collect();
-    let mut clients = (0..producers).map(|_| Client::connect(port)).collect::<Result<Vec<_>>>()?;
+    let batch = Values::Random(SMALL_BYTES as usize).batch(1);
+    let frames: Vec<Vec<u8>> = (0..partitions).map(|index| produce(topic, &[index], &batch)).collect();
+    let mut clients = Vec::new();
+    for _ in 0..producers {
+        // Wait until the broker has accepted the connection: one that overflows its backlog is retried after a second.
+        let mut client = Client::connect(port)?;
+        client.send(&frame(API_VERSIONS, 0, 0, &[]))?;
+        client.receive()?;
+        clients.push(client);
+    }
     let begin = Instant::now();
     let mut rounds = 0;
     while begin.elapsed() < lasting {
@@ -93,20 +145,12 @@ fn acknowledged(client: &mut Client) -> Result<()> {
     Ok(())
 }
 
-/// Writes the segments of a topic's partition 0 to the disk, and drops them from the page cache.
-pub fn evict(directory: &Path, topic: &str) -> Result<()> {
-    let partition = format!("/{topic}-0");
-    for entry in fs::read_dir(directory)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            evict(&path, topic)?;
-        } else if path.extension().is_some_and(|it| it == "log")
-            && path.to_string_lossy().contains(&partition)
-        {
-            let file = File::open(&path)?;
-            file.sync_data()?;
-            fadvise(&file, 0, None, Advice::DontNeed)?;
-        }
+/// Writes the segments of a topic to the disk, and drops them from the page cache.
+pub fn evict(broker: &Running, topic: &str) -> Result<()> {
+    for path in broker.segments(topic)? {
+        let file = File::open(&path)?;
+        file.sync_data()?;
+        fadvise(&file, 0, None, Advice::DontNeed)?;
     }
     Ok(())
 }

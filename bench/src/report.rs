@@ -1,13 +1,14 @@
-//! Formats the results: for each row, the median and range of the repetitions, and the ratios to Kafka and to the
-//! floor.
+//! Formats the results: for each row, the median and range of the repetitions, and the ratios to the other build,
+//! to Kafka and to the floor.
 
 use std::fmt::Write;
 
 use comfy_table::{CellAlignment, Table, presets};
 use serde::Serialize;
 
-use super::load::{ROWS, Run, Work};
+use super::load::Run;
 use super::peer::Peer;
+use super::rows::{FILL, ROWS, Row};
 
 /// A peer's startup times and idle resource use.
 #[derive(Clone, Debug, Serialize)]
@@ -19,12 +20,11 @@ pub struct Idle {
     pub idle_cpu_percent: f64,
 }
 
-/// A restart after `kill -9`, with all the data that the rows have written.
+/// A restart after `kill -9`, with the data that [`FILL`] has written.
 #[derive(Clone, Debug, Serialize)]
 pub struct Restart {
     pub peer: Peer,
     pub gb: f64,
-    pub partitions: i32,
     pub to_first_ack_ms: f64,
 }
 
@@ -37,11 +37,11 @@ pub struct Report {
     pub runs: Vec<Run>,
     pub idle: Vec<Idle>,
     pub restarts: Vec<Restart>,
-    /// Rows that were skipped because the peer has no consumer groups.
-    pub notes: Vec<String>,
     /// Rows that could not be measured, with the reason.
     pub failures: Vec<String>,
 }
+
+type Figure = fn(&Run) -> Option<f64>;
 
 impl Report {
     pub fn text(&self, peers: &[Peer]) -> String {
@@ -56,9 +56,8 @@ impl Report {
         for peer in peers {
             let _ = writeln!(out, "  {:13} {}{at}", peer.name(), peer.ack_means());
         }
-        let _ = writeln!(out, "\n{}\n\n{}", self.rows(peers), self.starts(peers));
-        for note in &self.notes {
-            let _ = writeln!(out, "{note}");
+        for table in [self.rows(peers), self.starts(peers)].iter().filter(|table| !table.is_empty()) {
+            let _ = writeln!(out, "\n{table}");
         }
         for failure in &self.failures {
             let _ = writeln!(out, "FAILED: {failure}");
@@ -74,55 +73,52 @@ impl Report {
         out
     }
 
+    /// Returns the table of the rows, without the columns that none of them fills.
     fn rows(&self, peers: &[Peer]) -> Table {
-        let head = [
-            "row",
-            "peer",
-            "MB/s (range)",
-            "k rec/s",
-            "p50 us",
-            "p99 us (range)",
-            "p99.9 us",
-            "CPU s/GB",
-            "CPU us/rec",
-            "peak RSS MiB",
-            "vs kafka",
-            "vs floor",
-        ];
-        let mut table = table(&head);
-        for row in &ROWS {
+        let mut lines = Vec::new();
+        for row in ROWS.iter().chain([&FILL]) {
             let mut label = row.name;
-            for &peer in peers {
-                let runs = self.of(row.name, peer);
-                if runs.is_empty() {
-                    continue;
-                }
-                let rated = matches!(row.work, Work::Latency { .. } | Work::EndToEnd { .. });
-                let figure = |f: fn(&Run) -> f64| median(runs.iter().map(|r| f(r)));
-                let speed: Vec<f64> = runs.iter().map(|r| r.mb_per_s).collect();
-                let latency = |f: fn(&Run) -> Option<f64>| {
-                    let values: Vec<f64> = runs.iter().filter_map(|r| f(r)).collect();
-                    if values.is_empty() { "-".into() } else { format!("{:.0}", median(values)) }
-                };
-                let p99: Vec<f64> = runs.iter().filter_map(|r| r.p99).collect();
-                let noisy = if runs.iter().any(|r| r.noisy) { "*" } else { "" };
-                table.add_row([
-                    std::mem::take(&mut label).to_owned(),
-                    format!("{}{noisy}", peer.name()),
-                    if rated { "-".into() } else { range(&speed) },
-                    if rated { "-".into() } else { format!("{:.0}", figure(|r| r.records_per_s) / 1e3) },
-                    latency(|r| r.p50),
-                    if p99.is_empty() { "-".into() } else { range(&p99) },
-                    latency(|r| r.p999),
-                    format!("{:.2}", figure(|r| r.broker_cpu_s_per_gb)),
-                    format!("{:.1}", figure(|r| r.broker_cpu_us_per_record)),
-                    format!("{:.0}", figure(|r| r.peak_rss_mib)),
-                    self.ratio(row.name, peer, Peer::Kafka, rated),
-                    self.ratio(row.name, peer, peer.floor(), rated),
-                ]);
+            for &peer in peers.iter().filter(|&&peer| !self.of(row.name, peer).is_empty()) {
+                lines.push(self.line(std::mem::take(&mut label), row, peer));
             }
         }
+        let Some(first) = lines.first() else { return Table::new() };
+        let is_filled = |&column: &usize| lines.iter().any(|line| line[column].1.is_some());
+        let columns: Vec<usize> = (0..first.len()).filter(is_filled).collect();
+        let mut table = table(&columns.iter().map(|&column| first[column].0).collect::<Vec<_>>());
+        for line in &lines {
+            table.add_row(columns.iter().map(|&column| line[column].1.as_deref().unwrap_or("-")));
+        }
         table
+    }
+
+    /// Returns the heading and the text of each cell in a peer's line.
+    fn line(&self, label: &str, row: &Row, peer: Peer) -> Vec<(&'static str, Option<String>)> {
+        let runs = self.of(row.name, peer);
+        let all = |figure: Figure| runs.iter().map(|run| figure(run)).collect::<Option<Vec<f64>>>();
+        let middle = |digits: usize, figure: Figure| Some(format!("{:.digits$}", median(all(figure)?)));
+        let spread = |figure: Figure| Some(range(&all(figure)?));
+        let has_rate = |_: &String| !row.is_about_latency();
+        let noisy = if runs.iter().any(|run| run.noisy) { "*" } else { "" };
+        vec![
+            ("row", Some(label.to_owned())),
+            ("peer", Some(format!("{}{noisy}", peer.name()))),
+            ("MB/s (range)", spread(|r| Some(r.mb_per_s)).filter(has_rate)),
+            ("MB/s on disk", middle(0, |r| r.mb_per_s_on_disk)),
+            ("disk B/B", middle(2, |r| r.disk_bytes_per_byte)),
+            ("k rec/s", middle(0, |r| Some(r.records_per_s / 1e3)).filter(has_rate)),
+            ("mean us", middle(0, |r| r.latencies.mean)),
+            ("p50 us", middle(0, |r| r.latencies.p50)),
+            ("p99 us (range)", spread(|r| r.latencies.p99)),
+            ("p99.9 us", middle(0, |r| r.latencies.p999)),
+            ("CPU s", middle(2, |r| Some(r.broker_cpu_s))),
+            ("CPU s/GB", middle(2, |r| Some(r.broker_cpu_s_per_gb))),
+            ("CPU us/rec", middle(1, |r| Some(r.broker_cpu_us_per_record))),
+            ("peak RSS MiB", middle(0, |r| Some(r.peak_rss_mib))),
+            ("vs other", self.ratio(row, peer, Peer::Other)),
+            ("vs kafka", self.ratio(row, peer, Peer::Kafka)),
+            ("vs floor", self.ratio(row, peer, peer.floor())),
+        ]
     }
 
     fn starts(&self, peers: &[Peer]) -> Table {
@@ -133,7 +129,6 @@ impl Report {
             "idle RSS MiB",
             "idle CPU %",
             "GB written",
-            "partitions",
             "first ack after kill -9, ms",
         ]);
         for &peer in peers {
@@ -154,7 +149,6 @@ impl Report {
                 range(&of(|i| i.idle_rss_mib)),
                 format!("{:.2}", median(of(|i| i.idle_cpu_percent))),
                 restarts(|r| r.gb),
-                restarts(|r| r.partitions.into()),
                 restarts(|r| r.to_first_ack_ms),
             ]);
         }
@@ -165,24 +159,35 @@ impl Report {
         self.runs.iter().filter(|r| r.row == row && r.peer == peer).collect()
     }
 
-    /// Formats `peer`'s throughput (more is better) or, if `rated`, its p50 (less is better) as a ratio to `other`'s,
-    /// with the ratios of p99 and of broker CPU in brackets.
-    fn ratio(&self, row: &str, peer: Peer, other: Peer, rated: bool) -> String {
-        let ours = self.of(row, peer);
-        let theirs = self.of(row, other);
-        if peer == other || ours.is_empty() || theirs.is_empty() {
-            return "-".into();
+    /// Formats `peer`'s throughput (more is better) or its typical latency (less is better) as a ratio to `other`'s,
+    /// with the ratios of p99 and of broker CPU in brackets. With enough repetitions, a confidence interval follows.
+    fn ratio(&self, row: &Row, peer: Peer, other: Peer) -> Option<String> {
+        let ours = self.of(row.name, peer);
+        let theirs = self.of(row.name, other);
+        if peer == other {
+            return None;
         }
-        let figure = |r: &&Run| if rated { r.p50.unwrap_or(0.0) } else { r.mb_per_s };
-        let cpu = |r: &&Run| r.broker_cpu_s_per_gb;
-        let quotient = |f: &dyn Fn(&&Run) -> f64| median(ours.iter().map(f)) / median(theirs.iter().map(f));
-        let p99 = quotient(&|r| r.p99.unwrap_or(f64::NAN));
-        let p99 = if p99.is_nan() { String::new() } else { format!("p99 {p99:.2}x, ") };
-        format!("{:.2}x [{p99}cpu {:.2}x]", quotient(&figure), quotient(&cpu))
+        let quotient = |figure: Figure| {
+            let middle = |runs: &[&Run]| median(runs.iter().filter_map(|run| figure(run)));
+            Some(middle(&ours) / middle(&theirs)).filter(|quotient| quotient.is_finite())
+        };
+        let figure: Figure = if row.is_about_latency() {
+            |r| r.latencies.mean.or(r.latencies.p50)
+        } else {
+            |r| Some(r.mb_per_s)
+        };
+        let p99 = quotient(|r| r.latencies.p99).map_or_else(String::new, |p99| format!("p99 {p99:.2}x, "));
+        let cpu = quotient(|r| Some(r.broker_cpu_s_per_gb)).unwrap_or(f64::NAN);
+        let pair = |run: &&Run| {
+            Some(figure(run)? / figure(theirs.iter().find(|r| r.repetition == run.repetition)?)?)
+        };
+        let interval = interval(ours.iter().filter_map(pair).collect());
+        let interval = interval.map_or_else(String::new, |(low, high)| format!(" 95 %: {low:.2}-{high:.2}"));
+        Some(format!("{:.2}x [{p99}cpu {cpu:.2}x]{interval}", quotient(figure)?))
     }
 }
 
-pub fn table(head: &[&str]) -> Table {
+fn table(head: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_style(presets::ASCII_MARKDOWN).set_header(head);
     for column in table.column_iter_mut().skip(2) {
@@ -199,6 +204,23 @@ pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
         n if n % 2 == 1 => values[n / 2],
         n => f64::midpoint(values[n / 2 - 1], values[n / 2]),
     }
+}
+
+/// Returns a 95 % confidence interval for the median (sign test), or `None` if there are too few values.
+fn interval(mut values: Vec<f64>) -> Option<(f64, f64)> {
+    values.sort_by(f64::total_cmp);
+    let count = values.len();
+    let mut exactly = 0.5_f64.powi(count as i32);
+    let mut at_most = 0.0;
+    let mut found = None;
+    for below in 0..count / 2 {
+        at_most += exactly;
+        if at_most <= 0.025 {
+            found = Some((values[below], values[count - 1 - below]));
+        }
+        exactly *= (count - below) as f64 / (below + 1) as f64;
+    }
+    found
 }
 
 fn range(values: &[f64]) -> String {
@@ -222,5 +244,11 @@ mod tests {
         assert_eq!(range(&[4.0, 1.0]), "2.5 (1.0-4.0)");
         assert_eq!(range(&[100.0, 300.0, 200.0]), "200 (100-300)");
         assert_eq!(range(&[1.25]), "1.2");
+    }
+
+    #[test]
+    fn intervals_have_the_ranks_of_the_sign_test() {
+        let ranks = [5, 6, 20, 100].map(|count| interval((1..=count).rev().map(f64::from).collect()));
+        assert_eq!(ranks, [None, Some((1.0, 6.0)), Some((6.0, 15.0)), Some((40.0, 61.0))]);
     }
 }
